@@ -100,6 +100,7 @@ fn cut_through<R: AsyncRuntime>(node: &Node<R>) -> Option<u64> {
         written: node.log.figures().bytes,
         full: node.flags.readiness() == Readiness::Full,
         through,
+        last: metrics.last_log_index.unwrap_or(through),
         matched: matched.as_ref().map(|matched| matched as &dyn Fn(u64) -> Option<Option<u64>>),
     });
     let through = held.map_or(through, |held| through.min(held));

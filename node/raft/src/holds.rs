@@ -20,6 +20,8 @@ const STANDSTILL_MAX: Duration = Duration::from_secs(60);
 const HELD_SNAPSHOTS_MAX: u64 = 4;
 /// At least so many bytes may be, however small the snapshot is.
 const HELD_BYTES_MIN: u64 = 512 * 1024 * 1024;
+/// A receiver that lacks no more than this has caught up: a second of a busy cluster.
+const LACKING_MAX: u64 = 1_024;
 
 /// What is held, by receiver.
 #[derive(Debug, Default)]
@@ -61,6 +63,8 @@ pub(crate) struct Look<'a> {
     pub(crate) full: bool,
     /// What would be cut if nothing was held: up to and including this entry.
     pub(crate) through: u64,
+    /// The last entry that there is.
+    pub(crate) last: u64,
     /// What a leader's followers are known to have; None elsewhere.
     pub(crate) matched: Option<&'a dyn Fn(u64) -> Option<Option<u64>>>,
 }
@@ -104,7 +108,7 @@ impl Hold {
         }
         // Only a leader knows of a member what it has.
         let Some(matched) = look.matched.and_then(|matched| matched(node_id)) else { return false };
-        if matched.is_some_and(|index| index >= look.through) {
+        if matched.is_some_and(|index| index >= look.through && index + LACKING_MAX >= look.last) {
             return false;
         }
         match self.stood {
@@ -129,7 +133,8 @@ mod tests {
             now: Duration::from_secs(seconds),
             written: 50,
             full: false,
-            through: 400,
+            through: 300,
+            last: 400 + LACKING_MAX,
             matched: Some(&matched),
         })
     }
@@ -164,8 +169,14 @@ mod tests {
     #[test]
     fn a_deposed_leader_holds_only_what_is_on_its_way() {
         let holds = Holds::default();
-        let look =
-            Look { now: Duration::ZERO, written: 50, full: false, through: 400, matched: None };
+        let look = Look {
+            now: Duration::ZERO,
+            written: 50,
+            full: false,
+            through: 400,
+            last: 400,
+            matched: None,
+        };
         let sending = holds.begin(4, BEGUN);
         assert_eq!(holds.cut_through(&look), Some(100));
         drop(sending);
@@ -186,13 +197,8 @@ mod tests {
 
     #[test]
     fn a_log_that_grows_without_bound_or_fills_the_disk_is_not_held() {
-        let look = |written, full| Look {
-            now: Duration::ZERO,
-            written,
-            full,
-            through: 400,
-            matched: None,
-        };
+        let look =
+            |written, full| Look { now: Duration::ZERO, written, full, last: 400, matched: None };
         let holds = Holds::default();
         let _sending = holds.begin(4, BEGUN);
         assert_eq!(holds.cut_through(&look(50 + HELD_BYTES_MIN, false)), Some(100));

@@ -186,7 +186,8 @@ fn store(
 }
 
 /// Replaces the state by a stored snapshot.
-pub(crate) fn import(state: &State, mut reader: SnapshotReader) -> io::Result<()> {
+pub(crate) fn import(state: &State, reader: SnapshotReader) -> io::Result<()> {
+    let mut reader = reader.unchecked();
     let header = reader.header().clone();
     let index = header.last_log_id.as_ref().map_or(0, |id| id.index);
     let mut import = state.import(header).map_err(io::Error::other)?;

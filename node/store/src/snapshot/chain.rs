@@ -24,7 +24,7 @@ impl Chain {
         Self { chunks: 0, records: 0, digest: CHUNK_DIGEST_FIRST, derives: true, hash: None }
     }
 
-    /// Takes the digests as they stand: **they were derived or compared a moment ago**. On the way to
+    /// Takes the digests as they stand: **they were derived or compared a moment ago, or are next**. On the way to
     /// the disk and back the checksums of frames cover them.
     pub(super) fn trusting(self) -> Self {
         Self { derives: false, ..self }

@@ -94,6 +94,12 @@ impl SnapshotReader {
         Ok(None)
     }
 
+    /// The same for who compares the chunks' digests, as an import does; from the beginning.
+    #[must_use]
+    pub fn unchecked(self) -> Self {
+        self.checking(Chain::light().trusting())
+    }
+
     /// The same, and what else `chain` checks; from the beginning.
     pub(super) fn checking(mut self, chain: Chain) -> Self {
         self.rewind(chain);

@@ -14,6 +14,7 @@ use super::epoch::{self, EPOCH_FIRST};
 use super::export::{CHUNK_DIGEST_FIRST, ChunkDigest, derive_chunk_digest};
 use super::hash::SetHash;
 use super::key;
+use super::key_filter::KeyFilter;
 use super::record::{Generation, Record, SNAPSHOT_FORMAT};
 use super::restore::check_record;
 use super::shared::{ApplyTurn, Position, Shared};
@@ -33,6 +34,8 @@ pub struct Import {
     last_key: Bytes,
     /// The epoch that its records say.
     epoch: u64,
+    /// The applier's next one.
+    filter: Arc<KeyFilter>,
 }
 
 impl Import {
@@ -43,6 +46,7 @@ impl Import {
             return Err(StateError::Snapshot(what));
         }
         let generation = shared.reserve_generation()?;
+        let filter = Arc::new(KeyFilter::with_room(header.record_count));
         Ok(Self {
             shared: Arc::clone(shared),
             header,
@@ -53,6 +57,7 @@ impl Import {
             digest: CHUNK_DIGEST_FIRST,
             last_key: Bytes::new(),
             epoch: EPOCH_FIRST,
+            filter,
         })
     }
 
@@ -108,6 +113,7 @@ impl Import {
         check_record(&self.last_key, newest, &record)
             .map_err(|what| StateError::Snapshot(what.into()))?;
         self.hash.add_record(&record);
+        self.filter.add(&record.key);
         self.count += 1;
         let SnapshotRecord { key, revision, value } = record;
         let record = Record { revision, value };
@@ -139,6 +145,7 @@ impl Import {
 
         let mut memory = self.shared.write();
         memory.replace(self.generation, position, Undo::new(self.shared.config.undo_bytes_max));
+        memory.filter = Some(Arc::clone(&self.filter));
         memory.unflushed = false;
         memory.checkpoints.clear();
         memory.remember_checkpoint();

@@ -7,13 +7,14 @@
 //! What was only intended is taken back twice, the second time much later: a node that stood still in
 //! the midst of it may have done it after all.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_barrier::{CommitOutcome, Transaction};
 use conclave_mount::Engine;
 use conclave_ports::Elapsed;
+use futures::channel::mpsc;
+use futures::future::try_join;
 use futures::{StreamExt, stream};
 use prost::Message;
 
@@ -84,29 +85,49 @@ pub(super) async fn take_back(
         (name, ask(core, tx, mount, name, now_ms).await)
     });
     let asks: Vec<_> = asks.collect();
-    // What is back at the same moment goes in one entry; nobody waits for an engine that is slow.
-    let mut asked =
-        pin!(stream::iter(asks).buffer_unordered(TOGETHER_MAX).ready_chunks(outbox::PIECE_NAMES));
-    let mut failures = Vec::new();
-    while let Some(answers) = asked.next().await {
-        let (mut back, mut failed) = (Vec::new(), Vec::new());
-        for (name, asked) in answers {
-            match asked? {
-                Asked::Gone => {}
-                Asked::Back => back.push(name),
-                Asked::Failed(error) => failed.push((name, error)),
-            }
+    let (tell, told) = mpsc::unbounded();
+    let asking = async move {
+        let mut answers = stream::iter(asks).buffer_unordered(TOGETHER_MAX);
+        while let Some(answer) = answers.next().await {
+            // Who is told is there until all is asked, or nothing can be written and this ends as well.
+            drop(tell.unbounded_send(answer));
         }
-        if !back.is_empty() || !failed.is_empty() {
-            update(&core.barrier, |tx, now_ms| {
-                back.iter().try_for_each(|name| conclude(tx, mount, name, now_ms))?;
-                failed.iter().try_for_each(|(name, error)| postpone(tx, mount, name, error, now_ms))
-            })
-            .await?;
+        Ok(())
+    };
+    let noting = async move {
+        let mut failures = Vec::new();
+        // What comes back while an entry is written goes into the next one together.
+        let mut told = told.ready_chunks(outbox::PIECE_NAMES);
+        while let Some(answers) = told.next().await {
+            failures.extend(note(core, mount, answers).await?);
         }
-        failures.extend(failed.into_iter().map(|(_, error)| error));
+        Ok(failures)
+    };
+    try_join(asking, noting).await.map(|((), failures)| failures)
+}
+
+/// Writes down what engines have answered; what those said that failed.
+async fn note(
+    core: &Core,
+    mount: &[u8; 16],
+    answers: Vec<(&String, Result<Asked, Error>)>,
+) -> Result<Vec<Error>, Error> {
+    let (mut back, mut failed) = (Vec::new(), Vec::new());
+    for (name, asked) in answers {
+        match asked? {
+            Asked::Gone => {}
+            Asked::Back => back.push(name),
+            Asked::Failed(error) => failed.push((name, error)),
+        }
     }
-    Ok(failures)
+    if !back.is_empty() || !failed.is_empty() {
+        update(&core.barrier, |tx, now_ms| {
+            back.iter().try_for_each(|name| conclude(tx, mount, name, now_ms))?;
+            failed.iter().try_for_each(|(name, error)| postpone(tx, mount, name, error, now_ms))
+        })
+        .await?;
+    }
+    Ok(failed.into_iter().map(|(_, error)| error).collect())
 }
 
 /// What came of asking about one lease.

@@ -183,8 +183,8 @@ const BYTES_MAX: u64 = 1 << 60;
 const RESERVE_BYTES_DEFAULT: u64 = 128 << 20;
 /// Room for a log segment, a snapshot and the state of a small cluster.
 const DATA_BYTES_MIN: u64 = 1 << 20;
-/// Some 50,000 secrets. What is not there the operating system often has at hand.
-const STATE_CACHE_MIB_DEFAULT: u64 = 32;
+/// Some 25,000 secrets. What is not there the operating system often has at hand.
+const STATE_CACHE_MIB_DEFAULT: u64 = 16;
 const STATE_CACHE_MIB_MAX: u64 = 1 << 20;
 /// 84 GiB a day.
 const SCRUB_MIB_PER_S_DEFAULT: u64 = 1;

@@ -179,7 +179,7 @@ fn pause_unless(stopping: &AtomicBool, pause: Duration) -> bool {
 
 const FLUSH_LOOK_INTERVAL: Duration = Duration::from_millis(15);
 /// After so many looks everything is moved, however little it is.
-const FLUSH_LOOKS_MAX: u32 = 16;
+const FLUSH_LOOKS_MAX: u32 = 40;
 /// What one step of the scrub reads at most, of the files or in records of 4 KiB.
 const SCRUB_STEP_BYTES: u64 = 512 << 10;
 const SCRUB_STEP_RECORDS: usize = 128;

@@ -48,6 +48,12 @@ pub trait StateEngine: Send + Sync + 'static {
     /// Where the engine cannot write; what it holds then is unknown.
     fn write(&self, writes: Writes) -> Result<(), EngineError>;
 
+    /// How much one batch is meant to write. More costs less for each pair, and whoever waits for the
+    /// batch waits longer.
+    fn batch_bytes(&self) -> usize {
+        BATCH_BYTES
+    }
+
     /// As [`StateEngine::write`] for many pairs of which nothing counts before metadata names it:
     /// in several batches.
     ///
@@ -58,7 +64,7 @@ pub trait StateEngine: Send + Sync + 'static {
         for (key, value) in writes {
             bytes += key.len() + value.as_ref().map_or(0, Vec::len);
             part.push((key, value));
-            if bytes >= PART_BYTES || part.len() >= PART_PAIRS {
+            if bytes >= self.batch_bytes() || part.len() >= self.batch_bytes() / PAIR_BYTES {
                 self.write(std::mem::take(&mut part))?;
                 bytes = 0;
             }
@@ -140,9 +146,10 @@ impl EngineKind {
     }
 }
 
-/// A part of many pairs, by bytes and by number.
-const PART_BYTES: usize = 128 << 10;
-const PART_PAIRS: usize = 256;
+/// Little enough for every engine.
+const BATCH_BYTES: usize = 128 << 10;
+/// What a pair counts for at least: a deletion takes few bytes, and time all the same.
+const PAIR_BYTES: usize = 512;
 
 /// What [`StateEngine::verify`] came to.
 #[derive(Debug, Clone, PartialEq, Eq)]

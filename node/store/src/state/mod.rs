@@ -148,7 +148,7 @@ impl State {
 
     /// Moves everything applied so far from the overlay to the engine; true where it should be called
     /// again at once. A batch costs the engine much however little is in it: it is meant to be called
-    /// a few times a second, and [`State::flush_batch`] as soon as [`State::has_batch`].
+    /// about twice a second, and [`State::flush_batch`] as soon as [`State::has_batch`].
     ///
     /// # Errors
     /// Where the engine cannot write; what waits is kept for another try.

@@ -31,14 +31,23 @@ pub(crate) struct Frozen {
 }
 
 /// All layers.
-#[derive(Default)]
 pub(crate) struct Overlay {
+    /// A batch is closed once its records take this much.
+    batch_bytes: usize,
     active: Layer,
     active_bytes: usize,
     frozen: VecDeque<Arc<Frozen>>,
 }
 
 impl Overlay {
+    pub(crate) fn new(batch_bytes: usize) -> Self {
+        Self { batch_bytes, active: Layer::new(), active_bytes: 0, frozen: VecDeque::new() }
+    }
+
+    pub(crate) fn batch_bytes(&self) -> usize {
+        self.batch_bytes
+    }
+
     /// The newest state of a record, where it waits here.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Option<Record>> {
         let frozen = || self.frozen.iter().rev().find_map(|frozen| frozen.layer.get(key));
@@ -51,6 +60,12 @@ impl Overlay {
         self.active_bytes += cost(&key, after.as_ref());
         if let Some(pending) = self.active.get_mut(&key) {
             self.active_bytes -= cost(&key, pending.record.as_ref());
+            if after.is_none() && pending.stored.is_none() {
+                // It came and went since the last batch: nobody below knows of it.
+                self.active_bytes -= cost(&key, None);
+                self.active.remove(&key);
+                return;
+            }
             pending.record = after;
             return;
         }
@@ -77,12 +92,12 @@ impl Overlay {
 
     /// Whether what waits fills a batch.
     pub(crate) fn has_batch(&self) -> bool {
-        self.bytes() >= BATCH_BYTES
+        self.bytes() >= self.batch_bytes
     }
 
     /// Whether the active layer is as long as a batch may be.
     pub(crate) fn is_batch(&self) -> bool {
-        self.active_bytes >= BATCH_BYTES
+        self.active_bytes >= self.batch_bytes
     }
 
     /// Makes the active layer the newest batch.
@@ -146,9 +161,6 @@ pub(crate) fn bounds<'a>(
     (std::ops::Bound::Included(from), std::ops::Bound::Excluded(to.max(from)))
 }
 
-/// A batch is closed once its records take this much: an applier that waits for one waits for some
-/// milliseconds, and the engine writes few segments for one.
-pub(crate) const BATCH_BYTES: usize = 128 << 10;
 /// What a record costs in memory beside its bytes: map node, two headers, reference counts.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 160;
 

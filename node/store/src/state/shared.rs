@@ -158,7 +158,7 @@ impl Shared {
             core_revision: position.index(),
             position,
             unflushed: false,
-            overlay: Overlay::default(),
+            overlay: Overlay::new(engine.batch_bytes()),
             filter: is_empty.then(|| Arc::new(KeyFilter::with_room(0))),
             next_filter: None,
             undo: Undo::new(config.undo_bytes_max),
@@ -449,7 +449,7 @@ impl Memory {
         self.generation = generation;
         self.core_revision = position.index();
         self.position = position;
-        self.overlay = Overlay::default();
+        self.overlay = Overlay::new(self.overlay.batch_bytes());
         (self.filter, self.next_filter) = (None, None);
         self.undo = undo;
         self.garbage = true;

@@ -103,6 +103,10 @@ impl StateEngine for RecentEngine {
         written
     }
 
+    fn batch_bytes(&self) -> usize {
+        self.engine.batch_bytes()
+    }
+
     fn flush(&self) -> Result<(), EngineError> {
         self.engine.flush()
     }

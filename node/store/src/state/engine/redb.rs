@@ -124,6 +124,10 @@ impl StateEngine for RedbEngine {
         self.show_newest()
     }
 
+    fn batch_bytes(&self) -> usize {
+        BATCH_BYTES
+    }
+
     fn flush(&self) -> Result<(), EngineError> {
         Ok(())
     }
@@ -182,5 +186,7 @@ fn failure(error: impl std::fmt::Display) -> EngineError {
 
 const PAIRS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("pairs");
 pub(super) const FILE: &str = "pairs.redb";
+/// Neighbours share the copy of a page, and what is written often goes down once.
+const BATCH_BYTES: usize = 1 << 20;
 const LOCK_TRIES_MAX: u32 = 100;
 const LOCK_PAUSE: Duration = Duration::from_millis(20);

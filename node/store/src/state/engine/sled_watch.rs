@@ -4,9 +4,9 @@
 //! while it waits for the file to be cut, a job of sled's pool of seven threads; where all of them
 //! are at that lock, for segments that were filled before, none is left for the cut. The pool does
 //! not grow (it counts its idle threads below zero, which is more than enough). So no more than a
-//! few segments are ever written at once ([`BATCH_BYTES`](super::super::overlay::BATCH_BYTES)
-//! and a flush after each batch see to it), and for what is left there is this watch: the next start
-//! opens or rebuilds the state.
+//! few segments are ever written at once ([`BATCH_BYTES`](super::BATCH_BYTES) and a flush after each
+//! batch see to it), and for what is left there is this watch: the next start opens or rebuilds the
+//! state.
 
 use std::io;
 use std::sync::Arc;

@@ -320,7 +320,7 @@ fn nothing_of_a_restore_is_deleted_while_metadata_on_its_way_names_it() {
     run(&state, &begin(1, &header));
     run(&state, &chunk(1, &chunks[0]));
     // Fills a batch, which the next entry closes: the restore is under way at its end.
-    let long = vec![0_u8; crate::state::overlay::BATCH_BYTES];
+    let long = vec![0_u8; MemoryEngine::new().batch_bytes()];
     run(&state, &writes(vec![put("long", long)]));
     run(&state, &abort(1));
     state.flush_batch().unwrap();

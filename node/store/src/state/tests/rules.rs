@@ -115,7 +115,7 @@ fn what_waits_is_moved_at_once_only_where_it_fills_a_batch() {
     let state = fresh();
     run(&state, &writes(vec![put("d/short", "v")]));
     assert!(!state.has_batch(), "a few bytes wait for more");
-    let long = vec![0_u8; crate::state::overlay::BATCH_BYTES];
+    let long = vec![0_u8; MemoryEngine::new().batch_bytes()];
     run(&state, &writes(vec![put("d/long", long)]));
     assert!(state.has_batch());
     assert!(!state.flush().unwrap());
@@ -125,7 +125,7 @@ fn what_waits_is_moved_at_once_only_where_it_fills_a_batch() {
 #[test]
 fn what_was_applied_after_a_batch_waits_for_more() {
     let state = fresh();
-    let long = vec![0_u8; crate::state::overlay::BATCH_BYTES];
+    let long = vec![0_u8; MemoryEngine::new().batch_bytes()];
     run(&state, &writes(vec![put("d/long", long)]));
     run(&state, &writes(vec![put("d/short", "v")]));
     assert!(!state.flush_batch().unwrap());

@@ -4,7 +4,9 @@
 //! under one seed. The real implementations live in `conclave-server`, the simulated ones in
 //! `conclave-sim`; nothing else reads a clock or a random source or starts a task.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -67,15 +69,33 @@ impl Ports {
     ///
     /// # Errors
     /// [`Elapsed`] where the limit came first; the future is dropped then.
-    pub async fn within<T>(
-        &self,
+    pub fn within<F: Future>(&self, limit: Duration, future: F) -> Within<'_, F> {
+        Within { future, clock: &*self.clock, limit, timer: None }
+    }
+}
+
+pin_project_lite::pin_project! {
+    /// The future of [`Ports::within`]. An `async fn` would hold `F` twice, and every request passes several.
+    #[must_use = "futures do nothing unless they are awaited"]
+    pub struct Within<'a, F> {
+        #[pin]
+        future: F,
+        clock: &'a dyn Clock,
         limit: Duration,
-        future: impl Future<Output = T>,
-    ) -> Result<T, Elapsed> {
-        let future = std::pin::pin!(future);
-        match futures::future::select(future, self.clock.sleep(limit)).await {
-            futures::future::Either::Left((value, _)) => Ok(value),
-            futures::future::Either::Right(_) => Err(Elapsed),
+        // What is ready at once needs none.
+        timer: Option<BoxFuture<'static, ()>>,
+    }
+}
+
+impl<F: Future> Future for Within<'_, F> {
+    type Output = Result<F::Output, Elapsed>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.project();
+        if let Poll::Ready(value) = this.future.poll(context) {
+            return Poll::Ready(Ok(value));
         }
+        let timer = this.timer.get_or_insert_with(|| this.clock.sleep(*this.limit));
+        timer.as_mut().poll(context).map(|()| Err(Elapsed))
     }
 }

@@ -1,6 +1,6 @@
 //! Where a client request runs: here, or on the leader.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl Node {
     async fn dispatch_here(&self, phase: Phase, request: Request) -> Result<Response, Error> {
         let (running, core) = phase.serving()?;
         let began = self.ports.clock.monotonic();
-        let answer = self.while_unsealed(core, core.handle(&request)).await;
+        let answer = self.while_unsealed(core, pin!(core.handle(&request))).await;
         match answer.unwrap_or_else(|| Err(sealed())) {
             Err(error) if read_elsewhere(core, &request, &error) => {
                 let spent = self.ports.clock.monotonic().saturating_sub(began);
@@ -49,7 +49,7 @@ impl Node {
     pub(super) async fn while_unsealed<T>(
         &self,
         core: &Arc<Core>,
-        work: impl Future<Output = T>,
+        work: Pin<&mut impl Future<Output = T>>,
     ) -> Option<T> {
         let serves = || matches!(self.phase(), Phase::Unsealed(_, now) if Arc::ptr_eq(&now, core));
         let dropped = async {
@@ -57,7 +57,7 @@ impl Node {
             let _ = self.phases.subscribe().wait_for(|_| !serves()).await;
             self.ports.clock.sleep(SEAL_GRACE).await;
         };
-        match select(pin!(work), pin!(dropped)).await {
+        match select(work, pin!(dropped)).await {
             Either::Left((answer, _)) => Some(answer),
             Either::Right(_) => None,
         }
@@ -77,7 +77,7 @@ impl Node {
         request.time_limit = request.time_limit.checked_sub(spent + LEADER_POLL)?;
         metrics::counter!("conclave_reads_handed_on_total").increment(1);
         let handed_on = self.forward(running, core, &leader, &request);
-        let answer = self.while_unsealed(core, handed_on).await?;
+        let answer = self.while_unsealed(core, pin!(handed_on)).await?;
         let helps =
             |error: &Error| !matches!(error.code, ErrorCode::NoLeader | ErrorCode::OutcomeUnknown);
         answer.as_ref().err().is_none_or(helps).then_some(answer)
@@ -99,11 +99,11 @@ impl Node {
                     return core.handle(&request).await;
                 }
                 match leader_of(running) {
-                    Some(target) => self.forward(running, core, &target, &request).await,
+                    Some(target) => Box::pin(self.forward(running, core, &target, &request)).await,
                     None => Err(no_leader()),
                 }
             };
-            let attempt = self.while_unsealed(core, serve).await;
+            let attempt = self.while_unsealed(core, pin!(serve)).await;
             let attempt = attempt.unwrap_or_else(|| Err(outcome_unknown()));
             let deadline = attempt.as_ref().err().and_then(waits_until);
             let now = self.ports.clock.monotonic();

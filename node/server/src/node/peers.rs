@@ -1,6 +1,7 @@
 //! What other nodes may ask of this one, beyond consensus: forwarding, joining, peer unseal.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
@@ -176,7 +177,7 @@ impl Node {
         let served = match request {
             Ok(Forwarded::Request(mut request)) => {
                 request.forwarded_from = member_name(running, route.from);
-                let answer = self.while_unsealed(core, core.handle(&request)).await;
+                let answer = self.while_unsealed(core, pin!(core.handle(&request))).await;
                 answer.unwrap_or_else(|| Err(outcome_unknown()))
             }
             Ok(Forwarded::AuditHeads(heads)) => {

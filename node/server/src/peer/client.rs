@@ -17,14 +17,14 @@ use conclave_proto::v1::restore_part::Part as RestorePart;
 use conclave_raft::{PeerError, PeerTransport, SnapshotParts, Target};
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt as _, Stream, StreamExt as _};
+use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use tonic::transport::Channel;
-use tonic::{Response, Status, Streaming};
+use tonic::{Code, Response, Status, Streaming};
 
 use super::MESSAGE_BYTES_MAX;
 use super::connect::lazy_channel;
 use super::failure::{Failure, ForwardError};
-use super::heartbeats::{Heartbeats, ReplyStream};
+use super::line::{Line, ReplyStream};
 use crate::tls::{Expect, NodeIdentity, SpkiPin};
 
 /// [`PeerTransport`] over tonic, and the two calls to peers that are not Raft's.
@@ -38,17 +38,18 @@ pub struct TonicTransport {
 struct Peer {
     address: String,
     pin: SpkiPin,
-    channels: Channels,
+    channels: Arc<Channels>,
 }
 
-#[derive(Clone)]
 struct Channels {
     replication: Channel,
     control: Channel,
     snapshot: Channel,
     forward: Channel,
     /// On the control connection.
-    heartbeats: Arc<Heartbeats>,
+    heartbeats: Line<v1::AppendRequest, v1::AppendReply>,
+    /// There, too.
+    read_points: Line<v1::ReadIndexRequest, v1::ReadIndexReply>,
 }
 
 impl TonicTransport {
@@ -163,7 +164,7 @@ impl TonicTransport {
     }
 
     /// `None` where the membership has no key for it.
-    fn channels(&self, target: &Target) -> Option<Channels> {
+    fn channels(&self, target: &Target) -> Option<Arc<Channels>> {
         let pin = SpkiPin::from_bytes(&target.member.spki_pin)?;
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(peer) = peers.get(&target.node_id)
@@ -173,33 +174,48 @@ impl TonicTransport {
             return Some(peer.channels.clone());
         }
         let address = target.member.cluster_addr.clone();
-        let channels = Channels::open(&self.identity, &address, pin, target.node_id, &self.ports);
+        let channels = Arc::new(Channels::open(&self.identity, &address, pin));
         peers.insert(target.node_id, Peer { address, pin, channels: channels.clone() });
         Some(channels)
     }
 }
 
 impl Channels {
-    fn open(
-        identity: &Arc<NodeIdentity>,
-        address: &str,
-        pin: SpkiPin,
-        node_id: u64,
-        ports: &Ports,
-    ) -> Self {
+    fn open(identity: &Arc<NodeIdentity>, address: &str, pin: SpkiPin) -> Self {
         let channel = || lazy_channel(identity, address, Expect::Pin(pin));
-        let (control, ports) = (channel(), ports.clone());
-        let on_control = control.clone();
-        let heartbeats = Heartbeats::new(move |requests| {
-            open_append(node_id, on_control.clone(), requests, ports.clone()).boxed()
-        });
         Self {
             replication: channel(),
-            control,
+            control: channel(),
             snapshot: channel(),
             forward: channel(),
-            heartbeats: Arc::new(heartbeats),
+            heartbeats: Line::default(),
+            read_points: Line::default(),
         }
+    }
+
+    async fn read_index(
+        &self,
+        node_id: u64,
+        request: v1::ReadIndexRequest,
+    ) -> Result<v1::ReadIndexReply, PeerError> {
+        let failed = move |status| Failure::Status(status).into_peer_error(node_id);
+        let open = |requests| {
+            let mut client = client(self.control.clone());
+            async move {
+                match client.read_indexes(requests).await {
+                    Ok(replies) => Ok(replies.into_inner().map_err(failed).boxed()),
+                    // A peer of an earlier version takes a call for each.
+                    Err(status) if status.code() == Code::Unimplemented => {
+                        let reply = client.read_index(request).await.map_err(failed)?;
+                        Ok(stream::iter([Ok(reply.into_inner())]).boxed())
+                    }
+                    Err(status) => Err(failed(status)),
+                }
+            }
+            .boxed()
+        };
+        let reply = self.read_points.ask(request, open).await?;
+        reply.ok_or_else(|| failed(Status::aborted("the stream ended without an answer")))
     }
 }
 
@@ -242,18 +258,21 @@ impl PeerTransport for TonicTransport {
         &self,
         target: &Target,
         mut requests: BoxStream<'static, v1::AppendRequest>,
-    ) -> BoxFuture<'static, Result<ReplyStream, PeerError>> {
+    ) -> BoxFuture<'static, Result<ReplyStream<v1::AppendReply>, PeerError>> {
         let Some(channels) = self.channels(target) else {
             let error = Failure::NoPin.into_peer_error(target.node_id);
             return std::future::ready(Err(error)).boxed();
         };
+        let (node_id, ports) = (target.node_id, self.ports.clone());
         if requests.size_hint().1.is_none_or(|most| most > 1) {
-            let ports = self.ports.clone();
-            return open_append(target.node_id, channels.replication, requests, ports).boxed();
+            return open_append(node_id, channels.replication.clone(), requests, ports).boxed();
         }
         async move {
+            let open = |sent| {
+                open_append(node_id, channels.control.clone(), Box::pin(sent), ports).boxed()
+            };
             let reply = match requests.next().await {
-                Some(request) => channels.heartbeats.ask(request).await?,
+                Some(request) => channels.heartbeats.ask(request, open).await?,
                 None => None,
             };
             Ok(stream::iter(reply.map(Ok)).boxed())
@@ -305,12 +324,14 @@ impl PeerTransport for TonicTransport {
         target: &Target,
         request: v1::ReadIndexRequest,
     ) -> BoxFuture<'static, Result<v1::ReadIndexReply, PeerError>> {
-        self.ask(
-            target,
-            CONTROL_LIMIT,
-            |channels| &channels.control,
-            move |mut client| async move { client.read_index(request).await },
-        )
+        let (node_id, channels, ports) =
+            (target.node_id, self.channels(target), self.ports.clone());
+        async move {
+            let channels = channels.ok_or_else(|| Failure::NoPin.into_peer_error(node_id))?;
+            let answer = ports.within(CONTROL_LIMIT, channels.read_index(node_id, request)).await;
+            answer.map_err(|_| Failure::Overdue.into_peer_error(node_id))?
+        }
+        .boxed()
     }
 
     fn status(
@@ -338,7 +359,7 @@ async fn open_append(
     channel: Channel,
     requests: BoxStream<'static, v1::AppendRequest>,
     ports: Ports,
-) -> Result<ReplyStream, PeerError> {
+) -> Result<ReplyStream<v1::AppendReply>, PeerError> {
     let sent = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&sent);
     let counted = requests

@@ -8,13 +8,14 @@ use conclave_proto::v1::peer_server::Peer;
 use conclave_proto::v1::restore_part::Part as RestorePart;
 use conclave_proto::v1::snapshot_part::Part;
 use conclave_raft::{PeerError, Raft};
-use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::PeerHandler;
 use super::access::{Access, Caller, Kind};
 
+#[derive(Clone)]
 pub(super) struct PeerService {
     pub(super) access: Arc<Access>,
     pub(super) handler: Arc<dyn PeerHandler>,
@@ -32,6 +33,15 @@ impl PeerService {
 
     fn check<T>(&self, request: &Request<T>, from: u64, kind: Kind) -> Result<(), Status> {
         self.access.check(&caller_of(request)?, from, kind)
+    }
+
+    async fn read_point(
+        self,
+        caller: Caller,
+        request: v1::ReadIndexRequest,
+    ) -> Result<v1::ReadIndexReply, Status> {
+        self.access.check(&caller, request.from, Kind::Raft)?;
+        self.raft()?.on_read_index(request).await.map_err(status_of)
     }
 }
 
@@ -144,9 +154,19 @@ impl Peer for PeerService {
         &self,
         request: Request<v1::ReadIndexRequest>,
     ) -> Result<Response<v1::ReadIndexReply>, Status> {
-        self.check(&request, request.get_ref().from, Kind::Raft)?;
-        let reply = self.raft()?.on_read_index(request.into_inner()).await;
-        reply.map(Response::new).map_err(status_of)
+        let caller = caller_of(&request)?;
+        self.clone().read_point(caller, request.into_inner()).await.map(Response::new)
+    }
+
+    type ReadIndexesStream = BoxStream<'static, Result<v1::ReadIndexReply, Status>>;
+
+    async fn read_indexes(
+        &self,
+        request: Request<Streaming<v1::ReadIndexRequest>>,
+    ) -> Result<Response<Self::ReadIndexesStream>, Status> {
+        let (service, caller) = (self.clone(), caller_of(&request)?);
+        let answer = move |request| service.clone().read_point(caller.clone(), request);
+        Ok(Response::new(request.into_inner().and_then(answer).boxed()))
     }
 
     async fn status(

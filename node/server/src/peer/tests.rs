@@ -453,6 +453,16 @@ async fn heartbeats_share_a_stream_until_one_is_given_up() {
 }
 
 #[tokio::test]
+async fn a_stream_that_stands_gives_no_read_point_in_the_name_of_another() {
+    let server = serve(host()).await;
+    let (transport, target) = (server.member(2), server.target());
+    let ask = |from| transport.read_index(&target, v1::ReadIndexRequest { from, term: 1 });
+    ask(2).await.expect("answered");
+    assert!(refusal(ask(3).await).contains("the member it claims"));
+    ask(2).await.expect("answered on another stream");
+}
+
+#[tokio::test]
 async fn a_snapshot_arrives_whole() {
     let server = serve(host()).await;
     let (transport, target) = (server.member(2), server.target());

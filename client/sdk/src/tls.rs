@@ -103,8 +103,8 @@ impl tower_service::Service<http::Uri> for Connector {
             let tcp = TcpStream::connect((host.as_str(), port)).await?;
             tcp.set_nodelay(true)?;
             let stream = match tls {
-                Some((tls, name)) => Stream::Tls(Box::new(tls.connect(name, tcp).await?)),
-                None if tcp.peer_addr()?.ip().is_loopback() => Stream::Plain(tcp),
+                Some((tls, name)) => Stream::new(tls.connect(name, tcp).await?),
+                None if tcp.peer_addr()?.ip().is_loopback() => Stream::new(tcp),
                 None => return Err(std::io::Error::other(NOT_THIS_MACHINE)),
             };
             Ok(TokioIo::new(stream))

@@ -175,7 +175,8 @@ impl Inner {
                 .map(Either::Right);
         }
         let is_bare = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
-        let answer = AssertUnwindSafe(self.http.serve(request, peer)).catch_unwind().await;
+        let answer =
+            AssertUnwindSafe(Box::pin(self.http.serve(request, peer))).catch_unwind().await;
         let answer = answer.unwrap_or_else(|_| {
             self.http.refuse(Refusal::internal("an HTTP handler panicked"), peer)
         });

@@ -1,6 +1,6 @@
 //! A connection's bytes, watched on their way to hyper for what hyper forgives or cannot know:
 //! heads that two readers could frame differently, heads that trickle in, and peers that still send
-//! when the last answer is out.
+//! when the last answer is out. Answers of HTTP/2 that are ready at the same moment leave it together.
 
 use std::io;
 use std::pin::Pin;
@@ -34,6 +34,11 @@ impl Signals {
         self.expects_head.store(true, Ordering::Release);
     }
 
+    /// The wire holds these, the connection's service, and every request until it is answered.
+    fn is_any_under_way(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) > 2
+    }
+
     /// Whether the request at hand must be refused and its connection closed.
     pub(crate) fn is_ambiguous(&self) -> bool {
         self.ambiguous.load(Ordering::Acquire)
@@ -52,6 +57,9 @@ pub(crate) struct Wire<I> {
     head_limit: Option<BoxFuture<'static, ()>>,
     scratch: Box<[u8]>,
     linger: Option<Linger>,
+    is_http_2: bool,
+    /// Whether others have had their turn since the last write.
+    has_yielded: bool,
 }
 
 /// After the last answer the peer may still be sending, and a socket that is closed with unread
@@ -65,7 +73,18 @@ impl<I> Wire<I> {
     pub(crate) fn new(inner: I, signals: Arc<Signals>, ports: Ports, head_time: Duration) -> Self {
         let scratch = vec![0; SCRATCH_BYTES].into_boxed_slice();
         let head = Vec::new();
-        Self { inner, signals, ports, head_time, head, head_limit: None, scratch, linger: None }
+        Self {
+            inner,
+            signals,
+            ports,
+            head_time,
+            head,
+            head_limit: None,
+            scratch,
+            linger: None,
+            is_http_2: false,
+            has_yielded: false,
+        }
     }
 
     /// Looks at bytes that belong to a head.
@@ -85,7 +104,7 @@ impl<I> Wire<I> {
         }
         if end.is_some() || is_over {
             self.signals.expects_head.store(false, Ordering::Release);
-            self.head = Vec::new();
+            self.is_http_2 = std::mem::take(&mut self.head).starts_with(b"PRI * HTTP/2.0");
             self.head_limit = None;
         } else if self.head_limit.is_none() {
             self.head_limit = Some(self.ports.clock.sleep(self.head_time));
@@ -134,7 +153,17 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.inner).poll_write(context, bytes)
+        // A write costs more than an answer does, so streams that are about to answer go first.
+        if self.is_http_2
+            && self.signals.is_any_under_way()
+            && !std::mem::replace(&mut self.has_yielded, true)
+        {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let written = ready!(Pin::new(&mut self.inner).poll_write(context, bytes));
+        self.has_yielded = false;
+        Poll::Ready(written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -164,8 +193,9 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
         Poll::Ready(Ok(()))
     }
 
+    /// HTTP/2 would give every answer above 256 bytes a write of its own, to spare a copy.
     fn is_write_vectored(&self) -> bool {
-        self.inner.is_write_vectored()
+        !self.is_http_2 && self.inner.is_write_vectored()
     }
 
     fn poll_write_vectored(

@@ -52,15 +52,15 @@ impl Spellings {
         if let Some(known) = self.at(place).as_ref().filter(|known| known.is_of(key, names)) {
             return Ok(Arc::clone(&known.segments));
         }
-        let (mut segments, rest) = match names {
-            // Few words begin nearly every path: `names`, `tokens`, `objects`.
-            [_, rest @ ..] if !rest.is_empty() => (self.of(key, &names[..1])?.to_vec(), rest),
-            _ => (key.root().to_vec(), names),
+        let segments: SealedPath = match names.split_last() {
+            None => key.root().into(),
+            // A name that is new stands as a rule in a directory that is not.
+            Some((name, directory)) => {
+                let directory = self.of(key, directory)?;
+                let sealed = key.seal(&directory[key.root().len()..], name)?;
+                directory.iter().cloned().chain([sealed]).collect()
+            }
         };
-        for name in rest {
-            segments.push(key.seal(&segments[key.root().len()..], name)?);
-        }
-        let segments: SealedPath = segments.into();
         if segments.iter().map(Bytes::len).sum::<usize>() <= PATH_BYTES_MAX {
             let (key, names) = (Arc::downgrade(key), names.to_vec());
             *self.at(place) = Some(Spelling { key, names, segments: Arc::clone(&segments) });
@@ -149,6 +149,9 @@ mod tests {
         }
         known.forget_namespace(NamespaceId([1; 16]));
         let namespace = |place| known.at(place).as_ref().map(|spelling| spelling.segments[0][0]);
-        assert!((0..PLACES).filter_map(namespace).eq([2_u8, 2]), "the path and its first word");
+        assert!(
+            (0..PLACES).filter_map(namespace).eq([2_u8; 3]),
+            "the path and its two directories"
+        );
     }
 }

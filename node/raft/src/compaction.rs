@@ -19,6 +19,10 @@ const SMALL_SNAPSHOT_BYTES: u64 = 4 * 1024 * 1024;
 /// A larger one waits until the log has grown by as much as it has itself, and by this at least: what
 /// snapshots cost a write is bounded then, whatever the size of the state.
 const LOG_BYTES_MIN: u64 = 64 * 1024 * 1024;
+/// As far as a log of [`LOG_BYTES_CHEAP`] allows, it waits for so many times as much: the expansion factor of
+/// D. Ongaro, *Consensus: Bridging Theory and Practice*, §5.1.2.
+const EXPANSION_FACTOR: u64 = 4;
+const LOG_BYTES_CHEAP: u64 = 256 * 1024 * 1024;
 /// The log may hold this many times the configured entries since the last snapshot, where they are
 /// small beside a large one. More would make it long to rebuild the state.
 const ENTRIES_FACTOR_MAX: u64 = 16;
@@ -135,7 +139,8 @@ impl Pace {
         if self.last_bytes <= SMALL_SNAPSHOT_BYTES {
             return entries >= self.every;
         }
-        let as_much = self.last_bytes.max(LOG_BYTES_MIN);
+        let expanded = self.last_bytes.saturating_mul(EXPANSION_FACTOR);
+        let as_much = expanded.clamp(LOG_BYTES_MIN, LOG_BYTES_CHEAP).max(self.last_bytes);
         let (log_bytes_min, factor) = match urgency {
             Urgency::Full => (self.last_bytes / 2, 1),
             Urgency::Usual => (as_much, 1),
@@ -154,7 +159,7 @@ mod tests {
     use super::*;
 
     /// A snapshot that is weighed by its own bytes, and how many entries it stands for.
-    const LARGE_BYTES: u64 = 2 * LOG_BYTES_MIN;
+    const LARGE_BYTES: u64 = 2 * LOG_BYTES_CHEAP;
     const LARGE_ENTRIES: u64 = LARGE_BYTES / BYTES_PER_ENTRY;
 
     /// After a snapshot of the first hundred entries.
@@ -192,6 +197,15 @@ mod tests {
         assert!(pace.is_due(200, LOG_BYTES_MIN, Usual));
         assert!(!pace.is_due(200, bytes / 2 - 1, Full));
         assert!(pace.is_due(200, bytes / 2, Full));
+    }
+
+    #[test]
+    fn the_log_grows_to_four_snapshots_where_that_is_little() {
+        for (snapshot_mib, log_mib) in [(32, 128), (128, 256)] {
+            let pace = after(snapshot_mib << 20);
+            assert!(!pace.is_due(200, (log_mib << 20) - 1, Usual));
+            assert!(pace.is_due(200, log_mib << 20, Usual));
+        }
     }
 
     #[test]

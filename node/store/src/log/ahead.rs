@@ -16,7 +16,9 @@ use crate::disk::{Disk, File, Open};
 pub(super) const NEXT_PATH: &str = "log/next";
 /// Jobs that wait for the second thread; the writer waits where there are more.
 const JOBS_MAX: usize = 16;
-const ZEROS_BYTES: usize = 256 << 10;
+const ZEROS_BYTES: usize = 32 << 10;
+/// Zeros between two syncs: the writer's own sync waits behind as many.
+const SYNC_BYTES: u64 = 2 << 20;
 
 /// Prepares segments and removes old ones.
 pub(super) struct Ahead {
@@ -139,6 +141,9 @@ fn zeroed(disk: &dyn Disk, bytes: u64) -> io::Result<Arc<dyn File>> {
         let piece = (bytes - at).min(ZEROS_BYTES as u64);
         file.write_at(at, &zeros[..usize::try_from(piece).expect("at most the piece")])?;
         at += piece;
+        if at < bytes && at.is_multiple_of(SYNC_BYTES) {
+            file.sync()?;
+        }
     }
     file.sync()?;
     Ok(file)

@@ -14,7 +14,7 @@ use crate::v1::{SnapshotChunk, SnapshotHeader};
 pub(super) const SUFFIX: &str = ".tmp";
 /// So much is written between two syncs. All of a large snapshot at once would keep the disk from
 /// everybody else, the log's writer first, and fill the memory that the kernel gives to pages.
-const SYNC_BYTES: u64 = 8 << 20;
+const SYNC_BYTES: u64 = 4 << 20;
 
 /// A file under a temporary name. It is removed where it is dropped unfinished.
 pub(super) struct Draft {

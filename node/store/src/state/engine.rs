@@ -66,10 +66,23 @@ pub trait StateEngine: Send + Sync + 'static {
             part.push((key, value));
             if bytes >= self.batch_bytes() || part.len() >= self.batch_bytes() / PAIR_BYTES {
                 self.write(std::mem::take(&mut part))?;
+                self.pace()?;
                 bytes = 0;
             }
         }
-        if part.is_empty() { Ok(()) } else { self.write(part) }
+        if !part.is_empty() {
+            self.write(part)?;
+        }
+        self.pace()
+    }
+
+    /// Lets the disk catch up where it is far behind: the log has to get through to it, too. Promises
+    /// nothing of what is there after a power cut.
+    ///
+    /// # Errors
+    /// Where the engine cannot write.
+    fn pace(&self) -> Result<(), EngineError> {
+        Ok(())
     }
 
     /// Asks for what was written to reach the disk.

@@ -1,25 +1,31 @@
 //! A file that notices when its pages are no longer what was written.
 //!
-//! redb compares its own checksums when it opens a file, not each time it reads. So here the checksum of every page is remembered, in four bytes, from when it was written or first read,
-//! and compared whenever it is read again; and now and then all of them are read from the disk, whatever
-//! the engine keeps in memory.
+//! redb compares its own checksums when it opens a file, not each time it reads. So here the checksum of
+//! every page is remembered, in four bytes, from when it was written or first read, and compared whenever
+//! it is read again; and now and then all of them are read from the disk, whatever the
+//! engine keeps in memory.
 
 use std::fs::File;
 use std::io;
 use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 use rustix::fs::{Advice, fadvise};
 
 use super::Verified;
 
 /// Its invariant: nobody reads a page that differs from what was written since the file was opened.
+/// **The engine reads no page while it writes it**, so a write that waits for the disk holds up no reader.
 #[derive(Debug)]
 pub(super) struct PageFile {
     file: File,
-    /// Locked while a page changes. 0 where a page is not known yet.
+    /// Held by who writes, and by [`PageFile::verify`], which reads any page.
+    turn: Mutex<()>,
+    /// Bytes written since the last sync.
+    unsynced: AtomicU64,
+    /// 0 where a page is not known yet.
     checksums: RwLock<Vec<AtomicU32>>,
     /// Set by the first page that is not what was written.
     damaged: AtomicBool,
@@ -29,14 +35,16 @@ pub(super) struct PageFile {
 
 impl PageFile {
     pub(super) fn new(file: File) -> io::Result<Self> {
-        let mut checksums = Vec::new();
-        resize(&mut checksums, file.metadata()?.len());
-        Ok(Self {
+        let pages = Self {
             file,
-            checksums: RwLock::new(checksums),
+            turn: Mutex::default(),
+            unsynced: AtomicU64::new(0),
+            checksums: RwLock::default(),
             damaged: AtomicBool::new(false),
             next: AtomicU64::new(0),
-        })
+        };
+        pages.resize(pages.len()?);
+        Ok(pages)
     }
 
     pub(super) fn len(&self) -> io::Result<u64> {
@@ -49,34 +57,44 @@ impl PageFile {
     }
 
     pub(super) fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut checksums = self.changing();
+        let _turn = self.turn();
         self.file.set_len(len)?;
-        resize(&mut checksums, len);
+        self.resize(len);
         Ok(())
     }
 
     pub(super) fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let checksums = self.unchanged();
         self.file.read_exact_at(out, offset)?;
-        match self.compare(&checksums, offset, out) {
+        match self.compare(offset, out) {
             None => Ok(()),
             Some(damage) => Err(io::Error::other(damage)),
         }
     }
 
     pub(super) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut checksums = self.changing();
+        let _turn = self.turn();
         let end = offset + data.len() as u64;
-        if checksums.len() as u64 * PAGE_BYTES < end {
-            resize(&mut checksums, end);
+        if self.checksums().len() as u64 * PAGE_BYTES < end {
+            self.resize(end);
         }
+        let checksums = self.checksums();
         let touched = (offset / PAGE_BYTES) as usize..end.div_ceil(PAGE_BYTES) as usize;
-        checksums[touched].iter_mut().for_each(|checksum| *checksum.get_mut() = 0);
+        checksums[touched].iter().for_each(|checksum| checksum.store(0, Ordering::Relaxed));
         self.file.write_all_at(data, offset)?;
         for (page, bytes) in whole_pages(offset, data) {
-            *checksums[page].get_mut() = crc32fast::hash(bytes);
+            checksums[page].store(crc32fast::hash(bytes), Ordering::Relaxed);
         }
+        self.unsynced.fetch_add(data.len() as u64, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Waits for the disk where more than `bytes_max` were written since it last did.
+    pub(super) fn sync_above(&self, bytes_max: u64) -> io::Result<()> {
+        if self.unsynced.load(Ordering::Relaxed) <= bytes_max {
+            return Ok(());
+        }
+        self.unsynced.store(0, Ordering::Relaxed);
+        self.file.sync_data()
     }
 
     /// Reads the next pages from the disk, about `bytes_max`, and compares them.
@@ -84,13 +102,13 @@ impl PageFile {
         let mut buffer = vec![0; STRETCH_BYTES];
         for _ in 0..(bytes_max / STRETCH_BYTES).max(1) {
             let offset = self.next.load(Ordering::Relaxed);
-            let checksums = self.unchanged();
+            let _turn = self.turn();
             let got = read_from_disk(&self.file, offset, &mut buffer)?;
             if got == 0 {
                 self.next.store(0, Ordering::Relaxed);
                 return Ok(Verified::Whole);
             }
-            if let Some(damage) = self.compare(&checksums, offset, &buffer[..got]) {
+            if let Some(damage) = self.compare(offset, &buffer[..got]) {
                 return Ok(Verified::Damaged(damage));
             }
             self.next.store(offset + STRETCH_BYTES as u64, Ordering::Relaxed);
@@ -103,7 +121,8 @@ impl PageFile {
     }
 
     /// What is wrong with the pages in `bytes`. Those that are new are remembered.
-    fn compare(&self, checksums: &[AtomicU32], offset: u64, bytes: &[u8]) -> Option<String> {
+    fn compare(&self, offset: u64, bytes: &[u8]) -> Option<String> {
+        let checksums = self.checksums();
         for (page, bytes) in whole_pages(offset, bytes) {
             let (Some(known), found) = (checksums.get(page), crc32fast::hash(bytes)) else { break };
             let before = known.compare_exchange(0, found, Ordering::Relaxed, Ordering::Relaxed);
@@ -115,12 +134,17 @@ impl PageFile {
         None
     }
 
-    fn unchanged(&self) -> RwLockReadGuard<'_, Vec<AtomicU32>> {
-        self.checksums.read().expect("nothing panics while a page changes")
+    fn turn(&self) -> MutexGuard<'_, ()> {
+        self.turn.lock().expect("nothing panics while a page changes")
     }
 
-    fn changing(&self) -> RwLockWriteGuard<'_, Vec<AtomicU32>> {
-        self.checksums.write().expect("nothing panics while a page changes")
+    fn checksums(&self) -> RwLockReadGuard<'_, Vec<AtomicU32>> {
+        self.checksums.read().expect("nothing panics while they become more or fewer")
+    }
+
+    fn resize(&self, file_bytes: u64) {
+        let mut checksums = self.checksums.write().expect("nothing panics in here");
+        checksums.resize_with(file_bytes.div_ceil(PAGE_BYTES) as usize, AtomicU32::default);
     }
 }
 
@@ -136,10 +160,6 @@ pub(super) fn read_from_disk(file: &File, offset: u64, buffer: &mut [u8]) -> io:
         }
     }
     Ok(got)
-}
-
-fn resize(checksums: &mut Vec<AtomicU32>, file_bytes: u64) {
-    checksums.resize_with(file_bytes.div_ceil(PAGE_BYTES) as usize, AtomicU32::default);
 }
 
 /// The pages that `bytes`, from `offset` of the file, hold from beginning to end.

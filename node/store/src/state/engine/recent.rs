@@ -107,6 +107,10 @@ impl StateEngine for RecentEngine {
         self.engine.batch_bytes()
     }
 
+    fn pace(&self) -> Result<(), EngineError> {
+        self.engine.pace()
+    }
+
     fn flush(&self) -> Result<(), EngineError> {
         self.engine.flush()
     }

@@ -1,7 +1,7 @@
 //! The engine that nodes have by default.
 //!
 //! redb is a copy-on-write B-tree in one file. It keeps as much in memory as it is told to, however
-//! much there is. What it holds is derived state, so nothing here waits for the disk: a process that
+//! much there is. What it holds is derived state, so no commit waits for the disk: a process that
 //! ends loses nothing that was written, and after a machine that did, whoever opens the state checks all
 //! of it against the set hash.
 
@@ -121,7 +121,15 @@ impl StateEngine for RedbEngine {
             }
         }
         transaction.commit().map_err(failure)?;
-        self.show_newest()
+        self.show_newest()?;
+        if self.file.allocated_bytes().map_err(failure)? > SMALL_FILE_BYTES {
+            self.pace()?;
+        }
+        Ok(())
+    }
+
+    fn pace(&self) -> Result<(), EngineError> {
+        self.file.sync_above(UNSYNCED_BYTES_MAX).map_err(failure)
     }
 
     fn batch_bytes(&self) -> usize {
@@ -188,5 +196,9 @@ const PAIRS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("pairs");
 pub(super) const FILE: &str = "pairs.redb";
 /// Neighbours share the copy of a page, and what is written often goes down once.
 const BATCH_BYTES: usize = 1 << 20;
+/// The operating system would gather half a minute's writes, and then keep the disk from the log.
+const UNSYNCED_BYTES_MAX: u64 = 2 << 20;
+/// Of such a file little can be gathered: the same pages are written over and over, and go down once.
+const SMALL_FILE_BYTES: u64 = 256 << 20;
 const LOCK_TRIES_MAX: u32 = 100;
 const LOCK_PAUSE: Duration = Duration::from_millis(20);

@@ -80,6 +80,8 @@ pub async fn start_on<R: AsyncRuntime>(
         applied: applied.clone(),
         epoch: epoch.clone(),
         time: time.clone(),
+        clock: clock.clone(),
+        slowest: Duration::ZERO,
         life: Arc::default(),
         runtime: PhantomData,
     };

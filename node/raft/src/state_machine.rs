@@ -3,7 +3,9 @@
 use std::io;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::Duration;
 
+use conclave_ports::Clock;
 use conclave_store::log::Log;
 use conclave_store::snapshot::{Newest, SnapshotStore};
 use conclave_store::state::State;
@@ -19,6 +21,9 @@ use crate::progress::Progress;
 use crate::snapshot::{Snapshot, SnapshotBuilder, StoredSnapshot, import, save};
 use crate::types::{Applied, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
+/// After each entry while the state's engine is far behind.
+const CONGESTED_PAUSE: Duration = Duration::from_millis(1);
+
 /// Applies committed entries and tells how far it got.
 pub(crate) struct StateMachine<R> {
     pub(crate) state: State,
@@ -29,12 +34,29 @@ pub(crate) struct StateMachine<R> {
     pub(crate) applied: Arc<Progress>,
     pub(crate) epoch: Arc<Epoch>,
     pub(crate) time: Arc<ClusterTime>,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// The longest that an entry has taken, with all that it waited for.
+    pub(crate) slowest: Duration,
     /// By this whoever builds a snapshot sees that the node has ended.
     pub(crate) life: Arc<()>,
     pub(crate) runtime: PhantomData<fn() -> R>,
 }
 
 impl<R: AsyncRuntime> StateMachine<R> {
+    fn apply_one(&mut self, (entry, responder): EntryResponder<TypeConfig<R>>) -> io::Result<()> {
+        let began = self.clock.monotonic();
+        let outcome = self.state.apply(&encode::entry(&entry)).map_err(io::Error::other)?;
+        let took = self.clock.monotonic().saturating_sub(began);
+        if took > self.slowest {
+            self.slowest = took;
+            metrics::gauge!("conclave_raft_apply_seconds_max").set(took.as_secs_f64());
+        }
+        if let Some(responder) = responder {
+            responder.send(Applied(outcome));
+        }
+        Ok(())
+    }
+
     /// Publishes what was applied, once a batch.
     fn publish(&self) -> io::Result<()> {
         let (stamped_ms, epoch) = self.state.moment();
@@ -68,8 +90,11 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
     {
         let mut result = Ok(());
         while let Some(item) = entries.next().await {
-            match item.and_then(|item| apply_one(&self.state, item)) {
-                Ok(()) => {}
+            match item.and_then(|item| self.apply_one(item)) {
+                // Many short waits that hold up no thread, instead of a long one that does.
+                Ok(()) if self.state.is_congested() => R::sleep(CONGESTED_PAUSE).await,
+                // A node that catches up has entries for seconds, and heartbeats to answer meanwhile.
+                Ok(()) => tokio::task::coop::consume_budget().await,
                 Err(error) => {
                     result = Err(error);
                     break;
@@ -121,15 +146,4 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
             Newest::None | Newest::Snapshot(_) | Newest::Damaged(_) => Ok(None),
         }
     }
-}
-
-fn apply_one<R: AsyncRuntime>(
-    state: &State,
-    (entry, responder): EntryResponder<TypeConfig<R>>,
-) -> io::Result<()> {
-    let outcome = state.apply(&encode::entry(&entry)).map_err(io::Error::other)?;
-    if let Some(responder) = responder {
-        responder.send(Applied(outcome));
-    }
-    Ok(())
 }

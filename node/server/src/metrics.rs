@@ -72,6 +72,7 @@ const GAUGES: [Description; 12] = [
     ("conclave_raft_committed_index", Unit::Count, "The newest entry known to be committed"),
     ("conclave_raft_applied_index", Unit::Count, "The newest entry applied to the state"),
     ("conclave_raft_purged_index", Unit::Count, "The newest entry that was cut from the log"),
+    ("conclave_raft_apply_seconds_max", Unit::Seconds, "The longest that an entry took to apply"),
     ("conclave_raft_proposals_waiting", Unit::Count, "Commands that wait to be proposed"),
     ("conclave_core_sealed", Unit::Count, "1 where this node holds no keys"),
     ("conclave_state_overlay_bytes", Unit::Bytes, "Applied state not yet handed to its engine"),

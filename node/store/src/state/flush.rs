@@ -31,9 +31,11 @@ impl Shared {
         self.clear_up(&mut turn)
     }
 
-    /// The flush of an applier that filled the overlay: one batch, no sync, no clearing up.
+    /// The flush of an applier that filled the overlay: one batch, no clearing up.
     pub(crate) fn flush_inline(&self) -> Result<(), StateError> {
-        self.flush_oldest(&mut self.flush_turn())
+        let bytes_max = self.config.overlay_bytes_max;
+        let turn = self.flush_turn_while(|memory| memory.overlay.bytes() >= bytes_max);
+        turn.map_or(Ok(()), |mut turn| self.flush_oldest(&mut turn))
     }
 
     /// Moves the oldest batch; where none is closed yet, what there is.
@@ -63,7 +65,9 @@ impl Shared {
 
     /// The spill of an applier that filled the undo: one batch.
     pub(crate) fn spill_inline(&self) -> Result<(), StateError> {
-        let _turn = self.flush_turn();
+        let Some(_turn) = self.flush_turn_while(|memory| memory.undo.is_nearly_full()) else {
+            return Ok(());
+        };
         self.spill(Undo::is_nearly_full).map(|_| ())
     }
 

@@ -170,6 +170,12 @@ impl State {
         self.shared.read().overlay.has_batch()
     }
 
+    /// Whether the engine is so far behind that [`State::apply`] will soon have to wait for it.
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        self.overlay_bytes() > self.shared.config.overlay_bytes_max / 4 * 3
+    }
+
     /// The state hash at a checkpoint index (every 1,024 entries), where still known.
     #[must_use]
     pub fn hash_at(&self, index: u64) -> Option<StateHash> {

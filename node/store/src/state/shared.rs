@@ -4,7 +4,8 @@
 //! `memory` is locked last and only for moments, never across an engine call.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -185,6 +186,21 @@ impl Shared {
 
     pub(crate) fn flush_turn(&self) -> MutexGuard<'_, FlushTurn> {
         self.flush_turn.lock().expect("no flusher panics in its turn")
+    }
+
+    /// The same for an applier that has no room; none as soon as the flusher has made some. One that is
+    /// behind goes from batch to batch, so who waited for the lock would wait for all of them.
+    pub(crate) fn flush_turn_while(
+        &self,
+        is_full: impl Fn(&Memory) -> bool,
+    ) -> Option<MutexGuard<'_, FlushTurn>> {
+        while is_full(&self.read()) {
+            match self.flush_turn.try_lock() {
+                Err(TryLockError::WouldBlock) => std::thread::sleep(ROOM_PAUSE),
+                turn => return Some(turn.expect("no flusher panics in its turn")),
+            }
+        }
+        None
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Memory> {
@@ -483,3 +499,5 @@ fn successor(key: &Bytes) -> Bytes {
 /// Replicas compare their hashes at multiples of this index, unless a simulation wants it sooner.
 pub const CHECKPOINT_ENTRIES: u64 = 1_024;
 const CHECKPOINTS_MAX: usize = 64;
+/// Between two looks whether there is room.
+const ROOM_PAUSE: Duration = Duration::from_millis(1);

@@ -135,6 +135,27 @@ fn applies_do_not_wait_for_a_copy() {
     }
 }
 
+/// A flusher that is behind does not let go of its turn, as this test does not.
+#[test]
+fn an_applier_without_room_waits_for_room_and_not_for_the_flusher() {
+    let tight = StateConfig { overlay_bytes_max: 10_000, ..ROOMY };
+    let state = State::open(Arc::new(MemoryEngine::new()), tight).unwrap();
+    assert!(!state.is_congested());
+    run(&state, &writes(vec![put("long", vec![0; 10_000])]));
+    assert!(state.is_congested());
+    let (done, applied) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        let mut turn = state.shared.flush_turn();
+        scope.spawn(|| {
+            run(&state, &writes(vec![put("next", "one")]));
+            done.send(()).unwrap();
+        });
+        assert!(applied.recv_timeout(Duration::from_millis(100)).is_err(), "there is no room");
+        state.shared.flush_in(&mut turn).unwrap();
+        applied.recv_timeout(Duration::from_secs(30)).expect("there is room");
+    });
+}
+
 /// Applies wait while a page is looked for, so it must not grow by what has changed since.
 #[test]
 fn what_changed_since_a_copy_began_comes_in_pages() {

@@ -12,6 +12,7 @@ use tokio::process::{Child, Command};
 
 use crate::fail_over::Mortal;
 use crate::http::{Door, Http};
+use crate::metrics::Metrics;
 use crate::pace::until;
 use crate::process::memory_mib;
 use crate::programs;
@@ -134,20 +135,9 @@ impl Cluster {
     pub(crate) async fn write_parts(&self) -> anyhow::Result<String> {
         let leader = self.address_of(true).await?;
         let client = self.client(&leader, 1).await?;
-        let text = client
-            .logical()
-            .call(conclave_sdk::Operation::Read, "sys/metrics", None)
-            .await?
-            .value()?;
-        let text = text.as_str().unwrap_or_default();
+        let metrics = Metrics::of(&client).await?;
         let mean = |name: &str| {
-            let value = |suffix: &str| {
-                let name = format!("{name}_{suffix}");
-                text.lines()
-                    .filter(|line| line.starts_with(&name))
-                    .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
-                    .sum::<f64>()
-            };
+            let value = |suffix: &str| metrics.sum(&format!("{name}_{suffix}")).unwrap_or(0.0);
             value("sum") / value("count").max(1.0) * 1e6
         };
         Ok(format!(
@@ -254,4 +244,4 @@ fn signal(pid: u32, signal: Signal) -> anyhow::Result<()> {
 
 /// Nodes that know the key.
 const UNSEALING: [&str; 2] = ["--seal", "static"];
-const START_MAX: Duration = Duration::from_secs(60);
+const START_MAX: Duration = Duration::from_secs(180);

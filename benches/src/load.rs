@@ -1,15 +1,14 @@
 //! Load: clients that each have one request under way, as fast as they are answered or at a fixed
 //! rate.
 
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use crate::pace::{now, pause, task};
+use crate::pace::{now, pause, task, until};
 use crate::process::cpu_seconds;
 
 /// One client: does the same thing again and again.
@@ -29,7 +28,7 @@ pub(crate) enum Pace {
 }
 
 /// One point of a table.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(crate) struct Figures {
     pub(crate) operation: String,
     pub(crate) clients: usize,
@@ -82,7 +81,7 @@ pub(crate) async fn run<W: Work>(
                 Pace::Fixed(rate) => Duration::from_secs(1) * u32::try_from(clients)? / rate,
             };
             let first = step * u32::try_from(number)? / u32::try_from(clients)?;
-            let loop_ = Loop { number, first, step, span, errors: errors.clone() };
+            let loop_ = Loop { first, step, span, errors: errors.clone() };
             Ok(task(loop_.drive(work)))
         })
         .collect::<anyhow::Result<_>>()?;
@@ -91,6 +90,7 @@ pub(crate) async fn run<W: Work>(
         latencies.add(task.await??)?;
     }
     let seconds = begun.elapsed().as_secs_f64();
+    settle(pids).await?;
     let cpu = cpu_seconds(pids)? - cpu_before;
     let count = latencies.len() as f64;
     Ok(Figures {
@@ -124,17 +124,18 @@ pub(crate) async fn each<W: Work>(works: Vec<W>, count: usize) -> anyhow::Result
     Ok(())
 }
 
-/// Writes figures where they were asked for as JSON.
-pub(crate) fn write_json(path: Option<&Path>, figures: &impl Serialize) -> anyhow::Result<()> {
-    if let Some(path) = path {
-        std::fs::write(path, serde_json::to_string_pretty(figures)?)?;
-    }
-    Ok(())
+/// Waits until these nodes have done what they put off: it is theirs, and not of who is measured next.
+pub(crate) async fn settle(pids: &[u32]) -> anyhow::Result<()> {
+    until(SETTLE_MAX, "that the nodes come to rest", async || {
+        let before = cpu_seconds(pids)?;
+        pause(SETTLE_LOOK).await;
+        Ok(cpu_seconds(pids)? - before < SETTLE_LOOK.as_secs_f64() / 3.0)
+    })
+    .await
 }
 
 /// One client's loop.
 struct Loop {
-    number: usize,
     first: Duration,
     /// Zero: as fast as it goes.
     step: Duration,
@@ -146,12 +147,11 @@ impl Loop {
     async fn drive(self, mut work: impl Work) -> anyhow::Result<Histogram<u64>> {
         let mut latencies = Histogram::<u64>::new(3)?;
         let begun = now();
-        let mut turn = self.number;
         let mut due = self.first;
         while begun.elapsed().max(due) < self.span {
             pause_until(begun, due).await;
             let since = if self.step.is_zero() { begun.elapsed() } else { due };
-            match work.once(turn).await {
+            match work.once(TURN.fetch_add(TURN_STEP, Ordering::Relaxed)).await {
                 Ok(()) => {
                     let spent = begun.elapsed().saturating_sub(since);
                     latencies.record(u64::try_from(spent.as_nanos())?)?;
@@ -160,7 +160,6 @@ impl Loop {
                     self.errors.fetch_add(1, Ordering::Relaxed);
                 }
             }
-            turn += TURN_STEP;
             due += self.step;
         }
         Ok(latencies)
@@ -174,5 +173,9 @@ async fn pause_until(begun: std::time::Instant, due: Duration) {
     }
 }
 
-/// Clients walk through the keys in strides, so that they rarely meet.
-const TURN_STEP: usize = 101;
+/// All clients of all points go on one walk through the keys, so that no key is asked for more than another.
+static TURN: AtomicUsize = AtomicUsize::new(0);
+/// A prime, so that the walk meets every key, and no two neighbours in a row.
+const TURN_STEP: usize = 7_919;
+const SETTLE_LOOK: Duration = Duration::from_millis(150);
+const SETTLE_MAX: Duration = Duration::from_secs(120);

@@ -17,21 +17,24 @@ mod load;
 mod local;
 mod logins;
 mod memory;
+mod metrics;
 mod openbao;
 mod pace;
 mod plot;
 mod process;
 mod programs;
 mod sdk;
-
-use std::path::PathBuf;
-use std::time::Duration;
+mod turns;
 
 use clap::{Parser, Subcommand};
 
 use cluster::Cluster;
 use etcd::Etcd;
-use load::{Figures, TABLE_HEAD};
+use sdk::Operation;
+use turns::{Goal, Schedule, Turns};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Measures durable writes and linearizable reads.
 #[derive(Parser)]
@@ -63,27 +66,24 @@ enum Command {
 
 #[derive(clap::Args)]
 struct LoadArguments {
-    /// Seconds a point.
-    #[arg(long, default_value_t = 5)]
-    seconds: u64,
+    #[command(flatten)]
+    schedule: Schedule,
     /// Numbers of clients, each with one request under way.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 128])]
     clients: Vec<usize>,
     /// Secrets that are there.
-    #[arg(long, default_value_t = 20_000)]
+    #[arg(long, default_value_t = 100_000)]
     secrets: usize,
     /// Bytes of a value.
     #[arg(long, default_value_t = 300)]
     value_bytes: usize,
-    /// First measures three members of etcd (Debian's package `etcd-server`) in the same way.
+    /// Takes turns with three members of etcd (Debian's package `etcd-server`).
     #[arg(long)]
     etcd: bool,
-    /// Also writes the figures as JSON.
-    #[arg(long, value_name = "FILE")]
-    json: Option<PathBuf>,
 }
 
-#[tokio::main]
+/// One thread asks, whoever answers: it has the same cores as the nodes, and two spend more on the same load.
+#[tokio::main(worker_threads = 1)]
 async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     match arguments.command {
@@ -99,7 +99,8 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
-    let span = Duration::from_secs(arguments.seconds);
+    let LoadArguments { secrets, value_bytes, .. } = arguments;
+    let span = arguments.schedule.span();
     let floor = floor::measure(span)?;
     println!("floor: one writer, 512 B overwritten in a preallocated file + fdatasync");
     println!(
@@ -107,40 +108,44 @@ async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
         floor.per_second, floor.p50_us, floor.p99_us
     );
 
-    println!("{TABLE_HEAD}");
-    let mut all = Vec::new();
-    if arguments.etcd {
-        all.extend(measure_etcd(&arguments, span).await?);
+    let etcd = if arguments.etcd { Some(Etcd::start().await?) } else { None };
+    if let Some(etcd) = &etcd {
+        etcd.fill(secrets, value_bytes).await?;
     }
     let cluster = Cluster::start().await?;
-    let bench = sdk::Bench::new(&cluster, arguments.secrets, arguments.value_bytes).await?;
-    for operation in sdk::Operation::ALL {
+    let bench = sdk::Bench::new(&cluster, secrets, value_bytes).await?;
+    let mut turns = Turns::begin(&arguments.schedule);
+    for (operation, of_etcd) in [
+        (Operation::GetLeader, Some(etcd::Operation::Get)),
+        (Operation::GetFollower, None),
+        (Operation::Put, Some(etcd::Operation::Put)),
+    ] {
+        let mut sides = vec![None];
+        sides.extend(etcd.as_ref().zip(of_etcd).map(Some));
         for &clients in &arguments.clients {
-            let figures = bench.run(operation, clients, span).await?;
-            println!("{}", figures.row());
-            all.push(figures);
+            let taken = turns.take(&sides, async |side| match *side {
+                None => bench.run(operation, clients, span).await,
+                Some((etcd, does)) => etcd.run(does, clients, span, secrets, value_bytes).await,
+            });
+            let [ours, theirs] = &Box::pin(taken).await?[..] else { continue };
+            let (p50, rate) = (ours.p50_ms / theirs.p50_ms, ours.per_second / theirs.per_second);
+            let (what, ratio, goal) = match (operation, clients) {
+                (Operation::Put, 1) => ("p50 of a put, to etcd's", p50, Goal::AtMost(0.8)),
+                (Operation::Put, _) => ("puts/s, to etcd's", rate, Goal::AtLeast(1.5)),
+                (_, 1) => ("p50 of a get, to etcd's", p50, Goal::AtMost(0.7)),
+                (_, ..128) => ("gets/s, to etcd's", rate, Goal::AtLeast(2.5)),
+                _ => ("gets/s, to etcd's", rate, Goal::AtLeast(3.0)),
+            };
+            turns.judge(what, clients, ratio, goal);
         }
     }
     let parts = cluster.write_parts().await?;
     println!(
         "\nWhere the time of one write goes (leader's own histograms, over the whole run):\n{parts}"
     );
-    load::write_json(arguments.json.as_deref(), &(floor, all))?;
-    cluster.stop().await
-}
-
-async fn measure_etcd(arguments: &LoadArguments, span: Duration) -> anyhow::Result<Vec<Figures>> {
-    let &LoadArguments { secrets, value_bytes, .. } = arguments;
-    let etcd = Etcd::start().await?;
-    etcd.fill(secrets, value_bytes).await?;
-    let mut all = Vec::new();
-    for operation in [etcd::Operation::Put, etcd::Operation::Get] {
-        for &clients in &arguments.clients {
-            let figures = etcd.run(operation, clients, span, secrets, value_bytes).await?;
-            println!("{}", figures.row());
-            all.push(figures);
-        }
+    if let Some(etcd) = etcd {
+        etcd.stop().await?;
     }
-    etcd.stop().await?;
-    Ok(all)
+    cluster.stop().await?;
+    turns.end()
 }

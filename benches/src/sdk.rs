@@ -20,9 +20,6 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    /// All of them, in the order of the table.
-    pub(crate) const ALL: [Self; 3] = [Self::Put, Self::GetLeader, Self::GetFollower];
-
     fn name(self) -> &'static str {
         match self {
             Self::Put => "durable put",
@@ -47,7 +44,10 @@ impl<'a> Bench<'a> {
         value_bytes: usize,
     ) -> anyhow::Result<Self> {
         let bench = Self { cluster, secrets, value: json!({"v": "x".repeat(value_bytes)}) };
-        load::each(bench.works(Operation::Put, FILLERS).await?, secrets).await?;
+        let (sdks, works) = bench.works(Operation::Put, FILLERS).await?;
+        load::each(works, secrets).await?;
+        close(&sdks).await?;
+        load::settle(&cluster.pids()).await?;
         Ok(bench)
     }
 
@@ -58,17 +58,38 @@ impl<'a> Bench<'a> {
         clients: usize,
         span: Duration,
     ) -> anyhow::Result<Figures> {
-        let works = self.works(operation, clients).await?;
-        load::run(operation.name(), works, Pace::Closed, span, &self.cluster.pids()).await
+        let (sdks, works) = self.works(operation, clients).await?;
+        let pids = self.cluster.pids();
+        let figures = load::run(operation.name(), works, Pace::Closed, span, &pids).await?;
+        close(&sdks).await?;
+        Ok(figures)
     }
 
-    async fn works(&self, operation: Operation, clients: usize) -> anyhow::Result<Vec<One>> {
+    async fn works(
+        &self,
+        operation: Operation,
+        clients: usize,
+    ) -> anyhow::Result<(Vec<Client>, Vec<One>)> {
         let at = self.cluster.address_of(operation != Operation::GetFollower).await?;
-        let client = self.cluster.client(&at, clients.div_ceil(CLIENTS_PER_CONNECTION)).await?;
-        let (secrets, value) = (self.secrets, &self.value);
-        let one = |_| One { client: client.clone(), operation, secrets, value: value.clone() };
-        Ok((0..clients).map(one).collect())
+        let mut sdks = Vec::new();
+        for _ in 0..clients.div_ceil(CLIENTS_PER_CONNECTION) {
+            sdks.push(self.cluster.client(&at, 1).await?);
+        }
+        let one = |client: usize| {
+            let client = sdks[client % sdks.len()].clone();
+            One { client, operation, secrets: self.secrets, value: self.value.clone() }
+        };
+        let works = (0..clients).map(one).collect();
+        Ok((sdks, works))
     }
+}
+
+/// A token may have only so many sessions.
+async fn close(sdks: &[Client]) -> anyhow::Result<()> {
+    for sdk in sdks {
+        sdk.close().await?;
+    }
+    Ok(())
 }
 
 struct One {

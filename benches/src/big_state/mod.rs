@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
+use crate::metrics::Metrics;
 use crate::pace;
 use cluster::{Cluster, SnapshotRule};
 use report::{Bounds, Growth, Learner, Report};
@@ -125,12 +126,17 @@ impl Run<'_> {
         let building = steady.between(built.from, built.to);
         let installing = steady.between(caught_up.from, caught_up.to);
         let (errors, skipped) = steady.stop().await?;
+        let mut apply = slowest_apply(cluster).await?;
         let rebuild = self.rebuild(cluster, &mut growths).await?;
         let learner = match self.arguments.default_snapshots {
             true => Some(self.catch_up(cluster, &mut growths).await?),
             false => None,
         };
+        if learner.is_some() {
+            apply = apply.max(slowest_apply(cluster).await?);
+        }
         Ok(Report {
+            apply,
             growths: growths.found,
             baseline,
             building,
@@ -293,6 +299,17 @@ impl Run<'_> {
         let (errors, skipped) = steady.stop().await?;
         Ok(Learner { catch_up: span.to - span.from, service, errors, skipped })
     }
+}
+
+/// The longest that an entry has taken to be applied since their start, on the nodes that serve all the while.
+async fn slowest_apply(cluster: &Cluster) -> anyhow::Result<Duration> {
+    let mut slowest = Duration::ZERO;
+    for node in (0..NODES).filter(|node| *node != WIPED) {
+        let client = cluster.client([cluster.api_addr(node).to_owned()], 1).await?;
+        let seconds = Metrics::of(&client).await?.sum("conclave_raft_apply_seconds_max");
+        slowest = slowest.max(Duration::from_secs_f64(seconds.context("no entry was timed")?));
+    }
+    Ok(slowest)
 }
 
 /// What the steps took, and what every node has at rest, in KiB.

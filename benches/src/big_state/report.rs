@@ -36,6 +36,8 @@ pub(crate) struct Learner {
 
 /// Everything that is reported.
 pub(crate) struct Report {
+    /// The longest that one entry took to be applied.
+    pub(crate) apply: Duration,
     pub(crate) growths: Vec<Growth>,
     pub(crate) baseline: Service,
     pub(crate) building: Service,
@@ -82,6 +84,7 @@ impl Report {
             self.errors,
             self.skipped,
         );
+        println!("no entry took longer than {:.0?} to be applied", self.apply);
         if let Some(Learner { catch_up, errors, skipped, .. }) = &self.learner {
             println!(
                 "under the default snapshot settings caught up after {:.1} s; {errors} writes \
@@ -143,6 +146,7 @@ mod tests {
             pause_above_baseline: Duration::from_millis(100),
         };
         let mut report = Report {
+            apply: Duration::ZERO,
             growths: vec![Growth::over("build", "node-1", 102_400, &[110_000, 220_000])],
             baseline: Service::default(),
             building: Service { gap: Duration::from_millis(90), ..Service::default() },

@@ -148,6 +148,6 @@ pub(crate) const SMALL_VALUE_BYTES: usize = 300;
 const LARGE_BYTES: usize = 16 << 10;
 const FILL_LARGE: usize = 16;
 const FILL_SMALL: usize = 64;
-const STEADY_KEYS: u64 = 2_000;
+const STEADY_KEYS: u64 = 100_000;
 const UNDER_WAY_MAX: usize = 4_096;
 const TICK: Duration = Duration::from_millis(2);

@@ -19,7 +19,7 @@ use crate::fail_over;
 use crate::http::{Connection, Http};
 use crate::load::{self, Pace, TABLE_HEAD, Work};
 use crate::openbao::OpenBao;
-use crate::pace::{now, pause, task, until};
+use crate::pace::{now, pause, until};
 
 /// `conclave-benches leases`
 #[derive(clap::Args)]
@@ -66,12 +66,12 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let without = fail_over::median(&mut cluster, arguments.kills).await?;
 
     let before = cluster.leader_mib().await?;
-    let made = lend(&cluster, &arguments, arguments.count, "lend/for/2000000").await?;
+    let made = lend(&cluster, &arguments, arguments.count, |_| "lend/for/2000000".into()).await?;
     pause(REST).await;
     let after = cluster.leader_mib().await?;
     let with = fail_over::median(&mut cluster, arguments.kills).await?;
     println!(
-        "\n{} leases at rest: made at {made:.0}/s; the leader has {after:.1} MiB, {:.2} MiB more for \
+        "\n{} leases at rest: made at {made:.0}/s; the leader had {before:.1} MiB and has {after:.1}, {:.2} MiB more for \
          each 100,000",
         arguments.count,
         (after - before) / arguments.count as f64 * 1e5
@@ -151,28 +151,30 @@ async fn borrow(connection: &mut Connection, path: &str) -> anyhow::Result<Strin
     Ok(answer["lease_id"].as_str().context("no lease")?.to_owned())
 }
 
-/// Lets many leases end in one second, while others write.
+/// Lets many leases end in the course of one second, while others write. Time counts from its end.
 async fn end_together(cluster: &Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let root = leader(cluster).await?;
-    let resting = count(&root).await?;
+    let (resting, returned) = (count(&root, LIVING).await?, count(&root, RETURNED).await?);
     // Far enough that all of them are lent by then, whatever the machine.
-    let end = wall()? + Duration::from_secs(10 + arguments.together as u64 / 250);
-    let path = format!("lend/until/{}", end.as_millis());
-    lend(cluster, arguments, arguments.together, &path).await?;
-    let lent = count(&root).await? - resting;
+    let end = Duration::from_secs(wall()?.as_secs() + 5 + arguments.together as u64 / 500);
+    let path = move |turn| format!("lend/until/{}", end.as_millis() - turn as u128 % 1000);
+    lend(cluster, arguments, arguments.together, path).await?;
+    let lent = count(&root, LIVING).await? - resting;
     ensure!(lent == arguments.together as u64, "they ended too early: {lent} are left");
     pause(end.saturating_sub(wall()? + Duration::from_secs(1))).await;
     let writers = root.clients(WRITERS, Writer).await?;
     let pids = cluster.pids();
-    let writing = task(async move {
-        load::run("put meanwhile", writers, Pace::Closed, Duration::from_secs(4), &pids).await
-    });
-    let gone = async || Ok(count(&root).await? <= resting);
-    until(END_MAX, "the end of the leases", gone).await?;
-    let took = wall()?.saturating_sub(end);
-    println!("{}", writing.await??.row());
+    let writing = load::run("put meanwhile", writers, Pace::Closed, Duration::from_secs(4), &pids);
+    let ending = async {
+        let gone = async || Ok(count(&root, RETURNED).await? >= returned + lent);
+        until(END_MAX, "the end of the leases", gone).await?;
+        Ok(wall()?.saturating_sub(end))
+    };
+    let (written, took) = tokio::try_join!(writing, ending)?;
+    ensure!(count(&root, LIVING).await? == resting, "leases that are back still count");
+    println!("{}", written.row());
     println!(
-        "\n{lent} leases of one second were gone {} ms after it: {:.0}/s\n",
+        "\n{lent} leases of one second were back with their engine {} ms after it: {:.0}/s\n",
         took.as_millis(),
         lent as f64 / took.as_secs_f64()
     );
@@ -184,23 +186,24 @@ async fn lend(
     cluster: &Cluster,
     arguments: &Arguments,
     count: usize,
-    path: &str,
+    path: impl Fn(usize) -> String + Copy + Send + 'static,
 ) -> anyhow::Result<f64> {
     let (root, begun) = (leader(cluster).await?, now());
-    let lender = |connection| Lender { connection, path: path.to_owned() };
+    let lender = |connection| Lender { connection, path };
     load::each(root.clients(arguments.clients, lender).await?, count).await?;
     Ok(count as f64 / begun.elapsed().as_secs_f64())
 }
 
 /// Makes one lease after the other.
-struct Lender {
+struct Lender<P> {
     connection: Connection,
-    path: String,
+    /// Of a turn.
+    path: P,
 }
 
-impl Work for Lender {
-    async fn once(&mut self, _: usize) -> anyhow::Result<()> {
-        borrow(&mut self.connection, &self.path).await.map(|_| ())
+impl<P: Fn(usize) -> String + Send + 'static> Work for Lender<P> {
+    async fn once(&mut self, turn: usize) -> anyhow::Result<()> {
+        borrow(&mut self.connection, &(self.path)(turn)).await.map(|_| ())
     }
 }
 
@@ -220,9 +223,9 @@ async fn leader(cluster: &Cluster) -> anyhow::Result<Http> {
     cluster.http(&cluster.address_of(true).await?)
 }
 
-/// How many leases there are.
-async fn count(root: &Http) -> anyhow::Result<u64> {
-    let (status, body) = root.get("sys/leases/count").await?;
+/// How many leases a path tells of.
+async fn count(root: &Http, path: &str) -> anyhow::Result<u64> {
+    let (status, body) = root.get(path).await?;
     ensure!(status == 200, "the count of leases: {status} {body:?}");
     let answer: Value = serde_json::from_slice(&body)?;
     answer["data"]["lease_count"].as_u64().context("a number of leases")
@@ -233,6 +236,8 @@ fn wall() -> anyhow::Result<Duration> {
     Ok(SystemTime::UNIX_EPOCH.elapsed()?)
 }
 
+const LIVING: &str = "sys/leases/count";
+const RETURNED: &str = "lend/returned";
 const FOR_AN_HOUR: &str = "lend/for/3600";
 const WRITERS: usize = 4;
 const END_MAX: Duration = Duration::from_secs(120);

@@ -10,10 +10,12 @@
 //! Fault tests and measurements of leases run it in the place of `conclaved`.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::{Parser, Subcommand};
 use conclave_mount::{
-    Engine, EngineError, MountOptions, NewLease, Operation, Request, Response, Route, Storage,
+    Engine, EngineError, Lease, MountOptions, NewLease, Operation, Request, Response, Route,
+    Storage,
 };
 use conclave_server::commands::{dev, server};
 use futures::future::{BoxFuture, FutureExt};
@@ -38,7 +40,11 @@ enum Command {
 }
 
 /// `for/<seconds>` lends for so long, `until/<ms>` until then.
-struct Lender;
+#[derive(Default)]
+struct Lender {
+    /// Leases that this node has taken back.
+    returned: AtomicU64,
+}
 
 impl Engine for Lender {
     fn kind(&self) -> &'static str {
@@ -49,6 +55,7 @@ impl Engine for Lender {
         const ROUTES: &[Route] = &[
             Route::new("for/:seconds", &[Operation::Read], "Lends for so long.").apart(),
             Route::new("until/:ms", &[Operation::Read], "Lends until then.").apart(),
+            Route::new("returned", &[Operation::Read], "How many the leader took back.").apart(),
         ];
         ROUTES
     }
@@ -58,7 +65,10 @@ impl Engine for Lender {
         request: &'a Request,
         _: &'a mut dyn Storage,
     ) -> BoxFuture<'a, Result<Response, EngineError>> {
-        let (kind, number) = request.path.split_once('/').unwrap_or_default();
+        let Some((kind, number)) = request.path.split_once('/') else {
+            let count = self.returned.load(Ordering::Relaxed);
+            return async move { Response::json(&json!({"lease_count": count})) }.boxed();
+        };
         let number: u64 = number.parse().unwrap_or(0);
         let ttl_ms = match kind {
             "until" => number.saturating_sub(request.now_ms),
@@ -68,6 +78,15 @@ impl Engine for Lender {
         let answer = Response::json(&json!({"user": hex::encode(request.unique)}));
         async move { Ok(answer?.lend(lease)) }.boxed()
     }
+
+    fn revoke<'a>(
+        &'a self,
+        _: &'a Lease,
+        _: &'a mut dyn Storage,
+    ) -> BoxFuture<'a, Result<(), EngineError>> {
+        self.returned.fetch_add(1, Ordering::Relaxed);
+        async { Ok(()) }.boxed()
+    }
 }
 
 fn main() -> anyhow::Result<()> {
@@ -75,7 +94,9 @@ fn main() -> anyhow::Result<()> {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     match Arguments::parse().command {
-        Command::Server(arguments) => server::run_with(arguments, vec![Arc::new(Lender)]),
+        Command::Server(arguments) => {
+            server::run_with(arguments, vec![Arc::new(Lender::default())])
+        }
         Command::Dev(arguments) => dev::run(arguments),
     }
 }

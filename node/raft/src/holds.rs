@@ -197,8 +197,14 @@ mod tests {
 
     #[test]
     fn a_log_that_grows_without_bound_or_fills_the_disk_is_not_held() {
-        let look =
-            |written, full| Look { now: Duration::ZERO, written, full, last: 400, matched: None };
+        let look = |written, full| Look {
+            now: Duration::ZERO,
+            written,
+            full,
+            through: 400,
+            last: 400,
+            matched: None,
+        };
         let holds = Holds::default();
         let _sending = holds.begin(4, BEGUN);
         assert_eq!(holds.cut_through(&look(50 + HELD_BYTES_MIN, false)), Some(100));

@@ -57,7 +57,7 @@ impl<R: AsyncRuntime> StateMachine<R> {
         Ok(())
     }
 
-    /// Publishes what was applied, once a batch.
+    /// Publishes what was applied: once a batch, and before a pause.
     fn publish(&self) -> io::Result<()> {
         let (stamped_ms, epoch) = self.state.moment();
         self.time.applied(stamped_ms);
@@ -92,7 +92,10 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
         while let Some(item) = entries.next().await {
             match item.and_then(|item| self.apply_one(item)) {
                 // Many short waits that hold up no thread, instead of a long one that does.
-                Ok(()) if self.state.is_congested() => R::sleep(CONGESTED_PAUSE).await,
+                Ok(()) if self.state.is_congested() => {
+                    self.publish()?;
+                    R::sleep(CONGESTED_PAUSE).await;
+                }
                 // A node that catches up has entries for seconds, and heartbeats to answer meanwhile.
                 Ok(()) => tokio::task::coop::consume_budget().await,
                 Err(error) => {

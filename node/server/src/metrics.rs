@@ -64,7 +64,7 @@ fn describe() {
     }
 }
 
-const GAUGES: [Description; 12] = [
+const GAUGES: [Description; 13] = [
     ("conclave_disk_free_bytes", Unit::Bytes, "What the data directory may still take"),
     ("conclave_disk_full", Unit::Count, "1 where less than the reserve is left"),
     ("conclave_raft_term", Unit::Count, "The Raft term this node is in"),

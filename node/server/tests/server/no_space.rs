@@ -73,9 +73,7 @@ async fn a_node_whose_state_could_not_grow_opens_its_files_anew() -> anyhow::Res
     let mut written = Vec::new();
     for number in 0..VALUES_MAX {
         if number == VALUES_BEFORE {
-            // Longer than what the log has written, which goes on below this limit.
-            let state = std::fs::metadata(node.folder.join("data/state/pairs.redb"))?;
-            limit(&node, Some(state.len()))?;
+            limit(&node, Some(FILE_BYTES_MAX))?;
         }
         // One that comes when the files are closed is refused.
         if write(&node, &auth, &number.to_string(), &long(number)).await.is_ok() {
@@ -85,7 +83,9 @@ async fn a_node_whose_state_could_not_grow_opens_its_files_anew() -> anyhow::Res
             break;
         }
     }
-    ensure!(says(FAILS) && written.len() > VALUES_BEFORE, "{} writes", written.len());
+    // The last values reach the engine a moment later.
+    node.wait("sys/health", |_| says(FAILS)).await?;
+    ensure!(written.len() > VALUES_BEFORE, "{} writes", written.len());
     limit(&node, None)?;
     let goes_on = |health: &Value| says("this node goes on") && health["sealed"] == false;
     node.wait("sys/health", goes_on).await?;
@@ -194,7 +194,9 @@ const LOG_BYTES: usize = 128 << 20;
 const HAND_OVER_POLLS: u32 = 50;
 const VOTE_POLLS: u32 = 300;
 const FAILS: &str = "the state machine cannot be flushed";
-/// As many as make the engine's file longer than what the log has written.
+/// Before there is a limit.
 const VALUES_BEFORE: usize = 40;
-const VALUES_MAX: usize = 400;
+/// The log holds them below [`FILE_BYTES_MAX`]; the engine, which takes five pages for each, does not.
+const VALUES_MAX: usize = 228;
+const FILE_BYTES_MAX: u64 = 4 << 20;
 const VALUE_BYTES: usize = 16 << 10;

@@ -110,6 +110,8 @@ impl StoreBuilder<C, SuiteLog, SuiteMachine> for Builder {
             applied: Arc::new(Progress::default()),
             epoch: Arc::default(),
             time: Arc::new(ClusterTime::new(Arc::new(NoClock), 0)),
+            clock: Arc::new(NoClock),
+            slowest: std::time::Duration::ZERO,
             life: Arc::default(),
             runtime: PhantomData,
         };

@@ -383,8 +383,8 @@ fn a_large_snapshot_is_synced_as_it_is_written() {
         disk.syncs()
     };
     let before = syncs(0);
-    assert_eq!(syncs(2), before, "6 MiB");
-    assert_eq!(syncs(9), before + 3, "27 MiB");
+    assert_eq!(syncs(1), before, "3 MiB");
+    assert_eq!(syncs(9), before + 4, "27 MiB");
 }
 
 proptest! {

@@ -129,7 +129,7 @@ fn flush_until_stopped(state: &State, space: &Space, stopping: &AtomicBool, fail
     }
 }
 
-/// Reads the state again, a step at a time. Applies wait for a step, so it is small.
+/// Reads the state again, a step at a time.
 ///
 /// The engine says of some damage only that it cannot read. What it cannot read again and again
 /// while it can be written is lost, and requests fail on it all the while.

@@ -1,5 +1,7 @@
 //! The port to an ordered map that keeps the state on disk.
 
+#[cfg(test)]
+pub(super) mod interrupted;
 pub(super) mod memory;
 mod page_file;
 pub(super) mod recent;

@@ -132,15 +132,7 @@ impl Export {
         }
         let Some((key, found)) = self.ready.pop_front() else { return Ok(None) };
         self.filter.add(&key);
-        let record = match found {
-            Found::Record(record) => record,
-            // Its other parts may have been replaced since the page was read: the view knows.
-            Found::Head(head) if head.is_long() => match self.view.record(&key)? {
-                Some(record) => record,
-                None => return Err(StateError::Damaged("a long record has gone".into())),
-            },
-            Found::Head(head) => head.into_record(&key)?,
-        };
+        let record = self.view.complete(&key, found)?;
         Ok(Some(SnapshotRecord { key, revision: record.revision, value: record.value }))
     }
 }

@@ -109,7 +109,8 @@ fn validate_writes(command: &Command) -> Result<(), InvalidCommand> {
         if bytes > VALUE_BYTES_MAX {
             return Err(InvalidCommand::ValueTooLong { bytes });
         }
-        if count > 1 && !seen.insert((key.flat, &key.segments)) {
+        // Paths begin alike: their last names tell them apart soonest.
+        if count > 1 && !seen.insert((key.segments.last(), key.flat, &key.segments)) {
             return Err(InvalidCommand::WrittenTwice);
         }
     }

@@ -201,7 +201,7 @@ impl State {
 
     /// Checks the next records that the engine holds, `records_max` at most, against their
     /// checksums and, once around, the set hash; then what of its files lies on the disk, half a
-    /// megabyte at most. True where the round ended. Applies wait for one such step.
+    /// megabyte at most. True where the round ended. No apply waits for what it reads.
     ///
     /// # Errors
     /// [`StateError::Damaged`] where the engine or its files no longer hold what was written;

@@ -51,7 +51,8 @@ impl Record {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Head {
     pub(crate) revision: u64,
-    bytes: usize,
+    /// Of the whole value.
+    pub(crate) bytes: usize,
     crc: u32,
     part: Bytes,
 }

@@ -1,14 +1,16 @@
 //! The slow scrub: does the engine still hold what was written to it?
 //!
-//! A round walks every record in key order, a page at a time, checks its checksum and adds it to a
-//! sum; at the end the sum must be the state hash. Entries go on being applied: under the same turn
-//! that moves the cursor, a change to a record behind it is carried into the sum, so the sum is
-//! that of the newest state up to the cursor, always. What still waits in the overlay is taken
-//! from there; the engine's copy of it is about to be replaced.
+//! A round walks every record in key order, a stretch at a time, checks its checksum and adds it to
+//! a sum; at the end the sum must be the state hash. Entries go on being applied, and none waits for
+//! what the scrub reads. Between two of them the cursor moves past the next stretch and a view is
+//! opened: the stretch is added as that view shows it, and the applier carries every later change
+//! behind the cursor into the sum. What still waits in the overlay is taken from there; the engine's
+//! copy of it is about to be replaced.
 //!
 //! An engine answers from its cache what its files may have lost, so beside the records its files
 //! are checked by themselves ([`StateEngine::verify`](super::StateEngine::verify)).
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,14 +19,17 @@ use super::engine::Verified;
 use super::hash::SetHash;
 use super::key;
 use super::key_filter::KeyFilter;
-use super::shared::{Found, Shared};
+use super::shared::{Memory, Shared};
 use super::types::StateError;
+use super::view::View;
 
 /// Where a scrub stands. One round checks everything once.
 #[derive(Default)]
 pub struct Scrub {
     /// The round it has begun.
     round: Option<u64>,
+    /// Behind the cursor and not in the sum: it could not be read, and is tried again.
+    unread: Option<Stretch>,
     records_done: bool,
     files_done: bool,
 }
@@ -38,10 +43,24 @@ pub(crate) struct Round {
     filter: Option<Arc<KeyFilter>>,
 }
 
+/// Records as they were when the cursor moved past them.
+struct Stretch {
+    view: View,
+    keys: Range<Bytes>,
+    filter: Option<Arc<KeyFilter>>,
+}
+
 impl Shared {
-    pub(crate) fn scrub(&self, scrub: &mut Scrub, records_max: usize) -> Result<bool, StateError> {
+    pub(crate) fn scrub(
+        self: &Arc<Self>,
+        scrub: &mut Scrub,
+        records_max: usize,
+    ) -> Result<bool, StateError> {
         if !scrub.records_done {
-            scrub.records_done = self.scrub_records(scrub, records_max.max(1))?;
+            match self.scrub_records(scrub, records_max.max(1)) {
+                Err(StateError::ViewExpired) => (scrub.round, scrub.unread) = (None, None),
+                done => scrub.records_done = done?,
+            }
         }
         if !scrub.files_done {
             scrub.files_done = match self.engine.verify(FILE_BYTES)? {
@@ -57,66 +76,91 @@ impl Shared {
         Ok(ended)
     }
 
-    /// Checks a page of records; true after the last one.
-    fn scrub_records(&self, scrub: &mut Scrub, limit: usize) -> Result<bool, StateError> {
-        // No record changes meanwhile: what the overlay lacks, the engine holds at its newest.
-        let _applier = self.apply_turn();
-        let everything = key::everything();
-        let (ticket, generation, from, mut sum, filter) = {
-            let mut memory = self.write();
-            let known =
-                memory.scrub.as_ref().is_some_and(|round| Some(round.number) == scrub.round);
-            if !known {
-                // A first round, or everything was replaced in the middle of one.
-                memory.scrubs += 1;
-                let (number, cursor) = (memory.scrubs, everything.start.clone());
-                let filter = memory.filter.is_none().then(|| memory.begin_filter());
-                memory.scrub = Some(Round { number, cursor, sum: SetHash::default(), filter });
-                scrub.round = Some(number);
-            }
-            let round = memory.scrub.as_ref().expect("it was known or begun");
-            let (cursor, filter) = (round.cursor.clone(), round.filter.clone());
-            (memory.newest(), memory.generation, cursor, round.sum, filter)
-        };
-        let page = self.page_at(ticket, &from, &everything.end, limit)?;
-        let (mut next, mut bytes) = (page.next, 0);
-        for (key, found) in page.found {
-            if bytes >= RECORD_BYTES {
-                next = Some(key);
-                break;
-            }
-            filter.iter().for_each(|filter| filter.add(&key));
-            let record = match found {
-                Found::Record(record) => record,
-                Found::Head(head) => generation.complete(&*self.engine, &key, head)?,
-            };
-            sum.add(&key, record.revision, &record.value);
-            bytes += key.len() + record.value.len();
-        }
-        self.end_page(next, sum)
-    }
+    /// Checks a stretch of records; true after the last one. After [`StateError::ViewExpired`] the
+    /// round is lost.
+    fn scrub_records(
+        self: &Arc<Self>,
+        scrub: &mut Scrub,
+        limit: usize,
+    ) -> Result<bool, StateError> {
+        let number = *scrub.round.get_or_insert_with(|| self.begin_round());
+        let stretch = scrub.unread.take().map_or_else(|| self.next_stretch(number, limit), Ok)?;
+        let sum = scrub.unread.insert(stretch).sum(limit)?;
+        scrub.unread = None;
 
-    /// Moves the cursor; at the end compares.
-    fn end_page(&self, next: Option<Bytes>, sum: SetHash) -> Result<bool, StateError> {
         let mut memory = self.write();
-        if let Some(next) = next {
-            if let Some(round) = &mut memory.scrub {
-                (round.cursor, round.sum) = (next, sum);
-            }
+        let expected = memory.position.hash;
+        let round = memory.round(number)?;
+        round.sum.plus(&sum);
+        if round.cursor != key::everything().end {
             return Ok(false);
+        }
+        if round.sum != expected {
+            let what = "the engine's records do not add up to the state hash";
+            return Err(StateError::Damaged(what.into()));
         }
         if let Some(filter) = memory.scrub.take().and_then(|round| round.filter) {
             memory.adopt_filter(&filter);
         }
-        if sum != memory.position.hash {
-            let what = "the engine's records do not add up to the state hash";
-            return Err(StateError::Damaged(what.into()));
-        }
         Ok(true)
+    }
+
+    fn begin_round(&self) -> u64 {
+        let _applier = self.apply_turn();
+        let mut memory = self.write();
+        memory.scrubs += 1;
+        let (number, cursor) = (memory.scrubs, key::everything().start);
+        let filter = memory.filter.is_none().then(|| memory.begin_filter());
+        memory.scrub = Some(Round { number, cursor, sum: SetHash::default(), filter });
+        number
+    }
+
+    /// Moves the cursor past about `limit` records, or [`RECORD_BYTES`] of them.
+    fn next_stretch(self: &Arc<Self>, number: u64, limit: usize) -> Result<Stretch, StateError> {
+        let rest = self.write().round(number)?.cursor.clone()..key::everything().end;
+        let page = View::open(self).page(&rest, limit)?;
+        let mut bytes = 0;
+        let too_much = page.found.into_iter().find_map(|(key, found)| {
+            let is_full = bytes >= RECORD_BYTES;
+            bytes += found.value_bytes();
+            is_full.then_some(key)
+        });
+        let keys = rest.start..too_much.or(page.next).unwrap_or(rest.end);
+
+        let _applier = self.apply_turn();
+        let filter = {
+            let mut memory = self.write();
+            let round = memory.round(number)?;
+            round.cursor = keys.end.clone();
+            round.filter.clone()
+        };
+        Ok(Stretch { view: View::open(self), keys, filter })
     }
 }
 
-/// Records read in one step, by bytes: applies wait for it.
+impl Memory {
+    /// A round ends with the views where everything is replaced.
+    fn round(&mut self, number: u64) -> Result<&mut Round, StateError> {
+        self.scrub.as_mut().filter(|round| round.number == number).ok_or(StateError::ViewExpired)
+    }
+}
+
+impl Stretch {
+    fn sum(&self, limit: usize) -> Result<SetHash, StateError> {
+        let (mut sum, mut from) = (SetHash::default(), Some(self.keys.start.clone()));
+        while let Some(start) = from {
+            let page = self.view.page(&(start..self.keys.end.clone()), limit)?;
+            for (key, found) in page.found {
+                self.filter.iter().for_each(|filter| filter.add(&key));
+                sum.plus(&self.view.complete(&key, found)?.share(&key));
+            }
+            from = page.next;
+        }
+        Ok(sum)
+    }
+}
+
+/// Records read in one step, by bytes.
 const RECORD_BYTES: usize = 1 << 20;
 /// What of the engine's files is read in one step.
 const FILE_BYTES: usize = 512 << 10;

@@ -135,6 +135,15 @@ pub(crate) enum Found {
     Head(Head),
 }
 
+impl Found {
+    pub(crate) fn value_bytes(&self) -> usize {
+        match self {
+            Self::Record(record) => record.value.len(),
+            Self::Head(head) => head.bytes,
+        }
+    }
+}
+
 /// A stretch of the state in key order.
 pub(crate) struct Page {
     pub(crate) found: Vec<(Bytes, Found)>,

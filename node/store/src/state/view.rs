@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::key::{self, ChildKind, DirectoryId};
-use super::shared::{Page, Shared, Ticket};
+use super::record::Record;
+use super::shared::{Found, Page, Shared, Ticket};
 use super::tree;
 use super::types::{Child, Row, StateError};
 use crate::v1::Key;
@@ -161,8 +162,20 @@ impl View {
         self.shared.page_at(self.ticket, &range.start, &range.end, limit)
     }
 
+    /// All of a record that a page met, checked.
+    pub(crate) fn complete(&self, key: &[u8], found: Found) -> Result<Record, StateError> {
+        match found {
+            Found::Record(record) => Ok(record),
+            // Its other parts may have been replaced since the page was read.
+            Found::Head(head) if head.is_long() => self
+                .record(key)?
+                .ok_or_else(|| StateError::Damaged("a long record has gone".into())),
+            Found::Head(head) => head.into_record(key),
+        }
+    }
+
     /// A whole record, by its logical key.
-    pub(crate) fn record(&self, key: &[u8]) -> Result<Option<super::record::Record>, StateError> {
+    pub(crate) fn record(&self, key: &[u8]) -> Result<Option<Record>, StateError> {
         self.shared.record_at(self.ticket, key)
     }
 }

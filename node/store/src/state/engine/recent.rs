@@ -1,4 +1,4 @@
-//! What was read from an engine or written to it a moment ago.
+//! What was read from an engine a moment ago.
 //!
 //! Every request reads the same few records: the mount table, its token, what the token may do. The
 //! conditions of every entry name them again, on every node. An engine searches a tree for each; here
@@ -30,14 +30,6 @@ struct Seen {
     value: Option<Bytes>,
 }
 
-impl Seen {
-    /// None where the value is too long to be kept.
-    fn of(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
-        let short = value.is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
-        short.then(|| Self { key: key.to_vec(), value: value.map(Bytes::copy_from_slice) })
-    }
-}
-
 impl RecentEngine {
     pub(crate) fn new(engine: Arc<dyn StateEngine>) -> Self {
         let places = (0..PLACES).map(|_| Mutex::default()).collect();
@@ -48,8 +40,11 @@ impl RecentEngine {
         self.places[place].lock().expect("nothing panics while it has a place")
     }
 
-    fn remember(&self, key: &[u8], value: Option<&[u8]>, writes: u64) {
-        let Some(seen) = Seen::of(key, value) else { return };
+    fn remember(&self, key: &[u8], value: Option<&Bytes>, writes: u64) {
+        if value.is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
+            return;
+        }
+        let seen = Seen { key: key.to_vec(), value: value.cloned() };
         let mut place = self.at(place_of(key, PLACES));
         // A write that came between counts itself before it takes the place.
         if self.writes.load(Ordering::Acquire) == writes {
@@ -73,7 +68,7 @@ impl StateEngine for RecentEngine {
         }
         let writes = self.writes.load(Ordering::Acquire);
         let value = self.engine.get(key)?;
-        self.remember(key, value.as_deref(), writes);
+        self.remember(key, value.as_ref(), writes);
         Ok(value)
     }
 
@@ -88,18 +83,10 @@ impl StateEngine for RecentEngine {
 
     fn write(&self, writes: Writes) -> Result<(), EngineError> {
         let heads = writes.iter().filter(|(key, _)| record::is_head(key));
-        let seen: Vec<_> = heads
-            .map(|(key, value)| (place_of(key, PLACES), Seen::of(key, value.as_deref())))
-            .collect();
-        let begun = self.writes.fetch_add(1, Ordering::AcqRel);
+        let places: Vec<_> = heads.map(|(key, _)| place_of(key, PLACES)).collect();
         let written = self.engine.write(writes);
         self.writes.fetch_add(1, Ordering::AcqRel);
-        for (place, seen) in seen {
-            let mut place = self.at(place);
-            // Who wrote beside others does not know whose write came last.
-            let alone = self.writes.load(Ordering::Acquire) == begun + 2;
-            *place = seen.filter(|_| alone && written.is_ok());
-        }
+        places.into_iter().for_each(|place| *self.at(place) = None);
         written
     }
 
@@ -142,51 +129,10 @@ const VALUE_BYTES_MAX: usize = record::PART_BYTES - 1;
 
 #[cfg(test)]
 mod tests {
+    use super::super::interrupted::InterruptedEngine;
     use super::super::memory::MemoryEngine;
     use super::*;
     use crate::state::record::Generation;
-
-    /// An engine in which a write comes between a reader's look and its return.
-    struct Overtaken {
-        engine: MemoryEngine,
-        between: Mutex<Option<Box<dyn FnOnce() + Send>>>,
-    }
-
-    impl StateEngine for Overtaken {
-        fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-            let found = self.engine.get(key);
-            let between = self.between.lock().unwrap().take();
-            if let Some(between) = between {
-                between();
-            }
-            found
-        }
-
-        fn range(
-            &self,
-            from: &[u8],
-            to: &[u8],
-            limit: usize,
-        ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, EngineError> {
-            self.engine.range(from, to, limit)
-        }
-
-        fn write(&self, writes: Writes) -> Result<(), EngineError> {
-            self.engine.write(writes)
-        }
-
-        fn flush(&self) -> Result<(), EngineError> {
-            self.engine.flush()
-        }
-
-        fn clear(&self) -> Result<(), EngineError> {
-            self.engine.clear()
-        }
-
-        fn size_bytes(&self) -> u64 {
-            self.engine.size_bytes()
-        }
-    }
 
     fn put(key: &[u8], value: &str) -> Writes {
         vec![(key.to_vec(), Some(value.as_bytes().to_vec()))]
@@ -194,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_write_is_seen_by_everybody_who_reads_after_it() {
-        let raw = Arc::new(Overtaken { engine: MemoryEngine::new(), between: Mutex::default() });
+        let raw = Arc::new(InterruptedEngine::default());
         let recent = Arc::new(RecentEngine::new(raw.clone()));
         let key = Generation(1).head(b"key");
         assert_eq!(recent.get(&key).unwrap(), None);
@@ -205,8 +151,7 @@ mod tests {
 
         let recent = Arc::new(RecentEngine::new(raw.clone()));
         let (overtaking, at) = (recent.clone(), key.clone());
-        let write = move || overtaking.write(put(&at, "three")).unwrap();
-        *raw.between.lock().unwrap() = Some(Box::new(write));
+        raw.interrupt(move || overtaking.write(put(&at, "three")));
         // It looked before the write, so it may find what stood there; nobody after it may.
         assert_eq!(recent.get(&key).unwrap().as_deref(), Some(&b"two"[..]));
         assert_eq!(recent.get(&key).unwrap().as_deref(), Some(&b"three"[..]));
@@ -215,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_or_written_lately_is_not_searched_again_but_for_parts_of_long_values() {
+    fn what_was_read_lately_is_not_searched_again_but_for_parts_of_long_values() {
         let raw = Arc::new(MemoryEngine::new());
         let recent = RecentEngine::new(raw.clone());
         let (head, part) = (Generation(1).head(b"key"), [&[1, 2][..], b"key"].concat());
@@ -226,8 +171,5 @@ mod tests {
         raw.write([put(&head, "two"), put(&part, "two")].concat()).unwrap();
         assert_eq!(recent.get(&head).unwrap().as_deref(), Some(&b"one"[..]));
         assert_eq!(recent.get(&part).unwrap().as_deref(), Some(&b"two"[..]));
-        recent.write(put(&head, "three")).unwrap();
-        raw.write(put(&head, "four")).unwrap();
-        assert_eq!(recent.get(&head).unwrap().as_deref(), Some(&b"three"[..]));
     }
 }

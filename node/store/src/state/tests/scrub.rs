@@ -3,8 +3,11 @@
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use super::*;
+use crate::state::EngineError;
+use crate::state::engine::interrupted::InterruptedEngine;
 
 /// Writes, overwrites and deletes among 4 × 60 names, long values among them.
 fn change(rng: &mut impl FnMut() -> u64) -> Command {
@@ -44,6 +47,52 @@ fn entries_applied_meanwhile_do_not_disturb_it() {
             rounds += u32::from(state.scrub(&mut scrub, 1 + (rng() % 40) as usize).unwrap());
         }
     }
+}
+
+fn interruptible(seed: u64) -> (Arc<InterruptedEngine>, State) {
+    let (engine, mut rng) = (Arc::new(InterruptedEngine::default()), numbers(seed));
+    let state = State::open(engine.clone(), ROOMY).unwrap();
+    (0..100).for_each(|_| drop(run(&state, &change(&mut rng))));
+    state.flush().unwrap();
+    (engine, state)
+}
+
+/// Of a large state each of its reads waits for the disk.
+#[test]
+fn entries_are_applied_in_the_midst_of_each_of_its_reads() {
+    for seed in 0..10 {
+        let (engine, state) = interruptible(seed);
+        let (applier, mut rng) = (state.clone(), numbers(100 + seed));
+        engine.interrupt(move || {
+            run(&applier, &change(&mut rng));
+            applier.flush().unwrap();
+            Ok(())
+        });
+        let (tell, told) = std::sync::mpsc::channel();
+        std::thread::spawn(move || tell.send(round(&state, 30)));
+        told.recv_timeout(Duration::from_secs(30)).expect("no apply waits for it").unwrap();
+    }
+}
+
+#[test]
+fn what_could_not_be_read_is_read_again() {
+    let (engine, state) = interruptible(1);
+    let mut rng = numbers(2);
+    engine.interrupt(move || match rng() % 10 {
+        0 => Err(EngineError("not now".into())),
+        _ => Ok(()),
+    });
+    let (mut scrub, mut failures) = (Scrub::default(), 0);
+    loop {
+        match state.scrub(&mut scrub, 4) {
+            Err(StateError::Engine(_)) => failures += 1,
+            Err(error) => panic!("{error}"),
+            Ok(false) => {}
+            Ok(true) => break,
+        }
+    }
+    assert!(failures > 10, "{failures}");
+    assert_eq!(state.shared.read().scrubs, 1, "it never began anew");
 }
 
 #[test]

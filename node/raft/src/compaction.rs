@@ -10,7 +10,7 @@ use std::sync::Arc;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use crate::holds::Look;
+use crate::holds::{LAGGING_ENTRIES, Look};
 use crate::node::Node;
 use crate::{Readiness, blocking};
 
@@ -28,8 +28,6 @@ const LOG_BYTES_CHEAP: u64 = 256 * 1024 * 1024;
 const ENTRIES_FACTOR_MAX: u64 = 16;
 /// Or an entry for so much of the snapshot: it takes about as long to import as the entry to apply.
 const BYTES_PER_ENTRY: u64 = 4 * 1024;
-/// With so many committed entries still to apply a node lags: a second of a busy cluster.
-const LAGGING_ENTRIES: u64 = 1_024;
 /// A large snapshot that is put off waits for this many times as much log, and no longer.
 const PUT_OFF_FACTOR: u64 = 4;
 

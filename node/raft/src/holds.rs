@@ -20,8 +20,8 @@ const STANDSTILL_MAX: Duration = Duration::from_secs(60);
 const HELD_SNAPSHOTS_MAX: u64 = 4;
 /// At least so many bytes may be, however small the snapshot is.
 const HELD_BYTES_MIN: u64 = 512 * 1024 * 1024;
-/// A receiver that lacks no more than this has caught up: a second of a busy cluster.
-const LACKING_MAX: u64 = 1_024;
+/// A node that lacks more than this lags: a second of a busy cluster.
+pub(crate) const LAGGING_ENTRIES: u64 = 1_024;
 
 /// What is held, by receiver.
 #[derive(Debug, Default)]
@@ -108,7 +108,9 @@ impl Hold {
         }
         // Only a leader knows of a member what it has.
         let Some(matched) = look.matched.and_then(|matched| matched(node_id)) else { return false };
-        if matched.is_some_and(|index| index >= look.through && index + LACKING_MAX >= look.last) {
+        if matched
+            .is_some_and(|index| index >= look.through && index + LAGGING_ENTRIES >= look.last)
+        {
             return false;
         }
         match self.stood {
@@ -134,7 +136,7 @@ mod tests {
             written: 50,
             full: false,
             through: 300,
-            last: 400 + LACKING_MAX,
+            last: 400 + LAGGING_ENTRIES,
             matched: Some(&matched),
         })
     }

@@ -187,7 +187,7 @@ fn store(
 
 /// Replaces the state by a stored snapshot.
 pub(crate) fn import(state: &State, reader: SnapshotReader) -> io::Result<()> {
-    let mut reader = reader.unchecked();
+    let mut reader = reader.danger_unchecked();
     let header = reader.header().clone();
     let index = header.last_log_id.as_ref().map_or(0, |id| id.index);
     let mut import = state.import(header).map_err(io::Error::other)?;

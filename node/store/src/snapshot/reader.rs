@@ -96,7 +96,7 @@ impl SnapshotReader {
 
     /// The same for who compares the chunks' digests, as an import does; from the beginning.
     #[must_use]
-    pub fn unchecked(self) -> Self {
+    pub fn danger_unchecked(self) -> Self {
         self.checking(Chain::light().trusting())
     }
 

@@ -14,7 +14,7 @@ use crate::fail_over::Mortal;
 use crate::http::{Door, Http};
 use crate::metrics::Metrics;
 use crate::pace::until;
-use crate::process::memory_mib;
+use crate::process::Memory;
 use crate::programs;
 
 #[derive(Deserialize)]
@@ -126,9 +126,9 @@ impl Cluster {
         Ok(node.context("no such node")?.api_addr.clone())
     }
 
-    /// Anonymous memory of the leader, in MiB.
+    /// Resident memory of the leader, in MiB.
     pub(crate) async fn leader_mib(&self) -> anyhow::Result<f64> {
-        memory_mib(self.ready.nodes[self.leader().await?].pid)
+        Ok(Memory::of(self.ready.nodes[self.leader().await?].pid)?.resident)
     }
 
     /// Mean times inside the leader, from its metrics.

@@ -68,15 +68,21 @@ async fn compare_reads(
     unaudited: &Bench,
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
-    let mut sides = vec![(unaudited, "read, leader", 1), (&benches[0], "read, all nodes", 3)];
-    sides.extend(benches.iter().map(|bench| (bench, "read, leader", 1)));
+    // With the nodes that are asked, and how many times the clients ask them.
+    let mut sides = vec![
+        (unaudited, "read, leader", 1, 1),
+        (&benches[0], "read, all nodes", 3, 1),
+        (&benches[0], "read, all nodes", 3, 3),
+    ];
+    sides.extend(benches.iter().map(|bench| (bench, "read, leader", 1, 1)));
     let mut best: f64 = 0.0;
     for &clients in &arguments.clients {
-        let taken = turns.take(&sides, async |&(bench, name, nodes)| {
-            bench.measure(name, Kind::Read, Pace::Closed, clients, nodes).await
+        let taken = turns.take(&sides, async |&(bench, name, nodes, times)| {
+            bench.measure(name, Kind::Read, Pace::Closed, clients * times, nodes).await
         });
         let taken = taken.await?;
-        let (silent, spread, ours, theirs) = (&taken[0], &taken[1], &taken[2], taken.get(3));
+        let (silent, dealt, at_each) = (&taken[0], &taken[1], &taken[2]);
+        let (ours, theirs) = (&taken[3], taken.get(4));
         best = best.max(theirs.unwrap_or(ours).per_second);
         if clients == 1 {
             continue;
@@ -84,7 +90,12 @@ async fn compare_reads(
         let mut judge = |what, ratio, goal| turns.judge(what, clients, ratio, goal);
         let rate = ours.per_second;
         judge("reads/s, with audit log to without", rate / silent.per_second, Goal::AtLeast(0.7));
-        judge("reads/s, all nodes to the leader", spread.per_second / rate, Goal::AtLeast(0.9));
+        for (what, spread) in [
+            ("reads/s, clients dealt to all nodes, to the leader alone", dealt),
+            ("reads/s, as many clients at each node, to the leader alone", at_each),
+        ] {
+            judge(what, spread.per_second / rate, Goal::AtLeast(0.9));
+        }
         if let Some(theirs) = theirs {
             judge("reads/s, to OpenBao's", rate / theirs.per_second, Goal::AtLeast(6.0));
             let cpu = ours.cpu_seconds_per_1000 / theirs.cpu_seconds_per_1000;

@@ -38,10 +38,12 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     for (name, path, body) in [
         ("AppRole login", APPROLE, json!({"role_id": "bench", "secret_id": PASSWORD})),
         ("token create", CREATE, json!({"policies": ["bench"], "ttl": "1h"})),
-        ("userpass login", "auth/userpass/login/bench", json!({"password": PASSWORD})),
+        ("userpass login", USERPASS, json!({"password": PASSWORD})),
     ] {
         let body = Bytes::from(body.to_string());
         for &clients in &arguments.clients {
+            let clients =
+                if path == USERPASS { clients.min(USERPASS_CLIENTS_MAX) } else { clients };
             let taken = turns.take(&sides, async |(whose, door)| {
                 let root = &door.nodes[0];
                 let caller = if path == CREATE { root.clone() } else { root.with_token("") };
@@ -100,5 +102,8 @@ async fn prepare(root: &Http) -> anyhow::Result<()> {
 }
 
 const APPROLE: &str = "auth/approle/login";
+const USERPASS: &str = "auth/userpass/login/bench";
+/// More of them keep OpenBao from its heartbeats, and it loses its leader.
+const USERPASS_CLIENTS_MAX: usize = 8;
 const CREATE: &str = "auth/token/create";
 const PASSWORD: &str = "correct horse battery staple";

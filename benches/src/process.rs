@@ -17,10 +17,20 @@ pub(crate) fn cpu_seconds(pids: &[u32]) -> anyhow::Result<f64> {
     Ok(total)
 }
 
-/// Anonymous memory of a process. Mapped files are left out: their pages can be let go of at any time.
-pub(crate) fn memory_mib(pid: u32) -> anyhow::Result<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    Ok(field_kib(&status, "RssAnon:").context("no RssAnon")? as f64 / 1024.0)
+/// What a process has in memory, in MiB.
+#[derive(Clone, Copy)]
+pub(crate) struct Memory {
+    pub(crate) resident: f64,
+    /// Without mapped files, whose pages can be let go of at any time.
+    pub(crate) anonymous: f64,
+}
+
+impl Memory {
+    pub(crate) fn of(pid: u32) -> anyhow::Result<Self> {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+        let mib = |name| field_kib(&status, name).map(|kib| kib as f64 / 1024.0).context(name);
+        Ok(Self { resident: mib("VmRSS:")?, anonymous: mib("RssAnon:")? })
+    }
 }
 
 /// A line of `/proc/PID/status` in KiB.

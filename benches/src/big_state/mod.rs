@@ -61,7 +61,7 @@ pub(crate) struct Arguments {
     /// MiB that a step may add to a node's anonymous memory.
     #[arg(long, default_value_t = 128.0)]
     growth_mib: f64,
-    /// Milliseconds that writes may pause longer than before while a snapshot is built or sent.
+    /// Milliseconds that an apply may take, and that writes may pause longer than without a snapshot.
     #[arg(long, default_value_t = 100)]
     pause_ms: u64,
     /// Where the samples go.
@@ -90,7 +90,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let violations = report.violations(&Bounds {
         growth_mib: arguments.growth_mib,
         cap_mib: arguments.limit_mib as f64,
-        pause_above_baseline: Duration::from_millis(arguments.pause_ms),
+        pause: Duration::from_millis(arguments.pause_ms),
     });
     for violation in &violations {
         println!("out of bounds: {violation}");

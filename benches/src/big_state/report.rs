@@ -54,7 +54,8 @@ pub(crate) struct Report {
 pub(crate) struct Bounds {
     pub(crate) growth_mib: f64,
     pub(crate) cap_mib: f64,
-    pub(crate) pause_above_baseline: Duration,
+    /// Of an apply; and of writes, above their longest without a snapshot.
+    pub(crate) pause: Duration,
 }
 
 impl Report {
@@ -111,9 +112,12 @@ impl Report {
         let spans = [("a snapshot was built", &self.building), ("one was sent", &self.installing)];
         for (what, service) in spans.into_iter().chain(learner) {
             let pause = service.gap.saturating_sub(self.baseline.gap);
-            if pause > bounds.pause_above_baseline {
+            if pause > bounds.pause {
                 found.push(format!("writes paused {pause:?} longer while {what}"));
             }
+        }
+        if self.apply > bounds.pause {
+            found.push(format!("an entry took {:.0?} to be applied", self.apply));
         }
         let errors = self.errors + self.learner.as_ref().map_or(0, |learner| learner.errors);
         if errors > 0 {
@@ -140,11 +144,8 @@ mod tests {
 
     #[test]
     fn what_is_out_of_bounds_is_told() {
-        let bounds = Bounds {
-            growth_mib: 128.0,
-            cap_mib: 512.0,
-            pause_above_baseline: Duration::from_millis(100),
-        };
+        let bounds =
+            Bounds { growth_mib: 128.0, cap_mib: 512.0, pause: Duration::from_millis(100) };
         let mut report = Report {
             apply: Duration::ZERO,
             growths: vec![Growth::over("build", "node-1", 102_400, &[110_000, 220_000])],
@@ -161,6 +162,7 @@ mod tests {
         assert_eq!(report.violations(&bounds), Vec::<String>::new());
         report.growths.push(Growth::over("build", "node-2", 0, &[132_000]));
         report.building.gap = Duration::from_millis(110);
-        assert_eq!(report.violations(&bounds).len(), 2);
+        report.apply = Duration::from_millis(110);
+        assert_eq!(report.violations(&bounds).len(), 3);
     }
 }

@@ -67,6 +67,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
 
     let before = cluster.leader_mib().await?;
     let made = lend(&cluster, &arguments, arguments.count, |_| "lend/for/2000000".into()).await?;
+    load::settle(&cluster.pids()).await?;
     pause(REST).await;
     let after = cluster.leader_mib().await?;
     let with = fail_over::median(&mut cluster, arguments.kills).await?;

@@ -12,15 +12,14 @@ use std::sync::{Arc, OnceLock};
 
 use conclave_core::Standing;
 use conclave_ports::Ports;
-use conclave_proto::v1::kv_server::KvServer;
+use conclave_proto::v1::kv_server::{self, KvServer};
 use conclave_proto::v1::logical_server::LogicalServer;
-use conclave_proto::v1::operator_server::OperatorServer;
-use conclave_proto::v1::session_server::SessionServer;
+use conclave_proto::v1::operator_server::{self, OperatorServer};
+use conclave_proto::v1::session_server::{self, SessionServer};
 use http::{Request, Response};
 use http_body_util::Full;
 use tonic::body::Body;
 use tonic::metadata::{MetadataMap, MetadataValue};
-use tonic::service::Routes;
 use tonic::{Code, Status};
 use tower_service::Service as _;
 
@@ -34,7 +33,10 @@ use crate::telemetry::{Kind, Telemetry};
 
 /// Answers gRPC requests.
 pub(crate) struct GrpcDoor {
-    routes: Routes,
+    kv: KvServer<Handlers>,
+    logical: LogicalServer<Handlers>,
+    operator: OperatorServer<Handlers>,
+    session: SessionServer<Handlers>,
     admission: Arc<Admission>,
     ports: Ports,
     telemetry: Telemetry,
@@ -59,13 +61,15 @@ impl GrpcDoor {
     pub(crate) fn new(caller: Caller, admission: Arc<Admission>, ports: Ports) -> Self {
         let handlers = Handlers { caller };
         let limit = MESSAGE_BYTES_MAX;
-        let routes =
-            Routes::new(LogicalServer::new(handlers.clone()).max_decoding_message_size(limit))
-                .add_service(KvServer::new(handlers.clone()).max_decoding_message_size(limit))
-                .add_service(SessionServer::new(handlers.clone()).max_decoding_message_size(limit))
-                .add_service(OperatorServer::new(handlers).max_decoding_message_size(limit))
-                .prepare();
-        Self { routes, admission, ports, telemetry: Telemetry::default() }
+        Self {
+            kv: KvServer::new(handlers.clone()).max_decoding_message_size(limit),
+            logical: LogicalServer::new(handlers.clone()).max_decoding_message_size(limit),
+            operator: OperatorServer::new(handlers.clone()).max_decoding_message_size(limit),
+            session: SessionServer::new(handlers).max_decoding_message_size(limit),
+            admission,
+            ports,
+            telemetry: Telemetry::default(),
+        }
     }
 
     /// Answers one request.
@@ -109,10 +113,15 @@ impl GrpcDoor {
         let mut request = Request::from_parts(parts, body);
         let (permit, standing) = (Arc::new(permit), Arc::clone(standing));
         request.extensions_mut().insert(Arrival { peer, permit, standing });
-        match self.routes.clone().call(request).await {
-            Ok(response) => Ok(response),
-            Err(never) => match never {},
-        }
+        let answer = match request.uri().path().split('/').nth(1) {
+            Some(kv_server::SERVICE_NAME) => self.kv.clone().call(request),
+            Some(operator_server::SERVICE_NAME) => self.operator.clone().call(request),
+            Some(session_server::SERVICE_NAME) => self.session.clone().call(request),
+            // Each says `Unimplemented` to a call that is not its own.
+            _ => self.logical.clone().call(request),
+        };
+        let Ok(response) = answer.await;
+        Ok(response)
     }
 }
 

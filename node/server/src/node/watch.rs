@@ -141,4 +141,4 @@ impl Node {
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How often the leader looks for leases that have ended.
-const LEASES_INTERVAL: Duration = Duration::from_millis(200);
+const LEASES_INTERVAL: Duration = Duration::from_millis(100);

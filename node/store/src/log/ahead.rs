@@ -4,10 +4,12 @@
 //! So while a thread runs the writer, a second one prepares the next file and removes old ones.
 //! Drivers without threads get the same work done on the spot.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use super::DIRECTORY;
 use crate::disk::{Disk, File, Open};
@@ -19,6 +21,9 @@ const JOBS_MAX: usize = 16;
 const ZEROS_BYTES: usize = 32 << 10;
 /// Zeros between two syncs: the writer's own sync waits behind as many.
 const SYNC_BYTES: u64 = 2 << 20;
+/// Between the removals of two segments. A disk that is told at once of a gigabyte that it may discard
+/// keeps the writer waiting.
+const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 
 /// Prepares segments and removes old ones.
 pub(super) struct Ahead {
@@ -51,18 +56,7 @@ impl Ahead {
         let (jobs, queue) = sync_channel(JOBS_MAX);
         let (results, prepared) = sync_channel(1);
         let (disk, segment_bytes) = (Arc::clone(&self.disk), self.segment_bytes);
-        let work = move || {
-            for job in queue {
-                match job {
-                    Job::Remove(paths) => remove_all(disk.as_ref(), &paths),
-                    Job::Prepare => {
-                        if results.send(prepare(disk.as_ref(), segment_bytes)).is_err() {
-                            return;
-                        }
-                    }
-                }
-            }
-        };
+        let work = move || work(disk.as_ref(), segment_bytes, &queue, &results);
         let thread = std::thread::Builder::new().name("log-ahead".to_owned()).spawn(work)?;
         jobs.send(Job::Prepare).map_err(|_| gone())?;
         self.second = Some(Second { jobs, under_way: true, prepared, thread });
@@ -112,6 +106,26 @@ impl Ahead {
     }
 }
 
+/// The second thread. It removes a segment with each that it prepares, and more in its spare time.
+fn work(
+    disk: &dyn Disk,
+    segment_bytes: u64,
+    jobs: &Receiver<Job>,
+    prepared: &SyncSender<io::Result<Arc<dyn File>>>,
+) {
+    let mut old = VecDeque::new();
+    loop {
+        match jobs.recv_timeout(if old.is_empty() { Duration::MAX } else { REMOVAL_PAUSE }) {
+            Ok(Job::Remove(paths)) => old.extend(paths),
+            // Nobody takes it where the writer has ended, and then the jobs end, too.
+            Ok(Job::Prepare) => drop(prepared.send(prepare(disk, segment_bytes))),
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return remove_all(disk, old.make_contiguous()),
+        }
+        remove_all(disk, old.pop_front().as_slice());
+    }
+}
+
 /// Whether an error says that there is no space, and nothing else.
 pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
@@ -151,6 +165,9 @@ fn zeroed(disk: &dyn Disk, bytes: u64) -> io::Result<Arc<dyn File>> {
 
 /// Removes in the given order, oldest first.
 fn remove_all(disk: &dyn Disk, paths: &[String]) {
+    if paths.is_empty() {
+        return;
+    }
     for path in paths {
         if let Err(error) = disk.remove(path) {
             tracing::warn!(%path, %error, "an old log segment stays on disk until the next start");

@@ -12,8 +12,8 @@ use crate::error::BarrierError;
 use crate::names::NameKey;
 use crate::path::NamespaceId;
 
-/// With usual names some six megabytes when all are taken.
-const PLACES: usize = 1 << 13;
+/// With usual names some three megabytes when all are taken.
+const PLACES: usize = 1 << 12;
 
 /// Longer paths are sealed each time; they are rarely what everybody reads.
 const PATH_BYTES_MAX: usize = 512;

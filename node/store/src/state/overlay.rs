@@ -5,6 +5,7 @@
 //! engine's write, and a record is found in one of them until the engine holds it. Batches are
 //! bounded, so an applier that has to wait for one never waits for long.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -58,20 +59,21 @@ impl Overlay {
     /// Replaces `before`, the newest state of a record, by `after`.
     pub(crate) fn put(&mut self, key: Bytes, before: Option<&Record>, after: Option<Record>) {
         self.active_bytes += cost(&key, after.as_ref());
-        if let Some(pending) = self.active.get_mut(&key) {
-            self.active_bytes -= cost(&key, pending.record.as_ref());
-            if after.is_none() && pending.stored.is_none() {
-                // It came and went since the last batch: nobody below knows of it.
-                self.active_bytes -= cost(&key, None);
-                self.active.remove(&key);
-                return;
+        match self.active.entry(key) {
+            // The newest state is frozen or stored: by the next flush the engine has it.
+            Entry::Vacant(place) => {
+                place.insert(Pending { record: after, stored: before.map(Record::stored) });
             }
-            pending.record = after;
-            return;
+            Entry::Occupied(mut place) => {
+                self.active_bytes -= cost(place.key(), place.get().record.as_ref());
+                if after.is_none() && place.get().stored.is_none() {
+                    // It came and went since the last batch: nobody below knows of it.
+                    self.active_bytes -= cost(&place.remove_entry().0, None);
+                } else {
+                    place.get_mut().record = after;
+                }
+            }
         }
-        // Not active, so the newest state is frozen or stored: by the next flush the engine has it.
-        let stored = before.map(Record::stored);
-        self.active.insert(key, Pending { record: after, stored });
     }
 
     /// Up to `limit` records of each layer from `from` to before `to`, the newest winning, and

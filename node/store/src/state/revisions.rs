@@ -47,4 +47,4 @@ impl Revisions {
 }
 
 /// Two hundred bytes each.
-const PLACES: usize = 8_192;
+const PLACES: usize = 2_048;

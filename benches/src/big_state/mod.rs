@@ -2,7 +2,7 @@
 //!
 //! Three real nodes, each under a memory limit, are filled; then one builds a snapshot, sends it to
 //! a node that lost everything, and the leader rebuilds its state machine from its own snapshot, all
-//! but the last while a steady stream of writes goes on. For each step the growth of anonymous
+//! but the last while a steady stream of writes goes on. For each step the growth of resident
 //! memory is taken, and the longest time without an acknowledged write.
 //!
 //! A step grows a node by what it has at most during the step above what it has without it. For one
@@ -58,7 +58,7 @@ pub(crate) struct Arguments {
     /// Ends with an error where a limit is exceeded.
     #[arg(long)]
     check: bool,
-    /// MiB that a step may add to a node's anonymous memory.
+    /// MiB that a step may add to a node's resident memory.
     #[arg(long, default_value_t = 128.0)]
     growth_mib: f64,
     /// Milliseconds that an apply may take, and that writes may pause longer than without a snapshot.
@@ -187,7 +187,7 @@ impl Run<'_> {
         cluster.make_leader(LEADER).await?;
         let since = self.sampler.phase("at rest");
         pace::pause(REST).await;
-        Ok(std::array::from_fn(|node| median(self.sampler.anonymous(node, since))))
+        Ok(std::array::from_fn(|node| median(self.sampler.resident(node, since))))
     }
 
     /// Waits for the leader's snapshot.
@@ -200,7 +200,7 @@ impl Run<'_> {
             Ok(Snapshots::of(&data).draft)
         })
         .await?;
-        let level = median(self.sampler.anonymous(LEADER, steady_since));
+        let level = median(self.sampler.resident(LEADER, steady_since));
         let (at, from) = (self.sampler.phase("build"), pace::now());
         pace::until(STEP_MAX, "a snapshot that is finished", async || {
             cluster.check_running()?;
@@ -210,7 +210,7 @@ impl Run<'_> {
         let to = pace::now();
         // What is kept after the step counts too.
         pace::pause(AFTER).await;
-        let samples = self.sampler.anonymous(LEADER, at);
+        let samples = self.sampler.resident(LEADER, at);
         growths.take("build a snapshot", cluster.name(LEADER), level, &samples);
         Ok(Span { from, to })
     }
@@ -229,7 +229,7 @@ impl Run<'_> {
         cluster.stop(WIPED, self.sampler).await?;
         std::fs::remove_dir_all(cluster.data_dir(WIPED))?;
         pace::pause(AFTER).await;
-        let level = median(self.sampler.anonymous(LEADER, steady_since));
+        let level = median(self.sampler.resident(LEADER, steady_since));
 
         let (at, from) = (self.sampler.phase("install"), pace::now());
         cluster.start(WIPED, self.sampler)?;
@@ -245,9 +245,9 @@ impl Run<'_> {
         let to = pace::now();
         self.sampler.phase("caught up");
         pace::pause(AFTER).await;
-        let sender = self.sampler.anonymous(LEADER, at);
+        let sender = self.sampler.resident(LEADER, at);
         growths.take("send a snapshot", cluster.name(LEADER), level, &sender);
-        let receiver = self.sampler.anonymous(WIPED, at);
+        let receiver = self.sampler.resident(WIPED, at);
         growths.take("receive and install it", &name, growths.rest[WIPED], &receiver);
         Ok(Span { from, to })
     }
@@ -272,7 +272,7 @@ impl Run<'_> {
         let took = from.elapsed();
         self.sampler.phase("rebuilt");
         pace::pause(AFTER).await;
-        let samples = self.sampler.anonymous(LEADER, at);
+        let samples = self.sampler.resident(LEADER, at);
         growths.take("rebuild the state", cluster.name(LEADER), growths.rest[LEADER], &samples);
         Ok(took)
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::writers::Service;
 
-/// Growth of a node's anonymous memory over a step, in MiB.
+/// Growth of a node's resident memory over a step, in MiB.
 pub(crate) struct Growth {
     pub(crate) step: &'static str,
     pub(crate) node: String,

@@ -1,7 +1,6 @@
 //! Resident memory of the nodes over time.
 //!
-//! A thread reads `/proc` ten times a second. What counts is anonymous memory: the page cache and
-//! the mapped program are the kernel's to take back.
+//! A thread reads `/proc` ten times a second. The page cache is no part of it.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -82,12 +81,12 @@ impl Sampler {
         self.shared.begun.elapsed()
     }
 
-    /// The anonymous memory of a node from `from` to now, in KiB.
-    pub(crate) fn anonymous(&self, node: usize, from: Duration) -> Vec<u64> {
+    /// The resident memory of a node from `from` to now, in KiB.
+    pub(crate) fn resident(&self, node: usize, from: Duration) -> Vec<u64> {
         let state = self.shared.state();
         let samples = state.samples.iter();
         let since = samples.filter(|sample| sample.node == node && sample.at >= from);
-        since.map(|sample| sample.anonymous_kib).collect()
+        since.map(|sample| sample.resident_kib).collect()
     }
 
     /// Writes every sample as CSV.

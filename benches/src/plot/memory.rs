@@ -1,4 +1,4 @@
-//! Anonymous memory of three nodes over a `big-state` run.
+//! Resident memory of three nodes over a `big-state` run.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ pub(super) fn draw(csv: &Path, svg: &Path) -> anyhow::Result<()> {
     let table = Table::read(csv)?;
     let seconds = table.numbers("seconds")?;
     let nodes = table.numbers("node")?;
-    let mib: Vec<f64> = table.numbers("anonymous_kib")?.iter().map(|kib| kib / 1024.0).collect();
+    let mib: Vec<f64> = table.numbers("resident_kib")?.iter().map(|kib| kib / 1024.0).collect();
     let phases = phases(&seconds, &table.texts("phase")?);
     let end = *seconds.last().context("no samples")?;
     let top = mib.iter().copied().fold(0.0, f64::max) * 1.15 + 32.0;
@@ -28,7 +28,7 @@ pub(super) fn draw(csv: &Path, svg: &Path) -> anyhow::Result<()> {
     area.fill(&WHITE)?;
     let mut chart = ChartBuilder::on(&area)
         .margin(10)
-        .caption("Anonymous memory of three nodes while a big state moves", caption())
+        .caption("Resident memory of three nodes while a big state moves", caption())
         .x_label_area_size(34)
         .y_label_area_size(48)
         .build_cartesian_2d(0.0..end, 0.0..top)?;

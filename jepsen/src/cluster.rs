@@ -450,9 +450,10 @@ fn terminate(child: &mut Child) {
     }
 }
 
-/// The `conclaved` that was built beside this program.
+/// The `conclaved` that `JEPSEN_CONCLAVED` names, or that was built beside this program.
 pub(crate) fn conclaved() -> anyhow::Result<PathBuf> {
-    sibling("conclaved")
+    std::env::var_os("JEPSEN_CONCLAVED")
+        .map_or_else(|| sibling("conclaved"), |path| Ok(path.into()))
 }
 
 /// A program that was built beside this one.

@@ -22,6 +22,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
+use rows::AtScale;
 use workloads::{Effort, Workload};
 
 /// Runs fault workloads against real clusters and prints one line of figures for each. What readers
@@ -30,7 +31,9 @@ use workloads::{Effort, Workload};
 #[command(name = "conclave-jepsen", version)]
 struct Arguments {
     /// `ci`: what every change must pass; `timed` and `untimed` are its halves, and only beside the
-    /// second may something else run. `all`: everything in full. Else one workload.
+    /// second may something else run. `all`: the same in full. `rows-at-scale`: five known failures
+    /// at their whole counts, for a release build; `JEPSEN_CONCLAVED` names another `conclaved` than
+    /// the one beside this program. Else one workload.
     #[arg(value_parser = parse_selection)]
     what: Selection,
     /// Lengthens what is counted or timed by this factor.
@@ -50,33 +53,37 @@ enum Selection {
     Timed,
     Untimed,
     All,
+    RowsAtScale,
     One(Workload),
 }
 
 fn parse_selection(text: &str) -> Result<Selection, String> {
-    let one = Workload::ALL.into_iter().find(|workload| workload.name() == text);
+    let known = Workload::ALL.into_iter().chain(AtScale::ALL.map(Workload::Row));
+    let one = known.clone().find(|workload| workload.name() == text);
     match (text, one) {
         ("ci", _) => Ok(Selection::Ci),
         ("timed", _) => Ok(Selection::Timed),
         ("untimed", _) => Ok(Selection::Untimed),
         ("all", _) => Ok(Selection::All),
+        ("rows-at-scale", _) => Ok(Selection::RowsAtScale),
         (_, Some(workload)) => Ok(Selection::One(workload)),
         _ => {
-            let names = Workload::ALL.map(Workload::name).join(", ");
-            Err(format!("give ci, timed, untimed, all or one of {names}"))
+            let names = known.map(Workload::name).collect::<Vec<_>>().join(", ");
+            Err(format!("give ci, timed, untimed, all, rows-at-scale or one of {names}"))
         }
     }
 }
 
 impl Selection {
     fn workloads(self) -> Vec<Workload> {
-        let chosen = |workload: &Workload| match self {
-            Self::Ci | Self::All => true,
-            Self::Timed => workload.judges_times(),
-            Self::Untimed => !workload.judges_times(),
-            Self::One(one) => *workload == one,
-        };
-        Workload::ALL.into_iter().filter(chosen).collect()
+        let all = Workload::ALL.into_iter();
+        match self {
+            Self::Ci | Self::All => all.collect(),
+            Self::Timed => all.filter(|workload| workload.judges_times()).collect(),
+            Self::Untimed => all.filter(|workload| !workload.judges_times()).collect(),
+            Self::RowsAtScale => AtScale::ALL.map(Workload::Row).into(),
+            Self::One(one) => vec![one],
+        }
     }
 }
 

@@ -38,13 +38,24 @@ impl Dev {
     fn start(flags: &str) -> Self {
         let node = Path::new(PROGRAM).with_file_name("conclaved");
         assert!(node.exists(), "{} is missing: cargo build -p conclave-server", node.display());
+        Self::start_by(&format!("{SERVER} {flags}"))
+    }
+
+    /// One with an engine that lends.
+    fn start_lender() -> Self {
+        let node = Path::new(PROGRAM).with_file_name("examples/lender");
+        assert!(node.exists(), "{} is missing: cargo build --examples", node.display());
+        let node = node.display();
+        Self::start_by(&format!("exec '{node}' dev --nodes=1 --plain-http --root-token=root"))
+    }
+
+    fn start_by(line: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         for name in ["conclave", "vault"] {
             symlink(PROGRAM, folder.path().join(name)).expect("linked");
         }
         fs::create_dir(folder.path().join("tls")).expect("made");
-        let line = format!("{SERVER} {flags}");
-        let started = shell(folder.path(), &line).stdout(Stdio::piped()).spawn();
+        let started = shell(folder.path(), line).stdout(Stdio::piped()).spawn();
         let mut process = started.expect("there is a shell");
         let mut output = BufReader::new(process.stdout.take().expect("it is piped"));
         let mut said = String::new();
@@ -103,6 +114,26 @@ fn a_node_with_tls_leaves_its_authority_where_it_was_told() {
         "vault kv put secret/app user=ada\ngive the cluster's CA certificate\n[1]",
         "vault kv put -ca-path=tls secret/app user=ada\nSuccess! Data written to: secret/app",
         "VAULT_CACERT=tls/vault-ca.pem vault read -field=user secret/app\nada",
+    ] {
+        assert_eq!(dev.fault(step), None);
+    }
+}
+
+#[test]
+fn a_living_lease_is_shown_renewed_and_revoked() {
+    let dev = Dev::start_lender();
+    for step in [
+        "vault secrets enable -path=lend lender",
+        "for file in a b c; do vault read -field=lease_id lend/for/600 > $file; done",
+        "vault lease lookup $(cat a)\nlend/for/600/\nexpire_time",
+        "vault lease renew -increment=2h $(cat a)\nlease_duration     2h",
+        "vault lease revoke -sync $(cat a)\nSuccess! Revoked lease: lend/for/600/",
+        "vault lease lookup $(cat a)\n* invalid lease\n[2]",
+        "vault lease revoke -force -prefix $(cat b)\nSuccess! Force revoked",
+        "vault lease renew $(cat b)\n* lease not found\n[2]",
+        "conclave lease lookup $(cat c)\nlend/for/600/",
+        "conclave lease revoke -prefix -sync lend\nSuccess! Revoked any leases with prefix: lend",
+        "conclave lease lookup $(cat c)\ninvalid lease\n[2]",
     ] {
         assert_eq!(dev.fault(step), None);
     }

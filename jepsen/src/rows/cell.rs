@@ -12,6 +12,7 @@ use super::door::{Caller, Door, Reply};
 use crate::pace;
 
 /// What all cells share.
+#[derive(Default)]
 pub(crate) struct Site {
     pub(crate) root_token: String,
     /// Of the holders of shares.

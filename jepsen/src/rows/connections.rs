@@ -54,7 +54,7 @@ async fn reset(address: SocketAddr) -> anyhow::Result<()> {
 }
 
 /// Where a node listens: for clients, and for peers.
-fn addresses(door: &Door) -> anyhow::Result<[SocketAddr; 2]> {
+pub(super) fn addresses(door: &Door) -> anyhow::Result<[SocketAddr; 2]> {
     let config: Value = serde_json::from_slice(&std::fs::read(&door.node.config)?)?;
     let address = |name: &str| {
         let text = config["listener"]["tcp"][name].as_str().context("no address")?;

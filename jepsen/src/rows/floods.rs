@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::door::{Request, Session};
-use super::{Cell, Door};
+use super::{Caller, Cell, Door};
 use crate::pace;
 
 /// CVE-2024-8185: each unauthenticated join was remembered.
@@ -20,20 +20,7 @@ pub(super) async fn row_047_joins_of_strangers_take_no_memory(cell: &Cell) -> an
         if number == JOINS / 4 {
             before = cell.node.resident_kib()?;
         }
-        let body = json!({
-            "server_id": format!("stranger-{number}"),
-            "join_token": format!("{number}-{}", "t".repeat(2000)),
-            "leader_api_addr": format!("https://192.0.2.1:{number}"),
-        })
-        .to_string();
-        let target = match number % 3 {
-            0 => "/v1/sys/storage/raft/bootstrap/challenge",
-            1 => "/v1/sys/storage/raft/bootstrap/answer",
-            _ => "/v1/sys/storage/raft/join",
-        };
-        let headers = &[];
-        let request = Request { method: "POST", target, token: "", headers, body: body.as_bytes() };
-        session.ask(&request).await?.refused(&format!("{target} of a stranger"))?;
+        join_as_stranger(&mut session, number).await?;
     }
     let after = cell.node.resident_kib()?;
     ensure!(after < before + (16 << 10), "{before} KiB became {after} KiB");
@@ -41,7 +28,25 @@ pub(super) async fn row_047_joins_of_strangers_take_no_memory(cell: &Cell) -> an
     Ok(())
 }
 
-async fn members(cell: &Cell) -> anyhow::Result<Vec<String>> {
+pub(super) async fn join_as_stranger(session: &mut Session, number: usize) -> anyhow::Result<()> {
+    let body = json!({
+        "server_id": format!("stranger-{number}"),
+        "join_token": format!("{number}-{}", "t".repeat(2000)),
+        "leader_api_addr": format!("https://192.0.2.1:{number}"),
+    })
+    .to_string();
+    let target = match number % 3 {
+        0 => "/v1/sys/storage/raft/bootstrap/challenge",
+        1 => "/v1/sys/storage/raft/bootstrap/answer",
+        _ => "/v1/sys/storage/raft/join",
+    };
+    let headers = &[];
+    let request = Request { method: "POST", target, token: "", headers, body: body.as_bytes() };
+    session.ask(&request).await?.refused(&format!("{target} of a stranger"))?;
+    Ok(())
+}
+
+pub(super) async fn members(cell: &Cell) -> anyhow::Result<Vec<String>> {
     let shown = cell.root().get("sys/storage/raft/configuration").await?.done("the members")?;
     let servers = shown.at("/data/config/servers")?;
     let servers = servers.as_array().context("servers are a list")?;
@@ -58,7 +63,7 @@ pub(super) async fn row_048_huge_and_endless_bodies_are_refused_early(
     let heads = join_all((0..HUGE_BODIES).map(|_| announced(&cell.node))).await;
     heads.into_iter().collect::<anyhow::Result<()>>()?;
     let bodies = join_all((0..ENDLESS_BODIES).map(|_| endless(&cell.node))).await;
-    bodies.into_iter().collect::<anyhow::Result<()>>()?;
+    bodies.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
     let after = cell.node.resident_kib()?;
     ensure!(after < before + (64 << 10), "{before} KiB became {after} KiB");
     cell.root().get("sys/mounts").await?.is(&[200], "a read afterwards")?;
@@ -66,7 +71,7 @@ pub(super) async fn row_048_huge_and_endless_bodies_are_refused_early(
 }
 
 /// 33 MiB are announced and none is sent: the head alone decides.
-async fn announced(door: &Door) -> anyhow::Result<()> {
+pub(super) async fn announced(door: &Door) -> anyhow::Result<()> {
     let mut session = door.session().await?;
     let head = format!(
         "POST /v1/secret/data/x HTTP/1.1\r\nHost: node\r\nContent-Length: {}\r\n\r\n",
@@ -77,8 +82,8 @@ async fn announced(door: &Door) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Chunks without an end, until the node answers or takes no more.
-async fn endless(door: &Door) -> anyhow::Result<()> {
+/// Chunks without an end, until the node answers or takes no more; the status of its answer.
+pub(super) async fn endless(door: &Door) -> anyhow::Result<u16> {
     let mut session = door.session().await?;
     let head =
         "POST /v1/secret/data/x HTTP/1.1\r\nHost: node\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -90,8 +95,7 @@ async fn endless(door: &Door) -> anyhow::Result<()> {
         }
     }
     // 503: other bodies hold what there is for bodies.
-    session.reply().await?.is(&[413, 429, 503], "a body without an end")?;
-    Ok(())
+    Ok(session.reply().await?.is(&[413, 429, 503], "a body without an end")?.status)
 }
 
 /// CVE-2025-12044: JSON was parsed before the quota was asked.
@@ -126,34 +130,54 @@ pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
 
 /// CVE-2023-5954: each decision left something behind.
 pub(super) async fn row_051_deciding_takes_no_memory(cell: &Cell) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
-    let mut names = Vec::new();
-    for number in 0..POLICIES {
-        let text = format!(
-            "path \"{mount}/data/{number}/*\" {{ capabilities = [\"read\"] }}\n\
-             path \"{mount}/+/+/{number}\" {{ capabilities = [\"read\", \"list\"] }}"
-        );
-        names.push(cell.policy(&format!("p{number}"), &text).await?);
-    }
-    let mut callers = Vec::new();
-    for few in names.chunks(5) {
-        callers.push(cell.token(json!({"policies": few})).await?);
-    }
+    let readers = Readers::arrange(cell).await?;
     let mut session = cell.node.session().await?;
     let mut before = 0;
     for number in 0..DECISIONS {
         if number == DECISIONS / 3 {
             before = cell.node.resident_kib()?;
         }
+        readers.read(&mut session, number).await?;
+    }
+    let after = cell.node.resident_kib()?;
+    ensure!(after < before + (10 << 10), "{before} KiB became {after} KiB");
+    Ok(())
+}
+
+/// Holders of many policies about one mount.
+pub(super) struct Readers {
+    mount: String,
+    callers: Vec<Caller>,
+}
+
+impl Readers {
+    pub(super) async fn arrange(cell: &Cell) -> anyhow::Result<Self> {
+        let mount = cell.kv().await?;
+        let mut names = Vec::new();
+        for number in 0..POLICIES {
+            let text = format!(
+                "path \"{mount}/data/{number}/*\" {{ capabilities = [\"read\"] }}\n\
+                 path \"{mount}/+/+/{number}\" {{ capabilities = [\"read\", \"list\"] }}"
+            );
+            names.push(cell.policy(&format!("p{number}"), &text).await?);
+        }
+        let mut callers = Vec::new();
+        for few in names.chunks(5) {
+            callers.push(cell.token(json!({"policies": few})).await?);
+        }
+        Ok(Self { mount, callers })
+    }
+
+    /// One of them asks for a path that nobody asked for before.
+    pub(super) async fn read(&self, session: &mut Session, number: usize) -> anyhow::Result<()> {
+        let Self { mount, callers } = self;
         let caller = &callers[number % callers.len()];
         let target = format!("/v1/{mount}/data/{}/x{number}", number % POLICIES);
         let token = &caller.token;
         let request = Request { method: "GET", target: &target, token, headers: &[], body: b"" };
         session.ask(&request).await?.is(&[403, 404], "a read")?;
+        Ok(())
     }
-    let after = cell.node.resident_kib()?;
-    ensure!(after < before + (10 << 10), "{before} KiB became {after} KiB");
-    Ok(())
 }
 
 /// Slow heads, and the floods of frames that HTTP/2 servers fell to.
@@ -177,6 +201,17 @@ async fn trickle(door: &Door) -> anyhow::Result<()> {
 }
 
 async fn floods(cell: &Cell) -> anyhow::Result<()> {
+    for (what, bytes) in hostile_frames() {
+        let flood = pour(&cell.node, &bytes);
+        let others = others(cell, what);
+        let (_, others) = tokio::join!(flood, others);
+        others?;
+    }
+    Ok(())
+}
+
+/// What a connection sends behind its preface, by name.
+pub(super) fn hostile_frames() -> [(&'static str, Vec<u8>); 6] {
     let open = frame(HEADERS, END_HEADERS, 1, POST_HEAD);
     let unended = frame(HEADERS, END_STREAM, 1, GET_HEAD);
     let resets = (0..FRAMES).flat_map(|number| {
@@ -189,21 +224,18 @@ async fn floods(cell: &Cell) -> anyhow::Result<()> {
     });
     let padding = [&[0, 1, b'x', 100][..], &[b'y'; 100]].concat().repeat(9);
     let repeat = |frame: Vec<u8>| frame.repeat(FRAMES as usize);
-    let floods: [(&str, Vec<u8>); 6] = [
+    [
         ("streams that are reset at once", resets.collect()),
         ("a head without an end", [unended, repeat(frame(CONTINUATION, 0, 1, &padding))].concat()),
         ("data without bytes", [open, repeat(frame(DATA, 0, 1, &[]))].concat()),
         ("pings", repeat(frame(PING, 0, 0, &[7; 8]))),
         ("settings", repeat(frame(SETTINGS, 0, 0, &[]))),
         ("garbage", vec![0x5a; 200_000]),
-    ];
-    for (what, bytes) in floods {
-        let flood = pour(&cell.node, &bytes);
-        let others = others(cell, what);
-        let (_, others) = tokio::join!(flood, others);
-        others?;
-    }
-    Ok(())
+    ]
+}
+
+pub(super) fn preface() -> Vec<u8> {
+    [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])].concat()
 }
 
 /// Sends all of it, reading what comes back, until the node has enough of it.
@@ -211,8 +243,7 @@ async fn pour(door: &Door, bytes: &[u8]) -> anyhow::Result<()> {
     let stream = door.http2().await?;
     let (mut read, mut write) = tokio::io::split(stream);
     let sending = async {
-        let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-        write.write_all(&[&preface[..], &frame(SETTINGS, 0, 0, &[])].concat()).await?;
+        write.write_all(&preface()).await?;
         write.write_all(bytes).await?;
         write.flush().await
     };

@@ -7,8 +7,10 @@
 //! not overflow a stack) has its test there, and here its outward face: bad input is refused and the
 //! node goes on.
 
+mod at_scale;
 mod audit;
 mod bodies;
+mod bystander;
 mod cell;
 mod ceremonies;
 mod connections;
@@ -31,9 +33,11 @@ mod wrapping;
 
 use futures::future::LocalBoxFuture;
 
+pub(crate) use at_scale::AtScale;
 pub(crate) use cell::{API_LOGS, Cell, HASHED_LOG, RAW_LOG, Site};
 pub(crate) use door::{Caller, Door, Reply, Request, Session};
 pub(crate) use matrix::{Matrix, Place};
+pub(crate) use second_factors::the_code_is_demanded_after;
 
 /// One row.
 #[derive(Clone, Copy)]

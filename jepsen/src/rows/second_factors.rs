@@ -1,7 +1,9 @@
 //! Rows about codes beside passwords: 25, 26, 27, and their part of 24 and 87.
 
+use std::time::Duration;
+
 use anyhow::{Context, ensure};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use ring::hmac;
 use serde_json::json;
 
@@ -13,6 +15,8 @@ const PERIOD_S: u64 = 300;
 
 /// How many send one code at once.
 const AT_ONCE: usize = 24;
+
+const RESTART_MAX: Duration = Duration::from_secs(60);
 
 /// A userpass mount whose logins need a code.
 struct Guarded<'a> {
@@ -70,9 +74,7 @@ impl<'a> Guarded<'a> {
     /// The first half of a login: what to go on with.
     async fn begin(&self, door: &Door, name: &str) -> anyhow::Result<String> {
         let asked = self.log_in(door, name).await?.is(&[200], "a right password")?;
-        let token = asked.text("/auth/client_token")?;
-        ensure!(token.is_empty(), "{name} has a token without a code at node {}", door.node.id);
-        asked.text("/auth/mfa_requirement/mfa_request_id")
+        demand_in(&asked, door, name)
     }
 
     /// The second half.
@@ -86,6 +88,13 @@ impl<'a> Guarded<'a> {
         let id = self.begin(door, name).await?;
         self.go_on(door, &id, code).await
     }
+}
+
+/// The id under which the answer to a right password asks for the code.
+fn demand_in(answer: &Reply, door: &Door, name: &str) -> anyhow::Result<String> {
+    let token = answer.text("/auth/client_token")?;
+    ensure!(token.is_empty(), "{name} has a token without a code at node {}", door.node.id);
+    answer.text("/auth/mfa_requirement/mfa_request_id")
 }
 
 /// Row 24: no spelling of a name is somebody who needs no code.
@@ -162,6 +171,28 @@ pub(super) async fn row_027_every_node_demands_the_code_at_once(cell: &Cell) -> 
     guarded.close().await?;
     let tries = join_all(cell.nodes.iter().map(|door| guarded.begin(door, "anna"))).await;
     tries.into_iter().try_for_each(|begun| begun.map(|_| ()))
+}
+
+/// Row 27: after `restart` has started all nodes anew, the first login that each answers needs the code.
+pub(crate) async fn the_code_is_demanded_after(
+    cell: &Cell,
+    restart: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    let guarded = Guarded::new(cell).await?;
+    let anna = guarded.user("anna").await?;
+    guarded.close().await?;
+    restart.await?;
+    let first = async |door: &Door| {
+        let mut answer = None;
+        pace::until(RESTART_MAX, "a login after a restart", async || {
+            answer = guarded.log_in(door, "anna").await.ok().filter(|reply| reply.status == 200);
+            answer.is_some()
+        })
+        .await?;
+        demand_in(&answer.context("an answer")?, door, "anna")
+    };
+    let ids = try_join_all(cell.nodes.iter().map(first)).await?;
+    guarded.go_on(&cell.node, &ids[0], &anna.code()).await?.is(&[200], "a right code").map(drop)
 }
 
 /// Row 87: whoever sends a code, and where, it is good for one token.

@@ -20,6 +20,12 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     let five = rekey(&cluster, &[0, 1, 2], &first, (5, 3), false).await?;
     let token = generate_root(&cluster, &five[1..4]).await?;
     let everybody = shares::callers(&cluster)?;
+    for node in &everybody {
+        let key = ask(node, "GET", "sys/key-status", &Value::Null).await?;
+        ensure!(key["data"]["term"] == 2, "the keyring under the new root key: {key}");
+        let alone = node.post("sys/rotate/root", &json!({})).await?;
+        alone.is(&[400], "a root key that the shares would not open")?;
+    }
     let holder = everybody[2].door.caller(&token);
     let own = ask(&holder, "GET", "auth/token/lookup-self", &Value::Null).await?;
     ensure!(own["data"]["policies"] == json!(["root"]), "the token made by shares: {own}");
@@ -69,7 +75,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
         ensure!(read.is_some(), "what was written before is gone");
     }
     cluster.stop().await?;
-    Ok("shares replaced twice over three nodes, a root token made, a leader killed amid".to_owned())
+    Ok("shares and root key replaced twice over three nodes, a root token made, a leader killed amid".to_owned())
 }
 
 /// Replaces the shares, each step on the next of `places`; the new ones.

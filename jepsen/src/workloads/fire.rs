@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use conclave_sdk::{Client, Error};
 use serde_json::json;
 
@@ -16,7 +16,7 @@ use crate::report::{Report, Row};
 use crate::seed::Seed;
 
 /// Grows, replaces, shrinks, joins three at once, lets removed and wiped nodes come back, demotes
-/// and promotes; each under load, with a kill.
+/// and promotes; each under load, with a kill. At last the leader is removed.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(1, ROUNDS_ALL);
     let mut steps = 0;
@@ -76,10 +76,11 @@ impl Fire {
         self.join_three().await?;
         self.wipe().await?;
         self.demote_and_promote().await?;
+        let left = self.remove_leader().await?;
         let Self { cluster, client, writers, ids, steps, .. } = self;
         let history = writers.stop().await?;
-        wait_equal(&client, AT_LAST.len()).await?;
-        history.check(&cluster, &AT_LAST).await?;
+        wait_equal(&client, left.len()).await?;
+        history.check(&cluster, &left).await?;
         let (acknowledged, gap) = (history.acknowledged.len(), history.longest_gap());
         let ended = history.longest_gap_end();
         let gap_in = steps.iter().find(|(end, _)| ended.is_some_and(|ended| ended <= *end));
@@ -98,6 +99,20 @@ impl Fire {
         Ok(())
     }
 
+    /// Kills node-2 or node-3, one that follows: the change under way has to end without it.
+    async fn kill_follower(&mut self) -> anyhow::Result<usize> {
+        let place = if self.cluster.leader(&self.client).await? == 1 { 2 } else { 1 };
+        self.cluster.end(place).await?;
+        Ok(place)
+    }
+
+    /// Starts it again; the next kill is not to take the quorum.
+    async fn revive(&mut self, place: usize) -> anyhow::Result<()> {
+        let committed = self.cluster.committed(&self.client).await;
+        self.cluster.restart(place)?;
+        self.cluster.wait_caught_up(&self.client, place, committed).await
+    }
+
     /// 3 → 5, with a follower killed while the first of the two joins.
     async fn grow(&mut self) -> anyhow::Result<()> {
         let fourth = self.cluster.add("n4")?;
@@ -114,27 +129,33 @@ impl Fire {
     }
 
     /// node-1, which may lead, dies for good and n6 takes its place; then node-1 comes back, stays
-    /// out, and returns by one command under a new id. n6 leaves again.
+    /// out, and returns by one command under a new id. Another node dies amid each of the three.
     async fn replace(&mut self) -> anyhow::Result<()> {
         self.cluster.end(0).await?;
         self.ids.retire("node-1");
         self.remove("node-1").await?;
         let sixth = self.cluster.add("n6")?;
         self.cluster.restart(sixth)?;
+        let killed = self.kill_follower().await?;
         wait_voters(&self.client, &["node-2", "node-3", "n4", "n5", "n6"]).await?;
+        self.revive(killed).await?;
         self.done("a replaced node").await?;
 
         self.cluster.restart(0)?;
+        let killed = self.kill_follower().await?;
         stays_out(&mut self.cluster, &self.client, 0).await?;
+        self.revive(killed).await?;
         self.done("a removed node that returned").await?;
         let old = self.cluster.ready.nodes[0].id;
         self.cluster.rejoin(0).await?;
+        let killed = self.kill_follower().await?;
         wait_rejoined(&mut self.cluster, &self.client, 0, old).await?;
         wait_voters(&self.client, &["node-1", "node-2", "node-3", "n4", "n5", "n6"]).await?;
+        self.revive(killed).await?;
         self.done("a removed node that rejoined").await
     }
 
-    /// 6 → 3, the leader among those that go; the others are killed once meanwhile.
+    /// 6 → 3, with the leader killed right before the second removal.
     async fn shrink(&mut self) -> anyhow::Result<()> {
         for (place, name) in [(3, "n4"), (4, "n5"), (5, "n6")] {
             self.ids.retire(name);
@@ -180,7 +201,7 @@ impl Fire {
         self.done("three joined at once").await
     }
 
-    /// n9 loses its disk and joins again under its name.
+    /// n9 loses its disk and joins again under its name, while another node dies.
     async fn wipe(&mut self) -> anyhow::Result<()> {
         let place = self.cluster.ready.nodes.len() - 1;
         let before = self.id_of("n9").await?;
@@ -188,8 +209,10 @@ impl Fire {
         self.ids.retire("n9");
         std::fs::remove_dir_all(self.cluster.ready.nodes[place].data())?;
         self.cluster.restart(place)?;
+        let killed = self.kill_follower().await?;
         wait_rejoined(&mut self.cluster, &self.client, place, before).await?;
         wait_voters(&self.client, &["node-1", "node-2", "node-3", "n7", "n8", "n9"]).await?;
+        self.revive(killed).await?;
         self.done("a wiped node").await
     }
 
@@ -206,6 +229,21 @@ impl Fire {
         self.cluster.conclave(leader, &["operator", "members", "promote", "n8"]).await?;
         wait_voters(&self.client, &["node-1", "node-2", "node-3", "n7", "n8", "n9"]).await?;
         self.done("a promoted learner").await
+    }
+
+    /// Whoever leads is removed. Answers with the places of those that are left.
+    async fn remove_leader(&mut self) -> anyhow::Result<Vec<usize>> {
+        let leader = self.cluster.leader(&self.client).await?;
+        let found = AT_LAST.into_iter().find(|(place, _)| *place == leader);
+        let (_, name) = found.context("the leader is no member")?;
+        let (places, names): (Vec<_>, Vec<_>) =
+            AT_LAST.into_iter().filter(|(place, _)| *place != leader).unzip();
+        self.ids.retire(name);
+        self.remove(name).await?;
+        serves_nothing(&self.cluster, leader).await?;
+        wait_voters(&self.client, &names).await?;
+        self.done("a removed leader").await?;
+        Ok(places)
     }
 
     async fn demote(&self, name: &str) -> anyhow::Result<()> {
@@ -291,8 +329,9 @@ const JOINED: &str = "this node has joined a cluster";
 const JOINING_MS_MAX: u64 = 1_000;
 const WRITERS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(10);
-/// `node-1` to `node-3`, `n7`, `n8`, `n9`.
-const AT_LAST: [usize; 6] = [0, 1, 2, 6, 7, 8];
+/// Places and names of the members before the last step.
+const AT_LAST: [(usize, &str); 6] =
+    [(0, "node-1"), (1, "node-2"), (2, "node-3"), (6, "n7"), (7, "n8"), (8, "n9")];
 const WRITE_MAX: Duration = Duration::from_secs(3);
 const WORDS_MAX: Duration = Duration::from_secs(60);
 /// Some steps kill the leader, and the next one may meet the new one.

@@ -80,6 +80,10 @@ async fn removed_while_running(cluster: &Cluster, client: &Client) -> anyhow::Re
     .await?;
     let write = raw.send("POST", "/v1/secret/data/k1", b"{\"data\":{\"i\":0}}").await?;
     ensure!(write.status == 503, "a removed node takes a write: {}", write.status);
+    pace::until(JOIN_MAX, "a removed node's word to load balancers", async || {
+        raw.send("GET", "/v1/sys/health", b"").await.is_ok_and(|answer| answer.status == 530)
+    })
+    .await?;
     Ok(held)
 }
 

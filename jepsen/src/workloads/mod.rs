@@ -5,6 +5,7 @@ mod bad_input;
 mod canary;
 mod ceremonies;
 mod clocks;
+mod crash_rows;
 mod damage;
 mod disk_full;
 mod failover;
@@ -28,6 +29,7 @@ mod slow_disk;
 mod writers;
 
 use crate::report::Report;
+use crate::rows::AtScale;
 
 /// How much is done.
 #[derive(Debug, Clone, Copy)]
@@ -88,6 +90,10 @@ pub(crate) enum Workload {
     Backup,
     /// Each known failure of others, at every kind of node.
     Rows,
+    /// One of them at its whole scale. It needs a release build, so it is not among [`Self::ALL`].
+    Row(AtScale),
+    /// The leader dies amid the deletion of a namespace; all nodes start anew under a second factor.
+    CrashRows,
     /// What was revoked stays so, at every node.
     Revocation,
     /// What is for one use is used once, whoever leads.
@@ -99,7 +105,7 @@ pub(crate) enum Workload {
 }
 
 impl Workload {
-    pub(crate) const ALL: [Self; 23] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::KillLeader,
         Self::KillAll,
         Self::Increments,
@@ -119,6 +125,7 @@ impl Workload {
         Self::Recover,
         Self::Backup,
         Self::Rows,
+        Self::CrashRows,
         Self::Revocation,
         Self::Once,
         Self::Clocks,
@@ -147,6 +154,8 @@ impl Workload {
             Self::Recover => "recover",
             Self::Backup => "backup",
             Self::Rows => "rows",
+            Self::Row(row) => row.name(),
+            Self::CrashRows => "crash-rows",
             Self::Revocation => "revocation",
             Self::Once => "once",
             Self::Clocks => "clocks",
@@ -193,6 +202,8 @@ impl Workload {
             Self::Recover => recover::run(effort).await,
             Self::Backup => backup::run(effort).await,
             Self::Rows => rows::run().await.map(Report::from),
+            Self::Row(row) => rows::run_at_scale(row, effort.full).await.map(Report::from),
+            Self::CrashRows => crash_rows::run().await.map(Report::from),
             Self::Revocation => revocation::run(effort).await,
             Self::Once => once::run(effort).await,
             Self::Clocks => clocks::run(effort).await,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use conclave_sdk::Client;
 use futures::future::{join, join_all};
 use serde_json::{Value, json};
 
@@ -13,7 +14,9 @@ use crate::report::{Report, Row};
 use crate::rows::Door;
 use crate::seed::Seed;
 
-/// Each round makes one thing, has it tried by many, and kills the leader meanwhile.
+/// Each round makes one thing, has it tried by many, and kills the leader meanwhile. Exactly one must be
+/// granted. Where that answer may have died with the leader, and every node refuses the thing since, the
+/// round does not count and is made again with another.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(ROUNDS_CI, ROUNDS_ALL);
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
@@ -22,42 +25,63 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let root_token = cluster.ready.root_token.clone();
     prepare(&doors[0], &root_token).await?;
     let (mut seed, mut all) = (Seed::new(effort.seed, 1), Tally::default());
+    let (mut things, mut secret_ids) = (0, 0);
     for round in 0..rounds {
         let kind = Kind::ALL[usize::try_from(round)? % Kind::ALL.len()];
-        let thing = kind.make(&doors[0], &root_token).await?;
-        let leader = cluster.leader(&client).await?;
-        let delay = Duration::from_millis(seed.next() % KILL_DELAY_MS_MAX);
-        let kill = async {
-            pace::pause(delay).await;
-            cluster.kill(leader).await
-        };
-        let (mut tally, killed) = join(thing.tries(&doors, AT_ONCE), kill).await;
-        killed?;
-        cluster.restart(leader)?;
-        cluster.wait_caught_up(&client, leader, cluster.committed(&client).await).await?;
-        pace::until(HEALED_MAX, "an answer of every node", async || {
-            let late = thing.tries(&doors, doors.len()).await;
-            tally.add(&late);
-            late.unanswered == 0
-        })
-        .await?;
-        // None was told of the use where the answer died with the leader.
-        let is_once = tally.granted == 1 || (tally.granted == 0 && tally.unanswered > 0);
-        ensure!(
-            is_once,
-            "round {round}, after {delay:?}: {kind:?} was used {} times",
-            tally.granted
-        );
-        all.add(&tally);
+        for attempt in 1.. {
+            let thing = kind.make(&doors[0], &root_token).await?;
+            things += 1;
+            secret_ids += usize::from(matches!(kind, Kind::SecretId));
+            let delay = Duration::from_millis(seed.next() % KILL_DELAY_MS_MAX * attempt);
+            let tally = tries_over_a_kill(&mut cluster, &client, &thing, delay).await?;
+            all.add(&tally);
+            if tally.granted == 1 {
+                break;
+            }
+            ensure!(
+                tally.granted == 0 && tally.unanswered > 0 && attempt < ATTEMPTS_MAX,
+                "round {round}, attempt {attempt}, after {delay:?}: {kind:?} was granted {} times",
+                tally.granted
+            );
+        }
     }
+    // A login leaves its token, whether anybody heard of it or not.
+    let listed = doors[0].caller(&root_token).list("sys/leases/lookup/auth/approle/login").await?;
+    let tokens = listed.done("the tokens of logins")?.texts("/data/keys")?.len();
+    ensure!(tokens == secret_ids, "{secret_ids} secret ids have yielded {tokens} tokens");
     ensure!(all.unanswered > 0, "no kill came in time: void");
     cluster.stop().await?;
     let Tally { granted, refused, unanswered } = all;
     let figures = format!(
-        "{rounds} secret ids, tokens and wrapped answers for one use, {AT_ONCE} tries each over a kill \
+        "{things} secret ids, tokens and wrapped answers for one use, {AT_ONCE} tries each over a kill \
          of the leader: {granted} granted, {refused} refused, {unanswered} unanswered, none granted twice"
     );
     Ok(Report::from(figures).with_row("one use, many tries, leader killed", Row::healed(rounds)))
+}
+
+/// Many tries, the leader's death after `delay`, and more tries until every node has answered one.
+async fn tries_over_a_kill(
+    cluster: &mut Cluster,
+    client: &Client,
+    thing: &Thing,
+    delay: Duration,
+) -> anyhow::Result<Tally> {
+    let (doors, leader) = (Door::all(cluster)?, cluster.leader(client).await?);
+    let kill = async {
+        pace::pause(delay).await;
+        cluster.kill(leader).await
+    };
+    let (mut tally, killed) = join(thing.tries(&doors, AT_ONCE), kill).await;
+    killed?;
+    cluster.restart(leader)?;
+    cluster.wait_caught_up(client, leader, cluster.committed(client).await).await?;
+    pace::until(HEALED_MAX, "an answer of every node", async || {
+        let late = thing.tries(&doors, doors.len()).await;
+        tally.add(&late);
+        late.unanswered == 0
+    })
+    .await?;
+    Ok(tally)
 }
 
 /// What the things need that are made here.
@@ -157,6 +181,8 @@ impl Tally {
 const ROLE_ID: &str = "once";
 const ROUNDS_CI: u64 = 6;
 const ROUNDS_ALL: u64 = 200;
+/// Of one round; each may kill later than the one before.
+const ATTEMPTS_MAX: u64 = 12;
 const AT_ONCE: usize = 64;
 const KILL_DELAY_MS_MAX: u64 = 100;
 const TRY_MAX: Duration = Duration::from_secs(20);

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::backup;
 use crate::cluster::Cluster;
 use crate::rows::{ALONE, API_LOGS, Cell, Door, HASHED_LOG, Matrix, Place, RAW_LOG, Row, Site};
-use crate::rows::{TOGETHER, WAITING, all};
+use crate::rows::{AtScale, TOGETHER, WAITING, all};
 use crate::{pace, report};
 
 /// Runs them; prints the table and leaves it in `rows.md`.
@@ -30,6 +30,20 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     ensure!(faults.is_empty(), "{} cells are not right:\n{}", faults.len(), faults.join("\n"));
     let (rows, places) = (all().count(), Place::ALL.len());
     Ok(format!("{rows} rows at {places} places, {} notes of what waits", WAITING.len()))
+}
+
+/// One row at its whole scale, at the leader of a cluster that has done nothing else.
+pub(crate) async fn run_at_scale(row: AtScale, full: bool) -> anyhow::Result<String> {
+    let cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
+    let leader = cluster.leader(&cluster.client().await?).await?;
+    let mut nodes = Door::all(&cluster)?;
+    nodes.swap(0, leader);
+    let site = Arc::new(Site { root_token: cluster.ready.root_token.clone(), ..Site::default() });
+    let cell = Cell { name: "scale".to_owned(), node: nodes[0].clone(), nodes, site };
+    let (met, figures) = Box::pin(row.run(&cell, full)).await?;
+    cluster.stop().await?;
+    ensure!(met, "missed: {figures}");
+    Ok(figures)
 }
 
 async fn fill(matrix: &mut Matrix) -> anyhow::Result<()> {

@@ -80,5 +80,7 @@ pub(super) async fn ask(
 ) -> anyhow::Result<Value> {
     let body = if body.is_null() { String::new() } else { body.to_string() };
     let reply = node.call(method, path, &[], body.as_bytes()).await?;
-    reply.is(&[200], &format!("{method} {path}"))?.json()
+    let mut answer = reply.is(&[200], &format!("{method} {path}"))?.json()?;
+    // A namespace's ceremonies answer inside the envelope, the cluster's without one.
+    Ok(if path.starts_with("sys/namespaces/") { answer["data"].take() } else { answer })
 }

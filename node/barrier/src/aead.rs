@@ -10,7 +10,8 @@
 //!
 //! The key is chosen by the term in the header and that term is part of the associated data; keys
 //! are never tried in turn, because GCM does not commit to its key. Term 0 is a key derived from
-//! the root or a seal key, every other a data key of the keyring.
+//! the root or a seal key, every other a data key of the keyring. Root keys have no terms and are the one
+//! exception (`root`): those that are tried are the cluster's own, random, and of nobody's choice.
 
 use bytes::Bytes;
 use conclave_memory::{Locked, SecretKey};
@@ -48,6 +49,8 @@ pub(crate) enum RecordKind {
     Count = 5,
     /// The root key under a seal key; its name is the recipient's kind, shares and threshold.
     RootKey = 6,
+    /// A root key under the one before it.
+    HandOver = 7,
 }
 
 /// Where a record belongs. It opens there and nowhere else.

@@ -11,6 +11,7 @@ use crate::core_rows::CoreRows;
 use crate::count::{MessageLimits, Reservation};
 use crate::envelope::PeerSealer;
 use crate::error::{BarrierError, damaged};
+use crate::hand_over;
 use crate::keyring::{self, HashPurpose, Keyring, KeyringKey};
 use crate::ledger::{Ledger, LedgerView};
 use crate::listing::ListingCache;
@@ -20,6 +21,7 @@ use crate::nonce::NonceSource;
 use crate::path::NamespaceId;
 use crate::places;
 use crate::records::keyring::KeyringRow;
+use crate::root::{OpenKeyring, Root};
 use crate::seal_record::{NewRecipient, RootKey, seal_record};
 use crate::spellings::Spellings;
 use crate::transaction::Transaction;
@@ -31,10 +33,8 @@ pub struct Barrier {
     pub(crate) ledger: Arc<dyn Ledger>,
     pub(crate) ports: Ports,
     pub(crate) cluster_id: [u8; 16],
-    pub(crate) root_key: RootKey,
-    pub(crate) keyring_key: KeyringKey,
     /// Replaced by [`Self::follow`] only, and only by a newer revision.
-    keyring: RwLock<Arc<Keyring>>,
+    in_force: RwLock<(Arc<Keyring>, Arc<Root>)>,
     /// The core's revision in the newest view that it was looked for in.
     followed: AtomicU64,
     pub(crate) nonces: NonceSource,
@@ -85,6 +85,22 @@ impl Barrier {
         Self::with_keyring(ledger, ports, cluster_id, root_key, read)
     }
 
+    /// The same for a key that a node kept while it could not follow: it takes the hand-over.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn reopen(
+        ledger: Arc<dyn Ledger>,
+        ports: Ports,
+        kept: RootKey,
+    ) -> Result<Self, BarrierError> {
+        let view = ledger.view();
+        let record = seal_record(&*view)?.ok_or(BarrierError::NotInitialized)?;
+        let newer = hand_over::take(&*view, &kept, &record.cluster_id)?;
+        drop(view);
+        Self::open(ledger, ports, newer.unwrap_or(kept))
+    }
+
     /// A barrier whose keyring is this one, of this revision, read in this epoch.
     pub(crate) fn with_keyring(
         ledger: Arc<dyn Ledger>,
@@ -96,13 +112,12 @@ impl Barrier {
         let keyring = Keyring::new(opened, revision, epoch, cluster_id)?;
         let envelope_secret = keyring::envelope_secret(opened, &cluster_id)?;
         let peer_sealer = PeerSealer::new(&envelope_secret, cluster_id, ports.random());
+        let root = Root::new(root_key, opened, &cluster_id)?;
         Ok(Self {
-            keyring_key: KeyringKey::derive(&root_key, &cluster_id),
             ledger,
             ports,
             cluster_id,
-            root_key,
-            keyring: RwLock::new(Arc::new(keyring)),
+            in_force: RwLock::new((Arc::new(keyring), Arc::new(root))),
             followed: AtomicU64::new(0),
             nonces: NonceSource::new(),
             peer_sealer,
@@ -124,7 +139,7 @@ impl Barrier {
         self
     }
 
-    /// Follows seal record and keyring to the view's revision. `WrongKey` means that this node must
+    /// Follows root key and keyring to the view's revision. `WrongKey` means that this node must
     /// seal itself.
     ///
     /// Cheap where nothing changed: one read. A view older than what is known changes nothing. Terms
@@ -142,15 +157,15 @@ impl Barrier {
         if record.cluster_id != self.cluster_id {
             return Err(BarrierError::WrongKey);
         }
-        let opened = keyring::decode(&self.keyring_key, &self.cluster_id, &row)?;
+        let OpenKeyring { record: opened, root, .. } = self.open_keyring(view)?;
         let newer = Keyring::new(&opened, row.revision, view.epoch(), self.cluster_id)?;
         if newer.term < known.term && newer.epoch <= known.epoch {
             return Err(damaged("an old keyring was put back; restore a backup"));
         }
-        let mut held = self.keyring.write().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.in_force.write().unwrap_or_else(PoisonError::into_inner);
         // Another task may have read a still newer one meanwhile.
-        if held.revision < newer.revision {
-            *held = Arc::new(newer);
+        if held.0.revision < newer.revision {
+            *held = (Arc::new(newer), root);
         }
         Ok(())
     }
@@ -165,9 +180,9 @@ impl Barrier {
         &self.ledger
     }
 
-    /// The key at the top, for peer unseal.
-    pub fn root_key(&self) -> &RootKey {
-        &self.root_key
+    /// A copy of the key at the top, as far as this node has followed.
+    pub fn root_key(&self) -> RootKey {
+        self.in_force().1.key.danger_copy()
     }
 
     /// The data key term that seals, as far as this node has followed.
@@ -197,7 +212,12 @@ impl Barrier {
     }
 
     pub(crate) fn keyring(&self) -> Arc<Keyring> {
-        Arc::clone(&self.keyring.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.in_force.read().unwrap_or_else(PoisonError::into_inner).0)
+    }
+
+    /// The keyring, and the root key that seals it.
+    pub(crate) fn in_force(&self) -> (Arc<Keyring>, Arc<Root>) {
+        self.in_force.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The keyring in a view: names there are spelled by it.
@@ -217,9 +237,8 @@ impl Barrier {
             return Ok(newest);
         }
         // The newest may lack a secret that names of this view are spelled by.
-        let row = view.get(&places::keyring())?.ok_or(BarrierError::NotInitialized)?;
-        let opened = keyring::decode(&self.keyring_key, &self.cluster_id, &row)?;
-        let keyring = Keyring::new(&opened, row.revision, view.epoch(), self.cluster_id)?;
+        let opened = self.open_keyring(view)?;
+        let keyring = Keyring::new(&opened.record, opened.revision, view.epoch(), self.cluster_id)?;
         Ok(Arc::new(keyring))
     }
 

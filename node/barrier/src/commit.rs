@@ -76,12 +76,12 @@ impl Transaction {
         let barrier = Arc::clone(&self.barrier);
         // A restore may have put another keyring into this view: looking for the view's own follows
         // it. What was planned on an older view than the keyring's fails by its conditions.
-        let names = self.keyring()?.name_key_id;
+        let names = self.keyring()?.name_secrets.last_turn;
         let keyring = match self.messages(tag) {
             0 => barrier.keyring(),
             messages => barrier.take_messages(messages).await?,
         };
-        if keyring.name_key_id != names {
+        if keyring.name_secrets.last_turn != names {
             // Names are spelled anew since: nobody looked for what has a new one.
             return Ok(CommitOutcome::ConditionFailed);
         }

@@ -18,6 +18,7 @@ use crate::keyring::{self, Keyring};
 use crate::ledger::{Batch, Committed, Condition, Key, LedgerError, LedgerView, Write};
 use crate::places;
 use crate::records::count::CountRow;
+use crate::root::{OpenKeyring, Root};
 
 /// Half of what SP 800-38D allows, so that a rotation is never a matter of hours.
 const MESSAGES_PER_KEY_MAX: u64 = 1 << 31;
@@ -104,12 +105,14 @@ impl Barrier {
     }
 
     /// Reserves message counts, and rotates where a key nears its limit or is of an earlier epoch;
-    /// called by the leader's background task and before a reservation runs out.
+    /// called by the leader's background task and before a reservation runs out. Ends the hand-over of
+    /// a root key, too.
     ///
     /// # Errors
     /// As [`Self::rotate`].
     pub async fn maintain(&self) -> Result<(), BarrierError> {
         self.follow(&*self.ledger.view())?;
+        self.end_hand_over().await?;
         let keyring = self.keyring();
         let reserved = self.reservation().remaining(key_id(&keyring));
         if !keyring.is_outdated() && reserved >= self.limits.block_messages / 2 {
@@ -124,11 +127,10 @@ impl Barrier {
     /// # Errors
     /// `Ledger`, `NotInitialized`, `WrongKey`, `Damaged`.
     pub fn key_status(&self, view: &dyn LedgerView) -> Result<KeyStatus, BarrierError> {
-        let row = view.get(&places::keyring())?.ok_or(BarrierError::NotInitialized)?;
-        let record = keyring::decode(&self.keyring_key, &self.cluster_id, &row)?;
+        let OpenKeyring { record, root, .. } = self.open_keyring(view)?;
         let newest = record.data_keys.iter().max_by_key(|key| key.term);
         let newest = newest.ok_or_else(|| damaged("the keyring has no data key"))?;
-        let (reserved, _) = self.read_count(view, newest.term)?;
+        let (reserved, _) = self.read_count(view, &root, newest.term)?;
         let left = self.reservation().remaining((newest.epoch, newest.term));
         let messages = reserved.saturating_sub(left);
         Ok(KeyStatus { term: newest.term, installed_ms: newest.installed_ms, messages })
@@ -152,12 +154,12 @@ impl Barrier {
     async fn reserve_once(&self, messages: u64) -> Result<(), BarrierError> {
         let view = self.ledger.view();
         self.follow(&*view)?;
-        let keyring = self.keyring();
+        let (keyring, root) = self.in_force();
         if keyring.is_outdated() {
             return self.rotate_once(view).await.map(drop);
         }
         let block = self.limits.block_messages.max(messages);
-        let (reserved, revision) = self.read_count(&*view, keyring.term)?;
+        let (reserved, revision) = self.read_count(&*view, &root, keyring.term)?;
         if reserved.saturating_add(block) > self.limits.messages_per_key_max {
             return self.rotate_once(view).await.map(drop);
         }
@@ -169,7 +171,7 @@ impl Barrier {
                 // A term that was replaced meanwhile seals nothing more.
                 Condition::Key { key: places::keyring(), revision: keyring.revision },
             ],
-            writes: vec![self.count_write(keyring.term, reserved + block)],
+            writes: vec![self.count_write(&root, keyring.term, reserved + block)],
             ..Batch::default()
         };
         if applied(self.ledger.commit(batch).await?)? {
@@ -181,41 +183,59 @@ impl Barrier {
     /// One attempt to add a term, with a first block of it for this node. None where the race was
     /// lost.
     async fn rotate_once(&self, view: Arc<dyn LedgerView>) -> Result<Option<u32>, BarrierError> {
-        let row = view.get(&places::keyring())?.ok_or(BarrierError::NotInitialized)?;
-        let mut record = keyring::decode(&self.keyring_key, &self.cluster_id, &row)?;
+        let keyring = self.open_keyring(&*view)?;
+        self.add_term(view, keyring, Batch::default()).await
+    }
+
+    /// The same for a keyring of this view that is open already, in one entry with `batch`.
+    pub(crate) async fn add_term(
+        &self,
+        view: Arc<dyn LedgerView>,
+        OpenKeyring { mut record, revision, root }: OpenKeyring,
+        mut batch: Batch,
+    ) -> Result<Option<u32>, BarrierError> {
         let newest = record.data_keys.iter().map(|key| key.term).max().unwrap_or(0);
         let term = newest.checked_add(1).ok_or_else(|| damaged("there is no term left"))?;
         let epoch = view.epoch();
         record.data_keys.push(keyring::make_data_key(&self.ports, term, view.stamped_ms(), epoch));
         drop(view);
-        let batch = Batch {
-            conditions: vec![
-                Condition::Key { key: places::keyring(), revision: row.revision },
-                Condition::Key { key: places::count(term), revision: 0 },
-            ],
-            writes: vec![
-                self.own_write(places::keyring(), RecordKind::Keyring, &keyring::encode(&record)),
-                self.count_write(term, self.limits.block_messages),
-            ],
-            ..Batch::default()
-        };
+        batch.conditions.extend([
+            Condition::Key { key: places::keyring(), revision },
+            Condition::Key { key: places::count(term), revision: 0 },
+        ]);
+        batch.writes.extend([
+            self.own_write(
+                &root,
+                places::keyring(),
+                RecordKind::Keyring,
+                &keyring::encode(&record),
+            ),
+            self.count_write(&root, term, self.limits.block_messages),
+        ]);
         drop(record);
         if !applied(self.ledger.commit(batch).await?)? {
             return Ok(None);
         }
         self.reservation().add((epoch, term), self.limits.block_messages);
-        self.follow(&*self.ledger.view())?;
+        // The entry is in force whether or not this node can read it now, and new shares hang on that
+        // answer. Whoever seals next follows first, and is told the error.
+        drop(self.follow(&*self.ledger.view()));
         Ok(Some(term))
     }
 
     /// What is reserved under `term`, and the row's revision.
-    fn read_count(&self, view: &dyn LedgerView, term: u32) -> Result<(u64, u64), BarrierError> {
+    fn read_count(
+        &self,
+        view: &dyn LedgerView,
+        root: &Root,
+        term: u32,
+    ) -> Result<(u64, u64), BarrierError> {
         let key = places::count(term);
         let Some(row) = view.get(&key)? else {
             return Ok((0, 0));
         };
         let wrong = || damaged("a message count; rotate the data key after restoring a backup");
-        let opened = self.keyring_key.open(&self.cluster_id, &key, RecordKind::Count, &row.value);
+        let opened = root.keyring_key.open(&self.cluster_id, &key, RecordKind::Count, &row.value);
         let record = CountRow::decode(opened.map_err(|_| wrong())?.as_slice());
         let record = record.map_err(|_| wrong())?;
         if record.format != FORMAT.into() {
@@ -224,14 +244,20 @@ impl Barrier {
         Ok((record.reserved, row.revision))
     }
 
-    pub(crate) fn count_write(&self, term: u32, reserved: u64) -> Write {
+    pub(crate) fn count_write(&self, root: &Root, term: u32, reserved: u64) -> Write {
         let record = CountRow { format: FORMAT.into(), reserved };
-        self.own_write(places::count(term), RecordKind::Count, &record.encode_to_vec())
+        self.own_write(root, places::count(term), RecordKind::Count, &record.encode_to_vec())
     }
 
-    pub(crate) fn own_write(&self, key: Key, kind: RecordKind, plaintext: &[u8]) -> Write {
+    pub(crate) fn own_write(
+        &self,
+        root: &Root,
+        key: Key,
+        kind: RecordKind,
+        plaintext: &[u8],
+    ) -> Write {
         let nonce = self.make_nonce();
-        let value = self.keyring_key.seal(&self.cluster_id, &key, kind, nonce, plaintext);
+        let value = root.keyring_key.seal(&self.cluster_id, &key, kind, nonce, plaintext);
         Write { key, value: Some(value) }
     }
 

@@ -15,6 +15,7 @@ use crate::derive::derive_key;
 use crate::envelope::EnvelopeSecret;
 use crate::error::{BarrierError, damaged};
 use crate::ledger::{Key, Row};
+use crate::name_secrets::{NameScope, NameSecrets};
 use crate::names::NameKey;
 use crate::namespace::NamespaceKeys;
 use crate::path::{MountId, NamespaceId};
@@ -24,6 +25,9 @@ use crate::seal_record::RootKey;
 
 /// Mounts whose name keys are kept derived; each takes a locked page.
 const NAME_KEYS_MAX: usize = 512;
+
+/// Keeps out versions that take the secret of names with the highest id for everybody's.
+const FORMAT_SCOPES: u32 = 2;
 
 /// What keyed hashes are for; each has its own key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +73,7 @@ impl HashPurpose {
     }
 }
 
-/// Seals the barrier's own rows: the keyring and the counts.
+/// Seals the barrier's own rows: the keyring, the counts and the hand-over.
 pub(crate) struct KeyringKey(AeadKey);
 
 impl KeyringKey {
@@ -149,13 +153,7 @@ pub(crate) struct Keyring {
     data_keys: BTreeMap<u32, Arc<DataKey>>,
     /// What the data keys were expanded from: those of namespaces derive from it.
     data_secrets: BTreeMap<u32, SecretKey<32>>,
-    /// The one that spells names.
-    pub(crate) name_key_id: u8,
-    /// The one before it, as long as names are being spelled anew.
-    pub(crate) old_name_key_id: Option<u8>,
-    /// The cluster's time when the first of these two was made.
-    pub(crate) names_installed_ms: u64,
-    name_secrets: BTreeMap<u8, SecretKey<32>>,
+    pub(crate) name_secrets: NameSecrets,
     /// Bounded by [`NAME_KEYS_MAX`]; refilled at will, since it is derived.
     name_keys: RwLock<BTreeMap<(u8, MountId), Arc<NameKey>>>,
     hash_keys: [Locked<hmac::Key>; HashPurpose::ALL.len()],
@@ -178,18 +176,9 @@ impl Keyring {
         }
         let newest = row.data_keys.iter().max_by_key(|key| key.term);
         let made_in = newest.map_or(0, |key| key.epoch);
-        let mut name_secrets = BTreeMap::new();
-        for key in &row.name_keys {
-            let id = u8::try_from(key.id).map_err(|_| wrong_keyring())?;
-            name_secrets.insert(id, secret(&key.secret)?);
-        }
+        let name_secrets = NameSecrets::new(&row.name_keys)?;
         let term = *data_keys.last_key_value().ok_or_else(wrong_keyring)?.0;
-        let mut name_key_ids = name_secrets.keys().rev().copied();
-        let name_key_id = name_key_ids.next().ok_or_else(wrong_keyring)?;
-        let old_name_key_id = name_key_ids.next();
-        let newest_name = row.name_keys.iter().max_by_key(|key| key.id);
-        let names_installed_ms = newest_name.map_or(0, |key| key.installed_ms);
-        if data_keys.contains_key(&TERM_ROOT) || name_secrets.contains_key(&0) {
+        if data_keys.contains_key(&TERM_ROOT) {
             return Err(wrong_keyring());
         }
         let hash_keys = hash_keys(&secret(&row.hash_secret)?, &cluster_id);
@@ -201,9 +190,6 @@ impl Keyring {
             epoch,
             data_keys,
             data_secrets,
-            name_key_id,
-            old_name_key_id,
-            names_installed_ms,
             name_secrets,
             name_keys,
             hash_keys,
@@ -237,7 +223,7 @@ impl Keyring {
         mount: MountId,
     ) -> Option<Arc<NameKey>> {
         if let Some(home) = home {
-            let secret = self.name_secrets.get(&id)?;
+            let secret = self.name_secrets.by_id(id, home.id(), mount)?;
             return Some(home.name_key(self.revision, (id, secret), &self.cluster_id, mount));
         }
         let place = (id, mount);
@@ -246,7 +232,7 @@ impl Keyring {
             return Some(Arc::clone(key));
         }
         drop(read);
-        let secret = self.name_secrets.get(&id)?;
+        let secret = self.name_secrets.by_id(id, NamespaceId::ROOT, mount)?;
         let key = Arc::new(NameKey::derive(secret, id, &self.cluster_id, NamespaceId::ROOT, mount));
         let mut write = self.name_keys.write().unwrap_or_else(PoisonError::into_inner);
         if write.len() >= NAME_KEYS_MAX {
@@ -291,8 +277,9 @@ pub(crate) fn make_keyring(ports: &Ports, now_ms: u64, epoch: u64) -> KeyringRow
     KeyringRow {
         format: FORMAT.into(),
         data_keys: vec![make_data_key(ports, 1, now_ms, epoch)],
-        name_keys: vec![make_name_key(ports, 1, 0)],
+        name_keys: vec![make_name_key(ports, NameScope::Cluster, 1, 0)],
         hash_secret: make_secret(ports),
+        former_root_keys: Vec::new(),
     }
 }
 
@@ -302,8 +289,19 @@ pub(crate) fn make_data_key(ports: &Ports, term: u32, now_ms: u64, epoch: u64) -
 }
 
 /// A secret for names of a new generation.
-pub(crate) fn make_name_key(ports: &Ports, id: u32, now_ms: u64) -> NameKeyRow {
-    NameKeyRow { id, secret: make_secret(ports), installed_ms: now_ms }
+pub(crate) fn make_name_key(ports: &Ports, scope: NameScope, id: u32, now_ms: u64) -> NameKeyRow {
+    let (secret, scope) = (make_secret(ports), scope.encode());
+    NameKeyRow { id, secret, installed_ms: now_ms, scope, settled: false }
+}
+
+/// The lowest format that holds these secrets of names.
+pub(crate) fn format_for(names: &[NameKeyRow]) -> u32 {
+    let all_of_cluster = names.iter().all(|key| key.scope.is_empty());
+    if all_of_cluster && names.is_sorted_by_key(|key| key.id) {
+        FORMAT.into()
+    } else {
+        FORMAT_SCOPES
+    }
 }
 
 fn make_secret(ports: &Ports) -> Vec<u8> {
@@ -327,18 +325,18 @@ pub(crate) fn decode(
     let plaintext = opened.map_err(|_| BarrierError::WrongKey)?;
     // prost slices an owner without copying it, and the owner is wiped when the last slice goes.
     let keyring = KeyringRow::decode(Bytes::from_owner(plaintext)).map_err(|_| wrong_keyring())?;
-    if keyring.format != FORMAT.into() {
+    if ![FORMAT.into(), FORMAT_SCOPES].contains(&keyring.format) {
         return Err(damaged("the keyring has an unknown format; run a newer version"));
     }
     Ok(keyring)
 }
 
-fn secret(bytes: &[u8]) -> Result<SecretKey<32>, BarrierError> {
+pub(crate) fn secret(bytes: &[u8]) -> Result<SecretKey<32>, BarrierError> {
     let bytes: &[u8; 32] = bytes.try_into().map_err(|_| wrong_keyring())?;
     Ok(SecretKey::fill_with(|key| key.copy_from_slice(bytes)))
 }
 
-fn wrong_keyring() -> BarrierError {
+pub(crate) fn wrong_keyring() -> BarrierError {
     damaged("the keyring opens but makes no sense; restore a backup")
 }
 

@@ -18,7 +18,7 @@
 //!                │                                           row "keyring"
 //!     ┌──────────┴────┬─────────────────────────────┐
 //!  data key        name secret                    hash secret
-//!  of each term    of each id                       │ HKDF with each purpose
+//!  of each term    of each scope                    │ HKDF with each purpose
 //!     │               │ HKDF with namespace, mount  ├─────────────────┐
 //!  AES-256-GCM     AES-256-SIV                    HMAC-SHA-256      envelope secret
 //!  values,         each segment, bound to         tokens, accessors,  │ HKDF with purpose, salt
@@ -52,11 +52,13 @@ mod places;
 mod records;
 
 mod keyring;
+mod name_secrets;
 mod namespace;
 mod seal_record;
 
 mod barrier;
 mod core_rows;
+mod root;
 mod transaction;
 
 mod commit;
@@ -64,6 +66,7 @@ mod count;
 mod listing;
 mod survey;
 
+mod hand_over;
 mod new_barrier;
 mod rekey;
 mod respelling;
@@ -80,9 +83,12 @@ pub use envelope::{EnvelopeError, EnvelopeId, PeerSealer, Route};
 pub use error::BarrierError;
 pub use keyring::HashPurpose;
 pub use listing::Names;
+pub use name_secrets::NameScope;
 pub use namespace::NamespaceKeys;
 pub use new_barrier::NewBarrier;
 pub use path::{MountId, NamespaceId, Owner, Path};
+pub use rekey::{NewRoot, Rekeyed};
+pub use respelling::{Beginning, Respelling};
 pub use seal_record::{
     NewRecipient, Recipient, RootKey, SealKey, SealRecord, make_recipient, seal_record,
     unwrap_root_key,

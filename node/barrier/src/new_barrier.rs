@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use conclave_memory::SecretKey;
 use conclave_ports::Ports;
 
 use crate::aead::RecordKind;
@@ -41,7 +40,7 @@ impl NewBarrier {
         if seal_record(&*view)?.is_some() {
             return Err(BarrierError::AlreadyInitialized);
         }
-        let root_key = RootKey::new(SecretKey::fill_with(|key| ports.rng.fill(key)));
+        let root_key = RootKey::make(&*ports.rng);
         let wrapped = recipients.iter().map(|recipient| {
             wrap_root_key(&root_key, &cluster_id, recipient, ports.random::<12>())
         });
@@ -78,8 +77,8 @@ impl NewBarrier {
     pub async fn commit(self, first: Transaction) -> Result<Arc<Barrier>, BarrierError> {
         let Self { barrier, seal_row, keyring: row } = self;
         let row = keyring::encode(&row);
-        let row = barrier.own_write(places::keyring(), RecordKind::Keyring, &row);
-        let keyring = barrier.keyring();
+        let (keyring, root) = barrier.in_force();
+        let row = barrier.own_write(&root, places::keyring(), RecordKind::Keyring, &row);
         let messages = first.messages(None);
         let mut batch = first.seal(&keyring, None);
         batch.conditions.extend([
@@ -89,7 +88,7 @@ impl NewBarrier {
         ]);
         batch.writes.extend([seal_row, row]);
         if messages > 0 {
-            batch.writes.push(barrier.count_write(keyring.term, messages));
+            batch.writes.push(barrier.count_write(&root, keyring.term, messages));
         }
         drop(keyring);
         match barrier.ledger.commit(batch).await? {

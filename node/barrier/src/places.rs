@@ -4,6 +4,7 @@
 //! ```text
 //! ROOT namespace 16 × 0 │ CORE mount 16 × 0 │ "\0barrier" │ "seal"
 //!                                                         │ "keyring"
+//!                                                         │ "hand-over"
 //!                                                         │ "count" ‖ key term u32 BE
 //! ```
 //!
@@ -21,6 +22,7 @@ use crate::path::{MountId, NamespaceId};
 const DIRECTORY: &[u8] = b"\0barrier";
 const SEAL: &[u8] = b"seal";
 const KEYRING: &[u8] = b"keyring";
+const HAND_OVER: &[u8] = b"hand-over";
 const COUNT: &[u8] = b"count";
 
 /// The row that tells how the root key is wrapped; readable without any key.
@@ -31,6 +33,11 @@ pub(crate) fn seal() -> Key {
 /// The keyring, sealed under the root key.
 pub(crate) fn keyring() -> Key {
     key(Bytes::from_static(KEYRING))
+}
+
+/// New root keys under those before them, for a short while.
+pub(crate) fn hand_over() -> Key {
+    key(Bytes::from_static(HAND_OVER))
 }
 
 /// How many messages are reserved under the data key of `term`, sealed under the root key.

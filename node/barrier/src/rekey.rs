@@ -1,120 +1,125 @@
-//! Rekeying: another seal key comes to open the root key, and the old one no longer does.
+//! Rekeying: another root key takes the place of the old one, by one entry (decision 0022).
+//!
+//! ```text
+//! seal record   every recipient wraps the new root key
+//! keyring       sealed under it, with a new data key that the old one never sealed
+//! count         of that data key, sealed under it; those of earlier terms are never read again
+//! hand-over     the new root key under the old one, for a short while
+//! ```
+
+use std::sync::Arc;
+
+use zeroize::Zeroize;
 
 use crate::barrier::Barrier;
 use crate::error::BarrierError;
-use crate::ledger::{Batch, Committed, Condition, LedgerError, Write};
+use crate::ledger::{Batch, Condition, LedgerError, LedgerView, Write};
 use crate::places;
-use crate::seal_record::{self, Recipient, SealRecord, seal_record};
+use crate::root::Root;
+use crate::seal_record::{self, Recipient, RootKey, SealRecord, seal_record};
+
+/// How often an entry that lost a race for the keyring is planned again.
+const ATTEMPTS_MAX: usize = 8;
+/// Former root keys that the keyring keeps, for older views and backups.
+const FORMER_KEYS_MAX: usize = 16;
+
+/// A root key that is to take force.
+pub struct NewRoot {
+    /// The key.
+    pub key: RootKey,
+    /// **Each wraps this key.**
+    pub recipients: Vec<Recipient>,
+    /// Of the seal record that is to be replaced.
+    pub revision: u64,
+}
+
+/// What became of a [`NewRoot`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Rekeyed {
+    /// It is the cluster's.
+    InForce,
+    /// The seal record is another one by now. Nothing changed.
+    Overtaken,
+    /// The recipient of this kind would have been locked out. Nothing changed.
+    Lacks(String),
+}
 
 impl Barrier {
-    /// Puts `recipient` in the place of the one of its kind, in the seal record of this revision, by
-    /// one entry: before it the old key opens the root key, after it the new one, at no time both or
-    /// none. False where the record is another one by now.
+    /// Puts a root key in force by one entry: before it the old recipients open the cluster, after it
+    /// the new ones, at no time both or none.
     ///
-    /// May be called again where an outcome was unknown: a record that has the recipient is success.
+    /// May be called again where an outcome was unknown: a record that has the key is success.
     ///
     /// # Errors
-    /// `Ledger`, where `OutcomeUnknown` means that either key may be the one that opens;
-    /// `NotInitialized`, `Damaged`.
-    pub async fn replace_recipient(
-        &self,
-        recipient: &Recipient,
-        revision: u64,
-    ) -> Result<bool, BarrierError> {
-        let record = self.record()?;
-        if record.recipients.contains(recipient) || record.revision != revision {
-            return Ok(record.recipients.contains(recipient));
-        }
-        let others = record.recipients.into_iter().filter(|other| other.kind != recipient.kind);
-        let recipients = others.chain([recipient.clone()]).collect();
-        let row = seal_record::encode(&record.cluster_id, &record.cluster_name, recipients);
-        let key = places::seal();
-        let batch = Batch {
-            conditions: vec![Condition::Key { key: key.clone(), revision }],
-            writes: vec![Write { key, value: Some(row) }],
-            ..Batch::default()
-        };
-        match self.ledger.commit(batch).await {
-            Ok(Committed::Applied { .. }) => Ok(true),
-            Ok(_) => Ok(self.record()?.recipients.contains(recipient)),
-            // Another leader may have taken over with the entry or without it, which a read barrier
-            // tells; and the new key must not be lost while it is the one that opens.
-            Err(LedgerError::OutcomeUnknown) => {
-                let asked = self.ledger.read_barrier().await;
-                asked.map_err(|_| LedgerError::OutcomeUnknown)?;
-                let replaced = self.record()?.recipients.contains(recipient);
-                if replaced { Ok(true) } else { Err(LedgerError::OutcomeUnknown.into()) }
+    /// `Ledger`, where `OutcomeUnknown` means that either key may be the one in force;
+    /// `NotInitialized`, `WrongKey`, `Damaged`.
+    pub async fn replace_root_key(&self, new: &NewRoot) -> Result<Rekeyed, BarrierError> {
+        for _ in 0..ATTEMPTS_MAX {
+            match self.replace_once(new).await {
+                Ok(Some(outcome)) => return Ok(outcome),
+                Ok(None) => {}
+                // Another leader may have taken over with the entry or without it, which a read barrier
+                // tells; and new shares must not be lost while they are the ones that open.
+                Err(BarrierError::Ledger(LedgerError::OutcomeUnknown)) => {
+                    let asked = self.ledger.read_barrier().await;
+                    asked.map_err(|_| LedgerError::OutcomeUnknown)?;
+                    let seal = record(&*self.ledger.view()).ok();
+                    let outcome = seal.and_then(|seal| new.outcome(&seal));
+                    let known = outcome.filter(|outcome| *outcome == Rekeyed::InForce);
+                    return known.ok_or(LedgerError::OutcomeUnknown.into());
+                }
+                Err(error) => return Err(error),
             }
-            Err(error) => Err(error.into()),
         }
+        Err(LedgerError::Busy.into())
     }
 
-    fn record(&self) -> Result<SealRecord, BarrierError> {
-        seal_record(&*self.ledger.view())?.ok_or(BarrierError::NotInitialized)
+    /// None where the race was lost.
+    async fn replace_once(&self, new: &NewRoot) -> Result<Option<Rekeyed>, BarrierError> {
+        let view = self.ledger.view();
+        let seal = record(&*view)?;
+        if let Some(outcome) = new.outcome(&seal) {
+            return Ok(Some(outcome));
+        }
+        // The view's own time stands still in a cluster that writes nothing.
+        let now_ms = self.ledger.read_barrier().await?.leader_ms;
+        let mut keyring = self.open_keyring(&*view)?;
+        let row = seal_record::encode(&seal.cluster_id, &seal.cluster_name, new.recipients.clone());
+        let batch = Batch {
+            conditions: vec![Condition::Key { key: places::seal(), revision: new.revision }],
+            writes: vec![
+                Write { key: places::seal(), value: Some(row) },
+                self.hand_over_write(&*view, (&keyring.root, &new.key), now_ms)?,
+            ],
+            ..Batch::default()
+        };
+        let former = &mut keyring.record.former_root_keys;
+        former.insert(0, keyring.root.key.danger_expose().to_vec());
+        former.split_off(former.len().min(FORMER_KEYS_MAX)).zeroize();
+        keyring.root =
+            Arc::new(Root::new(new.key.danger_copy(), &keyring.record, &self.cluster_id)?);
+        Ok(self.add_term(view, keyring, batch).await?.map(|_| Rekeyed::InForce))
     }
+}
+
+impl NewRoot {
+    /// What is decided already where this is the seal record.
+    fn outcome(&self, record: &SealRecord) -> Option<Rekeyed> {
+        // Who asks again may have wrapped it anew for some.
+        if self.recipients.iter().any(|new| record.recipients.contains(new)) {
+            return Some(Rekeyed::InForce);
+        }
+        if record.revision != self.revision {
+            return Some(Rekeyed::Overtaken);
+        }
+        let is_lost = |old: &&Recipient| self.recipients.iter().all(|new| new.kind != old.kind);
+        record.recipients.iter().find(is_lost).map(|lost| Rekeyed::Lacks(lost.kind.clone()))
+    }
+}
+
+fn record(view: &dyn LedgerView) -> Result<SealRecord, BarrierError> {
+    seal_record(view)?.ok_or(BarrierError::NotInitialized)
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::seal_record::{NewRecipient, SealKey, make_recipient, unwrap_root_key};
-    use crate::testing::{CLUSTER_ID, MemoryLedger, block_on, initialised, key32, ports};
-
-    /// Another key of the kind that `initialised` uses.
-    fn recipient(barrier: &Barrier, byte: u8) -> Recipient {
-        let key = SealKey::new(key32(byte));
-        let new = NewRecipient { kind: "static".to_owned(), shares: 1, threshold: 1, key };
-        make_recipient(barrier.root_key(), &CLUSTER_ID, &new, &*ports(byte.into()).rng)
-    }
-
-    fn opens(ledger: &MemoryLedger, byte: u8) -> bool {
-        let record = seal_record(&*ledger.view()).unwrap().unwrap();
-        assert_eq!(record.recipients.len(), 1);
-        unwrap_root_key(&record, 0, &SealKey::new(key32(byte))).is_ok()
-    }
-
-    fn begun() -> (Arc<MemoryLedger>, Barrier, u64) {
-        let ledger = MemoryLedger::new();
-        let barrier = initialised(&ledger);
-        let revision = barrier.record().unwrap().revision;
-        (ledger, barrier, revision)
-    }
-
-    use crate::ledger::Ledger as _;
-
-    #[test]
-    fn the_new_key_opens_and_the_old_one_does_not() {
-        let (ledger, barrier, revision) = begun();
-        let new = recipient(&barrier, 21);
-        let entries = ledger.log().len();
-        assert!(!opens(&ledger, 21));
-        assert!(block_on(barrier.replace_recipient(&new, revision)).unwrap());
-        assert_eq!(ledger.log().len(), entries + 1);
-        assert!(opens(&ledger, 21));
-        assert!(block_on(barrier.replace_recipient(&new, revision)).unwrap(), "asked again");
-        assert_eq!(ledger.log().len(), entries + 1, "nothing is left to do");
-    }
-
-    #[test]
-    fn of_two_rivals_one_wins() {
-        let (ledger, barrier, revision) = begun();
-        let (first, second) = (recipient(&barrier, 21), recipient(&barrier, 22));
-        assert!(block_on(barrier.replace_recipient(&first, revision)).unwrap());
-        assert!(!block_on(barrier.replace_recipient(&second, revision)).unwrap());
-        assert!(opens(&ledger, 21) && !opens(&ledger, 22));
-    }
-
-    #[test]
-    fn what_was_not_committed_changes_nothing_and_may_be_tried_again() {
-        let (ledger, barrier, revision) = begun();
-        let new = recipient(&barrier, 21);
-        ledger.fail_next(LedgerError::OutcomeUnknown);
-        let tried = block_on(barrier.replace_recipient(&new, revision));
-        assert!(matches!(tried, Err(BarrierError::Ledger(LedgerError::OutcomeUnknown))));
-        assert!(!opens(&ledger, 21));
-        assert!(block_on(barrier.replace_recipient(&new, revision)).unwrap());
-        assert!(opens(&ledger, 21));
-    }
-}
+mod tests;

@@ -52,7 +52,18 @@ impl RootKey {
         Self(key)
     }
 
-    /// The key itself. For peer unseal only.
+    /// A key that nothing is sealed under yet.
+    pub fn make(rng: &dyn Rng) -> Self {
+        Self(SecretKey::fill_with(|key| rng.fill(key)))
+    }
+
+    /// The same key once more. Sealing a node does not wipe it: whoever holds it does.
+    #[must_use]
+    pub fn danger_copy(&self) -> Self {
+        Self(SecretKey::fill_with(|key| key.copy_from_slice(self.0.expose())))
+    }
+
+    /// The key itself, to be sealed for a peer or under another root key.
     pub fn danger_expose(&self) -> &[u8; 32] {
         self.0.expose()
     }
@@ -185,7 +196,7 @@ fn place<'a>(cluster_id: &'a [u8; 16], name: &'a [Bytes; 3]) -> Place<'a> {
     Place { cluster_id, namespace, mount, name, kind: RecordKind::RootKey }
 }
 
-fn root_key(bytes: &[u8]) -> Option<RootKey> {
+pub(crate) fn root_key(bytes: &[u8]) -> Option<RootKey> {
     let bytes: &[u8; 32] = bytes.try_into().ok()?;
     Some(RootKey(SecretKey::fill_with(|key| key.copy_from_slice(bytes))))
 }

@@ -42,7 +42,8 @@ impl Transaction {
     /// At most `limit` names of a directory's children after where the last piece ended: a walk over
     /// all of them that holds few at a time. As with [`Self::survey`], no condition holds them to the
     /// moment of the commit; pieces may be of different views, and what stands in all is met, once
-    /// unless its name was spelled anew meanwhile.
+    /// unless its name was spelled anew meanwhile. Only in a mount's own directory, in a turn to a lower
+    /// key id, may such a name be left to the next walk.
     ///
     /// # Errors
     /// `BadName`, `Damaged`, `Ledger`.
@@ -53,9 +54,13 @@ impl Transaction {
         limit: usize,
     ) -> Result<(Vec<String>, Option<SurveyMark>), BarrierError> {
         // Names move from the old key to the new one, so the old ones are looked at first.
-        let spellings = self.spellings(directory)?.into_iter().rev();
-        let from = mark.map_or(0, |mark| mark.key_id);
-        let mut spellings = spellings.filter(|(key_id, _)| *key_id >= from);
+        let mut spellings = self.spellings(directory)?;
+        if let Some(at) =
+            mark.and_then(|mark| spellings.iter().position(|(id, _)| *id == mark.key_id))
+        {
+            spellings.truncate(at + 1);
+        }
+        let mut spellings = spellings.into_iter().rev();
         let Some((key_id, segments)) = spellings.next() else { return Ok((Vec::new(), None)) };
         let after = mark.filter(|mark| mark.key_id == key_id).and_then(|mark| mark.after.as_ref());
         let sealed = self.sealed_children(directory, &segments, after, limit)?;

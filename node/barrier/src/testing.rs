@@ -13,7 +13,7 @@ use crate::ledger::{
     Batch, BoxFuture, Child, Committed, Condition, Key, Ledger, LedgerError, LedgerView, ReadPoint,
     Row, SessionChange,
 };
-use crate::{Barrier, MountId, NewRecipient, Owner, Path, RootKey, SealKey, Transaction};
+use crate::{Barrier, MountId, NewRecipient, Owner, Path, SealKey, Transaction};
 
 pub(crate) const CLUSTER_ID: [u8; 16] = [0xc1; 16];
 
@@ -105,10 +105,7 @@ impl Cluster {
 
 /// Another node of the same cluster, or the same one after a restart.
 pub(crate) fn opened(ledger: &Arc<MemoryLedger>, barrier: &Barrier, seed: u64) -> Barrier {
-    let root_key = RootKey::new(SecretKey::fill_with(|key| {
-        key.copy_from_slice(barrier.root_key().danger_expose());
-    }));
-    Barrier::open(ledger.port(), ports(seed), root_key).unwrap()
+    Barrier::open(ledger.port(), ports(seed), barrier.root_key()).unwrap()
 }
 
 /// A path in the root namespace's mount of bytes 3.
@@ -155,6 +152,8 @@ pub(crate) struct MemoryLedger {
     before_commit: Mutex<Option<Hook>>,
     /// What the next commit answers instead of doing anything.
     next_error: Mutex<Option<LedgerError>>,
+    /// Whether the next commit takes effect and does not say so.
+    loses_answer: Mutex<bool>,
 }
 
 impl MemoryLedger {
@@ -177,6 +176,15 @@ impl MemoryLedger {
 
     pub(crate) fn fail_next(&self, error: LedgerError) {
         *self.next_error.lock().unwrap() = Some(error);
+    }
+
+    pub(crate) fn lose_next_answer(&self) {
+        *self.loses_answer.lock().unwrap() = true;
+    }
+
+    /// Time is the revision here.
+    pub(crate) fn pass(&self, ms: u64) {
+        Arc::make_mut(&mut self.state.write().unwrap()).revision += ms;
     }
 
     pub(crate) fn keys(&self) -> Vec<Key> {
@@ -234,6 +242,9 @@ impl MemoryLedger {
         let committed = state.apply(&batch);
         if matches!(committed, Committed::Applied { .. }) {
             self.log.lock().unwrap().push(batch);
+        }
+        if std::mem::take(&mut *self.loses_answer.lock().unwrap()) {
+            return Err(LedgerError::OutcomeUnknown);
         }
         Ok(committed)
     }

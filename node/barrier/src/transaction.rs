@@ -170,7 +170,7 @@ impl Transaction {
         }
         let revision = self.find(path, key.clone())?.map_or(0, |at| self.rows[at].revision);
         // A row that may have either of two names is looked for under both.
-        if is_of_core && self.keyring()?.old_name_key_id.is_none() {
+        if is_of_core && self.key_ids(path)?.old.is_none() {
             self.barrier.core_rows.keep(changed, path, key, revision);
         }
         Ok(revision)
@@ -321,13 +321,13 @@ impl Transaction {
             let why = "a row needs a name; give at least one segment";
             return Err(BarrierError::BadName(why.to_owned()));
         }
-        let key_id = self.keyring()?.name_key_id;
+        let key_id = self.key_ids(path)?.newest;
         Ok(Key { segments: self.spelled(path, key_id)?, flat: path.flat })
     }
 
     /// The name that a row may still have while names are spelled anew.
     fn old_row_key(&self, path: &Path) -> Result<Option<Key>, BarrierError> {
-        let Some(key_id) = self.keyring()?.old_name_key_id else { return Ok(None) };
+        let Some(key_id) = self.key_ids(path)?.old else { return Ok(None) };
         Ok(Some(Key { segments: self.spelled(path, key_id)?, flat: path.flat }))
     }
 
@@ -341,7 +341,7 @@ impl Transaction {
     }
 
     /// The keys of the namespace whose a row is; none for the root's and the cluster's.
-    fn home_of(&self, path: &Path) -> Option<&Arc<NamespaceKeys>> {
+    pub(crate) fn home_of(&self, path: &Path) -> Option<&Arc<NamespaceKeys>> {
         match path.owner {
             Owner::Cluster => None,
             Owner::Namespace => self.home.as_ref(),
@@ -359,8 +359,8 @@ impl Transaction {
         &self,
         directory: &Path,
     ) -> Result<Vec<(u8, SealedPath)>, BarrierError> {
-        let keyring = self.keyring()?;
-        let ids = [Some(keyring.name_key_id), keyring.old_name_key_id];
+        let ids = self.key_ids(directory)?;
+        let ids = [Some(ids.newest), ids.old];
         // A mount's own directory has no name: what is in it may be spelled either way.
         let ids = ids.into_iter().flatten().take(if directory.segments.is_empty() { 1 } else { 2 });
         ids.map(|key_id| Ok((key_id, self.spelled(directory, key_id)?))).collect()

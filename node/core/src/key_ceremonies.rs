@@ -145,7 +145,7 @@ pub trait KeyCeremonies: Send + Sync + 'static {
     /// `InvalidRequest` says what is wrong with the step; `NoLeader` where this node does not lead.
     fn root_step(&self, step: RootStep) -> Result<RootProgress, Error>;
 
-    /// Takes a step towards new shares.
+    /// Takes a step towards new shares, which bring a new root key.
     ///
     /// # Errors
     /// As [`Self::root_step`]; `OutcomeUnknown` where either set may be in force: the last share may
@@ -155,4 +155,10 @@ pub trait KeyCeremonies: Send + Sync + 'static {
         set: ShareSet,
         step: RekeyStep,
     ) -> BoxFuture<'_, Result<RekeyProgress, Error>>;
+
+    /// Replaces the root key of a cluster that has no shares.
+    ///
+    /// # Errors
+    /// `InvalidRequest` where it has some, which would open nothing afterwards; else as a write.
+    fn rotate_root_key(&self) -> BoxFuture<'_, Result<(), Error>>;
 }

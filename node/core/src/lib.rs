@@ -86,7 +86,9 @@ pub use self::core::{Core, CoreParts};
 pub use audited::{AuditHead, AuditPlaces, Ceremony, CeremonyTrail, NoAuditPlaces, WantedDevice};
 pub use canonical::CanonicalPath;
 pub use cluster_secrets::BACKUP_PUBLIC_KEY;
-pub use conclave_mount::{Access, EngineError as Error, ErrorCode, Operation, format_time};
+pub use conclave_mount::{
+    Access, EngineError as Error, ErrorCode, Networks, Operation, format_time,
+};
 pub use idempotency::{IdempotencyKey, KEY_NOT_KEPT};
 pub use identity::mfa::PassCodes;
 pub use join_tokens::JoinToken;

@@ -23,7 +23,7 @@ use conclave_barrier::{CommitOutcome, Transaction};
 use conclave_mount::Computed;
 use conclave_ports::Elapsed;
 
-use crate::audited::{OpenTrail, Trail};
+use crate::audited::{BuiltIn, OpenTrail, Trail};
 use crate::authority::Permit;
 use crate::call::{self, Call, Progress};
 use crate::canonical::CanonicalPath;
@@ -218,9 +218,10 @@ impl Core {
             return Ok(None);
         }
         if !target.writes_rows(request.operation) && !permit.costs_a_use() && !is_wrapped {
-            return without_entry(answer, &tx).map(|answer| Some(answer.into()));
+            return without_entry(answer, &tx).map(|answer| Some(Done::from(answer).by(&target)));
         }
-        self.settle(&call, answer, tx, progress, lent).await
+        let done = self.settle(&call, answer, tx, progress, lent).await?;
+        Ok(done.map(|done| done.by(&target)))
     }
 
     /// Where the request leads, and the proof that its caller may go there.
@@ -339,6 +340,17 @@ struct Done {
     answer: Response,
     /// What is still to be made real before anybody is answered.
     lent: Option<Lent>,
+}
+
+impl Done {
+    /// The same with the type of the mount that answered.
+    fn by(mut self, target: &Target) -> Self {
+        self.answer.mount_type = match target {
+            Target::System { path, .. } => BuiltIn::at(path).kind.into(),
+            Target::Mount { engine, .. } => engine.kind().into(),
+        };
+        self
+    }
 }
 
 impl From<Response> for Done {

@@ -82,7 +82,7 @@ pub(crate) fn decode(bytes: Bytes) -> Result<Result<Response, Error>, Error> {
             lease_id: record.lease_id,
             renewable: record.renewable,
             goes_on: record.goes_on,
-            revision: 0,
+            ..Response::default()
         }));
     }
     let code = CODES.into_iter().find(|code| *code as u32 == record.error_code);

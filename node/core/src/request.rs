@@ -1,5 +1,6 @@
 //! A request as both doors hand it in, and its answer, free of any protocol.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
@@ -124,6 +125,8 @@ pub struct Response {
     pub lease_duration_s: u64,
     /// What was asked for goes on behind this answer.
     pub goes_on: bool,
+    /// The type of the mount that answered; empty where the node itself did.
+    pub mount_type: Cow<'static, str>,
     /// The revision that was read at or written.
     pub revision: u64,
 }

@@ -195,6 +195,10 @@ impl KeyCeremonies for Node {
         Ok(RootProgress { nonce: nonce.into(), given, required: 3, granted: None })
     }
 
+    fn rotate_root_key(&self) -> BoxFuture<'_, Result<(), Error>> {
+        self.note("rotate-root".into())
+    }
+
     fn rekey_step(
         &self,
         set: ShareSet,

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
+use crate::{Proxies, ResponseHeaders};
+
 /// What a listener's configuration says of its doors.
 #[derive(Debug, Clone)]
 pub struct GatewayConfig {
@@ -19,6 +21,10 @@ pub struct GatewayConfig {
     pub tls: bool,
     /// How much one JSON body may hold.
     pub json: JsonLimits,
+    /// Who may say in `X-Forwarded-For` where a request comes from; without them nobody.
+    pub proxies: Option<Proxies>,
+    /// What HTTP answers carry beside their own headers.
+    pub headers: ResponseHeaders,
 }
 
 /// How much one JSON body may hold, whatever its length. What is above a fixed bound of this crate
@@ -78,6 +84,8 @@ impl Default for GatewayConfig {
             unauthenticated_metrics: false,
             tls: true,
             json: JsonLimits::default(),
+            proxies: None,
+            headers: ResponseHeaders::default(),
         }
     }
 }

@@ -28,7 +28,7 @@ use crate::inbound::{Discarder, Inbound};
 use crate::refusal::Refusal;
 use crate::runtime::{PortsExecutor, PortsTimer};
 use crate::wire::{Signals, Wire};
-use crate::{GatewayConfig, Service};
+use crate::{GatewayConfig, Proxies, ResponseHeaders, Service};
 
 /// A body that either door answers with.
 pub(crate) type AnswerBody = Either<Full<Bytes>, tonic::body::Body>;
@@ -54,6 +54,8 @@ struct Inner {
     ports: Ports,
     limits: Limits,
     tls: bool,
+    proxies: Option<Proxies>,
+    headers: ResponseHeaders,
 }
 
 impl Gateway {
@@ -84,6 +86,8 @@ impl Gateway {
             ports,
             limits,
             tls: config.tls,
+            proxies: config.proxies,
+            headers: config.headers,
         };
         Self { inner: Arc::new(inner) }
     }
@@ -162,11 +166,22 @@ impl Inner {
         );
         let mut answer = self.http.refuse(refusal, peer);
         answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        self.headers.mark(&mut answer);
         answer
     }
 
     /// Answers one request. A panic below becomes an answer as well, and the connection lives on.
-    async fn serve(&self, request: Request<Inbound>, peer: Peer) -> Response<AnswerBody> {
+    async fn serve(&self, request: Request<Inbound>, mut peer: Peer) -> Response<AnswerBody> {
+        let is_bare = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
+        if let Some(proxies) = &self.proxies {
+            match proxies.caller(peer.address, request.headers()) {
+                Ok(address) => peer.address = address,
+                Err(refusal) if is_grpc(&request) => {
+                    return self.grpc.refuse(refusal).map(Either::Right);
+                }
+                Err(refusal) => return self.finish(self.http.refuse(refusal, peer), is_bare),
+            }
+        }
         if is_grpc(&request) {
             let answer = Box::pin(self.grpc.serve(request, peer));
             let answer = AssertUnwindSafe(answer).catch_unwind().await;
@@ -174,12 +189,16 @@ impl Inner {
                 .unwrap_or_else(|_| self.grpc.refuse(Refusal::internal("a gRPC handler panicked")))
                 .map(Either::Right);
         }
-        let is_bare = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
         let answer =
             AssertUnwindSafe(Box::pin(self.http.serve(request, peer))).catch_unwind().await;
         let answer = answer.unwrap_or_else(|_| {
             self.http.refuse(Refusal::internal("an HTTP handler panicked"), peer)
         });
+        self.finish(answer, is_bare)
+    }
+
+    fn finish(&self, mut answer: Response<AnswerBody>, is_bare: bool) -> Response<AnswerBody> {
+        self.headers.mark(&mut answer);
         if is_bare { without_body(answer) } else { answer }
     }
 }

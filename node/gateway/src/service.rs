@@ -51,6 +51,8 @@ pub struct NodeStatus {
     pub member_api_addrs: Vec<String>,
     /// Whether this node set itself apart because its state differs from its peers'.
     pub quarantined: bool,
+    /// Whether this node has learned that its cluster goes on without it.
+    pub removed: bool,
     /// Why this node takes no part in its cluster, or not yet, and what to do. Empty where it takes
     /// part, sealed or not.
     pub reason: String,

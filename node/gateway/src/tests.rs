@@ -8,6 +8,7 @@ mod http2;
 mod keys;
 mod openid;
 mod paths;
+mod proxies;
 mod quotas;
 mod routes;
 mod snapshot;

@@ -225,11 +225,9 @@ impl Attempts {
         attempt.verify(seat.record, nonce, share)
     }
 
-    /// Ends the attempt whose new set is in force now, and gives the shares that are still to be
-    /// handed out; none where they were before.
-    pub fn end_rekey(&mut self, nonce: &str) -> Vec<Share> {
-        let ended = self.rekey.take_if(|attempt| attempt.nonce() == nonce);
-        ended.map(RekeyAttempt::into_shares).unwrap_or_default()
+    /// Ends the attempt whose new set is in force now.
+    pub fn end_rekey(&mut self, nonce: &str) {
+        self.rekey.take_if(|attempt| attempt.nonce() == nonce);
     }
 }
 

@@ -13,6 +13,8 @@ use crate::error::SealError;
 
 /// How the seal record names this kind of recipient.
 const KIND: &str = "static";
+const ANOTHER_KEY: &str =
+    "it is not the key this cluster was initialised with; configure the right one";
 const KEY_BYTES: usize = 32;
 /// More than any spelling of a key takes.
 const KEY_FILE_BYTES_MAX: usize = 1024;
@@ -44,6 +46,23 @@ pub fn static_recipient(config: &SealConfig) -> Result<NewRecipient, SealError> 
     Ok(NewRecipient { kind: KIND.to_owned(), shares: 1, threshold: 1, key })
 }
 
+/// The static recipient of a cluster, to wrap another root key for; None where it has none.
+///
+/// # Errors
+/// `Provider` where the configuration does not lead to the very key that opens it now: another one
+/// would lock the other nodes out.
+pub fn static_recipient_of(
+    config: &SealConfig,
+    record: &SealRecord,
+) -> Result<Option<NewRecipient>, SealError> {
+    let Some(index) = record.recipients.iter().position(|one| one.kind == KIND) else {
+        return Ok(None);
+    };
+    let recipient = static_recipient(config)?;
+    unwrap_root_key(record, index, &recipient.key).or_else(|_| provider(ANOTHER_KEY))?;
+    Ok(Some(recipient))
+}
+
 /// Opens the root key with the static key; None where the configuration or the record has none.
 ///
 /// # Errors
@@ -65,7 +84,7 @@ pub fn auto_unseal(config: &SealConfig, record: &SealRecord) -> Result<Option<Ro
             Err(other) => return provider(&other.to_string()),
         }
     }
-    provider("it is not the key this cluster was initialised with; configure the right one")
+    provider(ANOTHER_KEY)
 }
 
 fn read_key(key_file: Option<&Path>, key_env: Option<&str>) -> Result<SealKey, SealError> {

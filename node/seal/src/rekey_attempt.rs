@@ -1,4 +1,4 @@
-//! New shares in the place of the old ones.
+//! New shares, and a new root key under them, in the place of the old ones.
 //!
 //! ```text
 //! shares in force ──enough──→ new shares ───────────────────────────────→ replaced
@@ -10,7 +10,7 @@
 //! answer that is lost then is lost for good; with verification they take force once enough of them
 //! came back.
 
-use conclave_barrier::{Recipient, SealRecord, make_recipient};
+use conclave_barrier::{NewRoot, Recipient, RootKey, SealRecord, make_recipient};
 use conclave_memory::SecretBytes;
 use conclave_ports::Rng;
 use zeroize::Zeroizing;
@@ -54,14 +54,15 @@ pub enum RekeyStep {
         /// Of the verification.
         nonce: String,
     },
-    /// The new recipient is to take the place of the old one, in the seal record of this revision.
+    /// This root key is to take force. The new shares are its only recipient so far.
     /// Until the attempt is ended, a share that took part asks for the same again: the entry may
     /// have failed.
     Replace {
-        /// Wraps the root key.
-        recipient: Recipient,
-        /// Of the seal record that the old shares opened.
-        revision: u64,
+        /// What the entry brings.
+        root: NewRoot,
+        /// To be handed out once it is in force, whatever became of the attempt meanwhile; none where
+        /// they were before.
+        shares: Vec<Share>,
     },
 }
 
@@ -77,6 +78,7 @@ pub(crate) struct RekeyAttempt {
 
 /// The new set.
 struct Made {
+    root_key: RootKey,
     recipient: Recipient,
     /// Those that nobody was given yet.
     shares: Vec<SecretBytes>,
@@ -129,19 +131,22 @@ impl RekeyAttempt {
         if self.given.count() < recipient.threshold {
             return Ok(RekeyStep::More);
         }
-        let root_key = self.given.open(record, index).inspect_err(|_| self.given.clear())?;
+        self.given.open(record, index).inspect_err(|_| self.given.clear())?;
         let (new, shares) = make_shamir(rng, self.plan.shares, self.plan.threshold)?;
+        let root_key = RootKey::make(rng);
         let recipient = make_recipient(&root_key, &record.cluster_id, &new, rng);
         if self.plan.verify {
             let verification = Verification::new(rng);
             let nonce = verification.nonce.clone();
             let verification = Some(verification);
-            self.made = Some(Made { recipient, shares: Vec::new(), verification });
+            self.made = Some(Made { root_key, recipient, shares: Vec::new(), verification });
             return Ok(RekeyStep::Verify { shares, nonce });
         }
         let shares = shares.into_iter().map(SecretBytes::new).collect();
-        self.made = Some(Made { recipient: recipient.clone(), shares, verification: None });
-        Ok(RekeyStep::Replace { recipient, revision: self.revision })
+        let made = Made { root_key, recipient, shares, verification: None };
+        let step = self.replace(&made);
+        self.made = Some(made);
+        Ok(step)
     }
 
     /// The new set is made. Whoever allowed it may ask again for it to be put in force.
@@ -197,12 +202,11 @@ impl RekeyAttempt {
     }
 
     fn replace(&self, made: &Made) -> RekeyStep {
-        RekeyStep::Replace { recipient: made.recipient.clone(), revision: self.revision }
-    }
-
-    pub(crate) fn into_shares(self) -> Vec<Share> {
-        let shares = self.made.map(|made| made.shares).unwrap_or_default();
-        shares.iter().map(|share| Zeroizing::new(share.expose().to_vec())).collect()
+        // The attempt keeps its own, to be asked again.
+        let (key, recipients) = (made.root_key.danger_copy(), vec![made.recipient.clone()]);
+        let root = NewRoot { key, recipients, revision: self.revision };
+        let shares = made.shares.iter().map(|share| Zeroizing::new(share.expose().to_vec()));
+        RekeyStep::Replace { root, shares: shares.collect() }
     }
 }
 

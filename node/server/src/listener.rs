@@ -77,6 +77,8 @@ impl PublicListener {
                 unauthenticated_metrics: listener.unauthenticated_metrics_access,
                 tls: tls.is_some(),
                 json: listener.json,
+                proxies: listener.proxies.clone(),
+                headers: listener.headers.clone(),
                 ..GatewayConfig::default()
             },
         );

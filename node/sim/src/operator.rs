@@ -36,6 +36,10 @@ impl KeyCeremonies for SimOperator {
         Err(refusal())
     }
 
+    fn rotate_root_key(&self) -> BoxFuture<'_, Result<(), Error>> {
+        refused()
+    }
+
     fn rekey_step(
         &self,
         _set: ShareSet,

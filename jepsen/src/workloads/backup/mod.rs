@@ -278,6 +278,16 @@ pub(super) async fn forge(cluster: &Cluster) -> anyhow::Result<Vec<u8>> {
     archive.forged(&mut Seed::new(1, 1)).await
 }
 
+/// What a backup of one node holds: how many records, and their bytes.
+pub(super) async fn records(cluster: &Cluster, place: usize) -> anyhow::Result<(u64, Vec<u8>)> {
+    let folder = tempfile::tempdir()?;
+    let unpacked = folder.path().join("unpacked");
+    Archive::open(&unpacked, &save(cluster, place).await?).await?;
+    let meta: Value = serde_json::from_slice(&std::fs::read(unpacked.join("meta.json"))?)?;
+    let count = meta["record_count"].as_u64().with_context(|| format!("no count in {meta}"))?;
+    Ok((count, std::fs::read(unpacked.join("state.bin"))?))
+}
+
 /// The epoch as one node has it.
 pub(crate) async fn epoch(cluster: &Cluster, place: usize) -> anyhow::Result<u64> {
     let answer =

@@ -21,17 +21,19 @@ use crate::wall_clocks::WallClocks;
 use crowd::{Crowd, KEPT, TENANT, Told, kept};
 use turns::Turn;
 
-/// Each day every kind of key takes its turn; in the night after it all nodes go down.
+/// Each day every kind of key takes its turn; in the night after it all nodes go down. Names take one
+/// turn at a time, so the second day is that of one mount's.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let clusters = effort.count(1, CLUSTERS_ALL);
-    let days = if effort.full { DAYS_ALL } else { 1 };
+    let days = if effort.full { DAYS_ALL } else { 2 };
     let (mut kills, mut acknowledged, mut reads) = (0, 0, 0);
     let (mut gap, mut put_off) = (Duration::ZERO, Duration::ZERO);
     for number in 0..clusters {
         let seal = SEALS[usize::try_from(number)? % SEALS.len()];
         let mut rotation = Rotation::start(seal, Seed::new(effort.seed, number)).await?;
         for day in 0..days {
-            let told = rotation.day().await;
+            let turns: &[Turn] = if day == 1 { &[Turn::NamesOfMount] } else { &Turn::ALL };
+            let told = rotation.day(turns).await;
             let told = told.with_context(|| format!("{} seal {number}, day {day}", seal.name))?;
             acknowledged += told.acknowledged();
             reads += told.reads;
@@ -43,8 +45,9 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     ensure!(gap <= OUTAGE_MAX, "writes stopped for {gap:?}");
     ensure!(put_off <= OUTAGE_MAX, "a node put its readers off for {put_off:?}");
     let figures = format!(
-        "{kills} kills of the leader amid turns of data keys, names, shares and a tenant's secret, {} \
-         nights: {acknowledged} acknowledged, 0 lost, 0 wrong, {reads} reads of old values right; \
+        "{kills} kills of the leader amid turns of data keys, names, the root key with its shares, \
+         a tenant's shares and its seal, {} nights: \
+         {acknowledged} acknowledged, 0 lost, 0 wrong, {reads} reads of old values right; \
          writes stopped for at most {} ms, a node put readers off for at most {} ms",
         clusters * days,
         gap.as_millis(),
@@ -117,9 +120,9 @@ impl Rotation {
         })
     }
 
-    async fn day(&mut self) -> anyhow::Result<Told> {
+    async fn day(&mut self, turns: &[Turn]) -> anyhow::Result<Told> {
         let crowd = Crowd::start(&self.cluster, &self.nodes).await?;
-        let taken = self.take_turns().await;
+        let taken = self.take_turns(turns).await;
         let told = crowd.stop().await;
         taken?;
         let told = told?;
@@ -129,8 +132,8 @@ impl Rotation {
         Ok(told)
     }
 
-    async fn take_turns(&mut self) -> anyhow::Result<()> {
-        for turn in Turn::ALL {
+    async fn take_turns(&mut self, turns: &[Turn]) -> anyhow::Result<()> {
+        for &turn in turns {
             self.take(turn).await.with_context(|| format!("{turn:?}"))?;
         }
         Ok(())
@@ -186,7 +189,7 @@ impl Rotation {
 /// A namespace with a seal of its own.
 const SEALABLE: &str = "sealable";
 const CLUSTERS_ALL: u64 = 10;
-const DAYS_ALL: u64 = 3;
+const DAYS_ALL: u64 = 4;
 /// A secret of names is kept for ten minutes after the next one came.
 const NIGHT_S: i64 = 660;
 const SETTLE_MAX: Duration = Duration::from_secs(30);

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use futures::future::join;
 use serde_json::{Value, json};
 
-use super::crowd::{KEPT, kept};
+use super::crowd::{KEPT, TENANT, kept};
 use super::{Rotation, SEALABLE};
 use crate::pace;
 use crate::rows::Caller;
@@ -20,30 +20,38 @@ pub(super) enum Turn {
     DataKeys,
     /// What names are sealed with, those of every mount.
     Names,
-    /// What opens the root key.
+    /// Those of one mount, which the tenant's writers and readers use.
+    NamesOfMount,
+    /// The root key, and the shares that open it.
     Shares,
+    /// What opens a tenant's own secret.
+    TenantShares,
     /// A tenant's own secret goes from all nodes, and comes back with the tenant's shares.
     Tenant,
 }
 
 impl Turn {
-    pub(super) const ALL: [Self; 4] = [Self::DataKeys, Self::Names, Self::Shares, Self::Tenant];
+    pub(super) const ALL: [Self; 5] =
+        [Self::DataKeys, Self::Names, Self::Shares, Self::TenantShares, Self::Tenant];
 }
 
 impl Rotation {
     pub(super) async fn take(&mut self, turn: Turn) -> anyhow::Result<()> {
         match turn {
             Turn::DataKeys => self.rotate_data_keys().await,
-            Turn::Names => self.begin_names().await,
+            Turn::Names => self.begin_names("cluster", json!({})).await,
+            Turn::NamesOfMount => {
+                self.begin_names("mount", json!({"mount": format!("{TENANT}/secret")})).await
+            }
             Turn::Shares => self.replace_shares().await,
+            Turn::TenantShares => self.replace_tenant_shares().await,
             Turn::Tenant => self.seal_tenant().await,
         }
     }
 
     /// Several in a row, so that the leader dies amid one.
     async fn rotate_data_keys(&mut self) -> anyhow::Result<()> {
-        let term = "/data/term";
-        let before = self.everywhere("sys/key-status", term).await?.as_u64().context(term)?;
+        let before = self.term().await?;
         let rotate = async |nodes: Vec<Caller>| {
             let mut rotated = 0;
             for node in nodes.iter().cycle().take(ROTATIONS) {
@@ -53,28 +61,29 @@ impl Rotation {
             anyhow::Ok(rotated)
         };
         let rotated = self.amid(120, rotate).await??;
-        let after = self.everywhere("sys/key-status", term).await?.as_u64().context(term)?;
+        let after = self.term().await?;
         let right = before + rotated..=before + ROTATIONS as u64;
         ensure!(right.contains(&after), "term {before}, {rotated} rotations, then {after}");
         Ok(())
     }
 
     /// Rows move from then on, also during the next turns.
-    async fn begin_names(&mut self) -> anyhow::Result<()> {
+    async fn begin_names(&mut self, scope: &str, body: Value) -> anyhow::Result<()> {
         let path = "sys/rotate/names";
-        let begin = async |nodes: Vec<Caller>| nodes[0].post(path, &json!({})).await;
+        let begin = async |nodes: Vec<Caller>| nodes[0].post(path, &body).await;
         let begun = self.amid(1500, begin).await??.is(&[202, 503], path)?;
         // Who was not told whether it goes on asks again.
-        let again = self.nodes[0].post(path, &json!({})).await?.is(&[202, 400], path)?;
+        let again = self.nodes[0].post(path, &body).await?.is(&[202, 400], path)?;
         ensure!(begun.status == 503 || again.status == 400, "names take two turns at once");
-        let goes_on = self.everywhere(path, "/data/in_progress").await?;
-        ensure!(goes_on == true, "names took their turn and did not");
+        let goes_on = self.everywhere(path, "/data/scope").await?;
+        ensure!(goes_on == scope, "names took their turn and did not");
         Ok(())
     }
 
     /// The leader dies when the new shares are to take force.
     async fn replace_shares(&mut self) -> anyhow::Result<()> {
         let (path, old) = (self.seal.rekey, self.shares.clone());
+        let term = self.term().await?;
         let new = shares::make_new(&self.nodes, path, &old, SHARES, true).await?;
         let give_back =
             async |nodes: Vec<Caller>| shares::give_back(&nodes, path, &new).await.is_ok();
@@ -90,6 +99,8 @@ impl Rotation {
             new.shares
         };
         self.old_shares = old;
+        // Only the new root key opens the keyring that has this term.
+        ensure!(self.term().await? == term + 1, "a root key brings one data key after {term}");
         Ok(())
     }
 
@@ -109,6 +120,37 @@ impl Rotation {
             ensure!(shares::open(node, old).await?, "the old shares opened a node just once");
         }
         Ok(by_new)
+    }
+
+    /// The leader dies when the tenant's new shares are to take force.
+    async fn replace_tenant_shares(&mut self) -> anyhow::Result<()> {
+        let path = &format!("sys/namespaces/{SEALABLE}/rotate/root");
+        let old = self.tenant_shares.clone();
+        let mut new = shares::make_new(&self.nodes, path, &old, SHARES, true).await?;
+        let give_back =
+            async |nodes: Vec<Caller>| shares::give_back(&nodes, path, &new).await.is_ok();
+        let told = self.amid(60, give_back).await?;
+        if !self.opens_tenant(&new.shares).await? {
+            ensure!(!told, "the tenant's new shares were in force, and are not");
+            ensure!(self.opens_tenant(&old).await?, "no set of shares opens the tenant");
+            new = shares::make_new(&self.nodes, path, &old, SHARES, true).await?;
+            shares::give_back(&self.nodes, path, &new).await?;
+        }
+        ensure!(!self.opens_tenant(&old).await?, "shares that were replaced open the tenant");
+        ensure!(self.opens_tenant(&new.shares).await?, "its new shares do not open the tenant");
+        self.tenant_shares = new.shares;
+        Ok(())
+    }
+
+    /// Seals the tenant; whether these shares unseal it.
+    async fn opens_tenant(&self, shares: &[String]) -> anyhow::Result<bool> {
+        let [seal, unseal, status] = ["seal", "unseal", "seal-status"]
+            .map(|step| format!("sys/namespaces/{SEALABLE}/{step}"));
+        self.nodes[0].post(&seal, &json!({})).await?.done(&seal)?;
+        for (share, node) in shares.iter().zip(&self.nodes) {
+            node.post(&unseal, &json!({"key": share})).await?.is(&[200, 400], &unseal)?;
+        }
+        Ok(self.everywhere(&status, "/data/sealed").await? == false)
     }
 
     async fn seal_tenant(&mut self) -> anyhow::Result<()> {
@@ -161,6 +203,11 @@ impl Rotation {
         let index = self.cluster.committed(&self.client).await;
         self.cluster.wait_caught_up(&self.client, leader, index).await?;
         Ok(taken)
+    }
+
+    /// Of the data key that seals.
+    async fn term(&self) -> anyhow::Result<u64> {
+        self.everywhere("sys/key-status", "/data/term").await?.as_u64().context("a term")
     }
 
     /// What every node has at this place of its answer.

@@ -56,8 +56,8 @@ fn the_layout_is_as_drawn() {
 #[test]
 fn kinds_keep_their_numbers() {
     use RecordKind::*;
-    let kinds = [Row, FlatRow, Reply, Keyring, Count, RootKey].map(|kind| kind as u8);
-    assert_eq!(kinds, [1, 2, 3, 4, 5, 6]);
+    let kinds = [Row, FlatRow, Reply, Keyring, Count, RootKey, HandOver].map(|kind| kind as u8);
+    assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7]);
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn sealed_by_term(ledger: &MemoryLedger) -> BTreeMap<u32, u64> {
 }
 
 fn reserved(barrier: &Barrier, ledger: &MemoryLedger, term: u32) -> u64 {
-    barrier.read_count(&*ledger.view(), term).unwrap().0
+    barrier.read_count(&*ledger.view(), &barrier.in_force().1, term).unwrap().0
 }
 
 /// THREATS, crypto pitfalls: the limit forced to 1,000 shows that rotation fires before it, however
@@ -192,7 +192,7 @@ fn an_edited_or_moved_count_is_refused() {
     let value = ledger.value(&places::count(1));
     let key: Key = places::count(2);
     ledger.tamper(key, value);
-    let refused = barrier.read_count(&*ledger.view(), 2);
+    let refused = barrier.read_count(&*ledger.view(), &barrier.in_force().1, 2);
     assert!(matches!(refused, Err(BarrierError::Damaged(_))));
 }
 

@@ -8,8 +8,15 @@ fn row() -> KeyringRow {
             DataKeyRow { term: 1, key: vec![0xa1; 32], installed_ms: 1000, epoch: 1 },
             DataKeyRow { term: 2, key: vec![0xa2; 32], installed_ms: 2000, epoch: 1 },
         ],
-        name_keys: vec![NameKeyRow { installed_ms: 0, id: 1, secret: vec![0xb1; 32] }],
+        name_keys: vec![NameKeyRow {
+            installed_ms: 0,
+            id: 1,
+            secret: vec![0xb1; 32],
+            scope: Vec::new(),
+            settled: false,
+        }],
         hash_secret: vec![0xc1; 32],
+        former_root_keys: Vec::new(),
     }
 }
 
@@ -94,7 +101,7 @@ fn a_wrong_root_key_is_not_damage() {
 
 #[test]
 fn a_senseless_keyring_is_refused() {
-    let edits: [fn(&mut KeyringRow); 7] = [
+    let edits: [fn(&mut KeyringRow); 9] = [
         |row| row.data_keys.clear(),
         |row| row.name_keys.clear(),
         |row| row.hash_secret.clear(),
@@ -102,6 +109,8 @@ fn a_senseless_keyring_is_refused() {
         |row| row.data_keys[1].key.truncate(31),
         |row| row.name_keys[0].id = 0,
         |row| row.name_keys[0].id = 256,
+        |row| row.name_keys[0].scope = vec![1; 15],
+        |row| row.name_keys[0].scope = vec![1; 16],
     ];
     for (at, edit) in edits.iter().enumerate() {
         let mut row = row();
@@ -135,4 +144,26 @@ fn derived_name_keys_are_bounded_and_stay_the_same() {
     assert_eq!(keyring.name_keys.read().unwrap().len(), NAME_KEYS_MAX);
     assert_eq!(seal(0), first);
     assert!(keyring.name_key(2, None, mount(0)).is_none());
+}
+
+/// Format 1 has no word for it but that there are two secrets.
+#[test]
+fn a_turn_that_an_older_version_began_goes_on() {
+    let mut row = row();
+    let second = [&[0x08, 2, 0x12, 32][..], &[0xb2; 32], &[0x18, 9]].concat();
+    row.name_keys.push(NameKeyRow::decode(&second[..]).unwrap());
+    let secrets = NameSecrets::new(&row.name_keys).unwrap();
+    let (newest, old) = secrets.of(NamespaceId([1; 16]), MountId([2; 16]));
+    assert_eq!((newest.id, old.unwrap().id, format_for(&row.name_keys)), (2, 1, 1));
+    row.name_keys[0].id = 255;
+    assert_eq!(format_for(&row.name_keys), 2, "it would take the old secret for the new");
+}
+
+#[test]
+fn the_layout_of_a_mounts_secret_is_as_drawn() {
+    let scope = NameScope::Mount(NamespaceId([1; 16]), MountId([2; 16])).encode();
+    let key = NameKeyRow { id: 2, secret: Vec::new(), installed_ms: 0, scope, settled: true };
+    let drawn = [&[0x08, 2, 0x22, 32][..], &[1; 16], &[2; 16], &[0x28, 1]].concat();
+    assert_eq!(key.encode_to_vec(), drawn);
+    assert_eq!(format_for(&[key]), 2);
 }

@@ -3,7 +3,7 @@ use bytes::Bytes;
 use super::*;
 use crate::ledger::Key;
 use crate::testing::{Cluster, block_on, path};
-use crate::{BarrierError, Owner, Path, Transaction};
+use crate::{BarrierError, NameScope, Owner, Path, Transaction};
 
 impl Cluster {
     fn enter(&self, home: Option<&Arc<NamespaceKeys>>) -> Transaction {
@@ -103,4 +103,30 @@ fn an_erased_namespace_leaves_nothing_and_takes_nothing_along() {
     assert_eq!(pieces, [3, 1]);
     assert!(cluster.keys_of(a.id()).is_empty());
     assert_eq!(cluster.keys_of(b.id()).len(), 4);
+}
+
+/// Term and id are held fixed here, so that only the keys can make the difference.
+#[test]
+fn a_namespace_has_other_keys_after_a_rotation() {
+    let (cluster, a) = (Cluster::new(), keys(1, 1));
+    let (row, mount) = (crate::places::seal(), own("").mount);
+    let place = crate::places::bound(&[0; 16], &row, crate::aead::RecordKind::Row);
+    let value = || cluster.barrier.keyring().sealing_key(Some(&a)).seal(1, [0; 12], &place, b"x");
+    let before = value();
+    assert_eq!(value(), before);
+    block_on(cluster.barrier.rotate()).unwrap();
+    assert_ne!(value(), before);
+
+    let (backup, mut names) = (cluster.ledger.backup(), Vec::new());
+    for scope in [NameScope::Cluster, NameScope::Namespace(a.id()), NameScope::Mount(a.id(), mount)]
+    {
+        cluster.ledger.restore(&backup);
+        cluster.begin_turn(scope);
+        cluster.end_turn();
+        let keyring = cluster.barrier.keyring();
+        assert!(keyring.name_key(1, Some(&a), mount).is_none(), "the old key opens nothing");
+        let name = keyring.name_key(2, Some(&a), mount).unwrap().seal(&[], "x").unwrap();
+        assert!(!names.contains(&name), "{scope:?}");
+        names.push(name);
+    }
 }

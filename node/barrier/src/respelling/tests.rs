@@ -4,9 +4,9 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
-use crate::CommitOutcome;
 use crate::ledger::Ledger as _;
 use crate::testing::{Cluster, block_on, path};
+use crate::{CommitOutcome, MountId, NamespaceId};
 
 impl Cluster {
     fn write(&self, name: &str, value: Option<u8>) {
@@ -49,7 +49,32 @@ impl Cluster {
         block_on(tx.commit(None)).unwrap();
         moved
     }
+
+    pub(crate) fn begin_turn(&self, scope: NameScope) -> Beginning {
+        block_on(self.barrier.begin_respelling(scope)).unwrap()
+    }
+
+    pub(crate) fn end_turn(&self) {
+        if let Some(seen) = self.begin().respelling().unwrap() {
+            assert!(block_on(self.barrier.danger_end_respelling(seen)).unwrap());
+        }
+    }
 }
+
+const fn mount(id: u8) -> NameScope {
+    NameScope::Mount(NamespaceId::ROOT, MountId([id; 16]))
+}
+
+/// Where the rows of these tests are.
+const MOUNT: NameScope = mount(3);
+
+const SCOPES: [NameScope; 5] = [
+    NameScope::Cluster,
+    NameScope::Namespace(NamespaceId::ROOT),
+    MOUNT,
+    NameScope::Namespace(NamespaceId([1; 16])),
+    mount(4),
+];
 
 /// Names below `f/` are those of flat rows.
 fn at(name: &str) -> Path {
@@ -66,15 +91,15 @@ fn nothing_is_left_under_the_old_secret_and_nothing_is_lost() {
     }
     let before = cluster.read();
     assert_eq!(before.len(), NAMES.len());
-    assert!(block_on(cluster.barrier.begin_respelling()).unwrap());
-    assert!(!block_on(cluster.barrier.begin_respelling()).unwrap(), "one at a time");
+    assert_eq!(cluster.begin_turn(NameScope::Cluster), Beginning::Begun);
+    assert_eq!(cluster.begin_turn(MOUNT), Beginning::AnotherGoesOn);
     assert_eq!(cluster.read(), before);
     while cluster.move_some(2) > 0 {
         assert_eq!(cluster.read(), before);
     }
-    block_on(cluster.barrier.danger_end_respelling()).unwrap();
+    cluster.end_turn();
     assert_eq!(cluster.read(), before);
-    assert_eq!(cluster.barrier.respelling_since(), None);
+    assert_eq!(cluster.begin().respelling().unwrap(), None);
     let names = cluster.ledger.keys().into_iter().map(|key| key.segments[CLEAR_SEGMENTS].clone());
     assert!(names.filter(|name| !places::is_own(name)).all(|name| name[0] == 2));
 }
@@ -82,7 +107,15 @@ fn nothing_is_left_under_the_old_secret_and_nothing_is_lost() {
 /// Two that make the same row, each under another secret, would both be told that they did.
 #[test]
 fn what_did_not_look_for_new_names_is_planned_again() {
+    race_with_a_turn_of(NameScope::Cluster);
+    race_with_a_turn_of(MOUNT);
+}
+
+fn race_with_a_turn_of(scope: NameScope) {
     let cluster = Cluster::new();
+    // Another mount's secret has the id that this mount's will have.
+    cluster.begin_turn(mount(4));
+    cluster.end_turn();
     cluster.write("b", Some(0));
     let make = |value: u8| {
         let mut tx = cluster.begin();
@@ -93,7 +126,7 @@ fn what_did_not_look_for_new_names_is_planned_again() {
     let (racing, late) = (make(1), make(2));
     let barrier = Arc::clone(&cluster.barrier);
     cluster.ledger.before_commit(move |ledger| {
-        block_on(barrier.begin_respelling()).unwrap();
+        block_on(barrier.begin_respelling(scope)).unwrap();
         let mut tx = barrier.transaction(ledger.view());
         tx.put(&path("a"), vec![3].into()).unwrap();
         block_on(tx.commit(None)).unwrap();
@@ -111,27 +144,84 @@ fn every_view_is_read_by_its_own_keyring() {
     cluster.write("a", Some(1));
     let other = Arc::new(crate::testing::opened(&cluster.ledger, &cluster.barrier, 7));
     let old_view = cluster.ledger.view();
-    block_on(cluster.barrier.begin_respelling()).unwrap();
+    cluster.begin_turn(NameScope::Cluster);
     while cluster.move_some(9) > 0 {}
-    block_on(cluster.barrier.danger_end_respelling()).unwrap();
+    cluster.end_turn();
     let mut now = other.transaction(cluster.ledger.view());
     assert_eq!(now.get(&path("a")).unwrap().unwrap().value[0], 1);
     let mut before = other.transaction(old_view);
     assert_eq!(before.get(&path("a")).unwrap().unwrap().value[0], 1);
 }
 
+#[test]
+fn ids_go_round() {
+    for (scope, after_the_last) in [(MOUNT, 2), (NameScope::Cluster, 1)] {
+        let cluster = Cluster::new();
+        for _ in 1..u8::MAX {
+            cluster.begin_turn(scope);
+            cluster.end_turn();
+        }
+        for (name, value) in NAMES.iter().zip(0..) {
+            cluster.write(name, Some(value));
+        }
+        let before = cluster.read();
+        cluster.begin_turn(scope);
+        let ids = cluster.begin().key_ids(&path("")).unwrap();
+        assert_eq!((ids.old, ids.newest), (Some(u8::MAX), after_the_last));
+        while cluster.move_some(1) > 0 {
+            assert_eq!(cluster.read(), before);
+        }
+        cluster.end_turn();
+        assert_eq!(cluster.read(), before);
+    }
+}
+
+#[test]
+fn secrets_of_mounts_are_bounded_and_a_turn_of_the_cluster_makes_room() {
+    let cluster = Cluster::new();
+    let fill = cluster.barrier.change_name_keys(|keys, _, _| {
+        for id in (2..=u8::MAX).take(NARROW_SECRETS_MAX) {
+            let mut key = keyring::make_name_key(&cluster.barrier.ports, mount(id), id.into(), 0);
+            key.settled = true;
+            keys.push(key);
+        }
+        Ok::<_, ()>(())
+    });
+    block_on(fill).unwrap().unwrap();
+    assert_eq!(cluster.begin_turn(mount(1)), Beginning::TooManySecrets);
+    for scope in [MOUNT, NameScope::Cluster, mount(1)] {
+        assert_eq!(cluster.begin_turn(scope), Beginning::Begun);
+        cluster.end_turn();
+    }
+}
+
+#[test]
+fn a_look_from_before_a_restore_ends_no_turn() {
+    let cluster = Cluster::new();
+    cluster.write("a", Some(1));
+    cluster.begin_turn(MOUNT);
+    let backup = cluster.ledger.backup();
+    while cluster.move_some(9) > 0 {}
+    let seen = cluster.begin().respelling().unwrap().unwrap();
+    cluster.ledger.restore(&backup);
+    assert!(!block_on(cluster.barrier.danger_end_respelling(seen)).unwrap());
+    assert_eq!(cluster.move_some(9), 1);
+    cluster.end_turn();
+    assert_eq!(cluster.read()["a"], 1);
+}
+
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Write(usize, Option<u8>),
-    Begin,
+    Begin(NameScope),
     Move(usize),
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         6 => (0..NAMES.len(), prop::option::of(any::<u8>())).prop_map(|(at, v)| Step::Write(at, v)),
-        1 => Just(Step::Begin),
-        3 => (1_usize..4).prop_map(Step::Move),
+        3 => (0..SCOPES.len()).prop_map(|at| Step::Begin(SCOPES[at])),
+        6 => (1_usize..4).prop_map(Step::Move),
     ];
     prop::collection::vec(step, 0..40)
 }
@@ -152,10 +242,10 @@ proptest! {
                         None => drop(model.remove(NAMES[at])),
                     }
                 }
-                Step::Begin => drop(block_on(cluster.barrier.begin_respelling()).unwrap()),
+                Step::Begin(scope) => drop(cluster.begin_turn(scope)),
                 Step::Move(limit) => {
                     if cluster.move_some(limit) == 0 {
-                        block_on(cluster.barrier.danger_end_respelling()).unwrap();
+                        cluster.end_turn();
                     }
                 }
             }

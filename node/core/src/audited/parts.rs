@@ -196,15 +196,15 @@ impl Mounted {
 }
 
 /// What looks like a mount and is the core itself.
-struct BuiltIn {
+pub(crate) struct BuiltIn {
     point: &'static str,
-    kind: &'static str,
+    pub(crate) kind: &'static str,
     accessor: &'static str,
     class: &'static str,
 }
 
 impl BuiltIn {
-    fn at(path: &str) -> &'static Self {
+    pub(crate) fn at(path: &str) -> &'static Self {
         let known = [&TOKEN, &IDENTITY].into_iter().find(|known| path.starts_with(known.point));
         known.unwrap_or(&SYSTEM)
     }

@@ -44,18 +44,42 @@ fn enter(tx: &mut Transaction, holder: &[u8; 32]) -> Result<(), Error> {
     while !is_known(tx, &below)? {
         let Some(token) = token::load(tx, &below)? else { return Ok(()) };
         let above = above(tx, &token)?;
-        if token.expires_ms > 0 {
-            wheel::put(tx, wheel::second_of(token.expires_ms), &Entry::Token(below))?;
-        }
-        let record = HolderRecord { above: above.map(Vec::from).unwrap_or_default() };
-        tx.put(&rows::lease_holder(&below), record.encode_to_vec().into())
-            .map_err(errors::from_barrier)?;
+        let record = HolderRecord { above: above.map(Vec::from).unwrap_or_default(), second: 0 };
+        put(tx, &below, record, token.expires_ms)?;
         let Some(above) = above else { return Ok(()) };
         tx.put(&rows::lease_held(&above, &rows::encode(&below)), bytes::Bytes::new())
             .map_err(errors::from_barrier)?;
         below = above;
     }
     Ok(())
+}
+
+/// Writes a holder, with its one place in the wheel where it has an end.
+fn put(
+    tx: &mut Transaction,
+    token: &[u8; 32],
+    mut record: HolderRecord,
+    ends_ms: u64,
+) -> Result<(), Error> {
+    leave_wheel(tx, token, &record)?;
+    record.second = wheel::second_of(ends_ms);
+    if record.second > 0 {
+        wheel::put(tx, record.second, &Entry::Token(*token))?;
+    }
+    tx.put(&rows::lease_holder(token), record.encode_to_vec().into()).map_err(errors::from_barrier)
+}
+
+/// Gives a token another place in the wheel, if it is a holder.
+fn move_to(tx: &mut Transaction, token: &[u8; 32], ends_ms: u64) -> Result<(), Error> {
+    let Some(record) = read(tx, &rows::lease_holder(token))? else { return Ok(()) };
+    put(tx, token, record, ends_ms)
+}
+
+fn leave_wheel(tx: &mut Transaction, token: &[u8; 32], record: &HolderRecord) -> Result<(), Error> {
+    match record.second {
+        0 => Ok(()),
+        second => wheel::remove(tx, second, &Entry::Token(*token)),
+    }
 }
 
 /// The token whose end is this one's.
@@ -92,10 +116,10 @@ pub(crate) fn note_new_end(
     token: &[u8; 32],
     (old_ms, new_ms): (u64, u64),
 ) -> Result<(), Error> {
-    if new_ms >= old_ms || !is_known(tx, token)? {
+    if new_ms >= old_ms {
         return Ok(());
     }
-    wheel::put(tx, wheel::second_of(new_ms), &Entry::Token(*token))
+    move_to(tx, token, new_ms)
 }
 
 /// Whether anything was lent to this token, or to one below it, and may have yet to come back.
@@ -112,10 +136,7 @@ pub(super) fn look_again(
 ) -> Result<(), Error> {
     wheel::remove(tx, second, &Entry::Token(*token))?;
     match token::load(tx, token)? {
-        Some(record) if record.lives(now_ms) => match record.expires_ms {
-            0 => Ok(()),
-            ends_ms => wheel::put(tx, wheel::second_of(ends_ms), &Entry::Token(*token)),
-        },
+        Some(record) if record.lives(now_ms) => move_to(tx, token, record.expires_ms),
         _ => note_end(tx, token),
     }
 }
@@ -181,6 +202,7 @@ pub(super) fn forget(tx: &mut Transaction, token: &[u8; 32]) -> Result<bool, Err
         let link = rows::lease_held(&above, &rows::encode(token));
         tx.delete(&link).map_err(errors::from_barrier)?;
     }
+    leave_wheel(tx, token, &record)?;
     tx.delete(&rows::lease_holder(token)).map_err(errors::from_barrier)?;
     Ok(true)
 }

@@ -83,6 +83,9 @@ pub(crate) struct HolderRecord {
     /// The next one above it; empty: none.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) above: Vec<u8>,
+    /// Where it stands in the wheel; 0: nowhere, or an earlier version did not note it.
+    #[prost(uint64, tag = "2")]
+    pub(crate) second: u64,
 }
 
 /// Leases that are to end. Tags are never reused.
@@ -140,8 +143,8 @@ mod tests {
         };
         let text = format!("0a01691219{body}180120022803320165 38014001").replace(' ', "");
         assert_eq!(hex(outgoing.encode_to_vec()), text);
-        let holder = HolderRecord { above: vec![1] };
-        assert_eq!(hex(holder.encode_to_vec()), "0a0101");
+        let holder = HolderRecord { above: vec![1], second: 2 };
+        assert_eq!(hex(holder.encode_to_vec()), "0a01011002");
         let ending = EndingRecord {
             token: vec![1],
             path: "p".into(),

@@ -61,9 +61,22 @@ pub(crate) struct Namespaces {
 /// What holders of a namespace's shares are at.
 #[derive(Default)]
 struct Attempt {
-    /// The new shares that they want, and the nonce of that; none where they unseal it.
-    new: Option<(String, RekeyPlan)>,
+    /// The new shares that they want; none where they unseal it.
+    new: Option<NewShares>,
     given: Vec<Share>,
+}
+
+/// New shares of a namespace on their way.
+#[derive(Clone)]
+pub(crate) struct NewShares {
+    pub(crate) nonce: String,
+    pub(crate) plan: RekeyPlan,
+    /// The set that they are to replace.
+    pub(crate) old: ShareRecord,
+    /// Where they were handed out and are to come back: the nonce of that, and what takes force then.
+    pub(crate) handed_out: Option<(String, ShareRecord)>,
+    /// Whether enough of them did: all that is left is the entry, which may have to be tried again.
+    pub(crate) came_back: bool,
 }
 
 impl Namespaces {
@@ -133,7 +146,7 @@ impl Namespaces {
     }
 
     /// Forgets what the holders of a namespace's shares are at, and lets them begin to make new ones.
-    pub(crate) fn plan_shares(&self, id: NamespaceId, new: Option<(String, RekeyPlan)>) {
+    pub(crate) fn plan_shares(&self, id: NamespaceId, new: Option<NewShares>) {
         let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
         attempts.remove(&id);
         if new.is_some() {
@@ -141,14 +154,14 @@ impl Namespaces {
         }
     }
 
-    /// The new shares that are being made, and the nonce of that.
-    pub(crate) fn planned_shares(&self, id: NamespaceId) -> Option<(String, RekeyPlan)> {
+    /// The new shares that are being made.
+    pub(crate) fn planned_shares(&self, id: NamespaceId) -> Option<NewShares> {
         let attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
         attempts.get(&id)?.new.clone()
     }
 
-    /// Keeps one more share of a namespace, each once, and shows all to `look`. What is true of them ends
-    /// the attempt.
+    /// Keeps one more share of a namespace, each once, and shows all to `look`. Where that says so they are
+    /// forgotten; new shares on their way are not.
     pub(crate) fn give<T>(
         &self,
         id: NamespaceId,
@@ -161,8 +174,11 @@ impl Namespaces {
         if let Some(share) = share.filter(is_new) {
             given.push(share);
         }
-        let (value, ends) = look(given);
-        if ends || (given.is_empty() && new.is_none()) {
+        let (value, are_spent) = look(given);
+        if are_spent {
+            given.clear();
+        }
+        if given.is_empty() && new.is_none() {
             attempts.remove(&id);
         }
         value

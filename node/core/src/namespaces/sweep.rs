@@ -5,14 +5,14 @@
 //! ```
 //!
 //! Each step is found again by looking: a crash anywhere leaves the rest for the next leader. Its tokens
-//! open nothing from the first step on, and are swept with those that have ended.
+//! open nothing from the first step on, and the last one asks for their sweep.
 
 use conclave_barrier::{NamespaceId, Transaction};
 
 use super::record::NamespaceRecord;
 use crate::mounts::MountTable;
 use crate::update::update;
-use crate::{Core, Error, ErrorCode, errors, leases, rows, sweep};
+use crate::{Core, Error, ErrorCode, errors, leases, rows, sweep, token};
 
 /// Goes on with one deleted namespace, if there is one.
 pub(crate) async fn step(core: &Core) -> Result<(), Error> {
@@ -34,6 +34,7 @@ pub(crate) async fn step(core: &Core) -> Result<(), Error> {
         }
         core.enter(tx, namespace.parent()?)?;
         tx.delete(&rows::namespace_secret(id)).map_err(errors::from_barrier)?;
+        token::ask_for_sweep(tx)?;
         core.namespaces.forget(&core.barrier, id);
         table.rewrite(tx, |all| all.retain(|one| one.id != namespace.id))
     })

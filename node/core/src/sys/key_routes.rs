@@ -58,6 +58,14 @@ pub(crate) const KEY_ROUTES: &[CoreRoute] = &[
     backup_delete("sys/rotate/root/backup"),
     backup_read("sys/rotate/recovery/backup"),
     backup_delete("sys/rotate/recovery/backup"),
+    route(
+        "sys/rotate/root",
+        Write,
+        ActsOnCluster,
+        Waits(rekey::rotate_root_key),
+        "Replaces the root key of a cluster that has no shares.",
+    )
+    .sudo(),
     rotation("sys/rotate"),
     rotation("sys/rotate/keyring"),
     rotation_config("sys/rotate/config"),
@@ -69,8 +77,9 @@ pub(crate) const KEY_ROUTES: &[CoreRoute] = &[
         Write,
         ActsOnCluster,
         Waits(respelling::begin),
-        "Encrypts all names anew under another secret, while everything goes on.",
+        "Encrypts names anew under another secret: all, a namespace's or a mount's.",
     )
+    .takes(&[respelling::BEGIN])
     .sudo(),
     route("sys/rotate/names", Read, Reads, Now(respelling::status), "Whether that goes on.").sudo(),
     route("sys/key-status", Read, Reads, Now(rotate::status), "The data key that seals."),

@@ -1,5 +1,5 @@
 //! `sys/rekey/{init,update,verify}` and the same below `sys/rekey-recovery-key`: holders of shares
-//! replace their shares by new ones.
+//! replace their shares by new ones, and the root key with them. `sys/rotate/root` where there are none.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -73,7 +73,7 @@ pub(super) fn look_at_verification<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result
                 "no rekey verification in progress; give the shares in force first",
             ));
         }
-        VerificationView::answer(&ask, &progress)
+        VerificationView::answer(&progress, is_told_nonce(&ask))
     }
     .boxed()
 }
@@ -83,7 +83,7 @@ pub(super) fn restart_verification<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result
     async move {
         charge(&ask)?;
         let progress = step(&ask, RekeyStep::RestartVerification).await?;
-        VerificationView::answer(&ask, &progress)
+        VerificationView::answer(&progress, is_told_nonce(&ask))
     }
     .boxed()
 }
@@ -95,12 +95,17 @@ pub(super) fn verify<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Err
         let taken = step(&ask, RekeyStep::Verify { nonce: nonce.clone(), share }).await;
         let progress = given(&ask, taken)?;
         if !progress.replaced {
-            return VerificationView::answer(&ask, &progress);
+            return VerificationView::answer(&progress, is_told_nonce(&ask));
         }
         tracing::warn!("the new shares came back and are in force");
         secret_json(&Verified { nonce: &nonce, complete: true })
     }
     .boxed()
+}
+
+/// Another root key, where no shares have to open it.
+pub(super) fn rotate_root_key<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
+    async { ask.core.operator.rotate_root_key().await.map(|()| Response::empty()) }.boxed()
 }
 
 /// Shares are handed out to people, never kept.
@@ -230,7 +235,7 @@ fn written(progress: &RekeyProgress, write: fn(&Share) -> String) -> Vec<Zeroizi
 }
 
 #[derive(Serialize)]
-struct VerificationView<'a> {
+pub(super) struct VerificationView<'a> {
     nonce: &'a str,
     started: bool,
     t: u8,
@@ -239,9 +244,9 @@ struct VerificationView<'a> {
 }
 
 impl VerificationView<'_> {
-    fn answer(ask: &Anybody<'_>, progress: &RekeyProgress) -> Result<Response, Error> {
+    pub(super) fn answer(progress: &RekeyProgress, with_nonce: bool) -> Result<Response, Error> {
         secret_json(&VerificationView {
-            nonce: if is_told_nonce(ask) { &progress.verification_nonce } else { "" },
+            nonce: if with_nonce { &progress.verification_nonce } else { "" },
             started: !progress.verification_nonce.is_empty(),
             t: progress.plan.threshold,
             n: progress.plan.shares,
@@ -251,7 +256,7 @@ impl VerificationView<'_> {
 }
 
 #[derive(Serialize)]
-struct Verified<'a> {
-    nonce: &'a str,
-    complete: bool,
+pub(super) struct Verified<'a> {
+    pub(super) nonce: &'a str,
+    pub(super) complete: bool,
 }

@@ -74,6 +74,14 @@ impl MemoryLedger {
         names.filter(|id| *id != 0).collect()
     }
 
+    /// The rows that have sealed names, with their revisions.
+    pub(crate) fn named_rows(&self) -> BTreeMap<Key, u64> {
+        let state = self.state.lock().unwrap();
+        let is_named = |key: &Key| key.segments.get(2).is_some_and(|name| name[0] != 0);
+        let named = state.rows.iter().filter(|(key, _)| is_named(key));
+        named.map(|(key, row)| (key.clone(), row.revision)).collect()
+    }
+
     /// How many rows have this as their first segment.
     pub(crate) fn count_below(&self, first: &[u8]) -> usize {
         let state = self.state.lock().unwrap();

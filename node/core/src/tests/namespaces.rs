@@ -5,6 +5,9 @@ use std::sync::atomic::Ordering;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_barrier::ledger::LedgerError;
+use proptest::collection::vec;
+use proptest::prelude::{ProptestConfig, Strategy, prop_assert_eq, proptest};
+use proptest::sample::subsequence;
 use serde_json::{Value, json};
 
 use crate::testing::{Bench, code, finish};
@@ -219,6 +222,55 @@ fn row_043_a_policy_decides_in_its_own_namespace_alone() {
     assert!(!allowed(&a, &of_a) && allowed(&b, &of_b));
 }
 
+/// A policy about paths of a tenant, or about what those of its neighbour are called from above.
+fn any_policy() -> impl Strategy<Value = Value> {
+    let path = r"(b/|\+/)?(\*|kv/\*|kv/x|kv/y|\+/x|sys/\*)";
+    let rights = subsequence(vec!["create", "read", "update", "list", "sudo", "deny"], 1..4);
+    let rule = (path, rights)
+        .prop_map(|(path, rights)| format!("path {path:?} {{ capabilities = {rights:?} }}\n"));
+    vec(rule, 1..4).prop_map(|rules| json!({"policy": rules.concat()}))
+}
+
+/// What becomes of a token's requests in `b`; none of them changes what becomes of another.
+fn decisions_in_b(bench: &Bench, token: &str) -> [Option<ErrorCode>; 6] {
+    let caller = Tenant { bench, namespace: "b", token: token.to_owned() };
+    [
+        (Operation::Read, "kv/x", Value::Null),
+        (Operation::Read, "kv/y", Value::Null),
+        (Operation::List, "kv", Value::Null),
+        (Operation::Write, "kv/x", json!({"of": "b"})),
+        (Operation::Read, "sys/mounts", Value::Null),
+        (Operation::Read, "auth/token/lookup-self", Value::Null),
+    ]
+    .map(|(operation, path, body)| caller.send(operation, path, &body).err().map(|e| e.code))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    /// THREATS row 43, for tokens of both whose policies have the same names; `q` is none of `b`.
+    #[test]
+    fn row_043_no_policy_changes_a_decision_beside_its_namespace(
+        own in any_policy(),
+        changes in vec(("p|q|default", any_policy()), 1..5),
+    ) {
+        let bench = two_tenants();
+        let (a, b) = (Tenant::root(&bench, "a"), Tenant::root(&bench, "b"));
+        b.write("sys/policies/acl/p", &own).unwrap();
+        let [of_a, of_b] = [&a, &b].map(|tenant| tenant.make_token(&["p", "q"]).0);
+        let before = decisions_in_b(&bench, &of_b);
+        for (name, policy) in changes {
+            a.write(&format!("sys/policies/acl/{name}"), &policy).unwrap();
+            // Allowed or not, the node has compiled the policies of `a` then.
+            let _ = a.with("a", &of_a).read("kv/x");
+            prop_assert_eq!(decisions_in_b(&bench, &of_b), before);
+            prop_assert_eq!(decisions_in_b(&bench, &of_a), [Some(ErrorCode::PermissionDenied); 6]);
+        }
+        a.send(Operation::Delete, "sys/policies/acl/p", &Value::Null).unwrap();
+        prop_assert_eq!(decisions_in_b(&bench, &of_b), before);
+    }
+}
+
 /// A verifier that trusts the cluster tells by it whose people a token is about.
 #[test]
 fn identities_and_their_tokens_name_the_namespace_that_they_are_of() {
@@ -428,6 +480,54 @@ fn new_shares_of_a_namespace_end_the_old_ones() {
     assert_eq!(code(bench.write(&format!("{rotate}/init"), &plan)), ErrorCode::InvalidRequest);
     assert_eq!(unseal(&new[0]).unwrap()["sealed"], false);
     assert_eq!(tenant.read("kv/x").unwrap()["a"], 1);
+}
+
+#[test]
+fn verified_shares_of_a_namespace_take_force_once_they_came_back() {
+    for comes_back in [false, true] {
+        let bench = Bench::new();
+        let post = |path: &str, body: Value| bench.write(&format!("sys/namespaces/t{path}"), &body);
+        let give = |step: &str, key: &Value, nonce: &Value| {
+            post(&format!("/rotate/root/{step}"), json!({"key": key, "nonce": nonce}))
+        };
+        let seal = json!({"seal": r#"seal "shamir" { shares = 1 threshold = 1 }"#});
+        let old = &post("", seal).unwrap()["key_shares"][0];
+        let plan = json!({"secret_shares": 1, "secret_threshold": 1, "require_verification": true});
+        let first = &post("/rotate/root/init", plan).unwrap()["nonce"];
+        let made = give("update", old, first).unwrap();
+        let (new, second) = (&made["keys"][0], &made["verification_nonce"]);
+        assert_eq!(code(give("update", old, first)), ErrorCode::InvalidRequest);
+        assert_eq!(code(give("verify", new, first)), ErrorCode::InvalidRequest);
+        let (valid, void) = if comes_back { (new, old) } else { (old, new) };
+        assert_eq!(give("verify", valid, second).is_ok(), comes_back);
+        post("/seal", json!({})).unwrap();
+        assert_eq!(code(post("/unseal", json!({ "key": void }))), ErrorCode::InvalidRequest);
+        assert_eq!(post("/unseal", json!({ "key": valid })).unwrap()["sealed"], false);
+    }
+}
+
+#[test]
+fn a_verification_outlasts_a_wrong_share_a_failed_entry_and_a_lost_answer() {
+    let bench = Bench::new();
+    let post = |path: &str, body: Value| bench.write(&format!("sys/namespaces/t{path}"), &body);
+    let seal = json!({"seal": r#"seal "shamir" { shares = 1 threshold = 1 }"#});
+    let old = &post("", seal).unwrap()["key_shares"][0];
+    let plan = json!({"secret_shares": 2, "secret_threshold": 2, "require_verification": true});
+    let nonce = &post("/rotate/root/init", plan).unwrap()["nonce"];
+    let made = post("/rotate/root/update", json!({"key": old, "nonce": nonce})).unwrap();
+    let (new, nonce) = (&made["keys"], &made["verification_nonce"]);
+    let verify = |key: &Value| post("/rotate/root/verify", json!({"key": key, "nonce": nonce}));
+    verify(old).unwrap();
+    assert_eq!(code(verify(&new[1])), ErrorCode::InvalidRequest);
+    assert_eq!(verify(&new[0]).unwrap()["progress"], 1);
+    bench.ledger.faults.lock().unwrap().commit = Some(LedgerError::OutcomeUnknown);
+    assert_eq!(code(verify(&new[1])), ErrorCode::OutcomeUnknown);
+    bench.ledger.faults.lock().unwrap().lose_reply = true;
+    assert_eq!(code(verify(&new[1])), ErrorCode::OutcomeUnknown);
+    assert_eq!(verify(&new[1]).unwrap()["complete"], true);
+    post("/seal", json!({})).unwrap();
+    post("/unseal", json!({"key": new[0]})).unwrap();
+    assert_eq!(post("/unseal", json!({"key": new[1]})).unwrap()["sealed"], false);
 }
 
 #[test]

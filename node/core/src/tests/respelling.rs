@@ -1,9 +1,15 @@
-//! Another secret for the names of everything, under a cluster in use.
+//! Another secret for the names of a mount, a namespace or everything, under a cluster in use.
 
-use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use conclave_barrier::ledger::Ledger as _;
+use conclave_barrier::{Barrier, SealKey, seal_record, unwrap_root_key};
+use conclave_memory::SecretKey;
+use serde_json::{Value, json};
 
 use crate::testing::{Bench, code, finish};
-use crate::{ErrorCode, Operation};
+use crate::{ErrorCode, Operation, respelling};
 
 #[test]
 fn names_move_while_everything_goes_on() {
@@ -44,4 +50,137 @@ fn names_move_while_everything_goes_on() {
     assert_eq!(bench.read("sys/rotate/names").unwrap()["in_progress"], false);
     everything_is_there();
     assert_eq!(bench.ledger.name_key_ids(), [2].into());
+}
+
+const PATH: &str = "sys/rotate/names";
+const MOUNTS: [&str; 4] = ["kv", "team/kv", "team/other", "team/below/kv"];
+
+/// Each of [`MOUNTS`] has one secret.
+fn four_mounts() -> Bench {
+    let bench = Bench::new();
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
+    bench.write("team/sys/namespaces/below", &json!({})).unwrap();
+    for mount in MOUNTS {
+        let (namespace, name) = mount.split_at(mount.rfind('/').map_or(0, |slash| slash + 1));
+        bench.write(&format!("{namespace}sys/mounts/{name}"), &json!({"type": "kv"})).unwrap();
+        bench.write(&format!("{mount}/kept"), &json!({"of": mount})).unwrap();
+    }
+    bench
+}
+
+/// Nothing stays but the ledger and the seal key.
+fn crash(bench: &mut Bench) {
+    let record = seal_record(&*bench.ledger.view()).unwrap().unwrap();
+    let key = SealKey::new(SecretKey::fill_with(|key| *key = [7; 32]));
+    let root_key = unwrap_root_key(&record, 0, &key).unwrap();
+    let barrier = Barrier::open(bench.ledger.clone(), bench.ports.clone(), root_key);
+    bench.barrier = Arc::new(barrier.unwrap());
+    bench.core = bench.rival();
+}
+
+fn goes_on(bench: &Bench) -> bool {
+    bench.read(PATH).unwrap()["in_progress"] == true
+}
+
+#[test]
+fn a_turn_moves_all_rows_of_its_scope_and_no_other() {
+    let mut bench = four_mounts();
+    // With how many ids the places of a scope's rows begin.
+    for (body, scope, ids) in [
+        (json!({"mount": "team/kv/"}), "mount", 2),
+        (json!({"mount": "kv"}), "mount", 2),
+        (json!({"namespace": "team"}), "namespace", 1),
+        (json!({"mount": "team/kv"}), "mount", 2),
+        (json!({}), "cluster", 0),
+    ] {
+        let mount = body["mount"].as_str().unwrap_or("team/other").trim_end_matches('/');
+        bench.write(&format!("{mount}/newest"), &json!({"n": 1})).unwrap();
+        let before = bench.ledger.named_rows();
+        let (inside, _) = before.iter().max_by_key(|(_, revision)| **revision).unwrap();
+        bench.write(PATH, &body).unwrap();
+        assert_eq!(bench.read(PATH).unwrap()["scope"], scope);
+        bench.wait(700_000);
+        finish(respelling::step(&bench.core)).unwrap();
+        crash(&mut bench);
+        assert!(!goes_on(&bench), "{body}");
+        let after = bench.ledger.named_rows();
+        assert_eq!(after.len(), before.len(), "{body}");
+        for (key, revision) in &before {
+            let stays = key.segments[..ids] != inside.segments[..ids];
+            assert_eq!(after.get(key), stays.then_some(revision), "{body}");
+        }
+        for mount in MOUNTS {
+            assert_eq!(bench.read(&format!("{mount}/kept")).unwrap()["of"], mount);
+        }
+    }
+    assert_eq!(bench.ledger.name_key_ids(), [5].into());
+}
+
+#[test]
+fn a_crash_after_each_entry_of_a_mounts_turn_loses_nothing() {
+    let mut bench = four_mounts();
+    let at = |name: usize| format!("team/kv/many/{name}");
+    // So large that few fill an entry.
+    let large = json!({"n": "n".repeat(32 << 10)});
+    let mut model: BTreeMap<_, _> = (0..30).map(|name| (name, large.clone())).collect();
+    for (name, value) in &model {
+        bench.write(&at(*name), value).unwrap();
+    }
+    bench.ledger.faults.lock().unwrap().lose_reply = true;
+    bench.write(PATH, &json!({"mount": "team/kv"})).unwrap_err();
+    bench.wait(700_000);
+    for entries in 1..15 {
+        crash(&mut bench);
+        for name in [entries, entries + 100] {
+            model.insert(name, json!({"n": entries}));
+            bench.write(&at(name), &model[&name]).unwrap();
+        }
+        model.remove(&(30 - entries));
+        bench.call(Operation::Delete, &at(30 - entries), &Value::Null).unwrap();
+        let listed = bench.call(Operation::List, "team/kv/many", &Value::Null).unwrap();
+        let names: BTreeSet<_> = model.keys().map(usize::to_string).collect();
+        assert_eq!(listed["keys"], json!(names));
+        assert!(model.iter().all(|(name, value)| bench.read(&at(*name)).unwrap() == *value));
+        if !goes_on(&bench) {
+            assert!(entries > 5, "beginning, end, and several that move rows: {entries}");
+            return;
+        }
+        // The leader gets one entry through, and never hears of it.
+        bench.ledger.faults.lock().unwrap().lose_reply = true;
+        finish(respelling::step(&bench.core)).unwrap_err();
+    }
+    panic!("the turn does not end");
+}
+
+#[test]
+fn a_mount_that_goes_amid_its_turn_leaves_no_row() {
+    for gone in ["team/below/sys/mounts/kv", "team/sys/namespaces/below"] {
+        let bench = four_mounts();
+        let before = bench.ledger.named_rows();
+        let (kept, _) = before.iter().max_by_key(|(_, revision)| **revision).unwrap();
+        bench.write(PATH, &json!({"mount": "team/below/kv"})).unwrap();
+        bench.write("team/below/kv/new", &json!({"n": 1})).unwrap();
+        bench.call(Operation::Delete, gone, &Value::Null).unwrap();
+        bench.wait(700_000);
+        for _ in 0..3 {
+            finish(bench.core.tend_leases()).unwrap();
+            finish(bench.core.maintain()).unwrap();
+        }
+        assert!(!goes_on(&bench), "{gone}");
+        let after = bench.ledger.named_rows();
+        assert!(after.keys().all(|key| key.segments[1] != kept.segments[1]), "{gone}");
+    }
+}
+
+#[test]
+fn what_names_nothing_begins_nothing() {
+    let bench = four_mounts();
+    let mounts =
+        ["", "none", "team", "kv/kept", "cubbyhole", "sys"].map(|path| json!({"mount": path}));
+    let namespaces = ["", "root", "kv"].map(|path| json!({"namespace": path}));
+    let others = [json!({"mount": null}), json!({"mount": "kv", "namespace": "team"})];
+    for body in mounts.iter().chain(&namespaces).chain(&others) {
+        assert_eq!(code(bench.write(PATH, body)), ErrorCode::InvalidRequest, "{body}");
+    }
+    assert!(!goes_on(&bench));
 }

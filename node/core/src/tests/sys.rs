@@ -321,6 +321,7 @@ fn what_asks_for_sudo_is_refused_without_it() {
         ("sys/config/cors", Operation::Write),
         ("sys/config/cors", Operation::Delete),
         ("sys/rotate", Operation::Write),
+        ("sys/rotate/root", Operation::Write),
         ("sys/rotate/names", Operation::Write),
         ("sys/rotate/names", Operation::Read),
         ("sys/plugins/catalog/secret", Operation::List),

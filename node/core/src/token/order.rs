@@ -8,7 +8,7 @@ use conclave_barrier::Transaction;
 use prost::Message;
 
 use super::record::TokenRecord;
-use super::{method, sweep};
+use super::{find_by_lease, method, store, sweep};
 use crate::mounts::{AUTH_PREFIX, MountRecord, MountTable};
 use crate::{Core, Error, ErrorCode, leases, namespaces};
 
@@ -44,8 +44,8 @@ impl OrderRecord {
     }
 }
 
-/// Revokes all tokens of the transaction's namespace that were made at or below `path` until now. True: a
-/// sweep is to end some of them, see [`sweep::finish`].
+/// Revokes all tokens of the transaction's namespace that were made at or below `path` until now, or the
+/// one whose lease it names. True: a sweep is to end some of them, see [`sweep::finish`].
 pub(crate) fn revoke_below(
     core: &Core,
     tx: &mut Transaction,
@@ -54,6 +54,10 @@ pub(crate) fn revoke_below(
 ) -> Result<bool, Error> {
     let inside = [path, "/"].concat();
     if !inside.starts_with(AUTH_PREFIX) {
+        return Ok(false);
+    }
+    if let Some((hash, token)) = find_by_lease(core, tx, path, now_ms)? {
+        store::delete(&core.barrier, tx, &hash, &token)?;
         return Ok(false);
     }
     let table = core.mounts.at(tx)?;

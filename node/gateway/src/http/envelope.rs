@@ -63,6 +63,8 @@ pub(super) fn success(request_id: &str, response: &Response, shape: Shape) -> By
     }
     out.extend_from_slice(b",\"auth\":");
     out.extend_from_slice(auth);
+    out.extend_from_slice(b",\"mount_type\":");
+    write_json(&mut out, &*response.mount_type);
     if doubled {
         write_members(&mut out, data);
     }

@@ -62,6 +62,7 @@ fn health_json(status: &NodeStatus, now_ms: u64) -> Result<Bytes, Refusal> {
         version: API_VERSION,
         cluster_name: &status.cluster_name,
         cluster_id: &status.cluster_id,
+        removed_from_cluster: status.removed,
         reason: &status.reason,
     })
 }
@@ -125,6 +126,8 @@ fn health_code(status: &NodeStatus, query: &Query) -> Result<StatusCode, Refusal
         .any(|name| query.get(*name).is_some_and(|value| value.is_empty() || head::is_true(value)));
     let (parameter, default) = if !status.initialized {
         ("uninitcode", 501)
+    } else if status.removed {
+        ("removedcode", 530)
     } else if status.sealed || status.quarantined {
         ("sealedcode", 503)
     } else if leads(status) {
@@ -179,6 +182,8 @@ struct Health<'a> {
     version: &'static str,
     cluster_name: &'a str,
     cluster_id: &'a str,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    removed_from_cluster: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
     reason: &'a str,
 }

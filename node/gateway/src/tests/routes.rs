@@ -197,11 +197,12 @@ async fn a_node_that_takes_no_part_says_why() {
     let bench = Bench::new();
     bench.fake.set(|status| {
         (status.sealed, status.quarantined, status.leader_id) = (true, true, 0);
+        status.removed = true;
         status.reason = "the cluster goes on without this node: rejoin it".into();
     });
     let mut script = Transcript::default();
     script.ask(&bench, "GET /v1/sys/health", "", "").await;
-    script.ask(&bench, "GET /v1/sys/health?sealedcode=200", "", "").await;
+    script.ask(&bench, "GET /v1/sys/health?removedcode=200", "", "").await;
     script.ask(&bench, "GET /v1/sys/seal-status", "", "").await;
     script.check("out");
 }

@@ -58,12 +58,15 @@ impl Table {
         attempts.rekey_status(seat)
     }
 
-    /// What the node does with a replacement.
-    fn put_in_force(&mut self, step: RekeyStep) {
-        let RekeyStep::Replace { recipient, revision } = step else { panic!("not enough shares") };
-        assert_eq!(revision, self.record.revision);
-        self.record.recipients = vec![recipient];
+    /// What the node does with a replacement; the shares that it answers with.
+    fn put_in_force(&mut self, step: RekeyStep) -> Vec<Share> {
+        let RekeyStep::Replace { root: new, shares } = step else { panic!("not enough shares") };
+        assert_eq!(new.revision, self.record.revision);
+        assert_ne!(*new.key.danger_expose(), self.root_key);
+        self.root_key = *new.key.danger_expose();
+        self.record.recipients = new.recipients;
         self.record.revision += 1;
+        shares
     }
 
     /// Whether a sealed node is opened by these shares.
@@ -174,12 +177,14 @@ fn at_every_step_of_a_rekey_one_set_opens() {
     }
     let step = table.rekey(&nonce, 4).unwrap();
     assert!(table.unseals(&old[..3]), "nothing was put in force yet");
-    table.put_in_force(step);
+    let new = table.put_in_force(step);
     assert!(!table.unseals(&old));
     // Its own entry does not overtake the attempt, and the answer may have been lost.
-    assert!(matches!(table.rekey(&nonce, 0).unwrap(), RekeyStep::Replace { .. }));
+    assert!(
+        matches!(table.rekey(&nonce, 0), Ok(RekeyStep::Replace { shares, .. }) if shares == new)
+    );
     assert!(refused(table.rekey(&nonce, 1)).contains("enough"), "it took no part");
-    let new = table.attempts.end_rekey(&nonce);
+    table.attempts.end_rekey(&nonce);
     assert_eq!((new.len(), table.status()), (3, RekeyStatus::default()));
     for pair in [[0, 1], [1, 2], [2, 0]] {
         assert!(table.unseals(&pair.map(|place| new[place].clone())));
@@ -190,6 +195,16 @@ fn at_every_step_of_a_rekey_one_set_opens() {
     let nonce = table.start_rekey(PLAN);
     table.rekey(&nonce, 0).unwrap();
     assert!(matches!(table.rekey(&nonce, 1).unwrap(), RekeyStep::Replace { .. }));
+}
+
+#[test]
+fn new_shares_outlive_an_attempt_that_ends_while_its_entry_is_on_the_way() {
+    let mut table = table();
+    let nonce = table.start_rekey(PLAN);
+    let [.., last] = [0, 1, 2].map(|share| table.rekey(&nonce, share).unwrap());
+    table.attempts.forget();
+    let new = table.put_in_force(last);
+    assert!(table.unseals(&new));
 }
 
 #[test]
@@ -222,9 +237,9 @@ fn a_verified_rekey_waits_until_the_new_shares_came_back() {
     let step = verify(&second, &new[1]).unwrap();
     assert!(matches!(verify(&second, &new[1]).unwrap(), RekeyStep::Replace { .. }), "again");
     assert!(refused(verify(&second, &new[0])).contains("enough"));
-    table.put_in_force(step);
+    assert!(table.put_in_force(step).is_empty(), "they were handed out before");
     assert!(table.unseals(&new[1..]) && !table.unseals(&old));
-    assert!(table.attempts.end_rekey(&nonce).is_empty(), "they were handed out before");
+    table.attempts.end_rekey(&nonce);
     assert_eq!(table.status(), RekeyStatus::default());
 }
 

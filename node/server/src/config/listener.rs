@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use conclave_gateway::JsonLimits;
+use conclave_gateway::{JsonLimits, Proxies, ResponseHeaders};
 
 use super::section::Section;
-use super::{Address, ConfigError, vault};
+use super::{Address, ConfigError, headers, vault};
 
 /// Where clients connect, and under which limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +25,10 @@ pub struct Listener {
     pub request_duration_max: Duration,
     /// How much one JSON body may hold.
     pub json: JsonLimits,
+    /// Who may say in `X-Forwarded-For` where a request comes from; without them nobody.
+    pub proxies: Option<Proxies>,
+    /// What HTTP answers carry beside their own headers.
+    pub headers: ResponseHeaders,
     /// Whether metrics are served without a token.
     pub unauthenticated_metrics_access: bool,
 }
@@ -121,6 +125,8 @@ fn read_tcp(
             .duration("max_request_duration")?
             .unwrap_or(REQUEST_DURATION_DEFAULT),
         json: read_json_limits(section)?,
+        proxies: headers::read_proxies(section)?,
+        headers: headers::read_custom(section)?,
         unauthenticated_metrics_access: read_telemetry(section, warnings)?,
     })
 }

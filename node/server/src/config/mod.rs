@@ -10,6 +10,7 @@
 mod address;
 mod audit;
 mod error;
+mod headers;
 mod listener;
 mod section;
 mod source;
@@ -157,8 +158,9 @@ impl Config {
         let whole = Place::whole(Source::new(name, Path::new(""), true));
         let mut root = Section::root(texts, whole);
         vault::ignore(&mut root, vault::ROOT, &mut warnings);
-        let (listeners, cluster_address) = listener::read(&mut root, &mut warnings)?;
+        let (mut listeners, cluster_address) = listener::read(&mut root, &mut warnings)?;
         let (storage, multiplier) = storage::read(&mut root, &mut warnings)?;
+        headers::read_names(&mut root, &storage.node_name, &mut listeners)?;
         let api_addr = read_api_addr(&mut root, &listeners)?;
         let cluster_addr = read_cluster_addr(&mut root, &cluster_address)?;
         let config = Self {

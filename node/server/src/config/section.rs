@@ -128,6 +128,21 @@ impl Section {
         }
     }
 
+    /// A list of strings, or one.
+    pub(super) fn strings(&mut self, key: &str) -> Result<Vec<String>, ConfigError> {
+        let values = match self.take(key)? {
+            Some(Value::List(elements)) => elements.into_iter().map(|one| one.value).collect(),
+            one => Vec::from_iter(one),
+        };
+        let texts = values.iter().map(|value| value.as_str().map(str::to_owned));
+        texts.collect::<Option<_>>().ok_or_else(|| self.wrong(key, "a list of strings"))
+    }
+
+    /// The keys that nobody took yet.
+    pub(super) fn keys(&self) -> Vec<String> {
+        self.values.keys().cloned().collect()
+    }
+
     /// A path; a relative one counts from the directory of its file.
     pub(super) fn path(&mut self, key: &str) -> Result<Option<PathBuf>, ConfigError> {
         let text = self.string(key)?;

@@ -32,8 +32,6 @@ pub(super) const ROOT: &[Ignored] = &[
     ("disable_sentinel_trace", None),
     ("disable_ssct", None),
     ("enable_multiseal", NOT_THERE),
-    ("enable_response_header_hostname", NOT_THERE),
-    ("enable_response_header_raft_node_id", NOT_THERE),
     ("experiments", NOT_THERE),
     ("imprecise_lease_role_tracking", None),
     ("introspection_endpoint", NOT_THERE),
@@ -64,7 +62,6 @@ pub(super) const LISTENER: &[Ignored] = &[
     ("http_write_timeout", FIXED_TIMES),
     ("inflight_requests_logging", None),
     ("profiling", None),
-    ("custom_response_headers", NOT_THERE),
     ("redact_addresses", NOT_THERE),
     ("redact_cluster_name", NOT_THERE),
     ("redact_version", NOT_THERE),
@@ -72,12 +69,8 @@ pub(super) const LISTENER: &[Ignored] = &[
     ("tls_disable_client_certs", None),
     ("tls_max_version", Some("TLS 1.3 is always offered")),
     ("tls_prefer_server_cipher_suites", None),
-    ("x_forwarded_for_authorized_addrs", NO_PROXY_HEADERS),
-    ("x_forwarded_for_client_cert_header", NO_PROXY_HEADERS),
+    ("x_forwarded_for_client_cert_header", Some("nobody logs in by a certificate yet")),
     ("x_forwarded_for_client_cert_header_decoders", None),
-    ("x_forwarded_for_hop_skips", None),
-    ("x_forwarded_for_reject_not_authorized", None),
-    ("x_forwarded_for_reject_not_present", None),
 ];
 
 pub(super) const LISTENER_TELEMETRY: &[Ignored] = &[("disallow_metrics", None)];
@@ -147,7 +140,5 @@ const FIXED_TIMES: Option<&str> = Some("a slow head, body or connection has a fi
 const LOGS_GO_TO_STDERR: Option<&str> = Some("logs go to standard error");
 const NO_AUTOPILOT: Option<&str> = Some("this version has no autopilot");
 const NO_PLUGINS: Option<&str> = Some("this version has no plugins");
-const NO_PROXY_HEADERS: Option<&str> =
-    Some("the address of the connection is the caller's, whatever a header says");
 const NOTHING_IS_SENT: Option<&str> = Some("metrics are served at sys/metrics and sent nowhere");
 const NOT_THERE: Option<&str> = Some("this version does not do that");

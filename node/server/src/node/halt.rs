@@ -8,7 +8,6 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use conclave_barrier::RootKey;
-use conclave_memory::SecretKey;
 
 use super::phase::{Halted, Phase};
 use super::{Node, Running};
@@ -27,7 +26,7 @@ impl Node {
         let _one = self.transition.lock().await;
         match self.phase() {
             Phase::Unsealed(now, core) if Arc::ptr_eq(&now, running) => {
-                *self.kept_root_key() = copy_of(Some(core.barrier().root_key()));
+                *self.kept_root_key() = Some(core.barrier().root_key());
             }
             Phase::Sealed(now) if Arc::ptr_eq(&now, running) => {}
             _ => return,
@@ -70,12 +69,6 @@ impl Node {
     fn reopened_at(&self) -> MutexGuard<'_, Option<Duration>> {
         self.reopened_at.lock().expect("no code panics while it holds this")
     }
-}
-
-/// Keys are copied where a comment says why only: the original goes with the core it belongs to.
-pub(super) fn copy_of(root_key: Option<&RootKey>) -> Option<RootKey> {
-    let bytes = root_key?.danger_expose();
-    Some(RootKey::new(SecretKey::fill_with(|key| key.copy_from_slice(bytes))))
 }
 
 /// Files that had to be opened again this soon are not helped by that.

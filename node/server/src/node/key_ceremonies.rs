@@ -1,14 +1,17 @@
-//! What holders of shares decide on the leader: a root token, new shares.
+//! What holders of shares decide on the leader: a root token, new shares with a new root key.
 //!
 //! What was given stands in this node's locked memory, for as long as it leads without a break and
 //! is unsealed. Nothing of it is written anywhere; what a rekey brings about is one entry.
 
-use conclave_barrier::{Barrier, SealRecord};
+use conclave_barrier::ledger::{Ledger as _, LedgerError};
+use conclave_barrier::{
+    BarrierError, NewRecipient, NewRoot, Rekeyed, RootKey, SealRecord, make_recipient,
+};
 use conclave_core::key_ceremonies::{
     KeyCeremonies, RekeyPlan, RekeyProgress, RekeyStep, RootProgress, RootStep, ShareSet,
 };
 use conclave_core::{Error, ErrorCode};
-use conclave_seal::{Attempts, RekeyStatus, Seat, Share};
+use conclave_seal::{Attempts, RekeyStatus, Seat, Share, static_recipient_of};
 use futures::future::BoxFuture;
 
 use super::Node;
@@ -66,6 +69,15 @@ impl KeyCeremonies for Node {
     ) -> BoxFuture<'_, Result<RekeyProgress, Error>> {
         Box::pin(self.take_rekey_step(set, step))
     }
+
+    fn rotate_root_key(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async {
+            let (_, record) = self.chair()?;
+            let key = RootKey::make(&*self.ports.rng);
+            let new = NewRoot { key, recipients: Vec::new(), revision: record.revision };
+            self.put_in_force(new, &record).await
+        })
+    }
 }
 
 impl Node {
@@ -78,34 +90,64 @@ impl Node {
         if !matches!(step, RekeyStep::Look) {
             check_set(set, &record)?;
         }
+        if matches!(step, RekeyStep::Start(_)) {
+            // Refused before anybody gives a share.
+            self.own_recipient(&record)?;
+        }
         let seat = Seat { term, record: &record };
-        let (taken, nonce) = self.give(seat, step)?;
+        let (taken, status) = self.give(seat, step)?;
         match taken {
-            conclave_seal::RekeyStep::More => {
-                let status = self.attempts().rekey_status(seat);
-                Ok(progress(status, &record, Vec::new(), false))
-            }
+            conclave_seal::RekeyStep::More => Ok(progress(status, &record, Vec::new(), false)),
             conclave_seal::RekeyStep::Verify { shares, .. } => {
-                let status = self.attempts().rekey_status(seat);
                 Ok(progress(status, &record, shares, false))
             }
-            conclave_seal::RekeyStep::Replace { recipient, revision } => {
-                let phase = self.phase();
-                let (_, core) = phase.serving()?;
-                let status = self.attempts().rekey_status(seat);
-                replace(core.barrier(), &recipient, revision).await?;
-                let shares = self.attempts().end_rekey(&nonce);
+            conclave_seal::RekeyStep::Replace { root, shares } => {
+                self.put_in_force(root, &record).await?;
+                self.attempts().end_rekey(&status.progress.nonce);
                 Ok(progress(status, &record, shares, true))
             }
         }
     }
 
-    /// Does what needs no waiting; what is left to do, and the nonce of the attempt.
+    /// Wraps a root key for the static seal too, and makes it the cluster's. Where nobody knows which
+    /// set of shares is in force afterwards, the last share may be given again.
+    async fn put_in_force(&self, mut new: NewRoot, record: &SealRecord) -> Result<(), Error> {
+        if let Some(own) = self.own_recipient(record)? {
+            let own = make_recipient(&new.key, &record.cluster_id, &own, &*self.ports.rng);
+            new.recipients.insert(0, own);
+        }
+        let phase = self.phase();
+        let (_, core) = phase.serving()?;
+        match core.barrier().replace_root_key(&new).await.map_err(from_rekey_error)? {
+            Rekeyed::InForce => Ok(()),
+            Rekeyed::Overtaken => {
+                Err(Error::invalid("the seal was changed meanwhile; start again"))
+            }
+            Rekeyed::Lacks(kind) => {
+                let set = if unseals_alone(record) { "recovery" } else { "root" };
+                Err(Error::invalid(format!(
+                    "the {kind} seal would not open a new root key; have the holders of shares \
+                     replace both, beginning at sys/rotate/{set}/init"
+                )))
+            }
+        }
+    }
+
+    fn own_recipient(&self, record: &SealRecord) -> Result<Option<NewRecipient>, Error> {
+        static_recipient_of(&self.seal, record).map_err(|error| {
+            tracing::warn!(%error, "no new root key can be wrapped for the static seal");
+            Error::invalid(
+                "a new root key needs the cluster's static key, which the leader lacks; see its log",
+            )
+        })
+    }
+
+    /// Does what needs no waiting; what is left to do, and how far the attempt is.
     fn give(
         &self,
         seat: Seat<'_>,
         step: RekeyStep,
-    ) -> Result<(conclave_seal::RekeyStep, String), Error> {
+    ) -> Result<(conclave_seal::RekeyStep, RekeyStatus), Error> {
         let mut attempts = self.attempts();
         let mut taken = Ok(conclave_seal::RekeyStep::More);
         match step {
@@ -127,8 +169,7 @@ impl Node {
                 taken = attempts.give_to_verification(seat, &nonce, share);
             }
         }
-        let nonce = attempts.rekey_status(seat).progress.nonce;
-        Ok((taken.map_err(from_seal_error)?, nonce))
+        Ok((taken.map_err(from_seal_error)?, attempts.rekey_status(seat)))
     }
 
     /// The leadership of this node, and the set of shares in force.
@@ -155,7 +196,6 @@ impl Node {
     /// that were replaced while it was away must not open it. Without a quorum it goes on with what
     /// it has: then nothing is served either.
     pub(super) async fn catch_up_with_the_seal(&self) {
-        use conclave_barrier::ledger::Ledger as _;
         if let Phase::Sealed(running) = self.phase() {
             let newest = running.ledger.read_barrier();
             if self.ports.within(CATCH_UP_MAX, newest).await.is_err() {
@@ -165,31 +205,21 @@ impl Node {
     }
 }
 
-/// Where nobody knows which set is in force, the last share may be given again.
-async fn replace(
-    barrier: &Barrier,
-    recipient: &conclave_barrier::Recipient,
-    revision: u64,
-) -> Result<(), Error> {
-    use conclave_barrier::BarrierError;
-    use conclave_barrier::ledger::LedgerError;
-    match barrier.replace_recipient(recipient, revision).await {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(Error::invalid("the seal was changed meanwhile; start the rekey again")),
-        Err(BarrierError::Ledger(LedgerError::OutcomeUnknown)) => Err(outcome_unknown()),
-        Err(BarrierError::Ledger(LedgerError::NotLeader)) => Err(no_leader()),
-        Err(BarrierError::Ledger(error)) => Err(Error::new(
+fn from_rekey_error(error: BarrierError) -> Error {
+    match error {
+        BarrierError::Ledger(LedgerError::OutcomeUnknown) => outcome_unknown(),
+        BarrierError::Ledger(LedgerError::NotLeader) => no_leader(),
+        BarrierError::Ledger(error) => Error::new(
             ErrorCode::Unavailable,
-            format!("the old shares are in force still ({error}); send the last share again"),
-        )),
-        Err(error) => Err(from_barrier(error)),
+            format!("the old keys are in force still ({error}); send this request again"),
+        ),
+        error => from_barrier(error),
     }
 }
 
 /// Where the nodes unseal by a key of their own, the shares are the recovery's.
 fn check_set(set: ShareSet, record: &SealRecord) -> Result<(), Error> {
-    let unseals_alone = record.recipients.iter().any(|recipient| recipient.kind != SHAMIR);
-    match (set, unseals_alone) {
+    match (set, unseals_alone(record)) {
         (ShareSet::Unseal, false) | (ShareSet::Recovery, true) => Ok(()),
         (ShareSet::Unseal, true) => Err(Error::invalid(
             "the nodes unseal by a configured key; replace the shares by sys/rekey-recovery-key",
@@ -198,6 +228,10 @@ fn check_set(set: ShareSet, record: &SealRecord) -> Result<(), Error> {
             "this seal has no recovery shares; replace the unseal shares by sys/rekey",
         )),
     }
+}
+
+fn unseals_alone(record: &SealRecord) -> bool {
+    record.recipients.iter().any(|recipient| recipient.kind != SHAMIR)
 }
 
 fn required(record: &SealRecord) -> u8 {

@@ -145,7 +145,7 @@ impl PeerHandler for Node {
             }
             if token_id == SEAL_ANSWER_ID {
                 let root_key = core.barrier().root_key();
-                return Ok(derive_seal_answer(root_key, &self.show_seal()?.cluster_id));
+                return Ok(derive_seal_answer(&root_key, &self.show_seal()?.cluster_id));
             }
             core.join_token_secret(token_id).await.map_err(|_| JoinRefusal::UnknownToken)
         })

@@ -15,7 +15,6 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::ceremony_log::status_fields;
-use super::halt::copy_of;
 use super::phase::{Phase, halted, not_initialized, starting};
 use super::{Node, Running};
 
@@ -98,11 +97,12 @@ impl Node {
             return;
         }
         // A statement of its own: the guard must not live as long as the branch.
-        let kept = copy_of(self.kept_root_key().as_ref());
-        if let Some(root_key) = kept {
-            if self.open_barrier(&running, root_key).is_ok() {
-                *self.kept_root_key() = None;
-            }
+        let kept = self.kept_root_key().as_ref().map(RootKey::danger_copy);
+        // One that does not open may be ahead of this node's state, or replaced too long ago.
+        if let Some(kept) = kept
+            && let Ok(barrier) = Barrier::reopen(running.ledger.clone(), self.ports.clone(), kept)
+            && self.serve_with(&running, Arc::new(barrier)).is_ok()
+        {
             return;
         }
         let Ok(record) = self.seal_record(&running) else { return };
@@ -150,8 +150,9 @@ impl Node {
         self.follow_authority(running, &core);
         self.set_phase(Phase::Unsealed(running.clone(), Arc::new(core)));
         self.tell_readiness(running);
-        // Its work is done, however the node was unsealed.
+        // Their work is done, however the node was unsealed.
         *self.unseal_key() = None;
+        *self.kept_root_key() = None;
         tracing::info!("this node is unsealed");
         Ok(())
     }

@@ -7,7 +7,8 @@ use conclave_gateway::{
     InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
 };
 use conclave_mount::format_time;
-use conclave_raft::RaftStatus;
+use conclave_raft::{RaftStatus, was_removed};
+use conclave_store::identity::Out;
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
@@ -125,6 +126,7 @@ impl Node {
                 status.cluster_id = cluster_id_text(outside.cluster_id);
                 status.node_id = outside.node_id;
                 status.quarantined = true;
+                status.removed = outside.why == Out::Fenced;
                 status.reason.clone_from(&outside.text);
             }
             Phase::Halted(halted) => {
@@ -159,6 +161,7 @@ impl Node {
         status.committed_index = raft.committed_index;
         status.applied_index = raft.applied_index;
         status.quarantined = raft.quarantined;
+        status.removed = was_removed(running.state.applied().membership.as_ref(), running.node_id);
         status.has_quorum = raft.has_quorum;
         status.leads_since = self.leads_since(&raft).map(format_time).unwrap_or_default();
         status.member_api_addrs =

@@ -2,7 +2,8 @@
 //!
 //! What is asked comes from the OpenAPI document of the node itself, so a new route is covered by
 //! being told of. Nothing may be answered with a 5xx or end the node. Nothing is random: each run
-//! asks the same in the same order.
+//! asks the same in the same order. Of queries and of fields within fields the document does not tell:
+//! they stand in [`QUERIES`] and [`NESTED`].
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,8 @@ async fn no_wrong_type_in_any_field_is_the_nodes_fault() -> anyhow::Result<()> {
     let document: Value = serde_json::from_str(&document)?;
 
     let mut seen = Seen::default();
+    ask_queries(&mut door, &document, &mut seen).await?;
+    ask_nested(&mut door, &document, &mut seen).await?;
     for route in routes(&document)? {
         // Counts these requests as well, so each of its attempts begins without it.
         let is_quota = route.path.starts_with("/v1/sys/quotas/rate-limit/");
@@ -51,6 +54,7 @@ async fn prepare(client: &Client) -> anyhow::Result<()> {
         ("sys/mounts/x", json!({"type": "kv"})),
         ("sys/auth/userpass", json!({"type": "userpass"})),
         ("sys/auth/x", json!({"type": "userpass"})),
+        ("sys/auth/tuned", json!({"type": "userpass"})),
         ("sys/auth/approle", json!({"type": "approle"})),
         ("auth/approle/role/x", json!({})),
         ("auth/userpass/users/x", json!({"password": "correct horse"})),
@@ -67,6 +71,100 @@ async fn prepare(client: &Client) -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+/// Each parameter with each value. Every list is asked for pages.
+async fn ask_queries(door: &mut Door<'_>, document: &Value, seen: &mut Seen) -> anyhow::Result<()> {
+    let mut queries = Vec::new();
+    for (method, target, names) in QUERIES {
+        let (status, answer) = door.ask(method, &format!("/v1/{target}"), "").await?;
+        ensure!(status < 404, "{method} {target} reaches no handler: {status} {answer}");
+        queries.push((method, format!("/v1/{target}"), names));
+    }
+    for (path, item) in document["paths"].as_object().context("no paths")? {
+        for flag in item["get"]["parameters"].as_array().into_iter().flatten() {
+            let flag = flag["name"].as_str().context("no name")?;
+            queries.push(("GET", format!("{}?{flag}=true&", sample(path)), "after limit"));
+        }
+    }
+    ensure!(queries.len() >= QUERIES.len() + LISTS_MIN, "too few lists were told of");
+    for (method, target, names) in queries {
+        for (name, value) in each_with_each(names) {
+            let text = serde_json::from_str::<String>(&value).unwrap_or(value);
+            let escaped: Vec<_> = text.bytes().map(|byte| format!("%{byte:02x}")).collect();
+            let target = format!("{target}{name}={}", escaped.concat());
+            seen.ask(door, method, &target, "").await?;
+        }
+    }
+    Ok(())
+}
+
+/// Each field within a field with each value. Something must be taken at each place, or what stands
+/// around the field is refused before anybody looks at it.
+async fn ask_nested(door: &mut Door<'_>, document: &Value, seen: &mut Seen) -> anyhow::Result<()> {
+    let tune = routes(document)?.into_iter().find(|route| route.path == "/v1/sys/auth/x/tune");
+    let settings: Vec<_> = tune.context("nothing tunes")?.fields.keys().cloned().collect();
+    for (method, path, around, names) in NESTED {
+        let (path, mut taken) = (format!("/v1/{path}"), false);
+        for (name, value) in each_with_each(&names.replace('*', &settings.join(" "))) {
+            let body = around.replace('@', &pair(name, &value));
+            let is_taken = seen.ask(door, method, &path, &body).await? < 300;
+            if is_taken && path.ends_with("/fresh") {
+                ensure!(seen.ask(door, "DELETE", &path, "").await? < 300, "{path} stays");
+            }
+            taken |= is_taken;
+        }
+        ensure!(taken, "{method} {path} takes nothing within {around}");
+    }
+    Ok(())
+}
+
+fn each_with_each(names: &str) -> impl Iterator<Item = (&str, String)> {
+    names.split(' ').flat_map(|name| values().into_iter().map(move |value| (name, value)))
+}
+
+/// Method, target, and the parameters that are read there.
+const QUERIES: [(&str, &str, &str); 15] = [
+    ("GET", "secret/data/x?", "version list scan help"),
+    ("GET", "secret/subkeys/x?", "version depth"),
+    ("LIST", "secret/metadata?", "after limit"),
+    ("SCAN", "secret/metadata?", "after limit"),
+    ("GET", "sys/health?", "standbyok perfstandbyok activecode"),
+    ("GET", "sys/metrics?", "format"),
+    ("GET", "sys/internal/specs/openapi?", "generic_mount_paths"),
+    ("GET", "sys/leases?", "type"),
+    ("GET", "sys/leases?type=irrevocable&", "limit"),
+    ("GET", "sys/leases/count?", "type"),
+    ("GET", "sys/locked-users?", "mount_accessor"),
+    ("LIST", "identity/oidc/provider?", "allowed_client_id"),
+    (
+        "GET",
+        "identity/oidc/provider/default/authorize?",
+        "client_id redirect_uri response_type scope state nonce max_age code_challenge \
+         code_challenge_method",
+    ),
+    ("DELETE", "auth/approle/role/x/secret-id/destroy?", "secret_id"),
+    ("DELETE", "auth/approle/role/x/secret-id-accessor/destroy?", "secret_id_accessor"),
+];
+
+/// Method, path, a body with `@` where the field stands, and the fields; `*` is all that can be tuned.
+const NESTED: [(&str, &str, &str, &str); 11] = [
+    ("POST", "secret/data/nested", r#"{"data":{},"options":{@}}"#, "cas"),
+    ("PATCH", "secret/data/nested", r#"{"data":{},"options":{@}}"#, "cas other"),
+    ("POST", "secret/metadata/nested", r#"{"custom_metadata":{@}}"#, "a"),
+    ("PATCH", "secret/metadata/nested", r#"{"custom_metadata":{@}}"#, "a"),
+    ("POST", "sys/mounts/fresh", r#"{"type":"kv","options":{@}}"#, "version other"),
+    ("POST", "sys/mounts/fresh", r#"{"type":"kv","config":{@}}"#, "*"),
+    ("POST", "sys/auth/fresh", r#"{"type":"userpass","config":{@}}"#, "*"),
+    ("POST", "sys/mounts/plain/tune", r#"{"options":{@}}"#, "version other"),
+    (
+        "POST",
+        "sys/auth/tuned/tune",
+        r#"{"user_lockout_config":{@}}"#,
+        "lockout_threshold lockout_duration lockout_counter_reset_duration lockout_disable",
+    ),
+    ("POST", "auth/token/create", r#"{"meta":{@}}"#, "a"),
+    ("POST", "identity/entity/name/nested", r#"{"metadata":{@}}"#, "a"),
+];
 
 /// An operation that takes a body.
 struct Route {
@@ -198,10 +296,29 @@ struct Seen {
     faults: Vec<String>,
     fields: usize,
     routes: usize,
+    /// Requests about queries and fields within fields.
+    beside: usize,
     last: String,
 }
 
 impl Seen {
+    /// Asks what may be taken or refused; the status.
+    async fn ask(
+        &mut self,
+        door: &mut Door<'_>,
+        method: &str,
+        target: &str,
+        body: &str,
+    ) -> anyhow::Result<u16> {
+        let (status, answer) = door.ask(method, target, body).await?;
+        *self.statuses.entry(status).or_default() += 1;
+        self.beside += 1;
+        if !(200..500).contains(&status) || status == 429 {
+            self.faults.push(format!("{method} {target} {body}: {status} {}", answer.trim_end()));
+        }
+        Ok(status)
+    }
+
     fn note(&mut self, route: &Route, body: &str, status: u16, answer: &str) {
         let name = format!("{} {}", route.method, route.path);
         if name != self.last {
@@ -226,6 +343,7 @@ impl Seen {
     fn judge(&self) -> anyhow::Result<()> {
         let Self { routes, fields, statuses, faults, .. } = self;
         println!("{routes} routes, {fields} fields, answers by status: {statuses:?}");
+        println!("{} of them about queries and fields within fields", self.beside);
         ensure!(*routes >= ROUTES_MIN && *fields >= FIELDS_MIN, "too little was told of");
         ensure!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
         Ok(())
@@ -235,6 +353,7 @@ impl Seen {
 /// There are more; fewer mean that the document no longer tells.
 const ROUTES_MIN: usize = 50;
 const FIELDS_MIN: usize = 150;
+const LISTS_MIN: usize = 20;
 
 /// A connection to the HTTP door, and its token.
 struct Door<'n> {

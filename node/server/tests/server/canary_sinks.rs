@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Map, Value, json};
 
 use crate::plain::Process;
+use crate::receiver::{self, Receivers};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_marked_as_secret_is_in_no_sink() -> anyhow::Result<()> {
@@ -31,6 +32,7 @@ async fn what_is_marked_as_secret_is_in_no_sink() -> anyhow::Result<()> {
 /// A node whose every secret is known here.
 struct World {
     node: Process,
+    _receivers: Receivers,
     root: String,
     other: String,
     marks: Marks,
@@ -89,6 +91,7 @@ impl World {
     async fn found(base: &Path) -> anyhow::Result<Self> {
         let folder = base.join("node-1");
         std::fs::create_dir_all(folder.join("logs"))?;
+        let receivers = receiver::listen(base, &folder.join("logs"))?;
         let (seal_key, join_secret) = ("c4a7".repeat(16), "9e3b".repeat(16));
         std::fs::write(base.join("join.secret"), &join_secret)?;
         let extra = json!({
@@ -96,7 +99,11 @@ impl World {
             "seal": {"static": {"key_env": "CANARY_SEAL_KEY"}},
             "join_secret_file": base.join("join.secret"),
             "compat": "vault",
-            "audit": {"file": {"options": {"file_path": "logs/configured.log"}}},
+            "audit": {
+                "file": {"options": {"file_path": "logs/configured.log"}},
+                "socket": {"options": {"socket_type": "unix", "address": base.join("socket")}},
+                "syslog": {"options": {"socket": base.join("syslog")}},
+            },
             "audit_api_directory": "logs",
         });
         let variables = [("CANARY_SEAL_KEY", seal_key.as_str())];
@@ -116,6 +123,7 @@ impl World {
         node.wait("sys/health", |health| health["sealed"] == false).await?;
         Ok(Self {
             node,
+            _receivers: receivers,
             root,
             other: String::new(),
             marks: Marks::default(),
@@ -357,7 +365,12 @@ impl World {
         let mut records = 0;
         for (name, bytes) in &sinks {
             let is_audit = name.contains("/logs/");
-            records += if is_audit { positions(bytes, b"\n").len() } else { 0 };
+            if is_audit {
+                let lines = positions(bytes, b"\n").len();
+                ensure!(lines > self.answers, "{name} lacks most of what was asked: {lines}");
+                records += lines;
+            }
+            let text = String::from_utf8_lossy(bytes);
             let found = self.marks.found(bytes);
             let found: Vec<_> =
                 found.into_iter().filter(|whence| !(is_audit && is_name(whence))).collect();
@@ -366,7 +379,7 @@ impl World {
                 distinct.iter().take(LEAKS_SHOWN).map(|whence| format!("{name}: {whence}")),
             );
             for (what, secret) in &self.secrets {
-                if !positions(bytes, secret.as_bytes()).is_empty() {
+                if text.contains(secret.as_str()) {
                     self.leaks.push(format!("{name}: {what}"));
                 }
             }
@@ -378,7 +391,7 @@ impl World {
             self.answers,
             sinks.len()
         );
-        ensure!(records > 2 * self.answers, "the audit logs lack most of what was asked");
+        ensure!(records > 4 * self.answers, "the audit logs lack most of what was asked");
         ensure!(self.leaks.is_empty(), "{} leaks:\n{}", self.leaks.len(), self.leaks.join("\n"));
         Ok(())
     }

@@ -41,6 +41,7 @@ impl Cluster {
 fn version(answer: &Answer) -> anyhow::Result<u64> {
     ensure!(answer.status == 200, "{answer:?}");
     let body: Value = serde_json::from_str(&answer.body)?;
+    ensure!(body["mount_type"] == "kv", "handed on or told again, it names its mount: {body}");
     Ok(body["data"]["version"].as_u64().unwrap_or_default())
 }
 

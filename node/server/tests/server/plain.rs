@@ -36,12 +36,15 @@ impl Process {
         let folder = base.join(name);
         std::fs::create_dir_all(&folder)?;
         let mut config = json!({
-            "listener": {"tcp": {"address": api, "cluster_address": cluster, "tls_disable": true}},
             "storage": {"raft": {"path": "data", "node_id": name}},
         });
         if let (Some(config), Some(extra)) = (config.as_object_mut(), extra.as_object()) {
             config.extend(extra.clone());
         }
+        let tcp = &mut config["listener"]["tcp"];
+        tcp["address"] = json!(api);
+        tcp["cluster_address"] = json!(cluster);
+        tcp["tls_disable"] = json!(true);
         let file = folder.join("config.json");
         std::fs::write(&file, config.to_string())?;
         // A file that may not grow beyond a limit is an error to the node, not its end.
@@ -66,6 +69,18 @@ impl Process {
         headers: &str,
         body: &str,
     ) -> anyhow::Result<(u16, String)> {
+        let (head, body) = self.exchange(method, path, headers, body).await?;
+        Ok((head.split(' ').nth(1).context("no status")?.parse()?, body))
+    }
+
+    /// The same with the whole head of the answer.
+    pub(crate) async fn exchange(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &str,
+        body: &str,
+    ) -> anyhow::Result<(String, String)> {
         let exchange = async {
             let mut stream = TcpStream::connect(&self.api).await?;
             let (address, length) = (&self.api, body.len());
@@ -82,8 +97,7 @@ impl Process {
         let answer =
             ports.within(ANSWER_MAX, exchange).await.ok().context("no answer in time")??;
         let (head, body) = answer.split_once("\r\n\r\n").context("no end of the head")?;
-        let status = head.split(' ').nth(1).context("no status")?.parse()?;
-        Ok((status, body.to_owned()))
+        Ok((head.to_owned(), body.to_owned()))
     }
 
     /// Waits until an answer of `path` is enough.

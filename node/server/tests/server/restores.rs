@@ -1,12 +1,12 @@
 //! What a real node does with backups that it must not believe: it proposes nothing. And with another
-//! cluster's that it is told to take all the same.
+//! cluster's that it is told to take all the same, and with its own from under an earlier root key.
 
 use std::io::{Cursor, Read as _, Write as _};
 use std::path::Path;
 
 use anyhow::{Context, ensure};
 use conclave_proto::ErrorCode;
-use conclave_sdk::Client;
+use conclave_sdk::{Client, Operation};
 use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
@@ -87,6 +87,37 @@ async fn another_clusters_backup_is_taken_by_force_and_opens_with_its_key() -> a
     joiner.unseal(&made.keys[0]).await?;
     let client = joiner.client(&made.root_token).await?;
     ensure!(value(&client).await? == 3, "the joiner has something else");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_root_key_survives_a_kill_and_gives_way_to_an_older_backup() -> anyhow::Result<()> {
+    let here = tempfile::tempdir()?;
+    let (node, token) = Node::found(here.path()).await?;
+    let client = node.client(&token).await?;
+    Node::mount_secret(&client).await?;
+    client.kv("secret").put("a", &json!({"n": 1}), None).await?;
+    let backup = save(&client).await?;
+
+    let rotate = async || client.logical().call(Operation::Write, "sys/rotate/root", None).await;
+    let key_file = here.path().join("seal.key");
+    let key = std::fs::read(&key_file)?;
+    std::fs::write(&key_file, "08".repeat(32))?;
+    let refused = rotate().await.err().context("it was wrapped for another static key")?;
+    ensure!(refused.code() == Some(ErrorCode::InvalidRequest), "{refused}");
+    std::fs::write(&key_file, key)?;
+    rotate().await?;
+    client.kv("secret").put("a", &json!({"n": 2}), None).await?;
+
+    drop(node);
+    let node = Node::start(here.path())?;
+    let client = node.client(&token).await?;
+    ensure!(value(&client).await? == 2, "what was written under the new keys is gone");
+    // A node that sealed itself would stay so.
+    std::fs::remove_file(&key_file)?;
+    client.operator().restore_snapshot(false, || Ok(Cursor::new(backup.clone()))).await?;
+    ensure!(value(&client).await? == 1, "the backup is not the state");
+    client.kv("secret").put("a", &json!({"n": 3}), None).await?;
     Ok(())
 }
 

@@ -109,6 +109,14 @@ pub(crate) const NAMESPACE_ROUTES: &[CoreRoute] = &[
     )
     .takes(&[GIVE]),
     route(
+        "sys/namespaces/*path/rotate/root/verify",
+        Write,
+        WritesRows,
+        Now(rekey::verify),
+        "Takes one of a namespace's new shares back, before they take force.",
+    )
+    .takes(&[GIVE]),
+    route(
         "sys/namespaces/*path/delete-sealed",
         Delete,
         WritesRows,

@@ -1,15 +1,18 @@
 //! `sys/namespaces/…/rotate/root`: holders of a namespace's shares replace them by new ones, while it is
 //! unsealed. The old ones open nothing from then on, but for backups that were made before.
+//!
+//! Without verification new shares are in force before they are told, and an answer that is lost then is
+//! lost for good; with it they take force once enough of them came back.
 
 use conclave_barrier::NamespaceId;
 use conclave_mount::fields::Object;
 
-use super::super::key_shares::share_and_nonce;
-use super::super::rekey::{KeysView, StartBody, StatusView};
+use super::super::key_shares::{secret_json, share_and_nonce};
+use super::super::rekey::{KeysView, StartBody, StatusView, VerificationView, Verified};
 use super::seal::{is_sealed, sealable};
 use super::shares::{self, Given};
 use crate::key_ceremonies::RekeyProgress;
-use crate::namespaces::ShareRecord;
+use crate::namespaces::{NewShares, ShareRecord};
 use crate::routes::Ask;
 use crate::uuid::format_uuid;
 use crate::{Error, Response};
@@ -24,18 +27,15 @@ pub(super) fn look(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) fn start(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(body) = ask.request.parse::<Object<StartBody>>()?;
     let (plan, (namespace, seal)) = (body.plan()?, sealable(ask)?);
-    if plan.verify {
-        return Err(Error::invalid(
-            "new shares of a namespace are in force at once; leave out 'require_verification'",
-        ));
-    }
     if is_sealed(ask, &namespace)? {
         return Err(Error::invalid("the namespace is sealed; unseal it first"));
     }
     let (core, id) = (ask.core, namespace.id()?);
     // Numbers that do not fit together are refused before anybody gives a share.
     core.operator.split(&[0; 32], plan.shares, plan.threshold)?;
-    core.namespaces.plan_shares(id, Some((format_uuid(&core.ports.random()), plan)));
+    let (nonce, old) = (format_uuid(&core.ports.random()), seal.clone());
+    let new = NewShares { nonce, plan, old, handed_out: None, came_back: false };
+    core.namespaces.plan_shares(id, Some(new));
     show(ask, id, &seal)
 }
 
@@ -51,27 +51,76 @@ pub(super) fn give(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(ask.request)?;
     let (namespace, seal) = sealable(ask)?;
     let (core, id) = (ask.core, namespace.id()?);
-    let planned = core.namespaces.planned_shares(id).filter(|(known, _)| *known == nonce);
-    let (_, plan) = planned.ok_or_else(|| {
+    let new = planned(ask, id, &seal).filter(|new| new.nonce == nonce).ok_or_else(|| {
         Error::invalid("no new shares are being made under this nonce; begin at 'rotate/root/init'")
     })?;
+    if new.handed_out.is_some() {
+        return Err(Error::invalid("the new shares were made; give them at 'rotate/root/verify'"));
+    }
     let secret = match shares::give(core, id, &seal, share)? {
         Given::Progress(_) => return show(ask, id, &seal),
         Given::Secret(secret) => secret,
     };
-    let (seal, new_shares) = shares::cut(core, plan, id, &secret)?;
-    let table = core.namespaces.at(ask.tx)?;
-    table.change(ask.tx, &namespace.id, |one| one.seal = Some(seal))?;
-    KeysView::answer(&nonce, &RekeyProgress { plan, new_shares, ..RekeyProgress::default() })
+    let (seal, new_shares) = shares::cut(core, new.plan, id, &secret)?;
+    let mut progress = RekeyProgress { plan: new.plan, new_shares, ..RekeyProgress::default() };
+    if new.plan.verify {
+        progress.verification_nonce = format_uuid(&core.ports.random());
+        let handed_out = Some((progress.verification_nonce.clone(), seal));
+        core.namespaces.plan_shares(id, Some(NewShares { handed_out, ..new }));
+    } else {
+        core.namespaces.at(ask.tx)?.change(ask.tx, &namespace.id, |one| one.seal = Some(seal))?;
+    }
+    KeysView::answer(&nonce, &progress)
+}
+
+/// Takes one of the new shares; the last one puts them in force, and may be sent again.
+pub(super) fn verify(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let (share, nonce) = share_and_nonce(ask.request)?;
+    let (namespace, seal) = sealable(ask)?;
+    let (core, id) = (ask.core, namespace.id()?);
+    let unknown = || {
+        Error::invalid(
+            "no new shares are to come back under this nonce; begin at 'rotate/root/init', and keep \
+             both sets where an answer was lost: either may be in force",
+        )
+    };
+    let attempt = core.namespaces.planned_shares(id).ok_or_else(unknown)?;
+    let handed_out = attempt.handed_out.clone().filter(|(known, _)| *known == nonce);
+    let (_, new) = handed_out.ok_or_else(unknown)?;
+    if seal == new {
+        return secret_json(&Verified { nonce: &nonce, complete: true });
+    }
+    if seal != attempt.old {
+        return Err(unknown());
+    }
+    if !attempt.came_back {
+        if let Given::Progress(_) = shares::give(core, id, &new, share)? {
+            return VerificationView::answer(&progress(ask, id, &seal), true);
+        }
+        core.namespaces.plan_shares(id, Some(NewShares { came_back: true, ..attempt }));
+    }
+    core.namespaces.at(ask.tx)?.change(ask.tx, &namespace.id, |one| one.seal = Some(new))?;
+    secret_json(&Verified { nonce: &nonce, complete: true })
+}
+
+/// The attempt under way, unless the shares were replaced since it began.
+fn planned(ask: &Ask<'_>, id: NamespaceId, seal: &ShareRecord) -> Option<NewShares> {
+    ask.core.namespaces.planned_shares(id).filter(|new| new.old == *seal)
 }
 
 fn show(ask: &Ask<'_>, id: NamespaceId, seal: &ShareRecord) -> Result<Response, Error> {
+    StatusView::answer(&progress(ask, id, seal), true)
+}
+
+fn progress(ask: &Ask<'_>, id: NamespaceId, seal: &ShareRecord) -> RekeyProgress {
     let small = |number: usize| u8::try_from(number).unwrap_or(u8::MAX);
     let required = small(seal.threshold as usize);
-    let planned = ask.core.namespaces.planned_shares(id);
-    let progress = planned.map_or_else(RekeyProgress::default, |(nonce, plan)| {
-        let given = ask.core.namespaces.give(id, None, |given| (small(given.len()), false));
-        RekeyProgress { nonce, plan, given, ..RekeyProgress::default() }
-    });
-    StatusView::answer(&RekeyProgress { required, ..progress }, true)
+    let idle = RekeyProgress { required, ..RekeyProgress::default() };
+    let Some(NewShares { nonce, plan, handed_out, .. }) = planned(ask, id, seal) else {
+        return idle;
+    };
+    let given = ask.core.namespaces.give(id, None, |given| (small(given.len()), false));
+    let begun = RekeyProgress { nonce, plan, given, ..idle };
+    let Some((verification_nonce, _)) = handed_out else { return begun };
+    RekeyProgress { given: required, verified: given, verification_nonce, ..begun }
 }

@@ -88,7 +88,7 @@ pub(super) fn give(
     let Some(combined) = combined else { return Ok(Given::Progress(progress)) };
     let secret = combined.ok().and_then(|key| open(&key, id, &record.sealed));
     secret.map(Given::Secret).ok_or_else(|| {
-        Error::invalid("these shares do not open the namespace; begin again and give all of them")
+        Error::invalid("these shares do not open the namespace; give all of them again")
     })
 }
 

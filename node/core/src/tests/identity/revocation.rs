@@ -111,6 +111,22 @@ fn tokens_are_revoked_by_where_they_were_made() {
     assert_eq!(lives(&[&again, &other, &bench.root_token]), [false, false, true]);
 }
 
+#[test]
+fn the_whole_id_of_a_tokens_lease_is_a_prefix_of_that_one_alone() {
+    for verb in ["revoke-prefix", "revoke-force"] {
+        let town = Town::that_lends();
+        let (bench, anna) = (&town.bench, town.enter("gate", "anna"));
+        let child = text(&bench.make(&anna, &json!({"ttl": "1h"})));
+        let lent = bench.borrow(&anna, "secret/keys/600");
+        let names = town.list("sys/leases/lookup/auth/gate/login/anna");
+        let again = town.enter("gate", "anna");
+        let path = format!("sys/leases/{verb}/auth/gate/login/anna/{}", names[0]);
+        town.write(&path, &json!({})).unwrap();
+        assert!(!bench.lives(&anna) && !bench.lives(&child) && !bench.is_lent(&lent), "{verb}");
+        assert!(bench.lives(&again), "{verb}");
+    }
+}
+
 /// Where users of other servers look for what a login gave.
 #[test]
 fn a_token_is_the_lease_that_its_login_gave() {

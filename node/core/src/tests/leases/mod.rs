@@ -2,6 +2,7 @@
 
 mod bounds;
 pub(super) mod desk;
+mod hvac;
 mod outside;
 mod tenants;
 
@@ -180,6 +181,22 @@ fn row_028_leases_end_with_their_token_and_with_all_above_it() {
     assert_eq!(answer.lease_duration_s, 5);
     bench.tend_after(6);
     assert!(!bench.is_lent(&answer.lease_id));
+}
+
+#[test]
+fn a_revoked_holder_leaves_no_row_however_it_was_renewed() {
+    let bench = desk::with_rows();
+    let rows = bench.ledger.row_count();
+    for (increment, waited_s) in [("60s", 0), ("30s", 0), ("1h", 0), ("1h", 61)] {
+        let body = json!({"policies": ["root"], "ttl": "60s", "no_parent": true});
+        let token = text(&bench.make(&bench.root(), &body));
+        bench.borrow(&token, "secret/keys/600");
+        bench.write("auth/token/renew", &json!({"token": token, "increment": increment})).unwrap();
+        bench.tend_after(waited_s);
+        bench.write("auth/token/revoke", &json!({"token": token})).unwrap();
+        bench.tend();
+        assert_eq!(bench.ledger.row_count(), rows, "by {increment}, after {waited_s} s");
+    }
 }
 
 /// A token's last use ends it, and with it what it would be given.

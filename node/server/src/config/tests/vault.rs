@@ -202,3 +202,41 @@ fn durations_are_read_as_vault_writes_them() {
         assert_eq!(config.listeners[0].request_duration_max, Duration::from_secs(seconds));
     }
 }
+
+fn listener_with(lines: &str) -> Result<Listener, ConfigError> {
+    let storage = r#"storage "raft" { path = "d" node_id = "n" }"#;
+    let config = parse(&format!("listener \"tcp\" {{\n{lines}\n}}\n{storage}"));
+    config.map(|mut config| config.listeners.remove(0))
+}
+
+#[test]
+fn proxies_are_believed_only_where_some_are_named() {
+    let proxies = |value: &str| {
+        let line = format!("x_forwarded_for_authorized_addrs = {value}");
+        listener_with(&line).map(|listener| listener.proxies)
+    };
+    let listed = proxies(r#"["10.0.0.0/8", "::1"]"#).unwrap().unwrap();
+    assert!(listed.refuses_others && listed.requires_header && listed.hop_skips == 0);
+    assert_eq!(proxies(r#""10.0.0.0/8, ::1""#).unwrap(), Some(listed));
+    for none in ["[]", r#""""#] {
+        assert_eq!(proxies(none).unwrap(), None);
+    }
+    for wrong in [r#"",""#, r#""proxy.example""#, "[1]"] {
+        assert!(proxies(wrong).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn no_custom_header_breaks_an_answer() {
+    let custom = |line: &str| listener_with(&format!("custom_response_headers {{ {line} }}"));
+    custom(r#""default" = { "A" = ["b", "c"], "D" = ["e"] }, "2xx" = { "A" = ["f"] }"#).unwrap();
+    for (line, said) in [
+        (r#""6xx" = { "A" = ["b"] }"#, "names no status"),
+        (r#""200" = { "Content-Length" = ["1"] }"#, "only the node sets"),
+        (r#""200" = { "X-Vault-Index" = ["1"] }"#, "only the node sets"),
+        (r#""200" = { "A" = ["b\nC: d"] }"#, "printable"),
+    ] {
+        let error = custom(line).expect_err(line).to_string();
+        assert!(error.contains(said), "{error}");
+    }
+}

@@ -119,11 +119,13 @@ fn replies_cross_whole() {
         lease_duration_s: 9,
         wrap_info: data.clone(),
         goes_on: true,
+        mount_type: "database".into(),
         revision: 8,
     };
     let came = cross(Ok(served)).expect("a success");
     assert_eq!((came.lease_id.as_str(), came.lease_duration_s), ("db/creds/app/x", 9));
     assert!(came.renewable && came.goes_on);
+    assert_eq!(came.mount_type, "database");
     assert_eq!((came.data, came.warnings, came.revision), (data.clone(), warnings, 8));
     assert_eq!((came.auth, came.wrap_info), (data.clone(), data.clone()));
     let mut refused = Error::new(ErrorCode::CasMismatch, "another version");

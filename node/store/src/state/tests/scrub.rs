@@ -59,6 +59,7 @@ fn interruptible(seed: u64) -> (Arc<InterruptedEngine>, State) {
 
 /// Of a large state each of its reads waits for the disk.
 #[test]
+#[expect(clippy::disallowed_methods, reason = "a scrub that hangs must not hang the test")]
 fn entries_are_applied_in_the_midst_of_each_of_its_reads() {
     for seed in 0..10 {
         let (engine, state) = interruptible(seed);

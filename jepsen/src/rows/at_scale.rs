@@ -1,0 +1,247 @@
+//! Rows 19, 47, 48, 51 and 56 with the counts and criteria that THREATS states. They take minutes, and
+//! mean something only with a release build on a quiet machine; every change passes their short forms
+//! in `times` and `floods`. A row tells its figures whether it is met or missed.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::ensure;
+use futures::future::try_join_all;
+use serde_json::json;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpSocket;
+
+use super::bystander::{at_rest, during};
+use super::floods::{self, Readers};
+use super::{Cell, Door, Request, connections};
+use crate::pace;
+
+/// One of these rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AtScale {
+    Logins,
+    Joins,
+    Bodies,
+    Decisions,
+    Floods,
+}
+
+impl AtScale {
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Logins, Self::Joins, Self::Bodies, Self::Decisions, Self::Floods];
+
+    /// Its name on the command line.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Logins => "row-19",
+            Self::Joins => "row-47",
+            Self::Bodies => "row-48",
+            Self::Decisions => "row-51",
+            Self::Floods => "row-56",
+        }
+    }
+
+    /// In `full` each flood has a minute and a core of its own; otherwise all share one.
+    pub(crate) async fn run(self, cell: &Cell, full: bool) -> anyhow::Result<Finding> {
+        match self {
+            Self::Logins => logins(cell).await,
+            Self::Joins => joins(cell).await,
+            Self::Bodies => bodies(cell).await,
+            Self::Decisions => decisions(cell).await,
+            Self::Floods => flooded(cell, full).await,
+        }
+    }
+}
+
+/// Whether a row is met, and its figures, with its bounds in brackets.
+type Finding = (bool, String);
+
+/// Of 100 runs against a faultless node one is missed: that is what p > 0.01 asks for.
+async fn logins(cell: &Cell) -> anyhow::Result<Finding> {
+    let mount = cell.userpass().await?;
+    let off = json!({"user_lockout_config": {"lockout_disable": true}});
+    cell.arrange(&format!("sys/auth/{mount}/tune"), &off).await?;
+    cell.user(&mount, "anna", json!({"password": "right"})).await?;
+    let mut session = cell.node.session().await?;
+    let mut times = [Vec::new(), Vec::new()];
+    // Each goes first as often as the other.
+    for who in [0, 1, 1, 0].into_iter().cycle().take(2 * LOGINS) {
+        let target = &format!("/v1/auth/{mount}/login/{}", ["anna", "nemo"][who]);
+        let body = br#"{"password":"wrong"}"#;
+        let request = Request { method: "POST", target, token: "", headers: &[], body };
+        let begun = pace::now();
+        session.ask(&request).await?.is(&[403], "a failed login")?;
+        times[who].push(begun.elapsed());
+    }
+    let z = mann_whitney_z(&times[0], &times[1]).abs();
+    let [known, missing] = times.map(|mut times| *times.select_nth_unstable(LOGINS / 2).1);
+    let apart = 100.0 * known.abs_diff(missing).div_duration_f64(known);
+    let figures = format!(
+        "{LOGINS} logins each: medians {known:.2?} and {missing:.2?}, {apart:.2} % apart (5); \
+         Mann-Whitney z {z:.2} ({Z_MAX} is p = 0.01)"
+    );
+    Ok((apart < 5.0 && z < Z_MAX, figures))
+}
+
+/// `z = (U - mn/2) / sqrt(mn(m + n + 1) / 12)` (Mann and Whitney, 1947). Nanoseconds hardly tie, so the
+/// variance is not corrected for ties.
+fn mann_whitney_z<T: Ord>(one: &[T], other: &[T]) -> f64 {
+    let signs = one.iter().flat_map(|a| other.iter().map(move |b| f64::from(a.cmp(b) as i8)));
+    let (m, n) = (one.len() as f64, other.len() as f64);
+    signs.sum::<f64>() / 2.0 / (m * n * (m + n + 1.0) / 12.0).sqrt()
+}
+
+/// The row lets some through and answers the rest with 429. Here the API hands out no challenge at all,
+/// so each must be refused.
+async fn joins(cell: &Cell) -> anyhow::Result<Finding> {
+    let members = floods::members(cell).await?;
+    let rest = at_rest(cell).await?.p99;
+    let strangers = async {
+        let mut session = cell.node.session().await?;
+        for number in 0..JOINS {
+            floods::join_as_stranger(&mut session, number).await?;
+        }
+        Ok(())
+    };
+    let ((), seen) = during(cell, strangers).await?;
+    ensure!(members == floods::members(cell).await?, "the members changed");
+    let (grown, slowed) = (seen.growth_kib, seen.p99.div_duration_f64(rest));
+    let figures = format!(
+        "{JOINS} joins refused: +{grown} KiB (16 MiB); p99 {slowed:.2} times {rest:.2?} (2)"
+    );
+    Ok((grown < 16 << 10 && slowed < 2.0, figures))
+}
+
+/// One after the other each is told 413. All at once, most find the memory for bodies taken before.
+async fn bodies(cell: &Cell) -> anyhow::Result<Finding> {
+    let door = &cell.node;
+    let strangers = async {
+        try_join_all((0..BODIES).map(|_| floods::announced(door))).await?;
+        for _ in 0..BODIES {
+            let status = floods::endless(door).await?;
+            ensure!(status == 413, "a body without an end is told {status}");
+        }
+        try_join_all((0..BODIES).map(|_| floods::endless(door))).await
+    };
+    let grown = during(cell, strangers).await?.1.growth_kib;
+    let figures = format!(
+        "{BODIES} bodies of 33 MiB and {BODIES} endless ones told 413, {BODIES} more at once \
+         refused: +{grown} KiB at the peak (64 MiB)"
+    );
+    Ok((grown < 64 << 10, figures))
+}
+
+async fn decisions(cell: &Cell) -> anyhow::Result<Finding> {
+    let readers = Readers::arrange(cell).await?;
+    let client = async |numbers: Range<usize>| {
+        let mut session = cell.node.session().await?;
+        for number in numbers.step_by(CLIENTS) {
+            readers.read(&mut session, number).await?;
+        }
+        anyhow::Ok(())
+    };
+    let all = |from, to| try_join_all((from..from + CLIENTS).map(|first| client(first..to)));
+    all(0, WARM_UP).await?;
+    let grown = during(cell, all(WARM_UP, WARM_UP + DECISIONS)).await?.1.growth_kib;
+    Ok((grown < 10 << 10, format!("{DECISIONS} decisions: +{grown} KiB at the peak (10 MiB)")))
+}
+
+async fn flooded(cell: &Cell, in_turns: bool) -> anyhow::Result<Finding> {
+    let door = &cell.node;
+    let frames = floods::hostile_frames().map(|(name, frames)| (name, Some(frames)));
+    let kinds = [&frames[..], &[("broken handshakes", None)]].concat();
+    let rest = at_rest(cell).await?.p99;
+    let (mut met, mut figures) = (true, Vec::new());
+    for turn in kinds.chunks(if in_turns { 1 } else { kinds.len() }) {
+        let poured = try_join_all(turn.iter().map(|(_, frames)| flood(door, frames.as_deref())));
+        let all = async { tokio::try_join!(poured, trickle(door, HEAD), trickle(door, BODY)) };
+        let ((connections, head, body), seen) = during(cell, all).await?;
+        let (grown, slowed) = (seen.growth_kib, seen.p99.div_duration_f64(rest));
+        met &= slowed < 3.0 && grown < 64 << 10 && head < 10.0 + LATE_S && body < 30.0 + LATE_S;
+        let name = if in_turns { turn[0].0 } else { "all floods" };
+        figures.push(format!(
+            "{name} for {FLOOD:?} over {connections:?} connections: p99 {slowed:.2} times \
+             {rest:.2?} (3); +{grown} KiB (64 MiB); a head cut after {head:.1} s (10), a body \
+             after {body:.1} s (30)"
+        ));
+    }
+    Ok((met, figures.join("\n   ")))
+}
+
+/// These frames, or else a broken handshake, on one connection after the other; how many there were.
+async fn flood(door: &Door, frames: Option<&[u8]>) -> anyhow::Result<usize> {
+    let [api, _] = connections::addresses(door)?;
+    let frames = frames.map(|frames| [&floods::preface(), frames].concat());
+    let (begun, mut count) = (pace::now(), 0);
+    // Connections end by a reset: so many that linger would take all ports of the machine.
+    while begun.elapsed() < FLOOD {
+        if let Some(frames) = &frames {
+            let stream = door.http2().await?;
+            stream.get_ref().0.set_zero_linger()?;
+            pour(stream, frames, true).await?;
+        } else {
+            let socket = TcpSocket::new_v4()?;
+            socket.set_zero_linger()?;
+            pour(socket.connect(api).await?, BROKEN_HELLO, false).await?;
+        }
+        count += 1;
+    }
+    Ok(count)
+}
+
+/// Returns once the node has worked through all of it, or has cut the connection.
+async fn pour(
+    stream: impl AsyncRead + AsyncWrite,
+    bytes: &[u8],
+    says_end: bool,
+) -> anyhow::Result<()> {
+    let (mut read, mut write) = tokio::io::split(stream);
+    let sending = async {
+        write.write_all(bytes).await?;
+        if says_end { write.shutdown().await } else { Ok(()) }
+    };
+    let mut nowhere = tokio::io::sink();
+    let both = async { tokio::try_join!(sending, tokio::io::copy(&mut read, &mut nowhere)) };
+    pace::within(FLOOD, "the end of a hostile connection", both).await.map(drop)
+}
+
+/// After how many seconds a request is cut that begins so and goes on byte by byte.
+async fn trickle(door: &Door, beginning: &[u8]) -> anyhow::Result<f64> {
+    let mut session = door.session().await?;
+    let begun = pace::now();
+    session.send(beginning).await;
+    while begun.elapsed() < FLOOD && !session.is_cut_within(BETWEEN_BYTES).await {
+        session.send(b"a").await;
+    }
+    Ok(begun.elapsed().as_secs_f64())
+}
+
+const LOGINS: usize = 500;
+/// Two-sided, of the normal distribution.
+const Z_MAX: f64 = 2.576;
+const JOINS: usize = 10_000;
+const BODIES: usize = 100;
+const DECISIONS: usize = 1_000_000;
+/// Decisions before memory is looked at: buffers and caches fill once.
+const WARM_UP: usize = 10_000;
+const CLIENTS: usize = 64;
+const FLOOD: Duration = Duration::from_secs(60);
+/// A `ClientHello` of one byte, in two records.
+const BROKEN_HELLO: &[u8] = b"\x16\x03\x01\x00\x02\x01\x00\x16\x03\x01\x00\x03\x00\x01\x00";
+const HEAD: &[u8] = b"GET /v1/sys/health HTTP/1.1\r\nHost: node\r\nX-Slow: ";
+const BODY: &[u8] = b"PUT /v1/secret/data/x HTTP/1.1\r\nHost: node\r\nContent-Length: 9999\r\n\r\n";
+const BETWEEN_BYTES: Duration = Duration::from_millis(250);
+/// How long after its time a cut may be seen here.
+const LATE_S: f64 = 0.5;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shift_is_told_from_none() {
+        // U = 0 of 25 pairs.
+        assert!((mann_whitney_z(&[1, 2, 3, 4, 5], &[6, 7, 8, 9, 10]) + 2.611).abs() < 0.001);
+        assert!(mann_whitney_z(&[1, 4, 5, 8], &[2, 3, 6, 7]).abs() < 0.001);
+    }
+}

@@ -34,7 +34,7 @@ pub(crate) fn open(
     if meta.closed_in_boot.as_deref() != Some(&boot_id[..]) {
         scan(&*engine, generation, key::everything(), position.record_count, &position.hash)?;
         if let Some(restore) = &position.restore {
-            scan_staged(&*engine, restore)?;
+            settle_staged(&*engine, restore)?;
         }
     }
     position.epoch = epoch::load(&*engine, generation)?;
@@ -71,13 +71,22 @@ fn parse(meta: &Meta) -> Result<(Generation, Position), StateError> {
     Ok((Generation(generation), position))
 }
 
-/// What is staged of a restore; records of chunks beyond it are written again by the log.
-fn scan_staged(engine: &dyn StateEngine, restore: &Restore) -> Result<(), StateError> {
+/// Checks what is staged of a restore, and deletes what lies beyond. The log writes later chunks again;
+/// what a torn batch has left of entries after the restore would be taken for part of the backup.
+fn settle_staged(engine: &dyn StateEngine, restore: &Restore) -> Result<(), StateError> {
     let damaged = || StateError::Damaged("the metadata describes no restore".into());
     let (count, hash, last_key) = restore.staged().ok_or_else(damaged)?;
     let end = Bytes::from([last_key, &[0][..]].concat());
-    let range = key::everything().start..end;
-    scan(engine, restore.generation(), range, count, &hash)
+    let (generation, all) = (restore.generation(), key::everything());
+    let (from, to) = (generation.head(&end), generation.head(&all.end));
+    scan(engine, generation, all.start..end, count, &hash)?;
+    loop {
+        let beyond = engine.range(&from, &to, SCAN_PAGE)?;
+        if beyond.is_empty() {
+            return Ok(());
+        }
+        engine.write_in_parts(beyond.into_iter().map(|(key, _)| (key, None)).collect())?;
+    }
 }
 
 /// Reads every record of a range and compares with what the metadata says.

@@ -5,7 +5,7 @@
 //! lies in the metadata, so it is written with the batch whose index it describes. A chunk's
 //! records are handed to the engine **before** its entry counts as applied: wherever a crash leaves
 //! the engine, its metadata never names a record that is not there, and what lies beyond is
-//! written again, with equal values, when the log is replayed.
+//! deleted at the next start and written again when the log is replayed.
 //!
 //! Two sums run: over the records as the backup has them, to be compared with its header; and over
 //! those that are kept, at the revision of the entry that began the restore, to be the state hash.

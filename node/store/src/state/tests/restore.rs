@@ -312,6 +312,30 @@ fn a_crash_before_the_first_batch_leaves_an_empty_state() {
     assert!(engine.range(&[0], &[255], 1).unwrap().is_empty());
 }
 
+/// Found by the simulation: the replica's state differed from its peers' afterwards.
+#[test]
+fn what_a_torn_batch_leaves_of_later_entries_is_no_part_of_a_restore() {
+    let (header, chunks) = chunks(&original(6, 10));
+    let engine = Arc::new(MemoryEngine::new());
+    let state = open(&engine).unwrap();
+    run(&state, &begin(1, &header));
+    state.flush().unwrap();
+    let before = engine.range(&[0], &[255], usize::MAX).unwrap();
+    let go_on = |state: &State| {
+        for command in [chunk(1, &chunks[0]), commit(1), writes(vec![put("later", "one")])] {
+            run(state, &command);
+        }
+        state.flush().unwrap();
+        state.applied().state_hash
+    };
+    let expected = go_on(&state);
+    // Of the last batch all is there but its metadata.
+    engine.write(before.into_iter().map(|(key, value)| (key, Some(value))).collect()).unwrap();
+    let state = open(&engine).unwrap();
+    assert!(state.is_restoring());
+    assert_eq!(go_on(&state), expected);
+}
+
 #[test]
 fn nothing_of_a_restore_is_deleted_while_metadata_on_its_way_names_it() {
     let (header, chunks) = chunks(&original(6, 10));

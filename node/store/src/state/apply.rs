@@ -59,8 +59,7 @@ impl Shared {
         let (is_batch, is_full, must_spill) = {
             let memory = self.read();
             let is_full = memory.overlay.bytes() >= self.config.overlay_bytes_max;
-            let must_spill = memory.undo.is_nearly_full() && memory.undo.export().is_some();
-            (memory.overlay.is_batch(), is_full, must_spill)
+            (memory.overlay.is_batch(), is_full, memory.undo.must_spill())
         };
         if is_batch {
             self.write().freeze();
@@ -145,12 +144,10 @@ impl Shared {
             memory.staging.remove(&generation);
             memory.garbage = true;
         }
-        if memory.undo.is_wanted() {
-            let before = finished.changed.iter();
-            let before = before.map(|(key, change)| (key, change.before.as_ref()));
-            if memory.undo.keep(id.index, before) {
-                memory.garbage = true;
-            }
+        let changed = finished.changed.iter();
+        let replaced = changed.filter_map(|(key, change)| Some((key, change.before.as_ref()?)));
+        if memory.undo.keep(id.index, replaced) {
+            memory.garbage = true;
         }
         for (key, change) in finished.changed {
             memory.put(key, change.before.as_ref(), change.after);

@@ -5,7 +5,7 @@
 
 use super::engine::Writes;
 use super::overlay::Frozen;
-use super::record::{Generation, Meta, Record, SLOT_FIRST, SLOT_LAST};
+use super::record::{Generation, Meta, SLOT_FIRST, SLOT_LAST};
 use super::shared::{FlushTurn, Shared};
 use super::types::StateError;
 use super::undo::Undo;
@@ -63,12 +63,13 @@ impl Shared {
         Ok(memory.overlay.has_batch() || spilled || swept || pruned)
     }
 
-    /// The spill of an applier that filled the undo: one batch.
+    /// The spill of an applier that filled the undo: until there is room.
     pub(crate) fn spill_inline(&self) -> Result<(), StateError> {
-        let Some(_turn) = self.flush_turn_while(|memory| memory.undo.is_nearly_full()) else {
+        let Some(_turn) = self.flush_turn_while(|memory| memory.undo.must_spill()) else {
             return Ok(());
         };
-        self.spill(Undo::is_nearly_full).map(|_| ())
+        while self.spill(Undo::must_spill)? {}
+        Ok(())
     }
 
     /// Moves everything applied and syncs, then marks the state as closed in good order. One that
@@ -110,6 +111,8 @@ impl Shared {
                 return Ok(());
             };
             self.write_frozen(turn, &frozen)?;
+            // Applies go on meanwhile, and would else wait for all of these batches.
+            self.spill(Undo::is_half_full)?;
         }
     }
 
@@ -130,37 +133,23 @@ impl Shared {
     /// meanwhile, it comes to an end in bounded memory. True where some were moved. **In the
     /// flusher's turn.**
     fn spill(&self, wanted: fn(&Undo) -> bool) -> Result<bool, StateError> {
-        let export = {
-            let memory = self.read();
-            memory.undo.export().filter(|_| wanted(&memory.undo))
-        };
-        let Some((revision, slot)) = export else { return Ok(false) };
-        let Some(slot) = slot.map_or_else(|| self.free_slot(), |slot| Ok(Some(slot)))? else {
+        if !wanted(&self.read().undo) {
             return Ok(false);
-        };
-        let images = {
-            let mut memory = self.write();
-            memory.undo.set_slot(revision, slot);
-            memory.undo.spillable(revision, SPILL_BYTES)
-        };
+        }
+        let free = self.free_slot()?;
+        let with_slot = |(revision, own): (u64, Option<_>)| Some((revision, own.or(free)?));
+        let export = self.read().undo.exports().find_map(with_slot);
+        let Some((revision, slot)) = export else { return Ok(false) };
+        let images = self.write().undo.begin_spill(revision, slot, SPILL_BYTES);
         let mut writes = Writes::with_capacity(images.len());
-        for (key, _, before) in &images {
-            // The first image of a record is the one that the copy reads.
-            if self.engine.get(&slot.head(key))?.is_none() {
-                let absent = Record { revision: 0, value: bytes::Bytes::new() };
-                slot.write(&mut writes, key, None, Some(before.as_ref().unwrap_or(&absent)));
-            }
+        for (key, record) in &images {
+            slot.write(&mut writes, key, None, Some(record));
         }
         self.engine.write_in_parts(writes)?;
         let mut memory = self.write();
-        match memory.undo.forget_spilled(revision, slot, &images) {
-            Some(forgotten) => Ok(forgotten > 0),
-            None => {
-                // The copy has ended meanwhile.
-                memory.garbage = true;
-                Ok(false)
-            }
-        }
+        let is_open = memory.undo.end_spill(revision, images.len());
+        memory.garbage |= !is_open;
+        Ok(is_open)
     }
 
     /// A generation for before-images with nothing in it.

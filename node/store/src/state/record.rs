@@ -69,11 +69,6 @@ impl Head {
         (parsed.part.len() == parsed.bytes.min(HEAD_PART_BYTES)).then_some(parsed)
     }
 
-    /// Whether these are the bytes of a head at revision 0, an absent record's before-image.
-    pub(crate) fn is_absent(bytes: &[u8]) -> bool {
-        bytes.starts_with(&[0; 8])
-    }
-
     /// Whether the value has more parts.
     pub(crate) fn is_long(&self) -> bool {
         self.part.len() < self.bytes
@@ -267,8 +262,7 @@ pub const SNAPSHOT_FORMAT: u32 = 1;
 pub(crate) const GENERATION_FIRST: Generation = Generation(1);
 /// Generations are reused in a circle up to this one.
 pub(crate) const GENERATION_MAX: u8 = 250;
-/// Generations from here to [`SLOT_LAST`] hold before-images for open copies; a revision of 0
-/// stands for an absent record.
+/// Generations from here to [`SLOT_LAST`] hold before-images for open copies.
 pub(crate) const SLOT_FIRST: u8 = 251;
 pub(crate) const SLOT_LAST: u8 = 253;
 

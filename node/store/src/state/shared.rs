@@ -243,12 +243,12 @@ impl Shared {
         key: &[u8],
     ) -> Result<Option<Record>, StateError> {
         let found = self.unspilled_record_at(ticket, key);
-        // A spilled image is earlier than any that is still in memory; looked for last, so that
-        // one on its way is not missed.
+        // A spilled image is looked for last, so that one on its way is not missed.
         let Some(slot) = self.slot(ticket)? else { return found };
-        let Some(spilled) = slot.load(&*self.engine, key)? else { return found };
+        let spilled = slot.load(&*self.engine, key);
+        // What an expired copy had spilled may be gone.
         self.read().check(ticket)?;
-        Ok((spilled.revision > 0).then_some(spilled))
+        spilled?.map_or(found, |record| Ok(Some(record)))
     }
 
     /// Where before-images for this reader may have been moved to.
@@ -269,28 +269,56 @@ impl Shared {
         let generation = {
             let memory = self.read();
             memory.check(ticket)?;
-            let kept = memory.undo.before(ticket.revision, key);
-            if let Some(record) = kept.or_else(|| memory.overlay.get(key)) {
-                return Ok(record.clone());
+            if let Some(record) = memory.undo.before(ticket.revision, key) {
+                return Ok(Some(record.clone()));
+            }
+            if let Some(newest) = memory.overlay.get(key) {
+                return Ok(newest.clone().filter(|record| record.revision <= ticket.revision));
             }
             memory.generation
         };
-        let loaded = generation.load(&*self.engine, key);
-        if let Ok(Some(record)) = &loaded
-            && record.revision <= ticket.revision
-        {
+        let loaded = self.load_at(ticket, generation, key);
+        if let Ok(Some(_)) = loaded {
             return loaded;
         }
         // Absent, newer or broken: unless this record changed while we read, that is the truth.
         let memory = self.read();
         memory.check(ticket)?;
-        if let Some(record) = memory.undo.before(ticket.revision, key) {
-            return Ok(record.clone());
+        memory.undo.before(ticket.revision, key).map_or(loaded, |record| Ok(Some(record.clone())))
+    }
+
+    /// The engine's record, unless a later entry than the ticket's wrote it.
+    fn load_at(
+        &self,
+        ticket: Ticket,
+        generation: Generation,
+        key: &[u8],
+    ) -> Result<Option<Record>, StateError> {
+        let Some(bytes) = self.engine.get(&generation.head(key))? else { return Ok(None) };
+        let head = self.head_at(ticket, key, bytes)?;
+        head.map(|head| generation.complete(&*self.engine, key, head)).transpose()
+    }
+
+    /// The same of a head. A damaged revision would make its record look absent, so it is checked.
+    fn head_at(
+        &self,
+        ticket: Ticket,
+        key: &[u8],
+        bytes: Bytes,
+    ) -> Result<Option<Head>, StateError> {
+        let damaged = |what: &str| StateError::Damaged(what.into());
+        let head = Head::parse(bytes).ok_or_else(|| damaged("a record's head is malformed"))?;
+        if head.revision <= ticket.revision {
+            return Ok(Some(head));
         }
-        match loaded? {
-            None => Ok(None),
-            Some(_) => Err(from_the_future()),
+        if head.revision > self.read().position.index() {
+            return Err(damaged("a record's revision is above every applied entry"));
         }
+        // The other parts of a long one may have gone already; it is left to the engine's checksums and the scrub.
+        if !head.is_long() {
+            head.into_record(key)?;
+        }
+        Ok(None)
     }
 
     /// Reserves a generation with nothing in it.
@@ -343,6 +371,7 @@ impl Shared {
             merged.insert(Generation::logical(key), Some(Candidate::Engine(value)));
         }
         for (key, record) in overlaid.records {
+            let record = record.filter(|record| record.revision <= ticket.revision);
             merged.insert(key, record.map(Candidate::Record));
         }
         let changed = {
@@ -358,7 +387,7 @@ impl Shared {
             end = Some(successor(last));
         }
         for (key, record) in changed {
-            merged.insert(key, record.map(Candidate::Record));
+            merged.insert(key, Some(Candidate::Record(record)));
         }
         self.merge_spilled(ticket, from, to, &mut end, limit, &mut merged)?;
         if let Some(end) = &end {
@@ -366,15 +395,18 @@ impl Shared {
         }
         let mut found = Vec::with_capacity(merged.len());
         for (key, candidate) in merged {
-            if let Some(candidate) = candidate {
-                found.push((key, candidate.check(ticket.revision)?));
-            }
+            let seen = match candidate {
+                None => None,
+                Some(Candidate::Record(record)) => Some(Found::Record(record)),
+                Some(Candidate::Engine(bytes)) => {
+                    self.head_at(ticket, &key, bytes.into())?.map(Found::Head)
+                }
+            };
+            found.extend(seen.map(|seen| (key, seen)));
         }
         Ok(Page { found, next: end.filter(|end| end.as_ref() < to) })
     }
-}
 
-impl Shared {
     /// Puts before-images that were moved to the engine in the place of what a page found, and
     /// ends the page at the last one where there are too many.
     fn merge_spilled(
@@ -395,8 +427,7 @@ impl Shared {
             *end = Some(successor(&Generation::logical(last.clone())));
         }
         for (key, value) in pairs {
-            let candidate = (!Head::is_absent(&value)).then_some(Candidate::Engine(value));
-            merged.insert(Generation::logical(key), candidate);
+            merged.insert(Generation::logical(key), Some(Candidate::Engine(value)));
         }
         self.read().check(ticket)
     }
@@ -406,19 +437,6 @@ impl Shared {
 enum Candidate {
     Record(Record),
     Engine(Vec<u8>),
-}
-
-impl Candidate {
-    fn check(self, revision: u64) -> Result<Found, StateError> {
-        match self {
-            Self::Record(record) => Ok(Found::Record(record)),
-            Self::Engine(bytes) => match Head::parse(bytes.into()) {
-                Some(head) if head.revision <= revision => Ok(Found::Head(head)),
-                Some(_) => Err(from_the_future()),
-                None => Err(StateError::Damaged("a record's head is malformed".into())),
-            },
-        }
-    }
 }
 
 impl Memory {
@@ -491,10 +509,6 @@ impl Memory {
         }
         self.checkpoints.push_back((index, self.position.hash.value()));
     }
-}
-
-fn from_the_future() -> StateError {
-    StateError::Damaged("a record's revision is above every applied entry".into())
 }
 
 /// The least byte string above `key`.

@@ -1,13 +1,16 @@
 //! What open views still need of the past: before-images of records that changed since.
 //!
-//! While any view is open, every applied entry leaves what stood before each record it changed.
-//! A view at revision `v` reads the before-image of the earliest change after `v`, where there is
-//! one. Images that no open view can need are dropped with the last such view, and none is kept of
-//! a change that no open view lies directly before, so that a long export costs one image per
-//! changed record. Above the byte bound the oldest views expire; but what a copy needs is moved to
-//! the engine before, so that a copy comes to its end however much is written meanwhile.
+//! A version of a record lives from the entry that wrote it to before the one that replaces or deletes it. It
+//! is kept exactly as long as a view within that life is open. A view that finds no image reads the newest
+//! version, and where that is of a later entry the record was absent: so new records cost nothing here.
+//!
+//! Each image has a *keeper*, the newest view that needs it. When that ends, the next older one takes it over,
+//! or it is dropped. Above the byte bound the oldest views expire; but what a copy keeps is moved to the engine
+//! before, so that a copy comes to its end however much is written meanwhile, unless another view stays open
+//! for as much as the bound holds.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -15,69 +18,64 @@ use super::overlay::{RECORD_OVERHEAD_BYTES, bounds};
 use super::record::{Generation, Record};
 
 /// The before-images, and the views that keep them.
+#[derive(Default)]
 pub(crate) struct Undo {
-    /// How many views are open at each revision.
-    open: BTreeMap<u64, usize>,
-    /// Those of them that are copies, whose images may be moved to the engine.
-    exports: BTreeMap<u64, Exported>,
+    open: BTreeMap<u64, Views>,
     /// Views below this revision have expired.
     floor: u64,
-    /// Per key, oldest change first.
-    images: BTreeMap<Bytes, VecDeque<Image>>,
-    /// Every image by its change, oldest first.
-    order: BTreeSet<(u64, Bytes)>,
+    /// Per key, oldest first.
+    images: BTreeMap<Bytes, Vec<Image>>,
+    /// The entry that left the newest of them.
+    changed_at: u64,
+    /// What ended views have kept, and nobody has looked at since.
+    left: VecDeque<Kept>,
     bytes: usize,
     bytes_max: usize,
 }
 
-/// An image on its way to the engine: key, the entry that made it, what stood before.
-pub(crate) type Spilled = (Bytes, u64, Option<Record>);
-
+/// Those that are open at one revision.
 #[derive(Default)]
-struct Exported {
+struct Views {
     count: usize,
+    /// How many of them are copies, whose images may be moved to the engine.
+    copies: usize,
+    /// Where to.
     slot: Option<Generation>,
+    kept: VecDeque<Kept>,
 }
 
 struct Image {
-    /// The entry that replaced `before`.
-    revision: u64,
-    before: Option<Record>,
+    record: Record,
+    /// The entry that replaced it.
+    until: u64,
+}
+
+/// Names an image.
+struct Kept {
+    key: Bytes,
+    /// The revisions that read it here.
+    life: Range<u64>,
 }
 
 impl Undo {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self {
-            open: BTreeMap::new(),
-            exports: BTreeMap::new(),
-            floor: 0,
-            images: BTreeMap::new(),
-            order: BTreeSet::new(),
-            bytes: 0,
-            bytes_max,
-        }
+        Self { bytes_max, ..Self::default() }
     }
 
     pub(crate) fn register(&mut self, revision: u64, exported: bool) {
-        *self.open.entry(revision).or_default() += 1;
-        if exported {
-            self.exports.entry(revision).or_default().count += 1;
-        }
+        let views = self.open.entry(revision).or_default();
+        views.count += 1;
+        views.copies += usize::from(exported);
     }
 
     pub(crate) fn release(&mut self, revision: u64, exported: bool) {
-        if exported && let Some(export) = self.exports.get_mut(&revision) {
-            export.count -= 1;
-            if export.count == 0 {
-                self.exports.remove(&revision);
-            }
-        }
-        if let Some(count) = self.open.get_mut(&revision) {
-            *count -= 1;
-            if *count == 0 {
-                self.open.remove(&revision);
-                self.prune(PRUNED_AT_ONCE);
-            }
+        let Some(views) = self.open.get_mut(&revision) else { return };
+        views.count -= 1;
+        views.copies -= usize::from(exported);
+        if views.count == 0 {
+            self.left.append(&mut views.kept);
+            self.open.remove(&revision);
+            self.prune(PRUNED_AT_ONCE);
         }
     }
 
@@ -85,34 +83,40 @@ impl Undo {
         revision < self.floor
     }
 
-    /// Whether changes must be kept.
-    pub(crate) fn is_wanted(&self) -> bool {
-        !self.open.is_empty()
-    }
-
-    /// Keeps what stood before the entry at `revision` changed it. True where a copy expired.
+    /// Keeps what open views need of the records that the entry at `revision` replaces. True where a copy
+    /// expired.
     pub(crate) fn keep<'a>(
         &mut self,
         revision: u64,
-        before: impl Iterator<Item = (&'a Bytes, Option<&'a Record>)>,
+        replaced: impl Iterator<Item = (&'a Bytes, &'a Record)>,
     ) -> bool {
-        let mut kept = 0;
-        for (key, before) in before {
-            self.keep_one(revision, key, before);
-            kept += 1;
+        let mut added = 0;
+        for (key, record) in replaced {
+            let life = record.revision..revision;
+            let Some(keeper) = self.keeper(&life) else { continue };
+            keeper.kept.push_back(Kept { key: key.clone(), life });
+            let images = self.images.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1));
+            images.push(Image { record: record.clone(), until: revision });
+            self.bytes += cost(key, record);
+            self.changed_at = revision;
+            added += 1;
         }
+        let mut copy_expired = false;
         // More than was added, so that what an ended view leaves behind becomes less.
-        self.prune(PRUNED_AT_ONCE.max(2 * kept));
-        let exports = self.exports.len();
-        while self.bytes > self.bytes_max && !self.is_prunable() && self.expire_oldest() {}
-        self.prune(PRUNED_AT_ONCE);
-        self.exports.len() < exports
+        while !self.prune(PRUNED_AT_ONCE.max(2 * added))
+            && self.bytes > self.bytes_max
+            && let Some((oldest, views)) = self.open.pop_first()
+        {
+            self.floor = oldest + 1;
+            self.left = views.kept;
+            copy_expired |= views.copies > 0;
+        }
+        copy_expired
     }
 
-    /// What a view at `revision` sees of a record that changed after it: outer none where it did
-    /// not change, inner none where it was absent.
-    pub(crate) fn before(&self, revision: u64, key: &[u8]) -> Option<&Option<Record>> {
-        Some(&earliest_after(self.images.get(key)?, revision)?.before)
+    /// What a view at `revision` sees of a record that it had, and that was replaced or deleted since.
+    pub(crate) fn before(&self, revision: u64, key: &[u8]) -> Option<&Record> {
+        alive_at(self.images.get(key)?, revision)
     }
 
     /// As [`Undo::before`], for every key from `from` to before `to`.
@@ -121,145 +125,101 @@ impl Undo {
         revision: u64,
         from: &[u8],
         to: &[u8],
-    ) -> impl Iterator<Item = (&Bytes, &Option<Record>)> {
-        let changed_since = self.order.last().is_some_and(|(newest, _)| *newest > revision);
+    ) -> impl Iterator<Item = (&Bytes, &Record)> {
         self.images
-            .range::<[u8], _>(bounds(from, if changed_since { to } else { from }))
-            .filter_map(move |(key, images)| Some((key, &earliest_after(images, revision)?.before)))
+            .range::<[u8], _>(bounds(from, if self.changed_at > revision { to } else { from }))
+            .filter_map(move |(key, images)| Some((key, alive_at(images, revision)?)))
     }
 
-    fn keep_one(&mut self, revision: u64, key: &Bytes, before: Option<&Record>) {
-        let images = self.images.entry(key.clone()).or_default();
-        if let Some(last) = images.back() {
-            let newest = self.open.last_key_value().map_or(0, |(newest, _)| *newest);
-            if newest < last.revision {
-                // Every open view reads an earlier image.
-                return;
-            }
-            let second = images.len().checked_sub(2).map_or(0, |at| images[at].revision);
-            if self.open.range(second..last.revision).next().is_none() {
-                let last = images.pop_back().expect("it was seen");
-                self.bytes -= cost(key, last.before.as_ref());
-                self.order.remove(&(last.revision, key.clone()));
-            }
-        }
-        self.bytes += cost(key, before);
-        images.push_back(Image { revision, before: before.cloned() });
-        self.order.insert((revision, key.clone()));
-    }
-
-    /// Expires the oldest views; false where none is open.
-    fn expire_oldest(&mut self) -> bool {
-        let Some((revision, _)) = self.open.pop_first() else { return false };
-        self.exports.remove(&revision);
-        self.floor = revision + 1;
-        true
-    }
-
-    /// Drops some images of changes that every open view has seen; true where it dropped all that
-    /// it may in one go. Applies wait meanwhile, so a long copy is not forgotten at once.
+    /// Goes through some of what ended views have left; true where there is more. Applies wait meanwhile, so a
+    /// long copy is not forgotten at once.
     pub(crate) fn prune_some(&mut self) -> bool {
-        self.prune(PRUNED_AT_ONCE);
-        self.is_prunable()
+        self.prune(PRUNED_AT_ONCE)
     }
 
-    fn prune(&mut self, limit: usize) {
+    fn prune(&mut self, limit: usize) -> bool {
         for _ in 0..limit {
-            if !self.is_prunable() {
-                return;
-            }
-            let (_, key) = self.order.pop_first().expect("one can be dropped");
-            self.forget_first(&key);
+            let Some(kept) = self.left.pop_front() else { break };
+            self.hand_on(kept);
         }
+        if self.left.is_empty() {
+            self.left.shrink_to(PRUNED_AT_ONCE);
+        }
+        !self.left.is_empty()
     }
 
-    fn is_prunable(&self) -> bool {
-        let oldest = self.open.keys().next().copied().unwrap_or(u64::MAX);
-        self.order.first().is_some_and(|(revision, _)| *revision <= oldest)
+    /// Finds an image its keeper, or drops it.
+    fn hand_on(&mut self, kept: Kept) {
+        if let Some(keeper) = self.keeper(&kept.life) {
+            return keeper.kept.push_back(kept);
+        }
+        let images = self.images.get_mut(&kept.key).expect("what is kept has its image");
+        let image = images.remove(images.partition_point(|image| image.until <= kept.life.start));
+        if images.is_empty() {
+            self.images.remove(&kept.key);
+        }
+        self.bytes -= cost(&kept.key, &image.record);
     }
 
+    fn keeper(&mut self, life: &Range<u64>) -> Option<&mut Views> {
+        let (newest, views) = self.open.range_mut(..life.end).next_back()?;
+        life.contains(newest).then_some(views)
+    }
+
+    /// Whether the flusher should move images to the engine.
     pub(crate) fn is_half_full(&self) -> bool {
         self.bytes > self.bytes_max / 2
     }
 
-    pub(crate) fn is_nearly_full(&self) -> bool {
-        self.bytes > self.bytes_max / 4 * 3
+    /// Whether the applier cannot go on before some are moved.
+    pub(crate) fn must_spill(&self) -> bool {
+        self.bytes > self.bytes_max / 4 * 3 && self.exports().next().is_some()
     }
 
-    /// The oldest open copy, and where its before-images have been moved to.
-    pub(crate) fn export(&self) -> Option<(u64, Option<Generation>)> {
-        self.exports.first_key_value().map(|(revision, export)| (*revision, export.slot))
+    /// The copies that have images to move, newest first, and where they have moved some. Any other view of the
+    /// same revision needs them here.
+    pub(crate) fn exports(&self) -> impl Iterator<Item = (u64, Option<Generation>)> {
+        let can_spill = |views: &Views| views.copies == views.count && !views.kept.is_empty();
+        let copies = self.open.iter().rev().filter(move |(_, views)| can_spill(views));
+        copies.map(|(revision, views)| (*revision, views.slot))
     }
 
     pub(crate) fn slot(&self, revision: u64) -> Option<Generation> {
-        self.exports.get(&revision)?.slot
+        self.open.get(&revision)?.slot
     }
 
     pub(crate) fn slots(&self) -> Vec<Generation> {
-        self.exports.values().filter_map(|export| export.slot).collect()
+        self.open.values().filter_map(|views| views.slot).collect()
     }
 
-    pub(crate) fn set_slot(&mut self, revision: u64, slot: Generation) {
-        if let Some(export) = self.exports.get_mut(&revision) {
-            export.slot = Some(slot);
-        }
-    }
-
-    /// About `bytes_max` of the images that a copy at `revision` reads, oldest change first, each
-    /// with the entry that made it.
-    pub(crate) fn spillable(&self, revision: u64, bytes_max: usize) -> Vec<Spilled> {
-        let (mut spillable, mut bytes) = (Vec::new(), 0);
-        for (at, key) in self.order.range((revision + 1, Bytes::new())..) {
-            if bytes >= bytes_max {
-                break;
-            }
-            let image = earliest_after(&self.images[key], revision);
-            if let Some(image) = image.filter(|image| image.revision == *at) {
-                bytes += cost(key, image.before.as_ref());
-                spillable.push((key.clone(), *at, image.before.clone()));
-            }
-        }
-        spillable
-    }
-
-    /// Forgets images that the engine holds now, those that no other view needs, and says how many
-    /// went; none where the copy has ended.
-    pub(crate) fn forget_spilled(
+    /// About `bytes_max` of the images that the copy at `revision` keeps. From now on it looks in `slot`, too.
+    pub(crate) fn begin_spill(
         &mut self,
         revision: u64,
         slot: Generation,
-        spilled: &[Spilled],
-    ) -> Option<usize> {
-        let copies = self.exports.get(&revision).filter(|export| export.slot == Some(slot))?.count;
-        let mut forgotten = 0;
-        for (key, at, _) in spilled {
-            let Some(images) = self.images.get_mut(key) else { continue };
-            let Ok(place) = images.binary_search_by_key(at, |image| image.revision) else {
-                continue;
-            };
-            let before = place.checked_sub(1).map_or(0, |place| images[place].revision);
-            let others = |(view, count): (&u64, &usize)| *view != revision || *count > copies;
-            if self.open.range(before..*at).any(others) {
-                continue;
+        bytes_max: usize,
+    ) -> Vec<(Bytes, Record)> {
+        let Some(views) = self.open.get_mut(&revision) else { return Vec::new() };
+        views.slot = Some(slot);
+        let (mut spilled, mut bytes) = (Vec::new(), 0);
+        for Kept { key, .. } in &views.kept {
+            let record = alive_at(&self.images[key], revision).expect("what is kept has its image");
+            spilled.push((key.clone(), record.clone()));
+            bytes += cost(key, record);
+            if bytes >= bytes_max {
+                break;
             }
-            let image = images.remove(place).expect("its place was found");
-            if images.is_empty() {
-                self.images.remove(key);
-            }
-            self.bytes -= cost(key, image.before.as_ref());
-            self.order.remove(&(*at, key.clone()));
-            forgotten += 1;
         }
-        Some(forgotten)
+        spilled
     }
 
-    fn forget_first(&mut self, key: &Bytes) {
-        let images = self.images.get_mut(key).expect("every kept change has its image");
-        let image = images.pop_front().expect("keys without images are removed");
-        if images.is_empty() {
-            self.images.remove(key);
+    /// The engine holds so many of them now; they stay only for older views. False where the copy has ended.
+    pub(crate) fn end_spill(&mut self, revision: u64, count: usize) -> bool {
+        let Some(views) = self.open.get_mut(&revision) else { return false };
+        for Kept { key, life } in views.kept.drain(..count).collect::<Vec<_>>() {
+            self.hand_on(Kept { key, life: life.start..revision });
         }
-        self.bytes -= cost(key, image.before.as_ref());
+        true
     }
 
     #[cfg(test)]
@@ -268,13 +228,14 @@ impl Undo {
     }
 }
 
-fn earliest_after(images: &VecDeque<Image>, revision: u64) -> Option<&Image> {
-    images.get(images.partition_point(|image| image.revision <= revision))
+fn alive_at(images: &[Image], revision: u64) -> Option<&Record> {
+    let image = images.get(images.partition_point(|image| image.until <= revision))?;
+    (image.record.revision <= revision).then_some(&image.record)
 }
 
-fn cost(key: &Bytes, record: Option<&Record>) -> usize {
-    key.len() + record.map_or(0, |record| record.value.len()) + RECORD_OVERHEAD_BYTES
+fn cost(key: &Bytes, record: &Record) -> usize {
+    key.len() + record.value.len() + RECORD_OVERHEAD_BYTES
 }
 
-/// Images dropped in one go: some two milliseconds' worth.
+/// Images looked at in one go: some two milliseconds' worth.
 const PRUNED_AT_ONCE: usize = 1_024;

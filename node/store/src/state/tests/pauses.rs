@@ -175,3 +175,35 @@ fn what_changed_since_a_copy_began_comes_in_pages() {
     }
     assert_eq!(found as u64, count);
 }
+
+/// Requests overlap, and each adds a row to one directory, whose record changes every time.
+#[test]
+fn a_copy_keeps_nothing_that_only_ended_requests_needed() {
+    let tight = StateConfig { undo_bytes_max: 20_000, ..ROOMY };
+    let state = State::open(Arc::new(MemoryEngine::new()), tight).unwrap();
+    run(&state, &writes(vec![put("d/first", "one")]));
+    let (_, expected) = chunks(&state);
+    let mut export = state.export().unwrap();
+    let mut requests = [(); 4].map(|()| state.view());
+    for number in 0..2_000 {
+        requests[number % 4] = state.view();
+        run(&state, &writes(vec![put(&format!("d/{number}"), "new")]));
+    }
+    state.flush().unwrap();
+    assert!(export.next_chunk().unwrap().as_slice() == expected);
+    assert!(state.shared.read().undo.slots().is_empty(), "nothing had to be written down");
+}
+
+#[test]
+fn copies_of_several_revisions_all_end() {
+    let tight = StateConfig { undo_bytes_max: 40_000, ..ROOMY };
+    let state = State::open(Arc::new(MemoryEngine::new()), tight).unwrap();
+    let copies = [40, 20, 10].map(|rows| {
+        fill(&state, rows, 3_000);
+        (chunks(&state).1, state.export().unwrap())
+    });
+    fill(&state, 50, 3_001);
+    for (expected, mut export) in copies {
+        assert!(export.next_chunk().unwrap().as_slice() == expected);
+    }
+}

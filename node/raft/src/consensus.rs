@@ -204,7 +204,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// Refused as `NotLeader` while this node is [`Readiness::Sealed`].
     fn propose(&self, command: v1::Command) -> BoxFuture<'_, Result<Proposed, ProposeError>>;
 
-    /// A linearizable read point that this node has applied, within one election timeout.
+    /// A linearizable read point that this node has applied. It waits two election timeouts for a quorum, then
+    /// one for its own applies, or six while it leads.
     fn read_barrier(&self) -> BoxFuture<'_, Result<v1::ReadPoint, ReadError>>;
 
     /// A point to begin a write at, without asking anybody: this node leads as far as it knows, and

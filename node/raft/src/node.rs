@@ -174,16 +174,18 @@ impl<R: AsyncRuntime> Node<R> {
         if let Some(point) = own {
             return Ok(point);
         }
-        let reading = async {
-            let pause = self.config.heartbeat / 4;
-            let point = confirmed(&self.reading, &self.ports, pause).await?;
-            self.applied.reached(point.index).await;
-            Ok(point)
-        };
-        match self.ports.within(self.config.election_timeout_max, reading).await {
-            Ok(result) => result,
-            Err(Elapsed) => Err(ReadError::Unavailable),
+        let election = self.config.election_timeout_max;
+        let confirming = confirmed(&self.reading, &self.ports, self.config.heartbeat / 4);
+        let point = self.ports.within(election * CONFIRM_ELECTIONS, confirming).await;
+        let point = point.map_err(|Elapsed| ReadError::Unavailable)??;
+        let mut waits = 1..LEADER_LAG_ELECTIONS;
+        while self.applied.get() < point.index {
+            let reached = self.ports.within(election, self.applied.reached(point.index)).await;
+            if reached.is_err() && (!self.is_leader() || waits.next().is_none()) {
+                return Err(ReadError::Unavailable);
+            }
         }
+        Ok(point)
     }
 }
 
@@ -330,3 +332,10 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
         async move { self.receive_status(&request).await }.boxed()
     }
 }
+
+/// Election timeouts that a read waits for a quorum's word. One passes before anybody campaigns, and the
+/// election takes its time: whoever asks as the leader dies is answered by the next.
+const CONFIRM_ELECTIONS: u32 = 2;
+/// Election timeouts that a leader waits for its own applies. A follower gives up after one, since it has the
+/// leader to hand the read to.
+const LEADER_LAG_ELECTIONS: u32 = 6;

@@ -179,7 +179,8 @@ const ENDS_MIN: usize = 40;
 const USES_MIN: usize = 60;
 const REFUSALS_MIN: usize = 300;
 const YOUNG: usize = 12;
-const USE_MAX: Duration = Duration::from_millis(1500);
+/// Longer than a node that is cut off waits for a quorum: what it says then is heard.
+const USE_MAX: Duration = Duration::from_millis(2300);
 const BETWEEN: Duration = Duration::from_millis(20);
 
 #[cfg(test)]

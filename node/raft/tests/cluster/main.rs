@@ -173,6 +173,19 @@ async fn a_leader_dies(mut cluster: Cluster) {
 }
 
 #[test]
+fn a_read_outlasts_the_death_of_the_leader() {
+    for seed in 0..5 {
+        simulate(seed, async |mut cluster| {
+            cluster.form(3).await;
+            let dead = cluster.leader().await;
+            cluster.write("a", "1").await;
+            cluster.cut_power(dead).await;
+            assert_eq!(cluster.read(1 + dead % 3, "a").await.as_deref(), Some("1"));
+        });
+    }
+}
+
+#[test]
 fn a_leader_without_quorum_serves_nothing() {
     simulate(5, async |mut cluster| {
         cluster.form(3).await;
@@ -183,7 +196,7 @@ fn a_leader_without_quorum_serves_nothing() {
         let started = cluster.ports.clock.monotonic();
         assert!(matches!(cut_off.read_barrier().await, Err(ReadError::Unavailable)));
         let took = cluster.ports.clock.monotonic() - started;
-        assert!(took <= ELECTION_MAX + HEARTBEAT, "the read took {took:?}");
+        assert!(took <= ELECTION_MAX * 2 + HEARTBEAT, "the read took {took:?}");
 
         let lost = cut_off.propose(put("a", "lost"));
         let healing = async {

@@ -24,8 +24,8 @@ use crate::root::{OpenKeyring, Root};
 const MESSAGES_PER_KEY_MAX: u64 = 1 << 31;
 /// One entry for about a million messages, and at most that many lost by a crash.
 const BLOCK_MESSAGES: u64 = 1 << 20;
-/// How often a reservation or rotation that lost a race is planned again.
-const ATTEMPTS_MAX: usize = 8;
+/// How often a reservation or a change of the keyring that lost a race is planned again.
+pub(crate) const ATTEMPTS_MAX: usize = 8;
 
 /// How many messages a data key seals, and how many a node reserves at a time.
 #[derive(Debug, Clone, Copy)]

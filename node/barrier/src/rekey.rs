@@ -12,14 +12,13 @@ use std::sync::Arc;
 use zeroize::Zeroize;
 
 use crate::barrier::Barrier;
+use crate::count::ATTEMPTS_MAX;
 use crate::error::BarrierError;
 use crate::ledger::{Batch, Condition, LedgerError, LedgerView, Write};
 use crate::places;
 use crate::root::Root;
 use crate::seal_record::{self, Recipient, RootKey, SealRecord, seal_record};
 
-/// How often an entry that lost a race for the keyring is planned again.
-const ATTEMPTS_MAX: usize = 8;
 /// Former root keys that the keyring keeps, for older views and backups.
 const FORMER_KEYS_MAX: usize = 16;
 

@@ -15,6 +15,7 @@ use bytes::Bytes;
 
 use crate::aead::RecordKind;
 use crate::barrier::Barrier;
+use crate::count::ATTEMPTS_MAX;
 use crate::error::BarrierError;
 use crate::keyring;
 use crate::ledger::{Batch, Child, Committed, Condition, LedgerError};
@@ -25,9 +26,6 @@ use crate::places;
 use crate::records::keyring::NameKeyRow;
 use crate::root::OpenKeyring;
 use crate::transaction::{CLEAR_SEGMENTS, Transaction};
-
-/// How often a change of the keyring that lost a race is planned again.
-const ATTEMPTS_MAX: usize = 8;
 
 /// Values that one entry moves, in bytes, but for the last.
 const PIECE_BYTES: usize = 128 << 10;

@@ -27,6 +27,7 @@ mod policies;
 mod policy;
 mod token;
 
+mod built_in;
 mod mounts;
 mod namespaces;
 mod pattern;

@@ -11,6 +11,7 @@ use prost::Message;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::built_in::BuiltIn;
 use crate::canonical::CanonicalPath;
 use crate::lock_out::LockOutRecord;
 use crate::routes::{self, CoreRoute, Found};
@@ -197,7 +198,7 @@ impl MountTable {
 
     /// Path and type of the auth method with this accessor.
     pub(crate) fn by_accessor(&self, accessor: &str) -> Option<(&str, &str)> {
-        if accessor == TOKEN_ACCESSOR {
+        if accessor == BuiltIn::TOKEN.accessor {
             return Some(("auth/token/", "token"));
         }
         let mut methods = self.mounts().filter(|mount| mount.is_auth());
@@ -514,11 +515,6 @@ fn write_table(tx: &mut Transaction, mounts: Vec<MountRecord>) -> Result<(), Err
 
 /// What the paths of auth methods begin with.
 pub(crate) const AUTH_PREFIX: &str = "auth/";
-
-/// The accessors of what looks like a mount and is the core itself: `auth/token/`, `identity/`, `sys/`.
-pub(crate) const TOKEN_ACCESSOR: &str = "auth_token_00000001";
-pub(crate) const IDENTITY_ACCESSOR: &str = "identity_00000001";
-pub(crate) const SYSTEM_ACCESSOR: &str = "system_00000001";
 
 /// All in one row.
 const MOUNTS_MAX: usize = 2048;

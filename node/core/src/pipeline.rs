@@ -23,8 +23,9 @@ use conclave_barrier::{CommitOutcome, Transaction};
 use conclave_mount::Computed;
 use conclave_ports::Elapsed;
 
-use crate::audited::{BuiltIn, OpenTrail, Trail};
+use crate::audited::{OpenTrail, Trail};
 use crate::authority::Permit;
+use crate::built_in::BuiltIn;
 use crate::call::{self, Call, Progress};
 use crate::canonical::CanonicalPath;
 use crate::leases::Lent;

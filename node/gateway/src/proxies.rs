@@ -13,7 +13,7 @@ use crate::refusal::Refusal;
 /// The proxies that a listener believes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proxies {
-    /// Where they connect from. **Without any network, everybody is believed.**
+    /// Where they connect from.
     pub networks: Networks,
     /// How many addresses at the end of the list are those of further proxies.
     pub hop_skips: usize,
@@ -29,7 +29,7 @@ impl Proxies {
         if !headers.contains_key(FORWARDED_FOR) {
             return if self.requires_header { Err(Refusal::invalid(MISSING)) } else { Ok(source) };
         }
-        if !self.networks.admit(Some(source)) {
+        if !self.networks.contain(source) {
             return if self.refuses_others { Err(Refusal::invalid(NO_PROXY)) } else { Ok(source) };
         }
         let lines = headers.get_all(FORWARDED_FOR).iter().rev();

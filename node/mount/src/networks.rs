@@ -22,10 +22,14 @@ impl Networks {
     /// Whether `address` is in one of them, or there are none. An unknown address is in none.
     #[must_use]
     pub fn admit(&self, address: Option<IpAddr>) -> bool {
+        self.0.is_empty() || address.is_some_and(|address| self.contain(address))
+    }
+
+    /// Whether the address is in one of them; never where there is none.
+    #[must_use]
+    pub fn contain(&self, address: IpAddr) -> bool {
         // A client that reaches an IPv6 socket by IPv4 is still the IPv4 client.
-        let address = address.map(|address| address.to_canonical());
-        self.0.is_empty()
-            || address.is_some_and(|address| self.0.iter().any(|net| net.contains(&address)))
+        self.0.iter().any(|net| net.contains(&address.to_canonical()))
     }
 
     /// Whether these allow all that `narrower` allows. Where `narrower` names no network it adds no

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use super::trail::blocked;
 use super::{AuditPlaces, Enabled, WantedDevice};
 use crate::audit::{Audit, HashKey, MountPart, NamespacePart, Record, RequestPart, ResponsePart};
-use crate::mounts::SYSTEM_ACCESSOR;
+use crate::built_in::BuiltIn;
 use crate::uuid::format_uuid;
 use crate::{Core, Error};
 
@@ -116,12 +116,9 @@ impl CeremonyTrail {
                 id: &self.id,
                 operation: self.ceremony.operation.name(),
                 mount: MountPart {
-                    point: "sys/",
-                    kind: "system",
-                    accessor: SYSTEM_ACCESSOR,
-                    class: "secret",
                     readable_request_keys,
                     readable_response_keys,
+                    ..MountPart::from(&BuiltIn::SYSTEM)
                 },
                 namespace: NamespacePart { id: "root", path: "" },
                 path: self.ceremony.path,

@@ -28,7 +28,6 @@ use conclave_ports::Ports;
 pub use anchors::AuditHead;
 pub(crate) use anchors::{DeviceAnchors, read_anchors};
 pub use ceremony::{Ceremony, CeremonyTrail};
-pub(crate) use parts::BuiltIn;
 pub use places::{AuditPlaces, NoAuditPlaces, WantedDevice};
 pub(crate) use table::{AuditTable, DeviceRecord, HeaderRecord, read_table, write_table};
 pub(crate) use trail::{OpenTrail, Trail};

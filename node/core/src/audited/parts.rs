@@ -12,8 +12,9 @@ use crate::audit::{
     RequestPart, ResponsePart, TokenPart, Told, WrapPart,
 };
 use crate::authority::Permit;
+use crate::built_in::BuiltIn;
 use crate::identity::Holder;
-use crate::mounts::{IDENTITY_ACCESSOR, MountRecord, SYSTEM_ACCESSOR, TOKEN_ACCESSOR, Target};
+use crate::mounts::{MountRecord, Target};
 use crate::namespaces::{self, NamespaceRecord, Place};
 use crate::token::{Caller, TokenRecord};
 use crate::wrapping::WrapInfo;
@@ -176,13 +177,7 @@ impl Mounted {
     fn part(&self) -> MountPart<'_> {
         match self {
             Self::Nowhere => MountPart::default(),
-            Self::Core(built_in) => MountPart {
-                point: built_in.point,
-                kind: built_in.kind,
-                accessor: built_in.accessor,
-                class: built_in.class,
-                ..MountPart::default()
-            },
+            Self::Core(built_in) => MountPart::from(*built_in),
             Self::Mount(mount) => MountPart {
                 point: &mount.path,
                 kind: &mount.kind,
@@ -195,29 +190,11 @@ impl Mounted {
     }
 }
 
-/// What looks like a mount and is the core itself.
-pub(crate) struct BuiltIn {
-    point: &'static str,
-    pub(crate) kind: &'static str,
-    accessor: &'static str,
-    class: &'static str,
-}
-
-impl BuiltIn {
-    pub(crate) fn at(path: &str) -> &'static Self {
-        let known = [&TOKEN, &IDENTITY].into_iter().find(|known| path.starts_with(known.point));
-        known.unwrap_or(&SYSTEM)
+impl From<&BuiltIn> for MountPart<'_> {
+    fn from(&BuiltIn { path, kind, accessor, class, .. }: &BuiltIn) -> Self {
+        Self { point: path, kind, accessor, class, ..Self::default() }
     }
 }
-
-static SYSTEM: BuiltIn =
-    BuiltIn { point: "sys/", kind: "system", accessor: SYSTEM_ACCESSOR, class: "secret" };
-
-static IDENTITY: BuiltIn =
-    BuiltIn { point: "identity/", kind: "identity", accessor: IDENTITY_ACCESSOR, class: "secret" };
-
-static TOKEN: BuiltIn =
-    BuiltIn { point: "auth/token/", kind: "token", accessor: TOKEN_ACCESSOR, class: "auth" };
 
 /// Why a request came to nothing, where it did.
 #[derive(Clone, Copy, Default)]

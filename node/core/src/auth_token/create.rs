@@ -9,9 +9,9 @@ use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use super::{roles, view};
+use crate::built_in::BuiltIn;
 use crate::canonical::fold_name;
 use crate::identity::Holder;
-use crate::mounts::TOKEN_ACCESSOR;
 use crate::routes::Ask;
 use crate::token::{self, Kind, NewToken, ROOT_POLICY, RoleRecord, TokenRecord};
 use crate::{Error, ErrorCode, Response, identity};
@@ -86,7 +86,8 @@ fn by_alias(
     let alias = fold_name(alias);
     roles::check_entity_alias(role, &alias)?;
     let login = Login { alias, ..Login::default() };
-    let holder = identity::log_in(ask.core, ask.tx, TOKEN_ACCESSOR, &login, ask.call.now_ms)?;
+    let holder =
+        identity::log_in(ask.core, ask.tx, BuiltIn::TOKEN.accessor, &login, ask.call.now_ms)?;
     Ok(holder.map(Arc::new))
 }
 

@@ -9,6 +9,7 @@ mod view;
 
 use std::collections::BTreeMap;
 
+use crate::built_in::BuiltIn;
 use crate::mounts::{AUTH_PREFIX, MountRecord};
 use crate::routes::Ask;
 use crate::{Error, Response};
@@ -28,7 +29,7 @@ pub(super) fn all(ask: &mut Ask<'_>) -> Result<Response, Error> {
         .filter(|mount| !mount.is_auth())
         .map(|mount| (mount.path.as_str(), MountView::new(mount)))
         .collect();
-    views.extend(view::SYSTEM.iter().map(|(path, view)| (*path, view.of())));
+    views.extend(BuiltIn::ENGINES.map(|built_in| (built_in.path, built_in.view())));
     Response::json(&views)
 }
 
@@ -41,18 +42,16 @@ pub(super) fn all_auth(ask: &mut Ask<'_>) -> Result<Response, Error> {
         .filter(|mount| mount.is_auth())
         .map(|mount| (short(mount), MountView::new(mount)))
         .collect();
-    views.insert("token/".into(), view::TOKEN.of());
+    views.insert("token/".into(), BuiltIn::TOKEN.view());
     Response::json(&views)
 }
 
 /// The mount at exactly the path that the request names.
 pub(super) fn one(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let path = path(ask);
-    if let Some((_, view)) = view::SYSTEM.iter().find(|(known, _)| *known == path) {
-        return Response::json(&view.of());
-    }
-    if path == "auth/token/" {
-        return Response::json(&view::TOKEN.of());
+    let built_in = BuiltIn::at(&path);
+    if built_in.path == path {
+        return Response::json(&built_in.view());
     }
     let table = ask.core.mounts.at(ask.tx)?;
     let mount = table.get(&path).ok_or_else(|| not_mounted(&path))?;

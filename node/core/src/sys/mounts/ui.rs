@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::view::{self, BriefView, MountView};
+use super::view::{BriefView, MountView};
+use crate::built_in::BuiltIn;
 use crate::help::is_shown;
 use crate::mounts::{AUTH_PREFIX, MountRecord};
 use crate::routes::Anybody;
@@ -20,11 +21,11 @@ pub(in crate::sys) fn all(mut ask: Anybody<'_>) -> Result<Response, Error> {
         return Response::json(&Mounts::new(shown, BriefView::new));
     }
     let mut mounts = Mounts::new(shown, MountView::new);
-    for (path, built_in) in view::SYSTEM.iter().filter(|(path, _)| acl.shows_mount(path)) {
-        mounts.secret.insert(path, built_in.of());
+    for built_in in BuiltIn::ENGINES.iter().filter(|built_in| acl.shows_mount(built_in.path)) {
+        mounts.secret.insert(built_in.path, built_in.view());
     }
-    if acl.shows_mount("auth/token/") {
-        mounts.auth.insert("token/", view::TOKEN.of());
+    if acl.shows_mount(BuiltIn::TOKEN.path) {
+        mounts.auth.insert("token/", BuiltIn::TOKEN.view());
     }
     Response::json(&mounts)
 }

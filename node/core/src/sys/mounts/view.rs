@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::built_in::BuiltIn;
 use crate::lock_out::LockOutRecord;
-use crate::mounts::{IDENTITY_ACCESSOR, MountRecord, SYSTEM_ACCESSOR, TOKEN_ACCESSOR};
+use crate::mounts::MountRecord;
 use crate::uuid::format_uuid;
 
 /// A mount.
@@ -118,15 +119,8 @@ impl<'a> BriefView<'a> {
     }
 }
 
-/// What looks like a mount and is the core itself.
-pub(super) struct BuiltIn {
-    kind: &'static str,
-    accessor: &'static str,
-    description: &'static str,
-}
-
 impl BuiltIn {
-    pub(super) fn of(&self) -> MountView<'static> {
+    pub(super) fn view(&self) -> MountView<'static> {
         MountView {
             accessor: self.accessor,
             config: ConfigView {
@@ -155,25 +149,3 @@ impl BuiltIn {
         }
     }
 }
-
-pub(super) const SYSTEM: [(&str, BuiltIn); 2] = [
-    (
-        "identity/",
-        BuiltIn {
-            kind: "identity",
-            accessor: IDENTITY_ACCESSOR,
-            description: "who is behind tokens",
-        },
-    ),
-    (
-        "sys/",
-        BuiltIn {
-            kind: "system",
-            accessor: SYSTEM_ACCESSOR,
-            description: "control, policy and debugging",
-        },
-    ),
-];
-
-pub(super) const TOKEN: BuiltIn =
-    BuiltIn { kind: "token", accessor: TOKEN_ACCESSOR, description: "token based credentials" };

@@ -55,4 +55,13 @@ pub(crate) fn task<T: Send + 'static>(
     tokio::spawn(future)
 }
 
+/// Runs `future` on a thread and a runtime of its own: it has one core at most, and holds up no task here.
+pub(crate) async fn apart<T: Send + 'static>(
+    future: impl Future<Output = anyhow::Result<T>> + Send + 'static,
+) -> anyhow::Result<T> {
+    let run =
+        || tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(future);
+    tokio::task::spawn_blocking(run).await?
+}
+
 const POLL: Duration = Duration::from_millis(20);

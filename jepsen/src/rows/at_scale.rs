@@ -8,13 +8,13 @@ use std::time::Duration;
 use anyhow::ensure;
 use futures::future::try_join_all;
 use serde_json::json;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpSocket;
 
 use super::bystander::{at_rest, during};
-use super::floods::{self, Readers};
+use super::floods::{self, HEAD, Readers, pour, trickle};
 use super::{Cell, Door, Request, connections};
 use crate::pace;
+use crate::workloads::Effort;
 
 /// One of these rows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,14 +41,14 @@ impl AtScale {
         }
     }
 
-    /// In `full` each flood has a minute and a core of its own; otherwise all share one.
-    pub(crate) async fn run(self, cell: &Cell, full: bool) -> anyhow::Result<Finding> {
+    /// In full each flood has its minute, else some seconds. The scale is its connections at a time.
+    pub(crate) async fn run(self, cell: &Cell, effort: Effort) -> anyhow::Result<Finding> {
         match self {
             Self::Logins => logins(cell).await,
             Self::Joins => joins(cell).await,
             Self::Bodies => bodies(cell).await,
             Self::Decisions => decisions(cell).await,
-            Self::Floods => flooded(cell, full).await,
+            Self::Floods => flooded(cell, effort).await,
         }
     }
 }
@@ -146,35 +146,44 @@ async fn decisions(cell: &Cell) -> anyhow::Result<Finding> {
     Ok((grown < 10 << 10, format!("{DECISIONS} decisions: +{grown} KiB at the peak (10 MiB)")))
 }
 
-async fn flooded(cell: &Cell, in_turns: bool) -> anyhow::Result<Finding> {
+async fn flooded(cell: &Cell, effort: Effort) -> anyhow::Result<Finding> {
     let door = &cell.node;
+    let ((met, floods), head, body) =
+        tokio::try_join!(each_flood(cell, effort), trickle(door, HEAD), trickle(door, BODY))?;
+    let cuts = format!("a head cut after {head:.1} s (10), a body after {body:.1} s (30)");
+    Ok((met && head < 10.0 + LATE_S && body < 30.0 + LATE_S, format!("{cuts}{floods}")))
+}
+
+async fn each_flood(cell: &Cell, effort: Effort) -> anyhow::Result<Finding> {
     let frames = floods::hostile_frames().map(|(name, frames)| (name, Some(frames)));
-    let kinds = [&frames[..], &[("broken handshakes", None)]].concat();
-    let rest = at_rest(cell).await?.p99;
-    let (mut met, mut figures) = (true, Vec::new());
-    for turn in kinds.chunks(if in_turns { 1 } else { kinds.len() }) {
-        let poured = try_join_all(turn.iter().map(|(_, frames)| flood(door, frames.as_deref())));
-        let all = async { tokio::try_join!(poured, trickle(door, HEAD), trickle(door, BODY)) };
-        let ((connections, head, body), seen) = during(cell, all).await?;
+    let span = if effort.full { FLOOD } else { FLOOD_SHORT };
+    let (mut met, mut figures) = (true, String::new());
+    for (name, frames) in frames.into_iter().chain([("broken handshakes", None)]) {
+        // Anew for each: the machine's pace changes.
+        let rest = at_rest(cell).await?.p99;
+        let door = cell.node.clone();
+        let flooding = pace::apart(async move {
+            try_join_all((0..effort.scale).map(|_| flood(&door, frames.as_deref(), span))).await
+        });
+        let (connections, seen) = during(cell, flooding).await?;
         let (grown, slowed) = (seen.growth_kib, seen.p99.div_duration_f64(rest));
-        met &= slowed < 3.0 && grown < 64 << 10 && head < 10.0 + LATE_S && body < 30.0 + LATE_S;
-        let name = if in_turns { turn[0].0 } else { "all floods" };
-        figures.push(format!(
-            "{name} for {FLOOD:?} over {connections:?} connections: p99 {slowed:.2} times \
-             {rest:.2?} (3); +{grown} KiB (64 MiB); a head cut after {head:.1} s (10), a body \
-             after {body:.1} s (30)"
-        ));
+        met &= slowed < 3.0 && grown < 64 << 10;
+        figures += &format!(
+            "\n   {name} for {span:?} over {} connections: p99 {slowed:.2} times {rest:.2?} (3); \
+             +{grown} KiB (64 MiB)",
+            connections.iter().sum::<usize>()
+        );
     }
-    Ok((met, figures.join("\n   ")))
+    Ok((met, figures))
 }
 
 /// These frames, or else a broken handshake, on one connection after the other; how many there were.
-async fn flood(door: &Door, frames: Option<&[u8]>) -> anyhow::Result<usize> {
+async fn flood(door: &Door, frames: Option<&[u8]>, span: Duration) -> anyhow::Result<usize> {
     let [api, _] = connections::addresses(door)?;
     let frames = frames.map(|frames| [&floods::preface(), frames].concat());
     let (begun, mut count) = (pace::now(), 0);
     // Connections end by a reset: so many that linger would take all ports of the machine.
-    while begun.elapsed() < FLOOD {
+    while begun.elapsed() < span {
         if let Some(frames) = &frames {
             let stream = door.http2().await?;
             stream.get_ref().0.set_zero_linger()?;
@@ -189,33 +198,6 @@ async fn flood(door: &Door, frames: Option<&[u8]>) -> anyhow::Result<usize> {
     Ok(count)
 }
 
-/// Returns once the node has worked through all of it, or has cut the connection.
-async fn pour(
-    stream: impl AsyncRead + AsyncWrite,
-    bytes: &[u8],
-    says_end: bool,
-) -> anyhow::Result<()> {
-    let (mut read, mut write) = tokio::io::split(stream);
-    let sending = async {
-        write.write_all(bytes).await?;
-        if says_end { write.shutdown().await } else { Ok(()) }
-    };
-    let mut nowhere = tokio::io::sink();
-    let both = async { tokio::try_join!(sending, tokio::io::copy(&mut read, &mut nowhere)) };
-    pace::within(FLOOD, "the end of a hostile connection", both).await.map(drop)
-}
-
-/// After how many seconds a request is cut that begins so and goes on byte by byte.
-async fn trickle(door: &Door, beginning: &[u8]) -> anyhow::Result<f64> {
-    let mut session = door.session().await?;
-    let begun = pace::now();
-    session.send(beginning).await;
-    while begun.elapsed() < FLOOD && !session.is_cut_within(BETWEEN_BYTES).await {
-        session.send(b"a").await;
-    }
-    Ok(begun.elapsed().as_secs_f64())
-}
-
 const LOGINS: usize = 500;
 /// Two-sided, of the normal distribution.
 const Z_MAX: f64 = 2.576;
@@ -226,11 +208,10 @@ const DECISIONS: usize = 1_000_000;
 const WARM_UP: usize = 10_000;
 const CLIENTS: usize = 64;
 const FLOOD: Duration = Duration::from_secs(60);
+const FLOOD_SHORT: Duration = Duration::from_secs(4);
 /// A `ClientHello` of one byte, in two records.
 const BROKEN_HELLO: &[u8] = b"\x16\x03\x01\x00\x02\x01\x00\x16\x03\x01\x00\x03\x00\x01\x00";
-const HEAD: &[u8] = b"GET /v1/sys/health HTTP/1.1\r\nHost: node\r\nX-Slow: ";
 const BODY: &[u8] = b"PUT /v1/secret/data/x HTTP/1.1\r\nHost: node\r\nContent-Length: 9999\r\n\r\n";
-const BETWEEN_BYTES: Duration = Duration::from_millis(250);
 /// How long after its time a cut may be seen here.
 const LATE_S: f64 = 0.5;
 

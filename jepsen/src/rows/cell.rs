@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
 use super::door::{Caller, Door, Reply};
+use crate::cluster::Cluster;
 use crate::pace;
 
 /// What all cells share.
@@ -37,6 +38,14 @@ pub(crate) struct Cell {
 }
 
 impl Cell {
+    /// The only one of a cluster, at the node in this place.
+    pub(crate) fn only(cluster: &Cluster, place: usize) -> anyhow::Result<Self> {
+        let site = Site { root_token: cluster.ready.root_token.clone(), ..Site::default() };
+        let mut nodes = Door::all(cluster)?;
+        nodes.swap(0, place);
+        Ok(Self { name: "only".to_owned(), node: nodes[0].clone(), nodes, site: Arc::new(site) })
+    }
+
     /// The holder of the root token.
     pub(crate) fn root(&self) -> Caller {
         self.node.caller(&self.site.root_token)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use futures::future::join_all;
 use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::door::{Request, Session};
 use super::{Caller, Cell, Door};
@@ -184,28 +184,16 @@ impl Readers {
 pub(super) async fn row_056_a_head_that_trickles_is_cut_and_floods_of_frames_disturb_nobody(
     cell: &Cell,
 ) -> anyhow::Result<()> {
-    let (trickled, flooded) = tokio::join!(trickle(&cell.node), floods(cell));
-    trickled?;
-    flooded
-}
-
-async fn trickle(door: &Door) -> anyhow::Result<()> {
-    let mut session = door.session().await?;
-    let begun = pace::now();
-    session.send(b"GET /v1/sys/health HTTP/1.1\r\nHost: node\r\nX-Slow: ").await;
-    while session.send(b"a").await {
-        ensure!(begun.elapsed() < HEAD_MAX, "a head that trickles is still read");
-        pace::pause(Duration::from_millis(250)).await;
-    }
+    let (head_s, ()) = tokio::try_join!(trickle(&cell.node, HEAD), floods(cell))?;
+    ensure!(head_s < HEAD_MAX.as_secs_f64(), "a head that trickles was read for {head_s:.1} s");
     Ok(())
 }
 
 async fn floods(cell: &Cell) -> anyhow::Result<()> {
     for (what, bytes) in hostile_frames() {
-        let flood = pour(&cell.node, &bytes);
-        let others = others(cell, what);
-        let (_, others) = tokio::join!(flood, others);
-        others?;
+        let bytes = [preface(), bytes].concat();
+        let flood = pour(cell.node.http2().await?, &bytes, true);
+        tokio::try_join!(flood, others(cell, what))?;
     }
     Ok(())
 }
@@ -238,25 +226,31 @@ pub(super) fn preface() -> Vec<u8> {
     [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])].concat()
 }
 
-/// Sends all of it, reading what comes back, until the node has enough of it.
-async fn pour(door: &Door, bytes: &[u8]) -> anyhow::Result<()> {
-    let stream = door.http2().await?;
+/// Returns once the node has worked through all of it, or has cut the connection.
+pub(super) async fn pour(
+    stream: impl AsyncRead + AsyncWrite,
+    bytes: &[u8],
+    says_end: bool,
+) -> anyhow::Result<()> {
     let (mut read, mut write) = tokio::io::split(stream);
     let sending = async {
-        write.write_all(&preface()).await?;
         write.write_all(bytes).await?;
-        write.flush().await
+        if says_end { write.shutdown().await } else { Ok(()) }
     };
-    let reading = async {
-        let mut piece = vec![0; 16 << 10];
-        while read.read(&mut piece).await.is_ok_and(|n| n > 0) {}
-    };
-    // It ends where the node cuts it, where it was all sent, or when it took too long.
-    let _ = pace::within(FLOOD_MAX, "a flood", async {
-        tokio::select! { _ = sending => {}, () = reading => {} }
-    })
-    .await;
-    Ok(())
+    let mut nowhere = tokio::io::sink();
+    let both = async { tokio::try_join!(sending, tokio::io::copy(&mut read, &mut nowhere)) };
+    pace::within(CONNECTION_MAX, "the end of a hostile connection", both).await.map(drop)
+}
+
+/// After how many seconds a request is cut that begins so and goes on byte by byte.
+pub(super) async fn trickle(door: &Door, beginning: &[u8]) -> anyhow::Result<f64> {
+    let mut session = door.session().await?;
+    let begun = pace::now();
+    session.send(beginning).await;
+    while begun.elapsed() < CONNECTION_MAX && !session.is_cut_within(BETWEEN_BYTES).await {
+        session.send(b"a").await;
+    }
+    Ok(begun.elapsed().as_secs_f64())
 }
 
 /// What somebody else sees meanwhile.
@@ -296,7 +290,10 @@ const GET_HEAD: &[u8] = &[0x82, 0x84, 0x87, 0x01, 4, b'n', b'o', b'd', b'e'];
 /// The same with `POST`.
 const POST_HEAD: &[u8] = &[0x83, 0x84, 0x87, 0x01, 4, b'n', b'o', b'd', b'e'];
 const FRAMES: u32 = 2000;
-const FLOOD_MAX: Duration = Duration::from_secs(3);
+/// A hostile connection has ended by then.
+const CONNECTION_MAX: Duration = Duration::from_secs(60);
+pub(super) const HEAD: &[u8] = b"GET /v1/sys/health HTTP/1.1\r\nHost: node\r\nX-Slow: ";
+const BETWEEN_BYTES: Duration = Duration::from_millis(250);
 /// A node cuts a head after ten seconds.
 const HEAD_MAX: Duration = Duration::from_secs(16);
 const OTHERS_MAX: Duration = Duration::from_secs(2);

@@ -3,7 +3,6 @@
 //! What is stored is read from backups: they count every record, and the directory of a namespace stands
 //! in them under its id for as long as a row is below it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -15,12 +14,12 @@ use super::backup;
 use super::members::wait_equal;
 use crate::cluster::Cluster;
 use crate::pace;
-use crate::rows::{Cell, Door, Request, Site, the_code_is_demanded_after};
+use crate::rows::{Cell, Request, the_code_is_demanded_after};
 
 /// Kills the leader amid the deletion of a namespace, and then all nodes under a rule for second factors.
 pub(crate) async fn run() -> anyhow::Result<String> {
     let mut cluster = Cluster::start_lenders(&["--nodes", "3", "--seal", "static"]).await?;
-    let (client, cell) = (cluster.client().await?, cell(&cluster)?);
+    let (client, cell) = (cluster.client().await?, Cell::only(&cluster, 0)?);
     let figures = row_038(&mut cluster, &client, &cell).await?;
     let restart = async {
         cluster.kill_all().await?;
@@ -29,12 +28,6 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     the_code_is_demanded_after(&cell, restart).await?;
     cluster.stop().await?;
     Ok(format!("{figures}; after a restart of all nodes each demanded the second factor"))
-}
-
-fn cell(cluster: &Cluster) -> anyhow::Result<Cell> {
-    let site = Site { root_token: cluster.ready.root_token.clone(), ..Site::default() };
-    let nodes = Door::all(cluster)?;
-    Ok(Cell { name: "crash".to_owned(), node: nodes[0].clone(), nodes, site: Arc::new(site) })
 }
 
 /// A kill is in the midst where rows had gone before it and others are seen after it. Where none is

@@ -202,7 +202,7 @@ impl Workload {
             Self::Recover => recover::run(effort).await,
             Self::Backup => backup::run(effort).await,
             Self::Rows => rows::run().await.map(Report::from),
-            Self::Row(row) => rows::run_at_scale(row, effort.full).await.map(Report::from),
+            Self::Row(row) => rows::run_at_scale(row, effort).await.map(Report::from),
             Self::CrashRows => crash_rows::run().await.map(Report::from),
             Self::Revocation => revocation::run(effort).await,
             Self::Once => once::run(effort).await,

@@ -12,7 +12,7 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 use serde_json::{Value, json};
 
-use super::backup;
+use super::{Effort, backup};
 use crate::cluster::Cluster;
 use crate::rows::{ALONE, API_LOGS, Cell, Door, HASHED_LOG, Matrix, Place, RAW_LOG, Row, Site};
 use crate::rows::{AtScale, TOGETHER, WAITING, all};
@@ -33,14 +33,11 @@ pub(crate) async fn run() -> anyhow::Result<String> {
 }
 
 /// One row at its whole scale, at the leader of a cluster that has done nothing else.
-pub(crate) async fn run_at_scale(row: AtScale, full: bool) -> anyhow::Result<String> {
+pub(crate) async fn run_at_scale(row: AtScale, effort: Effort) -> anyhow::Result<String> {
     let cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let leader = cluster.leader(&cluster.client().await?).await?;
-    let mut nodes = Door::all(&cluster)?;
-    nodes.swap(0, leader);
-    let site = Arc::new(Site { root_token: cluster.ready.root_token.clone(), ..Site::default() });
-    let cell = Cell { name: "scale".to_owned(), node: nodes[0].clone(), nodes, site };
-    let (met, figures) = Box::pin(row.run(&cell, full)).await?;
+    let cell = Cell::only(&cluster, leader)?;
+    let (met, figures) = Box::pin(row.run(&cell, effort)).await?;
     cluster.stop().await?;
     ensure!(met, "missed: {figures}");
     Ok(figures)

@@ -121,7 +121,9 @@ impl Gateway {
                     } else {
                         inner.serve(request, peer).await
                     };
-                    if !is_http_2 {
+                    if is_http_2 {
+                        signals.count_answer();
+                    } else {
                         signals.expect_head();
                     }
                     Ok::<_, Infallible>(answer)

@@ -15,6 +15,7 @@ mod grpc;
 mod admission;
 mod backup;
 mod caller;
+mod chatter;
 mod codes;
 mod config;
 mod inbound;

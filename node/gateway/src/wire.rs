@@ -1,11 +1,12 @@
 //! A connection's bytes, watched on their way to hyper for what hyper forgives or cannot know:
-//! heads that two readers could frame differently, heads that trickle in, and peers that still send
-//! when the last answer is out. Answers of HTTP/2 that are ready at the same moment leave it together.
+//! heads that two readers could frame differently, heads that trickle in, floods of frames, and peers
+//! that still send when the last answer is out. Answers of HTTP/2 that are ready at the same moment leave
+//! it together.
 
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 
+use crate::chatter::Chatter;
 use crate::config::HEAD_BYTES_MAX;
 
 /// What the wire and the requests on it tell each other.
@@ -22,16 +24,27 @@ pub(crate) struct Signals {
     expects_head: AtomicBool,
     /// A head was seen that must not be served.
     ambiguous: AtomicBool,
+    /// Requests of HTTP/2 that were answered since the wire last looked.
+    answered: AtomicU32,
 }
 
 impl Signals {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { expects_head: AtomicBool::new(true), ambiguous: AtomicBool::new(false) })
+        Arc::new(Self {
+            expects_head: AtomicBool::new(true),
+            ambiguous: AtomicBool::new(false),
+            answered: AtomicU32::new(0),
+        })
     }
 
     /// A request was answered: what comes next is a head.
     pub(crate) fn expect_head(&self) {
         self.expects_head.store(true, Ordering::Release);
+    }
+
+    /// A request of HTTP/2 was answered: its frames were no chatter.
+    pub(crate) fn count_answer(&self) {
+        self.answered.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The wire holds these, the connection's service, and every request until it is answered.
@@ -53,11 +66,15 @@ pub(crate) struct Wire<I> {
     head_time: Duration,
     /// The head so far.
     head: Vec<u8>,
+    is_first_head: bool,
     /// Runs while a head is under way.
     head_limit: Option<BoxFuture<'static, ()>>,
     scratch: Box<[u8]>,
     linger: Option<Linger>,
-    is_http_2: bool,
+    /// There once the peer speaks HTTP/2.
+    chatter: Option<Chatter>,
+    /// Runs while the peer pays for its chatter.
+    deaf: Option<BoxFuture<'static, ()>>,
     /// Whether others have had their turn since the last write.
     has_yielded: bool,
 }
@@ -79,10 +96,12 @@ impl<I> Wire<I> {
             ports,
             head_time,
             head,
+            is_first_head: true,
             head_limit: None,
             scratch,
             linger: None,
-            is_http_2: false,
+            chatter: None,
+            deaf: None,
             has_yielded: false,
         }
     }
@@ -104,7 +123,12 @@ impl<I> Wire<I> {
         }
         if end.is_some() || is_over {
             self.signals.expects_head.store(false, Ordering::Release);
-            self.is_http_2 = std::mem::take(&mut self.head).starts_with(b"PRI * HTTP/2.0");
+            let head = std::mem::take(&mut self.head);
+            // Later the same words may be the rest of a body, and hyper goes on with HTTP/1.
+            if std::mem::take(&mut self.is_first_head) && head.starts_with(b"PRI * HTTP/2.0") {
+                let now = self.ports.clock.monotonic();
+                self.chatter.insert(Chatter::new(now)).heard(&head, now);
+            }
             self.head_limit = None;
         } else if self.head_limit.is_none() {
             self.head_limit = Some(self.ports.clock.sleep(self.head_time));
@@ -128,8 +152,12 @@ impl<I: Read + Unpin> Read for Wire<I> {
         mut out: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        if !this.signals.expects_head.load(Ordering::Acquire) {
+        if this.chatter.is_none() && !this.signals.expects_head.load(Ordering::Acquire) {
             return Pin::new(&mut this.inner).poll_read(context, out);
+        }
+        if let Some(deaf) = &mut this.deaf {
+            ready!(deaf.poll_unpin(context));
+            this.deaf = None;
         }
         this.poll_head_limit(context)?;
         let room = out.remaining().min(this.scratch.len());
@@ -138,7 +166,12 @@ impl<I: Read + Unpin> Read for Wire<I> {
         let bytes_read = buffer.filled().len();
         ready!(read)?;
         out.put_slice(&this.scratch[..bytes_read]);
-        if bytes_read > 0 {
+        if let Some(chatter) = &mut this.chatter {
+            chatter.answered(this.signals.answered.swap(0, Ordering::Relaxed));
+            let clock = &this.ports.clock;
+            let debt = chatter.heard(&this.scratch[..bytes_read], clock.monotonic());
+            this.deaf = debt.map(|debt| clock.sleep(debt));
+        } else if bytes_read > 0 {
             this.watch(bytes_read);
             // Registers the waker of a limit that has just begun.
             this.poll_head_limit(context)?;
@@ -154,7 +187,7 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         // A write costs more than an answer does, so streams that are about to answer go first.
-        if self.is_http_2
+        if self.chatter.is_some()
             && self.signals.is_any_under_way()
             && !std::mem::replace(&mut self.has_yielded, true)
         {
@@ -163,6 +196,9 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
         }
         let written = ready!(Pin::new(&mut self.inner).poll_write(context, bytes));
         self.has_yielded = false;
+        if let (Some(chatter), Ok(bytes)) = (&mut self.chatter, &written) {
+            chatter.sent(*bytes);
+        }
         Poll::Ready(written)
     }
 
@@ -195,7 +231,7 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
 
     /// HTTP/2 would give every answer above 256 bytes a write of its own, to spare a copy.
     fn is_write_vectored(&self) -> bool {
-        !self.is_http_2 && self.inner.is_write_vectored()
+        self.chatter.is_none() && self.inner.is_write_vectored()
     }
 
     fn poll_write_vectored(

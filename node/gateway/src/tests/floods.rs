@@ -108,6 +108,18 @@ async fn row_056_a_second_head_that_trickles_is_cut_and_idling_is_not() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn row_056_a_flood_of_pings_is_answered_slowly() {
+    let bench = Bench::new();
+    let (mut read, mut write) = tokio::io::split(bench.connect());
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    let pings = b"\0\0\x08\x06\0\0\0\0\0any ping".repeat(5000);
+    let (flood, mut answers) = ([&preface[..], &pings].concat(), vec![0; pings.len()]);
+    let began = tokio::time::Instant::now();
+    tokio::try_join!(write.write_all(&flood), read.read_exact(&mut answers)).unwrap();
+    assert!((3..5).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn row_048_a_refused_body_is_read_to_its_end_so_that_the_answer_arrives() {
     let bench = Bench::with(|config, _| config.request_bytes_max = 100_000);
     let mut stream = bench.connect();

@@ -1,5 +1,6 @@
 //! The cluster under load: `conclaved dev`, as a user starts it.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -173,12 +174,13 @@ impl Mortal for Cluster {
 
     async fn restart(&mut self, place: usize) -> anyhow::Result<()> {
         let node = &mut self.ready.nodes[place];
+        let log = File::options().append(true).open(node.config.with_file_name("node.log"))?;
         let child = Command::new(&self.program)
             .args(["server", "--config"])
             .arg(&node.config)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(Stdio::null())
+            .stderr(log)
             .kill_on_drop(true)
             .spawn()?;
         node.pid = child.id().context("the node ended at once")?;

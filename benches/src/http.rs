@@ -28,10 +28,23 @@ pub(crate) struct Door {
 }
 
 impl Door {
+    /// The same with who leads by now first. Clusters share a disk here, and the load of one may cost another its
+    /// leader between its turns.
+    pub(crate) async fn as_led_now(&self) -> anyhow::Result<Self> {
+        let mut door = Self { nodes: self.nodes.clone(), pids: self.pids.clone() };
+        for _ in &self.nodes {
+            if door.nodes[0].leads().await? {
+                return Ok(door);
+            }
+            door.nodes.rotate_left(1);
+            door.pids.rotate_left(1);
+        }
+        anyhow::bail!("nobody leads")
+    }
+
     /// An error where another node leads by now: what was measured was not the leader.
     pub(crate) async fn check_leader(&self) -> anyhow::Result<()> {
-        let (status, _) = self.nodes[0].get("sys/health").await?;
-        anyhow::ensure!(status == 200, "the leader changed while it was measured");
+        anyhow::ensure!(self.nodes[0].leads().await?, "the leader changed while it was measured");
         Ok(())
     }
 }
@@ -82,6 +95,10 @@ impl Http {
         body: &serde_json::Value,
     ) -> anyhow::Result<(u16, Bytes)> {
         self.connect().await?.send("PUT", path, body.to_string().into()).await
+    }
+
+    async fn leads(&self) -> anyhow::Result<bool> {
+        Ok(self.get("sys/health").await?.0 == 200)
     }
 
     /// One small durable write, to the token's own cubbyhole.

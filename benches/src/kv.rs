@@ -50,9 +50,6 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     compare_reads(&mut turns, &benches, &unaudited, &arguments).await?;
     silent.stop().await?;
     compare_writes(&mut turns, &benches, &arguments).await?;
-    for bench in &benches {
-        bench.door.check_leader().await?;
-    }
     if let Some(openbao) = openbao {
         openbao.stop().await?;
     }
@@ -209,9 +206,12 @@ impl Bench {
         clients: usize,
         nodes: usize,
     ) -> anyhow::Result<Figures> {
-        let works = self.works(kind, clients, &self.door.nodes[..nodes]).await?;
         let name = format!("{}{name}", self.whose);
-        load::run(&name, works, pace, self.span, &self.door.pids).await
+        let door = self.door.as_led_now().await?;
+        let works = self.works(kind, clients, &door.nodes[..nodes]).await?;
+        let figures = load::run(&name, works, pace, self.span, &door.pids).await?;
+        door.check_leader().await.context(name)?;
+        Ok(figures)
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use crate::pace::{now, pause, task, until};
+use crate::pace::{Alarm, now, pause, task, until};
 use crate::process::cpu_seconds;
 
 /// One client: does the same thing again and again.
@@ -146,11 +146,14 @@ struct Loop {
 impl Loop {
     async fn drive(self, mut work: impl Work) -> anyhow::Result<Histogram<u64>> {
         let mut latencies = Histogram::<u64>::new(3)?;
+        let alarm = (!self.step.is_zero()).then(Alarm::new).transpose()?;
         let begun = now();
         let mut due = self.first;
         while begun.elapsed().max(due) < self.span {
-            pause_until(begun, due).await;
-            let since = if self.step.is_zero() { begun.elapsed() } else { due };
+            let since = match &alarm {
+                Some(alarm) => alarm.at(begun + due).await.map(|()| due)?,
+                None => begun.elapsed(),
+            };
             match work.once(TURN.fetch_add(TURN_STEP, Ordering::Relaxed)).await {
                 Ok(()) => {
                     let spent = begun.elapsed().saturating_sub(since);
@@ -163,13 +166,6 @@ impl Loop {
             due += self.step;
         }
         Ok(latencies)
-    }
-}
-
-async fn pause_until(begun: std::time::Instant, due: Duration) {
-    let early = due.saturating_sub(begun.elapsed());
-    if !early.is_zero() {
-        pause(early).await;
     }
 }
 

@@ -1,6 +1,12 @@
 //! Time and tasks, in the one place of this program that touches them.
 
+use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
+
+use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
+use rustix::time::{timerfd_create, timerfd_settime};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 
 /// Now, for measuring.
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
@@ -12,6 +18,29 @@ pub(crate) fn now() -> Instant {
 #[expect(clippy::disallowed_methods, reason = "a benchmark waits in real time")]
 pub(crate) async fn pause(duration: Duration) {
     tokio::time::sleep(duration).await;
+}
+
+/// Wakes on time. [`pause`] ends up to two milliseconds late, which is several reads.
+pub(crate) struct Alarm(AsyncFd<OwnedFd>);
+
+impl Alarm {
+    #[expect(deprecated, reason = "its successor is unsafe, for descriptors that are not owned")]
+    pub(crate) fn new() -> anyhow::Result<Self> {
+        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
+        let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
+        Ok(Self(AsyncFd::with_interest(timer, Interest::READABLE)?))
+    }
+
+    /// Waits until then.
+    pub(crate) async fn at(&self, due: Instant) -> anyhow::Result<()> {
+        let early = due.saturating_duration_since(now());
+        if !early.is_zero() {
+            let once = Itimerspec { it_interval: Timespec::default(), it_value: early.try_into()? };
+            timerfd_settime(&self.0, TimerfdTimerFlags::empty(), &once)?;
+            self.0.readable().await?.clear_ready();
+        }
+        Ok(())
+    }
 }
 
 /// What `future` comes to, if it does so soon enough.

@@ -1,0 +1,55 @@
+//! From a permitted call to whoever answers it.
+
+use conclave_barrier::Transaction;
+
+use crate::call::{Call, Progress};
+use crate::leases::{self, Lent};
+use crate::mounts::Target;
+use crate::routes::{Anybody, Ask};
+use crate::{Core, Error, Response, errors, login, storage};
+
+impl Core {
+    /// Runs the engine or the core's own route. The call's permit is the only way in.
+    pub(super) async fn dispatch(
+        &self,
+        target: &Target,
+        call: &Call<'_>,
+        tx: &mut Transaction,
+        progress: &Progress,
+        lent: &mut Option<Lent>,
+    ) -> Result<Response, Error> {
+        match target {
+            Target::System { serves: false, .. } => Err(errors::unsupported_operation()),
+            Target::System { route, path, .. } => {
+                if route.acts_outside() {
+                    progress.begin();
+                }
+                let request = call.of_core(path);
+                let caller = call.permit.caller.as_ref();
+                let anybody =
+                    Anybody { core: self, call, caller, request: &request, tx: &mut *tx, route };
+                if let Some(answer) = route.serve_anybody(anybody) {
+                    return answer.await;
+                }
+                let mut ask = Ask::new(self, call, route, &request, tx)?;
+                route.serve(&mut ask).await
+            }
+            Target::Mount { engine, mount, view, path, .. } => {
+                let request = call.of_engine(path, view);
+                let mut rows = storage::MountStorage::new(tx, mount);
+                let mut answer = engine.handle(&request, &mut rows).await;
+                let lease = answer.as_mut().ok().and_then(|answer| answer.lease.take());
+                let name = engine.login_name(&request);
+                let answer = login::conclude(self, answer, name.as_deref(), mount, call, tx).await;
+                match (answer, lease) {
+                    (Ok(mut answer), Some(lease)) => {
+                        let place = (&**mount, path.as_str());
+                        *lent = Some(leases::lend(self, *lease, place, call, tx, &mut answer)?);
+                        Ok(answer)
+                    }
+                    (answer, _) => answer,
+                }
+            }
+        }
+    }
+}

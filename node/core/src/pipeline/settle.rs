@@ -1,0 +1,94 @@
+//! From an answer and what was written for it to one log entry, or to none.
+
+use conclave_barrier::{CommitOutcome, Transaction};
+
+use crate::built_in::BuiltIn;
+use crate::call::{Call, Progress};
+use crate::leases::{self, Lent};
+use crate::mounts::Target;
+use crate::{Core, Error, Response, errors, idempotency, token};
+
+impl Core {
+    /// Commits what the request wrote. `None`: it lost a race and must run again.
+    ///
+    /// A request that carries an id goes through the log even where it fails or writes nothing.
+    /// Only apply knows whether the same request ran before; then its first answer stands, not what
+    /// the engine made of the state that the first run left behind. So does one that costs its token
+    /// a use. A key's session is opened by an entry of its own before: apply takes ids in open
+    /// sessions alone.
+    ///
+    /// What an engine lends outside its rows comes to be only behind the entry: [`Done::lent`].
+    pub(super) async fn settle(
+        &self,
+        call: &Call<'_>,
+        answer: Result<Response, Error>,
+        mut tx: Transaction,
+        progress: &Progress,
+        lent: Option<Lent>,
+    ) -> Result<Option<Done>, Error> {
+        let tag = idempotency::tag(&self.barrier, call, &answer);
+        if answer.is_err() {
+            tx = self.barrier.transaction(tx.view().clone());
+        }
+        // What a wrapping token opens and was not told is still wrapped.
+        let charged = call.permit.caller.as_ref();
+        if let Some(caller) = charged.filter(|caller| answer.is_ok() || !caller.record.wraps()) {
+            token::charge_use(&self.barrier, &mut tx, caller)?;
+        }
+        if tag.is_none() && tx.is_empty() {
+            return answer.map(|answer| Some(answer.at(tx.view().revision()).into()));
+        }
+        if tag.is_some() && !idempotency::open_key(&self.barrier, call.request).await? {
+            return Ok(None);
+        }
+        progress.begin();
+        let outcome = tx.commit(tag).await;
+        progress.end();
+        let outcome = outcome.map_err(errors::from_barrier)?;
+        let is_replay = matches!(outcome, CommitOutcome::Replayed { .. });
+        let answer = idempotency::conclude(outcome, call.request, answer)?;
+        let Some(answer) = answer else { return Ok(None) };
+        if is_replay {
+            let namespace = call.place.namespace.id()?;
+            Box::pin(leases::check_replay(self, namespace, &answer)).await?;
+            return Ok(Some(answer.into()));
+        }
+        Ok(Some(Done { answer, lent }))
+    }
+}
+
+/// Answers what writes no row. An engine that said `Read` and wrote has a fault.
+pub(super) fn without_entry(
+    answer: Result<Response, Error>,
+    tx: &Transaction,
+) -> Result<Response, Error> {
+    let answer = answer?;
+    if !tx.is_empty() {
+        return Err(Error::internal("an operation that only reads has written"));
+    }
+    Ok(answer.at(tx.view().revision()))
+}
+
+/// What a request has come to.
+pub(super) struct Done {
+    pub(super) answer: Response,
+    /// What is still to be made real before anybody is answered.
+    pub(super) lent: Option<Lent>,
+}
+
+impl Done {
+    /// The same with the type of the mount that answered.
+    pub(super) fn by(mut self, target: &Target) -> Self {
+        self.answer.mount_type = match target {
+            Target::System { path, .. } => BuiltIn::at(path).kind.into(),
+            Target::Mount { engine, .. } => engine.kind().into(),
+        };
+        self
+    }
+}
+
+impl From<Response> for Done {
+    fn from(answer: Response) -> Self {
+        Self { answer, lent: None }
+    }
+}

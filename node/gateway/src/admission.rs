@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use conclave_ports::{Elapsed, Ports};
 use conclave_proto::ErrorCode;
 use http_body_util::BodyExt;
@@ -75,32 +75,20 @@ impl Admission {
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        let mut first = Bytes::new();
-        let mut rest = BytesMut::new();
+        let mut pieces = Pieces::default();
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|_| {
                 Refusal::invalid("the body ended early or is framed badly; send the request again")
             })?;
             // Trailers say nothing that a request could mean.
             let Ok(chunk) = frame.into_data() else { continue };
-            if first.len() + rest.len() + chunk.len() > self.body_bytes_max {
+            if pieces.bytes + chunk.len() > self.body_bytes_max {
                 return Err(self.too_large());
             }
             self.reserve(chunk.len(), permit)?;
-            // Most bodies are one chunk, which is then used where it lies.
-            if first.is_empty() {
-                first = chunk;
-            } else {
-                rest.extend_from_slice(&chunk);
-            }
+            pieces.push(chunk);
         }
-        if rest.is_empty() {
-            return Ok(first);
-        }
-        let mut whole = BytesMut::with_capacity(first.len() + rest.len());
-        whole.extend_from_slice(&first);
-        whole.unsplit(rest);
-        Ok(whole.freeze())
+        Ok(pieces.join())
     }
 
     fn reserve(&self, bytes: usize, permit: &mut Permit) -> Result<(), Refusal> {
@@ -120,5 +108,59 @@ impl Admission {
             ErrorCode::TooLarge,
             format!("the body is above {} bytes; send less at once", self.body_bytes_max),
         )
+    }
+}
+
+/// A body so far. It takes as much memory as the budget counts: one buffer that grows would be there twice
+/// while it moves, and a short chunk that is kept holds on to all that was read with it.
+#[derive(Default)]
+struct Pieces {
+    /// Most bodies are one chunk, which is then used where it lies.
+    first: Bytes,
+    full: Vec<Box<[u8]>>,
+    last: Vec<u8>,
+    bytes: usize,
+}
+
+impl Pieces {
+    fn push(&mut self, chunk: Bytes) {
+        self.bytes += chunk.len();
+        if self.first.is_empty() {
+            self.first = chunk;
+            return;
+        }
+        self.last.extend_from_slice(&chunk);
+        let full = self.last.chunks_exact(PIECE_BYTES);
+        let moved = full.len() * PIECE_BYTES;
+        self.full.extend(full.map(Box::from));
+        self.last.drain(..moved);
+    }
+
+    fn join(self) -> Bytes {
+        if self.first.len() == self.bytes {
+            return self.first;
+        }
+        let mut whole = Vec::with_capacity(self.bytes);
+        whole.extend_from_slice(&self.first);
+        self.full.into_iter().for_each(|piece| whole.extend_from_slice(&piece));
+        whole.extend(self.last);
+        whole.into()
+    }
+}
+
+const PIECE_BYTES: usize = 8 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_is_the_same_however_it_is_cut() {
+        let body: Vec<u8> = (0..=250).cycle().take(5 * PIECE_BYTES + 3).collect();
+        for chunk_bytes in [1, 1000, PIECE_BYTES, 2 * PIECE_BYTES + 1, body.len()] {
+            let mut pieces = Pieces::default();
+            body.chunks(chunk_bytes).for_each(|chunk| pieces.push(Bytes::copy_from_slice(chunk)));
+            assert!(pieces.join() == body, "in chunks of {chunk_bytes}");
+        }
     }
 }

@@ -36,7 +36,7 @@ struct Arguments {
     /// the one beside this program. Else one workload.
     #[arg(value_parser = parse_selection)]
     what: Selection,
-    /// Lengthens what is counted or timed by this factor; a flood has so many connections at a time.
+    /// Lengthens what is counted or timed by this factor.
     #[arg(long, default_value_t = 1)]
     scale: u32,
     /// Runs one workload as `all` would.

@@ -41,7 +41,7 @@ impl AtScale {
         }
     }
 
-    /// In full each flood has its minute, else some seconds. The scale is its connections at a time.
+    /// In full each flood has its minute, else some seconds.
     pub(crate) async fn run(self, cell: &Cell, effort: Effort) -> anyhow::Result<Finding> {
         match self {
             Self::Logins => logins(cell).await,
@@ -163,7 +163,11 @@ async fn each_flood(cell: &Cell, effort: Effort) -> anyhow::Result<Finding> {
         let rest = at_rest(cell).await?.p99;
         let door = cell.node.clone();
         let flooding = pace::apart(async move {
-            try_join_all((0..effort.scale).map(|_| flood(&door, frames.as_deref(), span))).await
+            try_join_all(
+                (0..FLOOD_CONNECTIONS * effort.scale)
+                    .map(|_| flood(&door, frames.as_deref(), span)),
+            )
+            .await
         });
         let (connections, seen) = during(cell, flooding).await?;
         let (grown, slowed) = (seen.growth_kib, seen.p99.div_duration_f64(rest));
@@ -208,7 +212,9 @@ const DECISIONS: usize = 1_000_000;
 const WARM_UP: usize = 10_000;
 const CLIENTS: usize = 64;
 const FLOOD: Duration = Duration::from_secs(60);
-const FLOOD_SHORT: Duration = Duration::from_secs(4);
+/// At a time: enough to keep the core of who floods busy, where the node lets it.
+const FLOOD_CONNECTIONS: u32 = 8;
+const FLOOD_SHORT: Duration = Duration::from_secs(10);
 /// A `ClientHello` of one byte, in two records.
 const BROKEN_HELLO: &[u8] = b"\x16\x03\x01\x00\x02\x01\x00\x16\x03\x01\x00\x03\x00\x01\x00";
 const BODY: &[u8] = b"PUT /v1/secret/data/x HTTP/1.1\r\nHost: node\r\nContent-Length: 9999\r\n\r\n";

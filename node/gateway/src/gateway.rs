@@ -2,6 +2,7 @@
 //! of its requests goes to.
 
 use std::convert::Infallible;
+use std::io;
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
@@ -38,6 +39,15 @@ pub(crate) type AnswerBody = Either<Full<Bytes>, tonic::body::Body>;
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
     pub(crate) tls: bool,
+}
+
+/// What came of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    /// Something was asked on it.
+    Used,
+    /// Nothing was, or its peer broke the protocol.
+    Wasted,
 }
 
 /// Both doors of a node. Clones share everything.
@@ -100,7 +110,8 @@ impl Gateway {
         io: I,
         address: IpAddr,
         mut shutdown: watch::Receiver<bool>,
-    ) where
+    ) -> Ending
+    where
         I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     {
         let peer = Peer { address, tls: self.inner.tls };
@@ -140,8 +151,12 @@ impl Gateway {
                 outcome = connection.as_mut() => {
                     if let Err(error) = outcome {
                         tracing::debug!(%error, "a connection ended with an error");
+                        // Many a client just goes away once it has its answer.
+                        if !error.source().is_some_and(|cause| cause.is::<io::Error>()) {
+                            return Ending::Wasted;
+                        }
                     }
-                    return;
+                    return if asked.load(Ordering::Relaxed) { Ending::Used } else { Ending::Wasted };
                 }
                 _ = shutdown.wait_for(|stop| *stop), if !stopping => {
                     stopping = true;
@@ -150,7 +165,7 @@ impl Gateway {
                 () = &mut first_head => {
                     if !asked.load(Ordering::Relaxed) {
                         tracing::debug!("a connection sent no request in time");
-                        return;
+                        return Ending::Wasted;
                     }
                 }
             }

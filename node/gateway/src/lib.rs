@@ -35,7 +35,7 @@ mod tests;
 pub use codes::{from_wire_code, wire_code};
 pub use conclave_core::API_VERSION;
 pub use config::{GatewayConfig, JsonLimits};
-pub use gateway::Gateway;
+pub use gateway::{Ending, Gateway};
 pub use proxies::Proxies;
 pub use response_headers::ResponseHeaders;
 pub use service::{InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes};

@@ -213,7 +213,9 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
             none => {
                 ready!(Pin::new(&mut this.inner).poll_shutdown(context))?;
                 let limit = this.ports.clock.sleep(LINGER_TIME);
-                none.insert(Linger { limit, bytes_left: LINGER_BYTES_MAX })
+                let bytes_left =
+                    if this.chatter.is_some() { LINGER_FRAME_BYTES_MAX } else { LINGER_BYTES_MAX };
+                none.insert(Linger { limit, bytes_left })
             }
         };
         while linger.bytes_left > 0 && linger.limit.poll_unpin(context).is_pending() {
@@ -286,8 +288,11 @@ const SCRATCH_BYTES: usize = 8 << 10;
 /// How long a peer may go on sending after the last answer.
 const LINGER_TIME: Duration = Duration::from_secs(1);
 
-/// How much of it is read.
+/// How much of it is read: a client of HTTP/1 may look for no answer before all of its body is out.
 const LINGER_BYTES_MAX: usize = 64 << 20;
+
+/// The same of HTTP/2, whose clients read while they send.
+const LINGER_FRAME_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {

@@ -16,6 +16,7 @@ pub mod logging;
 pub mod metrics;
 pub mod node;
 pub mod peer;
+mod strikes;
 pub mod system;
 pub mod tls;
 pub mod workers;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use conclave_gateway::{Gateway, GatewayConfig};
+use conclave_gateway::{Ending, Gateway, GatewayConfig};
 use conclave_ports::Ports;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -18,6 +18,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::config::{Address, Listener};
 use crate::node::Node;
+use crate::strikes::Strikes;
 use crate::system;
 use crate::tls::PublicTls;
 
@@ -54,6 +55,7 @@ pub struct PublicListener {
     acceptor: Option<TlsAcceptor>,
     ports: Ports,
     connections: Arc<Semaphore>,
+    strikes: Strikes,
 }
 
 impl PublicListener {
@@ -87,7 +89,7 @@ impl PublicListener {
             None => None,
         };
         let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        Ok(Self { gateway, acceptor, ports, connections })
+        Ok(Self { gateway, acceptor, ports, connections, strikes: Strikes::new() })
     }
 
     /// Accepts until `stop` turns true, then waits until every connection has ended. A connection
@@ -114,7 +116,7 @@ impl PublicListener {
                     self.ports.spawn.spawn(
                         "connection",
                         Box::pin(async move {
-                            this.serve_connection(stream, peer, stop).await;
+                            this.serve_in_turn(stream, peer, stop).await;
                             drop(permit);
                         }),
                     );
@@ -127,16 +129,32 @@ impl PublicListener {
         }
     }
 
-    async fn serve_connection(
+    async fn serve_in_turn(
         &self,
         stream: TcpStream,
         peer: SocketAddr,
         stop: watch::Receiver<bool>,
     ) {
+        let clock = &self.ports.clock;
+        let Some(wait) = self.strikes.wait(peer.ip(), clock.monotonic()) else { return };
+        if !wait.is_zero() {
+            metrics::counter!("conclave_connections_delayed_total").increment(1);
+            clock.sleep(wait).await;
+        }
+        if self.serve_connection(stream, peer, stop).await == Ending::Wasted {
+            self.strikes.add(peer.ip(), clock.monotonic());
+        }
+    }
+
+    async fn serve_connection(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        stop: watch::Receiver<bool>,
+    ) -> Ending {
         let _ = stream.set_nodelay(true);
         let Some(acceptor) = &self.acceptor else {
-            self.gateway.serve_connection(TokioIo::new(stream), peer.ip(), stop).await;
-            return;
+            return self.gateway.serve_connection(TokioIo::new(stream), peer.ip(), stop).await;
         };
         let handshake = async {
             match refuse_plain(stream).await? {
@@ -146,12 +164,13 @@ impl PublicListener {
         };
         match self.ports.within(HANDSHAKE_MAX, handshake).await {
             Ok(Ok(Some(stream))) => {
-                self.gateway.serve_connection(TokioIo::new(stream), peer.ip(), stop).await;
+                return self.gateway.serve_connection(TokioIo::new(stream), peer.ip(), stop).await;
             }
             Ok(Ok(None)) => tracing::debug!(%peer, "a client spoke without TLS and was told"),
             Ok(Err(error)) => tracing::debug!(%peer, %error, "no TLS with this client"),
             Err(_) => tracing::debug!(%peer, "a client did not finish its TLS handshake in time"),
         }
+        Ending::Wasted
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::support::{Bench, body, request, status};
+use crate::Ending;
 
 #[tokio::test(start_paused = true)]
 async fn row_048_a_huge_body_is_refused_early() {
@@ -117,6 +118,16 @@ async fn row_056_a_flood_of_pings_is_answered_slowly() {
     let began = tokio::time::Instant::now();
     tokio::try_join!(write.write_all(&flood), read.read_exact(&mut answers)).unwrap();
     assert!((3..5).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn row_056_a_connection_is_wasted_by_silence_or_garbage_and_not_by_a_refusal() {
+    let bench = Bench::new();
+    let asked = request("GET /nowhere", "", "");
+    assert_eq!(bench.ending(asked.as_bytes()).await, Ending::Used);
+    for sent in ["", "\0garbage", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nmore garbage", &(asked + "\0")] {
+        assert_eq!(bench.ending(sent.as_bytes()).await, Ending::Wasted, "{sent:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -466,6 +466,15 @@ impl Bench {
         near
     }
 
+    /// What comes of a connection whose peer sends these bytes and no more.
+    pub(super) async fn ending(&self, sent: &[u8]) -> crate::Ending {
+        let (mut near, far) = tokio::io::duplex(64 << 10);
+        near.write_all(sent).await.unwrap();
+        near.shutdown().await.unwrap();
+        let address = "192.0.2.7".parse().unwrap();
+        self.gateway.serve_connection(TokioIo::new(far), address, self.shutdown.subscribe()).await
+    }
+
     /// Sends these bytes on a new connection and gives back all that is answered until the
     /// connection ends, without the `date` header.
     pub(super) async fn talk(&self, bytes: impl Into<Vec<u8>>) -> String {

@@ -111,8 +111,8 @@ impl Admission {
     }
 }
 
-/// A body so far. It takes as much memory as the budget counts: one buffer that grows would be there twice
-/// while it moves, and a short chunk that is kept holds on to all that was read with it.
+/// A body so far. Until it is joined it takes little more memory than the budget counts: one buffer that grows
+/// would be there twice while it moves, and a short chunk that is kept holds on to all that was read with it.
 #[derive(Default)]
 struct Pieces {
     /// Most bodies are one chunk, which is then used where it lies.

@@ -47,7 +47,7 @@ impl Chatter {
 
     /// Takes note of bytes for the peer, which it answers with window updates.
     pub(crate) fn sent(&mut self, bytes: usize) {
-        self.earn(FRAME_COST * u32::try_from(bytes / SENT_BYTES_PER_FRAME).unwrap_or(u32::MAX));
+        self.earn(FRAME_COST * u32::try_from(bytes).unwrap_or(u32::MAX) / SENT_BYTES_PER_FRAME);
     }
 
     fn earn(&mut self, credit: Duration) {
@@ -85,7 +85,7 @@ const CREDIT_FIRST: Duration = Duration::from_millis(800);
 const CREDIT_MAX: Duration = Duration::from_secs(2);
 /// Clients of gRPC also send a ping and window updates for an answer, and some a reset behind it.
 const FRAMES_PER_REQUEST: u32 = 8;
-const SENT_BYTES_PER_FRAME: usize = 1024;
+const SENT_BYTES_PER_FRAME: u32 = 1024;
 
 #[cfg(test)]
 mod tests {

@@ -2,6 +2,7 @@
 //! of its requests goes to.
 
 use std::convert::Infallible;
+use std::error::Error;
 use std::io;
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
@@ -151,8 +152,7 @@ impl Gateway {
                 outcome = connection.as_mut() => {
                     if let Err(error) = outcome {
                         tracing::debug!(%error, "a connection ended with an error");
-                        // Many a client just goes away once it has its answer.
-                        if !error.source().is_some_and(|cause| cause.is::<io::Error>()) {
+                        if is_breach(&*error) {
                             return Ending::Wasted;
                         }
                     }
@@ -218,6 +218,13 @@ impl Inner {
         self.headers.mark(&mut answer);
         if is_bare { without_body(answer) } else { answer }
     }
+}
+
+/// Whether a connection ended because its peer broke the protocol. Many a client just goes away once it has its
+/// answer, or idles until it is cut.
+fn is_breach(error: &(dyn Error + 'static)) -> bool {
+    let is_gone = error.source().is_some_and(|cause| cause.is::<io::Error>());
+    !is_gone && !error.downcast_ref().is_some_and(hyper::Error::is_timeout)
 }
 
 /// The answer to HEAD: what GET would say of its body, without the body. Over HTTP/1 hyper does the

@@ -56,6 +56,7 @@ pub struct PublicListener {
     ports: Ports,
     connections: Arc<Semaphore>,
     strikes: Strikes,
+    waiting: Semaphore,
 }
 
 impl PublicListener {
@@ -89,7 +90,8 @@ impl PublicListener {
             None => None,
         };
         let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        Ok(Self { gateway, acceptor, ports, connections, strikes: Strikes::new() })
+        let (strikes, waiting) = (Strikes::new(), Semaphore::new(WAITING_MAX));
+        Ok(Self { gateway, acceptor, ports, connections, strikes, waiting })
     }
 
     /// Accepts until `stop` turns true, then waits until every connection has ended. A connection
@@ -136,8 +138,10 @@ impl PublicListener {
         stop: watch::Receiver<bool>,
     ) {
         let clock = &self.ports.clock;
-        let Some(wait) = self.strikes.wait(peer.ip(), clock.monotonic()) else { return };
-        if !wait.is_zero() {
+        let wait = self.strikes.wait(peer.ip(), clock.monotonic());
+        if !wait.is_zero()
+            && let Ok(_waiting) = self.waiting.try_acquire()
+        {
             metrics::counter!("conclave_connections_delayed_total").increment(1);
             clock.sleep(wait).await;
         }
@@ -193,6 +197,8 @@ async fn refuse_plain(mut stream: TcpStream) -> std::io::Result<Option<TcpStream
 const SPOKE_WITHOUT_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
     Client sent an HTTP request to an HTTPS server.\n";
 const CONNECTIONS_MAX: usize = 16_384;
+/// For their turns. Further ones are served at once: who has hung up must not fill the places of all.
+const WAITING_MAX: usize = 512;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 

@@ -1,10 +1,9 @@
 //! Who wastes connections waits for the next.
 //!
 //! A connection that breaks the protocol is cut at once, so a flood of them is one of TLS handshakes, which
-//! nobody has to be anybody for. An address that wastes more than a hundred connections a second takes turns
-//! for its handshakes, two hundred a second. Where it stands for many callers that ends by itself as soon as
-//! half of those are put to use. The table is fixed and its hash is keyed: an attacker allocates nothing, and
-//! cannot choose whose place it shares.
+//! anybody may ask for. An address that keeps wasting connections takes turns for its handshakes. It may stand
+//! for many callers, so nobody is refused or waits for long: that would let one of them lock out the others. The
+//! table is fixed and its hash is keyed: an attacker allocates nothing, and cannot choose whose place it shares.
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
@@ -35,18 +34,15 @@ impl Strikes {
         place.forgiven_at = (place.forgiven_at.max(now) + STRIKE).min(now + STRIKE * STRIKES_MAX);
     }
 
-    /// How long a new connection waits for its handshake; none where too many wait already.
-    pub(crate) fn wait(&self, address: IpAddr, now: Duration) -> Option<Duration> {
+    /// How long a new connection waits for its handshake.
+    pub(crate) fn wait(&self, address: IpAddr, now: Duration) -> Duration {
         let mut place = self.place(address);
         if place.forgiven_at <= now + STRIKE * STRIKES_FREE {
-            return Some(Duration::ZERO);
+            return Duration::ZERO;
         }
-        let wait = place.next_turn.saturating_sub(now);
-        if wait > WAIT_MAX {
-            return None;
-        }
+        let wait = place.next_turn.saturating_sub(now).min(WAIT_MAX);
         place.next_turn = now + wait + TURN;
-        Some(wait)
+        wait
     }
 
     /// Whoever has one address of IPv6 has its whole /64.
@@ -61,12 +57,13 @@ impl Strikes {
 
 const PLACES: usize = 4096;
 /// One is forgotten in this time.
-const STRIKE: Duration = Duration::from_millis(10);
+const STRIKE: Duration = Duration::from_millis(50);
 /// Health checks and pools of connections never come to so many.
 const STRIKES_FREE: u32 = 100;
-const STRIKES_MAX: u32 = 200;
-const TURN: Duration = Duration::from_millis(5);
-const WAIT_MAX: Duration = Duration::from_secs(5);
+const STRIKES_MAX: u32 = 120;
+/// Shorter than a strike lasts, so that a flood that takes turns is not forgiven for it.
+const TURN: Duration = Duration::from_millis(25);
+const WAIT_MAX: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {
@@ -81,16 +78,17 @@ mod tests {
     }
 
     fn takes_turns(strikes: &Strikes, address: IpAddr, now: Duration) -> bool {
-        (0..2).any(|_| strikes.wait(address, now) != Some(Duration::ZERO))
+        (0..2).any(|_| !strikes.wait(address, now).is_zero())
     }
 
     #[test]
-    fn a_flood_takes_turns_in_a_bounded_queue_until_a_second_after_its_end() {
+    fn a_flood_takes_short_turns_until_a_second_after_its_end() {
         let address = IpAddr::from([192, 0, 2, 1]);
         assert!(!takes_turns(&after(STRIKES_FREE, address), address, NOW));
         let strikes = after(100_000, address);
-        let waits = std::iter::from_fn(|| strikes.wait(address, NOW));
-        assert!(waits.eq((0..=1000).map(|number| TURN * number)));
+        for number in 0..1000 {
+            assert_eq!(strikes.wait(address, NOW), (TURN * number).min(WAIT_MAX));
+        }
         assert!(!takes_turns(&strikes, address, NOW + Duration::from_secs(1)));
     }
 

@@ -7,6 +7,7 @@ use anyhow::Context;
 use conclave_mount::Engine;
 use futures::FutureExt;
 use futures::future::join_all;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -69,6 +70,7 @@ async fn serve(
     for undone in conclave_memory::harden_process() {
         tracing::warn!("{undone}");
     }
+    allow_open_files();
     let metrics = Metrics::install()?;
     let mut public = Vec::new();
     for listener in &config.listeners {
@@ -123,6 +125,14 @@ async fn serve(
         let _ = std::fs::remove_file(path);
     }
     outcome
+}
+
+/// As many as the system allows: with the usual 1,024, connections would leave none for the log's next segment.
+fn allow_open_files() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        tracing::warn!(%error, "the limit on open files was not raised");
+    }
 }
 
 /// The configured certificate, or one made for this start; none for a listener without TLS.

@@ -38,8 +38,9 @@ impl LogLevel {
     }
 
     fn filter(self) -> EnvFilter {
-        // openraft warns at every heartbeat to a dead peer; leader changes we log ourselves.
-        EnvFilter::new(format!("warn,openraft=error,conclave={}", self.name()))
+        // openraft warns at every heartbeat to a dead peer; leader changes we log ourselves. h2 warns at
+        // every connection of a flood, and would let anybody fill the disk.
+        EnvFilter::new(format!("warn,openraft=error,h2=error,conclave={}", self.name()))
     }
 }
 

@@ -25,7 +25,7 @@ const PLANTS: [&str; 9] = [
 /// A state small enough for every change. Where no control group can be made, growth is measured
 /// without one. Growth is held to the goal, 128 MiB a step. Writes may pause for longer than the
 /// goal's 100 ms: what a client sees through three nodes says what the machine does besides, and 28
-/// to 45 ms on a quiet one became 145 with a gigabyte beside compile jobs (`benches/RESULTS.md`). How
+/// to 45 ms on a quiet one became 145 with a gigabyte beside compile jobs. How
 /// long applies wait is judged by a test of the state machine.
 const BIG_STATE: [&str; 14] = [
     "big-state",

@@ -4,8 +4,8 @@ use conclave_sdk::{Error, LogicalResponse};
 use serde_json::{Map, Value, json};
 
 use crate::commands::Failure;
-use crate::duration;
 use crate::output::{self, Format, Output};
+use crate::{duration, numbers};
 
 /// An answer.
 #[derive(Clone, Default)]
@@ -27,7 +27,12 @@ pub(crate) struct Answer {
 impl Answer {
     /// The SDK's answer, parsed.
     pub(crate) fn new(response: LogicalResponse) -> Result<Self, Error> {
-        let data = response.value()?;
+        let data = match &response.data[..] {
+            [] => Value::Null,
+            text => numbers::parse(text).map_err(|error| Error::Answer {
+                message: format!("its data is no JSON, column {}", error.column()),
+            })?,
+        };
         let object = |part: Option<&[u8]>| {
             let object = part.map(serde_json::from_slice).transpose();
             object.map_err(|error| Error::Answer {

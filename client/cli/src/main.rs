@@ -11,6 +11,7 @@ mod commands;
 mod duration;
 mod environment;
 mod flags;
+mod numbers;
 mod output;
 mod style;
 mod terminal;

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use comfy_table::{Table, presets};
 use serde_json::{Map, Value};
 
+use crate::numbers::{self, Exact};
 use crate::{duration, yaml};
 
 /// How to print an answer.
@@ -59,7 +60,7 @@ impl Output {
     pub(crate) fn document(format: Format, value: &Value) -> Self {
         Self::good(match format {
             Format::Yaml => yaml::document(value),
-            Format::Raw => format!("{value}\n"),
+            Format::Raw => format!("{}\n", Exact(value)),
             Format::Table | Format::Json => pretty(value),
         })
     }
@@ -77,7 +78,7 @@ impl Output {
 
 /// JSON as people read it.
 pub(crate) fn pretty(value: &Value) -> String {
-    format!("{value:#}\n")
+    format!("{:#}\n", Exact(value))
 }
 
 /// Rows under a header and a rule, columns four spaces apart. An empty cell is `n/a`.
@@ -145,11 +146,11 @@ pub(crate) fn plain(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Null => "<nil>".to_owned(),
         Value::Array(items) => format!("[{}]", joined(items.iter().map(plain))),
-        Value::Object(object) => {
+        Value::Object(object) if numbers::digits(value).is_none() => {
             let pairs = object.iter().map(|(key, value)| format!("{key}:{}", plain(value)));
             format!("map[{}]", joined(pairs))
         }
-        other => other.to_string(),
+        other => Exact(other).to_string(),
     }
 }
 

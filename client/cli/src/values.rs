@@ -5,6 +5,7 @@ use std::io::Read;
 use serde_json::{Map, Value};
 
 use crate::commands::Failure;
+use crate::numbers;
 
 /// Reads the words behind a path. A key that comes again makes a list. `stdin` is read at most
 /// once.
@@ -68,8 +69,8 @@ fn read_file(path: &str) -> Result<String, Failure> {
 }
 
 fn object_from(text: &str, source: &str) -> Result<Map<String, Value>, Failure> {
-    match serde_json::from_str(text) {
-        Ok(Value::Object(object)) => Ok(object),
+    match numbers::parse(text.as_bytes()) {
+        Ok(Value::Object(object)) if text.trim_start().starts_with('{') => Ok(object),
         Ok(_) => Err(Failure::local(format!("{source} must hold a JSON object, {{…}}"))),
         // The position is told; the text itself may be secret.
         Err(error) => Err(Failure::local(format!(

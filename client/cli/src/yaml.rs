@@ -6,11 +6,13 @@
 
 use serde_json::{Map, Value};
 
+use crate::numbers::{self, Exact};
+
 /// The document, with a line end.
 pub(crate) fn document(value: &Value) -> String {
     let mut text = String::new();
     match value {
-        Value::Object(object) if !object.is_empty() => write_object(&mut text, object, 0),
+        Value::Object(object) if has_fields(value) => write_object(&mut text, object, 0),
         Value::Array(items) if !items.is_empty() => write_list(&mut text, items, 0),
         scalar => {
             text.push_str(&inline(scalar));
@@ -31,7 +33,7 @@ fn write_object(text: &mut String, object: &Map<String, Value>, depth: usize) {
 
 fn write_value(text: &mut String, value: &Value, depth: usize) {
     match value {
-        Value::Object(object) if !object.is_empty() => {
+        Value::Object(object) if has_fields(value) => {
             text.push('\n');
             write_object(text, object, depth + 1);
         }
@@ -54,7 +56,7 @@ fn write_list(text: &mut String, items: &[Value], depth: usize) {
         text.push('-');
         match item {
             // The first key stands behind the dash.
-            Value::Object(object) if !object.is_empty() => {
+            Value::Object(object) if has_fields(item) => {
                 let mut inner = String::new();
                 write_object(&mut inner, object, depth + 1);
                 text.push(' ');
@@ -66,12 +68,16 @@ fn write_list(text: &mut String, items: &[Value], depth: usize) {
     }
 }
 
+fn has_fields(value: &Value) -> bool {
+    value.as_object().is_some_and(|object| !object.is_empty()) && numbers::digits(value).is_none()
+}
+
 /// A value on one line.
 fn inline(value: &Value) -> String {
     match value {
         Value::String(text) => word(text),
         // Null, booleans, numbers, `{}` and `[]` are spelt as in JSON.
-        other => other.to_string(),
+        other => Exact(other).to_string(),
     }
 }
 

@@ -176,6 +176,17 @@ impl Logical {
         query: &BTreeMap<String, String>,
         body: Option<&Value>,
     ) -> Result<LogicalResponse, Error> {
+        self.call_with_text(operation, path, query, body.map(Value::to_string)).await
+    }
+
+    /// The same with a body that is JSON already, and is sent as it is: numbers keep all their digits.
+    pub async fn call_with_text(
+        &self,
+        operation: Operation,
+        path: &str,
+        query: &BTreeMap<String, String>,
+        body: Option<String>,
+    ) -> Result<LogicalResponse, Error> {
         self.send(operation, path, query, body, operation.is_read()).await
     }
 
@@ -185,14 +196,14 @@ impl Logical {
         operation: Operation,
         path: &str,
         query: &BTreeMap<String, String>,
-        body: Option<&Value>,
+        body: Option<String>,
         free: bool,
     ) -> Result<LogicalResponse, Error> {
         let message = LogicalRequest {
             operation: operation.into_wire().into(),
             path: path.to_owned(),
             namespace: self.client.namespace().to_owned(),
-            body: body.map(|body| Bytes::from(body.to_string())).unwrap_or_default(),
+            body: body.map(Bytes::from).unwrap_or_default(),
             query: query.clone().into_iter().collect(),
             request_id: None,
             read_level: self.read_level.into_wire(),

@@ -14,6 +14,7 @@ use super::needed;
 use crate::answer::Answer;
 use crate::environment::Environment;
 use crate::flags::Global;
+use crate::numbers::Exact;
 use crate::output::Format;
 use crate::style::Style;
 use crate::token;
@@ -251,7 +252,8 @@ impl Api {
         if let Some(curl) = self.curl.as_ref().filter(|_| is_meant) {
             return Err(Failure::Shown(curl.line(operation, &url, query, body)));
         }
-        let answered = self.logical.call_with_query(operation, path, query, body).await;
+        let body = body.map(|body| Exact(body).to_string());
+        let answered = self.logical.call_with_text(operation, path, query, body).await;
         answered.and_then(Answer::new).map_err(|error| {
             Failure::Api(Box::new(ApiFailure { doing: doing.to_owned(), operation, url, error }))
         })
@@ -269,18 +271,19 @@ impl Api {
 
     /// Lists what is below `path`; `None` where nothing is.
     pub(crate) async fn list(&self, path: &str) -> Result<Option<Answer>, Failure> {
-        self.names(Operation::List, path).await
+        self.names(Operation::List, path, &BTreeMap::new()).await
     }
 
-    /// The same, or with [`Operation::Scan`] what is below at any depth.
+    /// The same, or with [`Operation::Scan`] what is below at any depth; `query` may name a page.
     pub(crate) async fn names(
         &self,
         operation: Operation,
         path: &str,
+        query: &BTreeMap<String, String>,
     ) -> Result<Option<Answer>, Failure> {
         let doing = format!("listing {path}");
         let below = format!("{path}/");
-        self.found(self.call(&doing, operation, &below, &BTreeMap::new(), None).await)
+        self.found(self.call(&doing, operation, &below, query, None).await)
     }
 
     /// Writes to `path`.

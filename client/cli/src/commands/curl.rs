@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use conclave_sdk::{ClientCertificate, Operation};
 use serde_json::Value;
 
+use crate::numbers::Exact;
+
 use super::failure::method;
 
 /// What all lines of a command have in common.
@@ -60,7 +62,7 @@ impl Curl {
             line += " -H 'Content-Type: application/merge-patch+json'";
         }
         if let Some(body) = body {
-            line += &format!(" -d {}", quoted(&body.to_string()));
+            line += &format!(" -d {}", quoted(&Exact(body).to_string()));
         }
         let pairs = query.iter().map(|(key, value)| format!("{}={}", encoded(key), encoded(value)));
         let query = pairs.collect::<Vec<_>>().join("&");

@@ -1,6 +1,9 @@
-//! `conclave list`.
+//! `conclave list` and `scan`.
+
+use std::collections::BTreeMap;
 
 use clap::Args;
+use conclave_sdk::Operation;
 use serde_json::Value;
 
 use super::read::nothing_at;
@@ -15,16 +18,42 @@ pub(crate) struct List {
     /// Print only this field of the answer
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
+    #[command(flatten)]
+    page: Page,
     /// The path, as the API has it: `secret/metadata`
     #[arg(value_name = "PATH")]
     path: String,
 }
 
+/// Which of the names.
+#[derive(Debug, Args)]
+pub(crate) struct Page {
+    /// Only names behind this one: the last of the page before
+    #[arg(long, value_name = "NAME")]
+    after: Option<String>,
+    /// At most so many names
+    #[arg(long, value_name = "COUNT")]
+    limit: Option<u64>,
+}
+
+impl Page {
+    pub(crate) fn query(&self) -> BTreeMap<String, String> {
+        let after = self.after.clone().map(|after| ("after".to_owned(), after));
+        let limit = self.limit.map(|limit| ("limit".to_owned(), limit.to_string()));
+        after.into_iter().chain(limit).collect()
+    }
+}
+
 impl List {
-    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+    pub(crate) async fn run(
+        &self,
+        operation: Operation,
+        context: &Context,
+    ) -> Result<Output, Failure> {
         let format = context.format()?;
         let path = path::clean(&self.path)?;
-        let Some(answer) = context.wrapping_api().await?.list(&path).await? else {
+        let api = context.wrapping_api().await?;
+        let Some(answer) = api.names(operation, &path, &self.page.query()).await? else {
             return nothing_below(&path, format, context.style);
         };
         match &self.field {

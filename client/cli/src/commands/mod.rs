@@ -36,6 +36,7 @@ pub(crate) use context::{Api, Context};
 pub(crate) use failure::Failure;
 
 use clap::Subcommand;
+use conclave_sdk::Operation;
 
 use crate::output::Output;
 
@@ -52,6 +53,8 @@ pub(crate) enum Command {
     Delete(delete::Delete),
     /// List the names below a path; those that end in `/` have more below them
     List(list::List),
+    /// List the names below a path at any depth
+    Scan(list::List),
     /// Log in, and keep the token for the next commands
     Login(login::Login),
     /// Open a wrapped answer, which can be done once
@@ -106,7 +109,8 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Write(write) => write.run(context).await,
         Command::Patch(patch) => patch.run(context).await,
         Command::Delete(delete) => delete.run(context).await,
-        Command::List(list) => list.run(context).await,
+        Command::List(list) => list.run(Operation::List, context).await,
+        Command::Scan(scan) => scan.run(Operation::Scan, context).await,
         Command::Login(login) => login.run(context).await,
         Command::Unwrap(unwrap) => unwrap.run(context).await,
         Command::Kv(kv) => kv.run(context).await,

@@ -1,10 +1,11 @@
-//! `conclave kv list`.
+//! `conclave kv list` and `scan`.
 
 use clap::Args;
+use conclave_sdk::Operation;
 
 use super::place::Place;
 use super::{Context, Failure};
-use crate::commands::list::{nothing_below, show};
+use crate::commands::list::{Page, nothing_below, show};
 use crate::output::Output;
 
 /// List the names below a path.
@@ -12,14 +13,20 @@ use crate::output::Output;
 pub(crate) struct List {
     #[command(flatten)]
     place: Place,
+    #[command(flatten)]
+    page: Page,
 }
 
 impl List {
-    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+    pub(crate) async fn run(
+        &self,
+        operation: Operation,
+        context: &Context,
+    ) -> Result<Output, Failure> {
         let format = context.format()?;
         let api = context.api().await?;
         let path = self.place.directory(&api).await?.path("metadata");
-        match api.list(&path).await? {
+        match api.names(operation, &path, &self.page.query()).await? {
             Some(answer) => show(&answer, format, &path),
             None => nothing_below(&path, format, context.style),
         }

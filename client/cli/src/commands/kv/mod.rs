@@ -14,6 +14,7 @@ mod transfer;
 mod versions;
 
 use clap::Subcommand;
+use conclave_sdk::Operation;
 
 use super::{Context, Failure};
 use crate::output::Output;
@@ -29,6 +30,8 @@ pub(crate) enum Kv {
     Patch(patch::Patch),
     /// List the names below a path; those that end in `/` have more below them
     List(list::List),
+    /// List the names below a path at any depth
+    Scan(list::List),
     /// Delete versions of a secret, the newest by default; they can be brought back
     Delete(delete::Delete),
     /// Bring deleted versions of a secret back
@@ -54,7 +57,8 @@ impl Kv {
             Self::Put(put) => put.run(context).await,
             Self::Get(get) => get.run(context).await,
             Self::Patch(patch) => patch.run(context).await,
-            Self::List(list) => list.run(context).await,
+            Self::List(list) => list.run(Operation::List, context).await,
+            Self::Scan(scan) => scan.run(Operation::Scan, context).await,
             Self::Delete(delete) => delete.run(context).await,
             Self::Undelete(undelete) => undelete.run(context).await,
             Self::Destroy(destroy) => destroy.run(context).await,

@@ -24,12 +24,15 @@ pub(crate) struct Patch {
     /// How: by one call, or by reading and writing, which needs no right to patch
     #[arg(long, value_enum, default_value = "patch", value_name = "METHOD")]
     method: Method,
+    /// A field to take away; may be given again
+    #[arg(long, value_name = "KEY")]
+    remove_data: Vec<String>,
     /// Print only this field of what was written: `version`
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
     /// key=value, key=@file, key=- (standard input), @file.json or - (JSON on standard input). A
     /// field that is null in JSON is taken away
-    #[arg(value_name = "DATA", required = true)]
+    #[arg(value_name = "DATA", required_unless_present = "remove_data")]
     data: Vec<String>,
 }
 
@@ -50,7 +53,8 @@ impl Patch {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         self.place.check_name()?;
-        let data = values::parse(&self.data, std::io::stdin())?;
+        let mut data = values::parse(&self.data, std::io::stdin())?;
+        data.extend(self.remove_data.iter().map(|key| (key.clone(), Value::Null)));
         let api = context.api().await?;
         let target = self.place.secret(&api).await?;
         let path = target.versioned("data")?;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use conclave_sdk::Operation;
 use serde_json::Value;
@@ -27,7 +29,7 @@ impl List {
         context: &Context,
     ) -> Result<Output, Failure> {
         let format = context.format()?;
-        match context.api().await?.names(operation, TABLE).await? {
+        match context.api().await?.names(operation, TABLE, &BTreeMap::new()).await? {
             Some(answer) if context.is_detailed(self.detailed) => Ok(detailed(&answer, format)),
             Some(answer) => list::show(&answer, format, TABLE),
             None if format.is_table() || context.style == Style::Conclave => {

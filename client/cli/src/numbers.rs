@@ -1,0 +1,98 @@
+//! JSON whose numbers stay as they were written.
+//!
+//! A [`Value`] rounds `12345678901234567890123` and shortens `1.10`, and a secret must not change on its way. The
+//! feature of `serde_json` that keeps them would be on in the node too, wherever both are built together. So such a
+//! number stands in a value as an object of one reserved key, from [`parse`] to [`Exact`].
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::de::Error as _;
+use serde::ser::{Serialize, Serializer};
+use serde_json::value::RawValue;
+use serde_json::{Error, Value, json};
+
+/// Reads a JSON text.
+pub(crate) fn parse(text: &[u8]) -> Result<Value, Error> {
+    value_of(serde_json::from_slice(text)?, DEPTH_MAX)
+}
+
+fn value_of(raw: &RawValue, depth_left: usize) -> Result<Value, Error> {
+    let depth_left = depth_left.checked_sub(1).ok_or_else(|| Error::custom("it is too deep"))?;
+    let text = raw.get();
+    match text.as_bytes() {
+        [b'{', ..] => serde_json::from_str::<BTreeMap<String, &RawValue>>(text)?
+            .into_iter()
+            .map(|(key, value)| Ok((key, value_of(value, depth_left)?)))
+            .collect(),
+        [b'[', ..] => serde_json::from_str::<Vec<&RawValue>>(text)?
+            .into_iter()
+            .map(|item| value_of(item, depth_left))
+            .collect(),
+        [b'-' | b'0'..=b'9', ..] => {
+            let number =
+                text.parse::<Value>().ok().filter(|number| Exact(number).to_string() == text);
+            Ok(number.unwrap_or_else(|| json!({ KEY: text })))
+        }
+        _ => text.parse(),
+    }
+}
+
+/// The digits of a number that [`parse`] has kept.
+pub(crate) fn digits(value: &Value) -> Option<&str> {
+    value.get(KEY)?.as_str()
+}
+
+/// A value as JSON, with those numbers in their places; `{:#}` is for people.
+pub(crate) struct Exact<'a>(pub(crate) &'a Value);
+
+impl Serialize for Exact<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if let Some(Ok(number)) = digits(self.0).map(serde_json::from_str::<&RawValue>) {
+            return number.serialize(serializer);
+        }
+        match self.0 {
+            Value::Object(object) => {
+                serializer.collect_map(object.iter().map(|(key, value)| (key, Exact(value))))
+            }
+            Value::Array(items) => serializer.collect_seq(items.iter().map(Exact)),
+            scalar => scalar.serialize(serializer),
+        }
+    }
+}
+
+impl fmt::Display for Exact<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let write =
+            if f.alternate() { serde_json::to_string_pretty } else { serde_json::to_string };
+        f.write_str(&write(self).map_err(|_| fmt::Error)?)
+    }
+}
+
+const KEY: &str = "\0conclave number";
+/// As `serde_json` has it.
+const DEPTH_MAX: usize = 128;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{output, yaml};
+
+    #[test]
+    fn numbers_leave_as_they_came() {
+        let text = r#"{"a":[1.10,-0,1e999],"b":12345678901234567890123,"c":7,"d":"1.10"}"#;
+        let value = parse(text.as_bytes()).expect("it is JSON");
+        assert_eq!((Exact(&value).to_string().as_str(), &value["c"]), (text, &json!(7)));
+        assert_eq!(
+            output::plain(&value),
+            "map[a:[1.10 -0 1e999] b:12345678901234567890123 c:7 d:1.10]"
+        );
+        let yaml = "a:\n- 1.10\n- -0\n- 1e999\nb: 12345678901234567890123\nc: 7\nd: \"1.10\"\n";
+        assert_eq!(yaml::document(&value), yaml);
+    }
+
+    #[test]
+    fn what_is_too_deep_is_refused() {
+        assert!(parse(["[".repeat(10_000), "]".repeat(10_000)].concat().as_bytes()).is_err());
+    }
+}

@@ -61,11 +61,15 @@ pub trait AuditPlaces: Send + Sync + 'static {
     /// has of it.
     fn device(&self, wanted: &WantedDevice, known: Option<Head>) -> Arc<Device>;
 
-    /// Whether this node may open such a device and can.
+    /// Whether this node may open such a device beside the `others`, and can.
     ///
     /// # Errors
     /// `InvalidRequest`, with what to change.
-    fn probe<'a>(&'a self, wanted: &'a WantedDevice) -> BoxFuture<'a, Result<(), Error>>;
+    fn probe<'a>(
+        &'a self,
+        wanted: &'a WantedDevice,
+        others: &'a [WantedDevice],
+    ) -> BoxFuture<'a, Result<(), Error>>;
 
     /// Ends the devices whose ids are not among these.
     fn retain(&self, ids: &[[u8; 16]]);
@@ -88,7 +92,11 @@ impl AuditPlaces for NoAuditPlaces {
         unreachable!("no device was ever enabled: `probe` refuses each")
     }
 
-    fn probe<'a>(&'a self, _: &'a WantedDevice) -> BoxFuture<'a, Result<(), Error>> {
+    fn probe<'a>(
+        &'a self,
+        _: &'a WantedDevice,
+        _: &'a [WantedDevice],
+    ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async {
             Err(Error::invalid("this node has no place for audit logs; ask another"))
         })

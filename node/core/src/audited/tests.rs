@@ -53,7 +53,11 @@ impl AuditPlaces for Places {
         self.sinks.lock().unwrap().entry(wanted.id).or_insert_with(begin).1.clone()
     }
 
-    fn probe<'a>(&'a self, wanted: &'a WantedDevice) -> BoxFuture<'a, Result<(), Error>> {
+    fn probe<'a>(
+        &'a self,
+        wanted: &'a WantedDevice,
+        _: &'a [WantedDevice],
+    ) -> BoxFuture<'a, Result<(), Error>> {
         let good = wanted.kind == "file";
         Box::pin(async move {
             if good { Ok(()) } else { Err(Error::invalid("only files; choose `file`")) }

@@ -17,12 +17,18 @@ use crate::{Error, Response};
 
 /// The devices of the node that is asked: its own configuration's and the cluster's.
 pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let devices = devices(ask)?;
+    let devices = devices.iter().map(|device| (device.path.as_str(), View::of(device)));
+    Response::json(&devices.collect::<BTreeMap<_, _>>())
+}
+
+/// Those of this node's configuration, and those of the cluster.
+fn devices(ask: &mut Ask<'_>) -> Result<Vec<WantedDevice>, Error> {
     let mut devices = ask.core.audits.places.configured();
     for record in &read_table(ask.tx)?.devices {
         devices.push(record.wanted()?);
     }
-    let devices = devices.iter().map(|device| (device.path.as_str(), View::of(device)));
-    Response::json(&devices.collect::<BTreeMap<_, _>>())
+    Ok(devices)
 }
 
 pub(super) fn enable<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
@@ -30,15 +36,11 @@ pub(super) fn enable<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response,
         let record = new_device(ask)?;
         record.check_sizes()?;
         let mut table = read_table(ask.tx)?;
-        let configured = ask.core.audits.places.configured();
-        let others = table.devices.iter().map(|device| &device.path);
-        if others
-            .chain(configured.iter().map(|device| &device.path))
-            .any(|path| *path == record.path)
-        {
+        let others = devices(ask)?;
+        if others.iter().any(|device| device.path == record.path) {
             return Err(Error::invalid("path already in use; disable the device there first"));
         }
-        ask.core.audits.places.probe(&record.wanted()?).await?;
+        ask.core.audits.places.probe(&record.wanted()?, &others).await?;
         table.devices.push(record);
         write_table(ask.tx, &table)?;
         Ok(Response::empty())

@@ -47,6 +47,8 @@ pub enum Target {
         /// Permission bits; 0 leaves those of a file that exists.
         mode: u32,
     },
+    /// Writes to the process's standard output, where containers keep their logs.
+    Stdout,
     /// Sends datagrams to the system log.
     Syslog {
         /// Its socket.
@@ -115,6 +117,16 @@ impl DeviceConfig {
             ));
         }
         Ok(Self { device, target })
+    }
+
+    /// Whether both append to one file: neither chain could be verified there.
+    #[must_use]
+    pub fn shares_file_with(&self, other: &Self) -> bool {
+        let file = |config: &Self| match &config.target {
+            Target::File { path, .. } => Some(path.canonicalize().unwrap_or_else(|_| path.clone())),
+            _ => None,
+        };
+        file(self).is_some_and(|own| Some(own) == file(other))
     }
 
     /// Whether this device may be enabled by an API, whose caller is not the node's operator: only
@@ -202,6 +214,16 @@ fn read_file(options: &mut Options, base: &Path) -> Result<Target, DeviceConfigE
     let path = options.take("file_path").or_else(|| options.take("path"));
     let path = path.filter(|path| !path.is_empty());
     let path = path.ok_or_else(|| wrong("file_path", "set it to the path of the log's file"))?;
+    match path.as_str() {
+        "stdout" => return Ok(Target::Stdout),
+        "discard" => {
+            return Err(wrong(
+                "file_path",
+                "a log that keeps nothing is none; leave the device out",
+            ));
+        }
+        _ => {}
+    }
     let mode = match options.take("mode") {
         None => 0o600,
         Some(text) => u32::from_str_radix(&text, 8)

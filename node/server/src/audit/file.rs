@@ -1,7 +1,8 @@
 //! A log in a file: appended to, read back where it ends, opened anew for rotation.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, IoSlice, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, IoSlice, Read as _, Seek as _, SeekFrom};
+use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -37,9 +38,7 @@ impl FileSink {
 
 impl Sink for FileSink {
     fn append(&mut self, lines: Vec<Bytes>) -> BoxFuture<'_, Result<(), AppendError>> {
-        let (written, failed) = write(&self.file, &lines);
-        let outcome = failed.map_or(Ok(()), |error| Err(stopped_at(&lines, written, error)));
-        futures::future::ready(outcome).boxed()
+        futures::future::ready(append_to(&self.file, &lines)).boxed()
     }
 
     fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>> {
@@ -98,15 +97,21 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     fs::File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
+/// Hands the lines to the kernel, through no buffer.
+pub(super) fn append_to(file: impl AsFd, lines: &[Bytes]) -> Result<(), AppendError> {
+    let (written, failed) = write(file, lines);
+    failed.map_or(Ok(()), |error| Err(stopped_at(lines, written, error)))
+}
+
 /// How much was written before it failed.
-fn write(mut file: &File, lines: &[Bytes]) -> (usize, Option<SinkError>) {
+fn write(file: impl AsFd, lines: &[Bytes]) -> (usize, Option<SinkError>) {
     let mut slices: Vec<_> = lines.iter().map(|line| IoSlice::new(line)).collect();
     let mut rest = slices.as_mut_slice();
     // What is empty is no write that took nothing.
     IoSlice::advance_slices(&mut rest, 0);
     let mut written = 0;
     while !rest.is_empty() {
-        match file.write_vectored(rest) {
+        match rustix::io::writev(&file, rest).map_err(io::Error::from) {
             Ok(0) => return (written, Some(io::Error::from(io::ErrorKind::WriteZero).into())),
             Ok(count) => {
                 written += count;

@@ -1,4 +1,4 @@
-//! Where audit records really go: files, the system log, sockets.
+//! Where audit records really go: files, standard output, the system log, sockets.
 //!
 //! Owns the configuration of audit devices and their sinks. Invariant: a device writes only where
 //! this node's own configuration says; what an API names passes [`DeviceConfig::check_from_api`]
@@ -10,6 +10,7 @@ mod places;
 mod file;
 mod later;
 mod socket;
+mod stdout;
 mod syslog;
 
 #[cfg(test)]
@@ -26,6 +27,7 @@ pub use places::AuditDevices;
 
 use later::{LaterFile, Place};
 use socket::SocketSink;
+use stdout::StdoutSink;
 use syslog::SyslogSink;
 
 /// Starts the writer of a device, which opens the place, and again where it fails. `known` is the
@@ -37,6 +39,7 @@ fn start_device(place: Place, known: Option<Head>, ports: &Ports) -> Arc<Device>
             let sink = Box::new(LaterFile::new(Ok(place)));
             return Device::start_unopened(options, sink, known, ports);
         }
+        Target::Stdout => Box::new(StdoutSink),
         Target::Syslog { socket, facility, tag } => {
             Box::new(SyslogSink::new(socket.clone(), *facility, tag, ports.clock.clone()))
         }

@@ -115,7 +115,11 @@ impl AuditPlaces for AuditDevices {
         running.entry(wanted.id).or_insert_with(begin).clone()
     }
 
-    fn probe<'a>(&'a self, wanted: &'a WantedDevice) -> BoxFuture<'a, Result<(), Error>> {
+    fn probe<'a>(
+        &'a self,
+        wanted: &'a WantedDevice,
+        others: &'a [WantedDevice],
+    ) -> BoxFuture<'a, Result<(), Error>> {
         let refused = |error: &dyn std::error::Error| Error::invalid(error.to_string());
         async move {
             let place = self.place(wanted).map_err(|error| refused(&error))?;
@@ -123,6 +127,12 @@ impl AuditPlaces for AuditDevices {
                 .config
                 .check_from_api(self.config.api_directory.as_deref())
                 .map_err(|error| refused(&error))?;
+            let mut others = others.iter().filter_map(|other| self.place(other).ok());
+            if others.any(|other| other.config.shares_file_with(&place.config)) {
+                return Err(Error::invalid(
+                    "another audit device writes this file; name one of its own",
+                ));
+            }
             let opened = self.ports.within(DEVICE_WAIT_MAX, place.open()).await;
             match opened {
                 Ok(Ok(_)) => Ok(()),

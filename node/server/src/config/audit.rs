@@ -36,6 +36,9 @@ pub(super) fn read(
             if devices.iter().any(|other| other.device.path == device.device.path) {
                 return Err(root.wrong("audit", "devices with different names"));
             }
+            if devices.iter().any(|other| other.shares_file_with(&device)) {
+                return Err(root.wrong("audit", "devices with a file each"));
+            }
             devices.push(device);
         }
     }

@@ -85,6 +85,9 @@ async fn row_075_an_api_enables_a_device_only_where_the_configuration_allows() -
         ensure!(enable(&client, &outside).await.is_err(), "{}", outside.display());
     }
     enable(&client, &inside).await?;
+    let twin = json!({"type": "file", "options": {"file_path": base.join("logs/./audit.log")}});
+    let twin = call(&client, Operation::Write, "sys/audit/twin", Some(&twin)).await;
+    ensure!(twin.is_err(), "two chains would stand in one file");
     call(&client, Operation::Read, "sys/mounts", None).await?;
     ensure!(std::fs::read_to_string(&inside)?.contains("sys/mounts"));
     call(&client, Operation::Delete, "sys/audit/api", None).await?;
@@ -93,6 +96,34 @@ async fn row_075_an_api_enables_a_device_only_where_the_configuration_allows() -
     call(&client, Operation::Read, "sys/mounts", None).await?;
     ensure!(std::fs::metadata(&inside)?.len() == length, "it was disabled");
     ensure!(verify(&[&inside])?.0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_on_standard_output_is_a_whole_chain() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let base = directory.path();
+    let extra = json!({"audit": {"file": {"options": {"file_path": "stdout"}}}});
+    let (node, token) = Node::found_with(base, &json!({})).await?;
+    drop(node);
+    let node = Node::start_by(base, &extra, |config| {
+        let mut shell = Command::new("sh");
+        shell.args([
+            "-c",
+            r#"exec "$0" server --config "$1" > output"#,
+            env!("CARGO_BIN_EXE_conclaved"),
+        ]);
+        shell.arg(config).current_dir(base);
+        shell
+    })?;
+    call(&node.client(&token).await?, Operation::Read, "sys/mounts", None).await?;
+    drop(node);
+    let output = base.join("output");
+    ensure!(
+        std::fs::read_to_string(&output)?.contains("sys/mounts") && !base.join("stdout").exists()
+    );
+    let (whole, report) = verify(&[&output])?;
+    ensure!(whole, "{report}");
     Ok(())
 }
 

@@ -17,8 +17,6 @@ mod dispatch;
 mod settle;
 mod stream;
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use conclave_barrier::Transaction;
 use conclave_mount::Computed;
 use conclave_ports::Elapsed;
@@ -65,9 +63,8 @@ impl Core {
         if help::is_asked(request) {
             return Box::pin(self.help(request, &path)).await;
         }
-        let (unique, is_counted) = (self.ports.random(), AtomicBool::new(false));
-        let computed = &Computed::default();
-        let run = Run { request, path: &path, unique, computed, is_counted, progress, trail };
+        let (unique, computed) = (self.ports.random(), &Computed::default());
+        let run = Run { request, path: &path, unique, computed, progress, trail };
         // What is done outside takes its time, and nobody waits for that to write to the path.
         let Done { answer, lent } = self.carry_out(&run).await?;
         if let Some(lent) = lent {
@@ -106,7 +103,7 @@ impl Core {
         turn: &mut Option<Turn<'a>>,
         start: Start,
     ) -> Result<Option<Done>, Error> {
-        let &Run { request, path, unique, computed, progress, trail, .. } = run;
+        let &Run { request, path, unique, computed, progress, trail } = run;
         let mut tx = self.barrier.transaction(self.barrier.ledger().view());
         let now_ms = call::now_ms(start.point(), &tx);
         let decided = self.decide(request, path, now_ms, &mut tx);
@@ -114,9 +111,6 @@ impl Core {
             return Ok(None);
         }
         let (place, target, permit) = decided?;
-        if !run.is_counted.swap(true, Ordering::Relaxed) {
-            self.check_quota_of_caller(request, &place, &permit, &tx)?;
-        }
         let queues = target.access(request.operation) == Access::Write && !target.is_apart();
         if queues && turn.is_none() {
             let taken = self.turns.wait(path).await?;
@@ -173,8 +167,6 @@ struct Run<'a> {
     unique: [u8; 16],
     /// So that who loses a race need not compute for long again.
     computed: &'a Computed,
-    /// Whether it was counted under a quota of its caller's.
-    is_counted: AtomicBool,
     progress: &'a Progress,
     trail: &'a Trail<'a>,
 }

@@ -4,8 +4,9 @@
 //! Owned here are the stored quotas and which of them a request falls under; `quotas/pace.rs` owns
 //! the counts. What is kept:
 //!
-//! - The doors ask before they read a body, let alone parse it, with path and address alone. Who asks is
-//!   known only when the token is: what counts identities is asked then, where the request is served.
+//! - The doors ask before they read a body, let alone parse it, with path, address and token alone. The token
+//!   is looked at only where identities are counted, and as this node has it: that decides whose count it is, and
+//!   allows nothing.
 //! - Counts are this node's own. A request that is handed to the leader was counted where it
 //!   arrived, and is not counted again.
 //! - Memory is fixed: no caller allocates anything by asking.
@@ -21,14 +22,11 @@ use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use conclave_barrier::Transaction;
-use conclave_barrier::ledger::LedgerView;
 use prost::Message;
 
-use crate::authority::Permit;
 use crate::canonical::fold_name;
 use crate::mounts::Target;
-use crate::namespaces::Place;
-use crate::{Core, Error, ErrorCode, Operation, Request, call, errors, leases, rows};
+use crate::{Core, Error, Operation, Token, call, errors, leases, rows};
 use pace::{Pacer, Who};
 use rules::Rules;
 
@@ -169,51 +167,24 @@ pub(crate) struct Quotas {
 }
 
 impl Core {
-    /// Counts a request that has arrived at this node, from its path (from the root namespace on) and
-    /// address alone. None where no quota is about it. Never waits, for nothing but memory.
-    pub fn within_quota(&self, path: &str, client: Option<IpAddr>) -> Option<Standing> {
-        let ledger = self.barrier.ledger();
-        let rules = self.known_rules(ledger.core_revision(), || ledger.view());
-        self.charge(&rules, path, false, Who::Address(client))
-    }
-
-    /// Counts a request whose caller is known, where a quota for identities is about it.
-    ///
-    /// # Errors
-    /// `Busy` where it comes too soon.
-    pub(crate) fn check_quota_of_caller(
+    /// Counts a request that has arrived at this node; its path is that from the root namespace on. None where no
+    /// quota is about it. Waits for no other node.
+    pub fn within_quota(
         &self,
-        request: &Request,
-        place: &Place<'_>,
-        permit: &Permit,
-        tx: &Transaction,
-    ) -> Result<(), Error> {
-        let rules = self.known_rules(tx.view().core_revision(), || tx.view().clone());
-        if !rules.count_entities() {
-            return Ok(());
-        }
-        let who = match permit.holder() {
-            Some(holder) => Who::Entity(holder.id()),
-            None => Who::Address(request.client),
-        };
-        let path = place.path.as_str();
-        match self.charge(&rules, &place.whole(path), true, who) {
-            Some(Standing { allowed: false, .. }) => Err(Error::new(
-                ErrorCode::Busy,
-                format!("request path {path:?}: rate limit quota exceeded"),
-            )),
-            _ => Ok(()),
-        }
-    }
-
-    /// Counts a request under the quota that it falls under, if that counts such callers.
-    fn charge(&self, rules: &Rules, path: &str, by_entity: bool, who: Who<'_>) -> Option<Standing> {
+        path: &str,
+        client: Option<IpAddr>,
+        token: &dyn Fn() -> Option<Token>,
+    ) -> Option<Standing> {
+        let rules = self.known_rules();
         if rules.is_empty() {
             return None;
         }
         let path = path.trim_end_matches('/');
         let role = if rules.have_roles() { self.login_name(path) } else { None };
-        let rule = rules.find(path, role.as_deref()).filter(|rule| rule.by_entity == by_entity)?;
+        let rule = rules.find(path, role.as_deref())?;
+        let holder =
+            rule.by_entity.then(token).flatten().and_then(|token| self.holder_id(&token, client));
+        let who = holder.as_deref().map_or(Who::Address(client), Who::Entity);
         let now = self.ports.clock.monotonic();
         let pacing = self.quotas.pacer.charge(rule.id, &rule.pace, who, now, &self.ports);
         if !pacing.allowed {
@@ -222,15 +193,24 @@ impl Core {
         Some(Standing { shown: rules.shows_headers, ..pacing })
     }
 
-    /// The rules at this revision of the core's rows or a newer one; `view` opens a view of them, where
-    /// they were not looked at there yet. What cannot be read leaves those that were known.
-    fn known_rules(&self, changed: u64, view: impl FnOnce() -> Arc<dyn LedgerView>) -> Arc<Rules> {
+    /// Who holds a token, as far as this node has heard; none where it is no good, or stands for nobody.
+    fn holder_id(&self, token: &Token, client: Option<IpAddr>) -> Option<String> {
+        let mut tx = self.barrier.transaction(self.barrier.ledger().view());
+        let now_ms = tx.view().stamped_ms();
+        let caller =
+            self.tokens.authenticate(&self.barrier, &mut tx, token, now_ms, client).ok()?;
+        Some(caller.record.entity_id.clone()).filter(|id| !id.is_empty())
+    }
+
+    /// The newest rules that this node has. What cannot be read leaves those that were known.
+    fn known_rules(&self) -> Arc<Rules> {
+        let ledger = self.barrier.ledger();
         let held = &self.quotas.rules;
         let (looked, known) = held.read().unwrap_or_else(PoisonError::into_inner).clone();
-        if changed <= looked {
+        if ledger.core_revision() <= looked {
             return known;
         }
-        let mut tx = self.barrier.transaction(view());
+        let mut tx = self.barrier.transaction(ledger.view());
         let changed = tx.view().core_revision();
         let row = match tx.get(&rows::quotas()) {
             Ok(row) => row,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-use conclave_core::Standing;
+use conclave_core::{Standing, Token};
 use conclave_proto::ErrorCode;
 use http::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 
@@ -19,13 +19,14 @@ pub(crate) fn check(
     namespace: &str,
     path: &str,
     client: Option<IpAddr>,
+    token: &dyn Fn() -> Option<Token>,
     standing: &mut Option<Standing>,
 ) -> Result<(), Refusal> {
     let whole = match namespace.trim_matches('/') {
         "" | "root" => Cow::Borrowed(path),
         namespace => Cow::Owned([namespace, "/", path].concat()),
     };
-    *standing = service.within_quota(&whole, client);
+    *standing = service.within_quota(&whole, client, token);
     if standing.is_none_or(|standing| standing.allowed) {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use conclave_core::{Error, Request, Response, Standing};
+use conclave_core::{Error, Request, Response, Standing, Token};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use zeroize::Zeroizing;
@@ -103,8 +103,13 @@ pub trait Service: Send + Sync + 'static {
 
     /// Counts a request that arrived here, before anything of it but its head was read, and tells
     /// where its caller stands; none where no rate quota is about it. The path is that from the root
-    /// namespace on. Must not wait.
-    fn within_quota(&self, path: &str, client: Option<IpAddr>) -> Option<Standing>;
+    /// namespace on; `token` is asked where identities are counted. Must not wait.
+    fn within_quota(
+        &self,
+        path: &str,
+        client: Option<IpAddr>,
+        token: &dyn Fn() -> Option<Token>,
+    ) -> Option<Standing>;
 
     /// How many bytes at the beginning of `path` name namespaces below `named`.
     fn namespace_bytes(&self, named: &str, path: &str) -> usize;

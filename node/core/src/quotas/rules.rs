@@ -91,11 +91,6 @@ impl Rules {
         self.rules.is_empty()
     }
 
-    /// Whether any rule counts identities.
-    pub(super) fn count_entities(&self) -> bool {
-        self.rules.iter().any(|rule| rule.by_entity)
-    }
-
     /// Whether any rule is about the names of logins.
     pub(super) fn have_roles(&self) -> bool {
         self.rules.iter().any(|rule| rule.role.is_some())

@@ -3,7 +3,6 @@ use std::time::Duration;
 use super::*;
 use serde_json::json;
 
-use crate::Token;
 use crate::testing::Bench;
 use pace::Pace;
 
@@ -141,7 +140,7 @@ fn a_million_addresses_take_no_more_room() {
 fn quotas_are_read_once_for_each_change() {
     let bench = Bench::new();
     let client = Some("10.0.0.1".parse().unwrap());
-    let ask = |path: &str| bench.core.within_quota(path, client);
+    let ask = |path: &str| bench.core.within_quota(path, client, &|| None);
     assert_eq!(ask("secret/data/a"), None);
     let body = serde_json::json!({"path": "secret/", "rate": 1, "interval": "1m"});
     bench.write("sys/quotas/rate-limit/q", &body).unwrap();
@@ -187,19 +186,16 @@ fn an_identity_is_counted_wherever_it_asks_from() {
         auth["client_token"].as_str().unwrap().to_owned()
     };
     let ask = |token: &str, address: &str| {
-        let mut request = bench.request(Operation::Read, "secret/data/a", b"");
-        request.token = Some(Token::new(token.to_owned()));
-        request.client = Some(address.parse().unwrap());
-        bench.send(&request).map(drop).map_err(|error| error.code)
+        let token = || Some(Token::new(token.to_owned()));
+        bench.core.within_quota("secret/data/a", address.parse().ok(), &token).unwrap().allowed
     };
-    let (anna, busy) = (token_of("anna"), Err(ErrorCode::Busy));
-    assert_eq!(ask(&anna, "10.0.0.1"), Ok(()));
-    assert_eq!(ask(&anna, "10.0.0.2"), busy);
-    assert_eq!(ask(&token_of("anna"), "10.0.0.3"), busy, "by another token");
-    assert_eq!(ask(&token_of("bob"), "10.0.0.1"), Ok(()));
-    // Nobody holds the root token: the address counts.
-    assert_eq!(ask(&bench.root_token, "10.0.0.1"), Ok(()));
-    assert_eq!(ask(&bench.root_token, "10.0.0.1"), busy);
-    assert_eq!(ask(&bench.root_token, "10.0.0.2"), Ok(()));
-    assert_eq!(bench.core.within_quota("secret/data/a", None), None, "no door can tell");
+    let anna = token_of("anna");
+    assert!(ask(&anna, "10.0.0.1"));
+    assert!(!ask(&anna, "10.0.0.2"));
+    assert!(!ask(&token_of("anna"), "10.0.0.3"), "by another token");
+    assert!(ask(&token_of("bob"), "10.0.0.1"));
+    // Nobody holds the root token, nor one that is none: the address counts.
+    assert!(ask(&bench.root_token, "10.0.0.1"));
+    assert!(!ask(&bench.root_token, "10.0.0.1") && !ask("hvs.guess", "10.0.0.1"));
+    assert!(ask("hvs.guess", "10.0.0.2") && !ask("hvs.other", "10.0.0.2"));
 }

@@ -334,7 +334,9 @@ fn a_quota_is_about_one_name() {
     let quota = json!({"rate": 1, "interval": "1m", "path": "auth/door", "role": "bob"});
     house.write("sys/quotas/rate-limit/q", &quota).unwrap();
     let client = Some("10.0.0.1".parse().unwrap());
-    let ask = |path: &str| house.core.within_quota(path, client).map(|standing| standing.allowed);
+    let ask = |path: &str| {
+        house.core.within_quota(path, client, &|| None).map(|standing| standing.allowed)
+    };
     assert_eq!(ask("auth/door/login/bob"), Some(true));
     assert_eq!(ask("auth/door/login/BOB"), Some(false));
     assert_eq!(ask("auth/door/login/anna"), None);

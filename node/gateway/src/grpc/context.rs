@@ -125,7 +125,9 @@ impl Handlers {
     ) -> Result<(core::Request, Arc<Permit>), Refusal> {
         let mut standing = None;
         let (service, namespace) = (&*self.caller.service, &context.namespace);
-        let paced = pace::check(service, namespace, &ask.path, context.client, &mut standing);
+        let token = || context.token.as_ref().map(|token| Token::new(token.expose().to_owned()));
+        let paced =
+            pace::check(service, namespace, &ask.path, context.client, &token, &mut standing);
         if let Some(standing) = standing {
             // One call is one request, so nothing stands here yet.
             let _ = context.standing.set(standing);

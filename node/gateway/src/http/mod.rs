@@ -125,7 +125,8 @@ impl HttpDoor {
         if !DIRECT_ROUTES.contains(&path) || path == "sys/metrics" {
             let namespace = head::namespace(request.headers())?;
             let (service, client) = (&*self.caller.service, Some(peer.address));
-            pace::check(service, namespace, path, client, standing)?;
+            let token = || head::token(request.headers()).ok().flatten();
+            pace::check(service, namespace, path, client, &token, standing)?;
         }
         if let Some(answer) = origin.admit(&*self.caller.service, &request)? {
             return Ok(answer.map(whole));

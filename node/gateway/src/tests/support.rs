@@ -269,7 +269,12 @@ impl Service for Fake {
     }
 
     /// Below `paced/` and `echo/paced/` a second request is one too many.
-    fn within_quota(&self, path: &str, _: Option<IpAddr>) -> Option<Standing> {
+    fn within_quota(
+        &self,
+        path: &str,
+        _: Option<IpAddr>,
+        _: &dyn Fn() -> Option<conclave_core::Token>,
+    ) -> Option<Standing> {
         let rest = path.strip_prefix("echo/").unwrap_or(path).strip_prefix("paced/")?;
         let allowed = self.paced.fetch_add(1, Ordering::SeqCst) == 0;
         let (remaining, retry_after_s) = (0, if allowed { 0 } else { 7 });

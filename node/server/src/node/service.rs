@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use conclave_core::{Access, Error, Request, Response, Standing};
+use conclave_core::{Access, Error, Request, Response, Standing, Token};
 use conclave_gateway::{
     InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
 };
@@ -28,9 +28,14 @@ impl Service for Node {
     }
 
     /// A node without keys knows no quota, and serves nothing that one could be about.
-    fn within_quota(&self, path: &str, client: Option<IpAddr>) -> Option<Standing> {
+    fn within_quota(
+        &self,
+        path: &str,
+        client: Option<IpAddr>,
+        token: &dyn Fn() -> Option<Token>,
+    ) -> Option<Standing> {
         let Phase::Unsealed(_, core) = self.phase() else { return None };
-        core.within_quota(path, client)
+        core.within_quota(path, client, token)
     }
 
     fn namespace_bytes(&self, named: &str, path: &str) -> usize {

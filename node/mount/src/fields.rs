@@ -1,5 +1,6 @@
 //! Field types as lenient as clients expect (numbers as strings, comma-separated lists), and no
-//! more than that: whatever does not say one thing clearly is refused, `null` included.
+//! more than that: whatever does not say one thing clearly is refused. `null` in an `Option` is a field that was
+//! left out; see [`present`] for the others.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,7 +45,8 @@ pub struct Pairs(pub BTreeMap<String, String>);
 #[derive(Debug, Default)]
 pub struct Object<T>(pub T);
 
-/// For optional fields that may be absent but not `null`; goes with `default`.
+/// For optional fields whose `null` is not the same as their absence; goes with `default`. A list or an object of
+/// texts is empty then, as programs in Go mean it; anything else is refused.
 ///
 /// # Errors
 /// Whatever `T` finds wrong.
@@ -70,15 +72,17 @@ pub fn query_whole(request: &Request, name: &str) -> Result<Option<u64>, EngineE
 
 impl<'de> Deserialize<'de> for TextMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let values: BTreeMap<String, Value> = BTreeMap::deserialize(deserializer)?;
-        let text = |value: Value| match value {
-            Value::String(text) => Ok(text),
-            Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
-            _ => Err(D::Error::custom("a value is no text, number or boolean")),
-        };
-        let pairs = values.into_iter().map(|(key, value)| Ok((key, text(value)?)));
-        Ok(Self(pairs.collect::<Result<_, _>>()?))
+        texts(Option::deserialize(deserializer)?.unwrap_or_default()).map(Self)
     }
+}
+
+fn texts<E: Error>(values: BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, E> {
+    let text = |value: Value| match value {
+        Value::String(text) => Ok(text),
+        Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
+        _ => Err(E::custom("a value is no text, number or boolean")),
+    };
+    values.into_iter().map(|(key, value)| Ok((key, text(value)?))).collect()
 }
 
 impl<'de> Deserialize<'de> for Whole {
@@ -208,6 +212,10 @@ impl<'de> Visitor<'de> for TextListVisitor {
         f.write_str(TEXT_LIST)
     }
 
+    fn visit_unit<E: Error>(self) -> Result<Vec<String>, E> {
+        Ok(Vec::new())
+    }
+
     fn visit_str<E: Error>(self, text: &str) -> Result<Vec<String>, E> {
         Ok(text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(Into::into).collect())
     }
@@ -240,8 +248,7 @@ impl<'de> Visitor<'de> for PairsVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Pairs, A::Error> {
-        let TextMap(pairs) = TextMap::deserialize(MapAccessDeserializer::new(map))?;
-        Ok(Pairs(pairs))
+        texts(BTreeMap::deserialize(MapAccessDeserializer::new(map))?).map(Pairs)
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Pairs, E> {
@@ -326,6 +333,7 @@ mod tests {
         for text in ["[\"a\",\" b \"]", "\"a,b\"", "\" a , b ,\"", "[\"a\",\"\",\"b\"]"] {
             assert_eq!(read::<TextList>(text), two, "{text}");
         }
+        assert_eq!(read("null"), Some(TextList::default()));
         for text in ["1", "[1]", "[[\"a\"]]", "{}", "true"] {
             assert_eq!(read::<TextList>(text), None, "{text}");
         }

@@ -56,23 +56,16 @@ pub struct TokenFields {
 pub struct TokenFieldsBody {
     #[serde(default, deserialize_with = "present")]
     token_policies: Option<TextList>,
-    #[serde(default, deserialize_with = "present")]
     token_ttl: Option<DurationMs>,
-    #[serde(default, deserialize_with = "present")]
     token_max_ttl: Option<DurationMs>,
-    #[serde(default, deserialize_with = "present")]
     token_period: Option<DurationMs>,
-    #[serde(default, deserialize_with = "present")]
     token_explicit_max_ttl: Option<DurationMs>,
-    #[serde(default, deserialize_with = "present")]
     token_num_uses: Option<Whole>,
     #[serde(default, deserialize_with = "present")]
     token_bound_cidrs: Option<TextList>,
     #[serde(default, deserialize_with = "present")]
     token_no_default_policy: Option<Flag>,
-    #[serde(default, deserialize_with = "present")]
     token_type: Option<String>,
-    #[serde(default, deserialize_with = "present")]
     token_strictly_bind_ip: Option<Flag>,
 }
 

@@ -25,7 +25,7 @@ const (
 	password = "correct horse"
 	policy   = `
 path "secret/data/app/*" { capabilities = ["create", "read", "update", "delete"] }
-path "secret/metadata/app/*" { capabilities = ["read", "delete", "list"] }
+path "secret/metadata/app/*" { capabilities = ["read", "update", "delete", "list"] }
 path "secret/metadata/app" { capabilities = ["list"] }
 path "secret/undelete/app/*" { capabilities = ["update"] }
 path "secret/destroy/app/*" { capabilities = ["update"] }
@@ -205,6 +205,8 @@ func versionedSecrets() {
 		same("third", value(get()))
 		same("first", value(secret(next(token)).GetVersion(ctx, "app/db", 1)))
 		same(3, must(secret(next(token)).GetMetadata(ctx, "app/db")).CurrentVersion)
+		done(secret(next(token)).PutMetadata(ctx, "app/db", vault.KVMetadataPutInput{MaxVersions: 9}))
+		same(9, must(secret(next(token)).GetMetadata(ctx, "app/db")).MaxVersions)
 		same(3, len(must(secret(next(token)).GetVersionsAsList(ctx, "app/db"))))
 	})
 	check("kv2-cas", func() {

@@ -98,15 +98,17 @@ public final class Check {
             metadata.put("app", VaultMetadataRequest.builder().maxVersions(3)
                 .deleteVersionAfter(Duration.ofHours(2)).customMetadata(Map.of("team", "a")).build());
             same(Duration.ofHours(2), metadata.get("app").getDeleteVersionAfter());
-            same(Map.of("team", "a"), metadata.get("app").getCustomMetadata());
+            // This version of the library reads them beside a secret, and not in its metadata.
+            var secret = root.opsForVersionedKeyValue("secret").get("app");
+            same(Map.of("team", "a"), secret.getRequiredMetadata().getCustomMetadata());
             return null;
         });
         check("session", () -> {
             var options = UsernamePasswordAuthenticationOptions.builder().username("alice").password(PASSWORD);
             var login = new UsernamePasswordAuthentication(options.build(), unnamed());
             VaultTemplate alice = with(renewing(login));
-            var source = new VaultPropertySource("app", alice, "secret/data/app", PropertyTransformers.noop());
-            same(Map.of("port", "2"), source.getProperty("data"));
+            var source = new VaultPropertySource("app", alice, "secret/app", PropertyTransformers.noop());
+            same("2", source.getProperty("port"));
             return null;
         });
     }

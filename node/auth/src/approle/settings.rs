@@ -33,15 +33,11 @@ pub(super) struct Settings {
     secret_id_bound_cidrs: Option<TextList>,
     #[serde(default, deserialize_with = "present")]
     bound_cidr_list: Option<TextList>,
-    #[serde(default, deserialize_with = "present")]
     secret_id_num_uses: Option<Whole>,
-    #[serde(default, deserialize_with = "present")]
     secret_id_ttl: Option<DurationMs>,
-    #[serde(default, deserialize_with = "present")]
     local_secret_ids: Option<Flag>,
     #[serde(default, deserialize_with = "present")]
     policies: Option<TextList>,
-    #[serde(default, deserialize_with = "present")]
     period: Option<DurationMs>,
 }
 

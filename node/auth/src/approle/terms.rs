@@ -31,9 +31,7 @@ struct TermsBody {
     cidr_list: Option<TextList>,
     #[serde(default, deserialize_with = "present")]
     token_bound_cidrs: Option<TextList>,
-    #[serde(default, deserialize_with = "present")]
     num_uses: Option<Whole>,
-    #[serde(default, deserialize_with = "present")]
     ttl: Option<DurationMs>,
 }
 

@@ -68,9 +68,7 @@ pub(super) const OLD_NAMES: BodyFields = BodyFields::of::<OldNames>(&[
 struct OldNames {
     #[serde(default, deserialize_with = "present")]
     policies: Option<TextList>,
-    #[serde(default, deserialize_with = "present")]
     ttl: Option<DurationMs>,
-    #[serde(default, deserialize_with = "present")]
     max_ttl: Option<DurationMs>,
     #[serde(default, deserialize_with = "present")]
     bound_cidrs: Option<TextList>,

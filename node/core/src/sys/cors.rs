@@ -204,7 +204,7 @@ pub(super) const CORS: BodyFields = BodyFields::of::<Body>(&[
 #[derive(Deserialize)]
 struct Body {
     /// False is another way to take the rules away.
-    #[serde(default, alias = "enabled", deserialize_with = "present")]
+    #[serde(alias = "enabled")]
     enable: Option<Flag>,
     #[serde(default, deserialize_with = "present")]
     allowed_origins: Option<TextList>,

@@ -1,6 +1,6 @@
 //! `sys/quotas/lease-count`: how many leases there may be.
 
-use conclave_mount::fields::{Flag, Object, Whole, present};
+use conclave_mount::fields::{Flag, Object, Whole};
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::json;
@@ -98,12 +98,8 @@ pub(super) const LEASE_QUOTA: BodyFields = BodyFields::of::<Body>(&[
 
 #[derive(Deserialize)]
 struct Body {
-    #[serde(default, deserialize_with = "present")]
     max_leases: Option<Whole>,
-    #[serde(default, deserialize_with = "present")]
     path: Option<String>,
-    #[serde(default, deserialize_with = "present")]
     role: Option<String>,
-    #[serde(default, deserialize_with = "present")]
     inheritable: Option<Flag>,
 }

@@ -128,9 +128,7 @@ pub(super) const QUOTAS: BodyFields = BodyFields::of::<ConfigBody>(&[
 
 #[derive(Deserialize)]
 struct ConfigBody {
-    #[serde(default, deserialize_with = "present")]
     enable_rate_limit_audit_logging: Option<Flag>,
-    #[serde(default, deserialize_with = "present")]
     enable_rate_limit_response_headers: Option<Flag>,
     #[serde(default, deserialize_with = "present")]
     rate_limit_exempt_paths: Option<TextList>,
@@ -154,19 +152,13 @@ pub(super) const QUOTA: BodyFields = BodyFields::of::<Body>(&[
 struct Body {
     #[serde(default, deserialize_with = "present")]
     rate: Option<Value>,
-    #[serde(default, deserialize_with = "present")]
     interval: Option<DurationMs>,
-    #[serde(default, deserialize_with = "present")]
     block_interval: Option<DurationMs>,
-    #[serde(default, deserialize_with = "present")]
     path: Option<String>,
-    #[serde(default, deserialize_with = "present")]
     role: Option<String>,
-    #[serde(default, deserialize_with = "present")]
     inheritable: Option<Flag>,
-    #[serde(default, deserialize_with = "present")]
     group_by: Option<String>,
-    #[serde(rename = "type", default, deserialize_with = "present")]
+    #[serde(rename = "type")]
     kind: Option<String>,
 }
 
@@ -334,8 +326,6 @@ mod tests {
             json!({"rate": 1e10}),
             json!({"rate": [1]}),
             json!({"rate": null}),
-            json!({"rate": 1, "path": null}),
-            json!({"rate": 1, "role": null}),
             json!({"rate": 1, "path": "nowhere/"}),
             json!({"rate": 1, "path": "*"}),
             json!({"rate": 1, "path": "secret//x"}),

@@ -2,7 +2,7 @@
 //! one takes its place.
 
 use conclave_barrier::{KeyStatus, Transaction};
-use conclave_mount::fields::{DurationMs, Flag, Object, Whole, present};
+use conclave_mount::fields::{DurationMs, Flag, Object, Whole};
 use conclave_mount::format_time;
 use conclave_mount::{BodyFields, word};
 use futures::FutureExt;
@@ -134,11 +134,8 @@ pub(super) const ROTATION: BodyFields = BodyFields::of::<ConfigBody>(&[
 
 #[derive(Deserialize)]
 struct ConfigBody {
-    #[serde(default, deserialize_with = "present")]
     enabled: Option<Flag>,
-    #[serde(default, deserialize_with = "present")]
     max_operations: Option<Whole>,
-    #[serde(default, deserialize_with = "present")]
     interval: Option<DurationMs>,
 }
 

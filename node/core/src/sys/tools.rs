@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
-use conclave_mount::fields::{Object, Whole, present};
+use conclave_mount::fields::{Object, Whole};
 use conclave_mount::{BodyFields, word};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -154,7 +154,6 @@ pub(super) const RANDOM: BodyFields = BodyFields::of::<RandomBody>(&[
 
 #[derive(Deserialize)]
 struct RandomBody {
-    #[serde(default, deserialize_with = "present")]
     bytes: Option<Whole>,
     #[serde(default)]
     format: Option<String>,

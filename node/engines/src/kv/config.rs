@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use conclave_mount::fields::{Flag, Object, Whole, present};
+use conclave_mount::fields::{Flag, Object, Whole};
 use conclave_mount::{
     BodyFields, EngineError, Kind, Request, Response, Storage, format_duration, parse_duration,
     word,
@@ -76,13 +76,9 @@ pub(super) const CONFIG: BodyFields = BodyFields::of::<ConfigBody>(&[
 
 #[derive(Deserialize)]
 struct ConfigBody {
-    #[serde(default, deserialize_with = "present")]
     max_versions: Option<Whole>,
-    #[serde(default, deserialize_with = "present")]
     cas_required: Option<Flag>,
-    #[serde(default, deserialize_with = "present")]
     metadata_cas_required: Option<Flag>,
-    #[serde(default, deserialize_with = "present")]
     delete_version_after: Option<DeleteAfter>,
 }
 

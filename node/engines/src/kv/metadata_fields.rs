@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{DurationMs, Flag, Whole, present};
+use conclave_mount::fields::{DurationMs, Flag, TextMap, Whole, present};
 use conclave_mount::{BodyFields, EngineError, ErrorCode, word};
 use serde::{Deserialize, Deserializer};
 
@@ -14,7 +14,10 @@ const CUSTOM_KEY_BYTES_MAX: usize = 128;
 const CUSTOM_VALUE_BYTES_MAX: usize = 512;
 
 pub(super) const METADATA: BodyFields = BodyFields::of::<WriteBody>(&[
-    word("max_versions", "How many versions are kept; 0 for the mount's setting."),
+    word(
+        "max_versions",
+        "How many versions are kept, where that is more than the mount's setting.",
+    ),
     word("cas_required", "Whether every write must name the version that it replaces."),
     word("delete_version_after", "After how long a version is deleted; 0 for the mount's setting."),
     word("custom_metadata", "Texts by name, for readers."),
@@ -25,17 +28,13 @@ pub(super) const METADATA: BodyFields = BodyFields::of::<WriteBody>(&[
 /// The body of a write: what is not named stays.
 #[derive(Deserialize)]
 pub(super) struct WriteBody {
-    #[serde(default, deserialize_with = "present")]
     max_versions: Option<Whole>,
-    #[serde(default, deserialize_with = "present")]
     cas_required: Option<Flag>,
-    #[serde(default, deserialize_with = "present")]
     delete_version_after: Option<DurationMs>,
     #[serde(default, deserialize_with = "present")]
-    custom_metadata: Option<BTreeMap<String, String>>,
+    custom_metadata: Option<TextMap>,
     #[serde(default, deserialize_with = "present")]
     metadata_cas: Option<Whole>,
-    #[serde(default, deserialize_with = "present")]
     metadata_cas_required: Option<Flag>,
 }
 
@@ -152,7 +151,9 @@ impl From<WriteBody> for Change {
             max_versions: body.max_versions.map(|Whole(number)| number),
             cas_required: body.cas_required.map(|Flag(flag)| flag),
             delete_version_after_ms: body.delete_version_after.map(|DurationMs(ms)| ms),
-            custom: body.custom_metadata.map_or(Custom::Stays, Custom::Becomes),
+            custom: body
+                .custom_metadata
+                .map_or(Custom::Stays, |TextMap(texts)| Custom::Becomes(texts)),
             metadata_cas: body.metadata_cas.map(|Whole(number)| number),
             metadata_cas_required: body.metadata_cas_required.map(|Flag(flag)| flag),
         }

@@ -316,10 +316,11 @@ impl NameRecord {
         storage: &mut dyn Storage,
         config: &ConfigRecord,
     ) -> Result<(), EngineError> {
-        let keep = [self.max_versions, config.max_versions, VERSIONS_DEFAULT]
-            .into_iter()
-            .find(|limit| *limit > 0)
-            .expect("the default is above 0");
+        // The larger of the two, as those who come from Vault rely on: what is given up does not come back.
+        let keep = match self.max_versions.max(config.max_versions) {
+            0 => VERSIONS_DEFAULT,
+            limit => limit,
+        };
         let oldest = (self.current_version + 1).saturating_sub(keep);
         let split = self.versions.partition_point(|version| version.number < oldest);
         let given_up: Vec<_> = self.versions.drain(..split).collect();
@@ -334,7 +335,7 @@ impl NameRecord {
 
     /// When a version written now is to go by itself: the sooner of the name's and the mount's,
     /// unless the mount says never.
-    fn deletion_ms(&self, config: &ConfigRecord, now_ms: u64) -> u64 {
+    pub(super) fn deletion_ms(&self, config: &ConfigRecord, now_ms: u64) -> u64 {
         if config.never_deletes {
             return 0;
         }

@@ -231,6 +231,17 @@ fn only_the_newest_versions_are_kept() {
     assert_eq!(mount.rows.rows.len(), 2, "a name with a small version, and a long one");
 }
 
+/// As Vault's Go client writes it.
+#[test]
+fn null_takes_the_users_own_words_away_and_leaves_settings() {
+    let mut mount = mount();
+    mount.write("metadata/app", &json!({"custom_metadata": {"n": 1}, "max_versions": 3})).unwrap();
+    assert_eq!(mount.read("metadata/app", &[]).unwrap()["custom_metadata"], json!({"n": "1"}));
+    mount.write("metadata/app", &json!({"custom_metadata": null, "max_versions": null})).unwrap();
+    let read = mount.read("metadata/app", &[]).unwrap();
+    assert_eq!((&read["custom_metadata"], &read["max_versions"]), (&json!(null), &json!(3)));
+}
+
 #[test]
 fn metadata_tells_all_but_data() {
     let mut mount = mount();

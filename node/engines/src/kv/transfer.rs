@@ -65,6 +65,13 @@ pub(super) fn plan(
         })?;
         check_rights(rights, kind, &source, &target)?;
         if let Some(record) = NameRecord::load(storage, &source)? {
+            // Under its new name the caller may be able to bring back what was deleted.
+            let mut kept = record.versions.iter().filter(|version| !version.destroyed);
+            if kept.any(|version| version.is_deleted(request.now_ms))
+                && !rights.may(Operation::Write, &format!("undelete/{source}"))
+            {
+                return Err(denied());
+            }
             steps.push(Step { source, target, record });
         }
     }

@@ -47,7 +47,8 @@ pub(crate) enum Client {
 
 impl Client {
     /// Those of every CI run; the others are run by name.
-    pub(crate) const ALL: [Self; 4] = [Self::Node, Self::Openid, Self::Java, Self::Go];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Node, Self::Openid, Self::Java, Self::Spring, Self::Go];
 }
 
 /// Runs the chosen ones.

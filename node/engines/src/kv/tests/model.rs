@@ -82,12 +82,16 @@ impl Model {
         }
     }
 
+    /// Of a version that comes now, or comes back.
+    fn end_ms(&self, now_ms: u64) -> Option<u64> {
+        self.after_ms.into_iter().filter(|ms| *ms > 0).min().map(|ms| now_ms + ms)
+    }
+
     fn add(&mut self, value: u64, now_ms: u64) {
-        let after = self.after_ms.into_iter().filter(|ms| *ms > 0).min();
-        let deleted_ms = after.map(|ms| now_ms + ms);
+        let deleted_ms = self.end_ms(now_ms);
         self.versions.push(Some(Version { value, deleted_ms, destroyed: false }));
         let [mount, name] = self.max_versions;
-        let keep = [name, mount, 10].into_iter().find(|max| *max > 0).unwrap();
+        let keep = [name.max(mount), 10].into_iter().find(|max| *max > 0).unwrap();
         let keep = usize::try_from(keep).unwrap();
         let given_up = self.versions.len().saturating_sub(keep);
         self.versions[..given_up].fill(None);
@@ -121,9 +125,10 @@ impl Model {
             }
             Step::Undelete(numbers) => {
                 mount.write("undelete/x", &json!({"versions": numbers})).unwrap();
+                let end_ms = self.end_ms(now_ms);
                 for number in numbers.iter().filter(|n| **n > 0) {
                     self.get(*number).into_iter().filter(|v| !v.destroyed).for_each(|v| {
-                        v.deleted_ms = None;
+                        v.deleted_ms = end_ms;
                     });
                 }
             }

@@ -150,19 +150,20 @@ fn names_that_no_request_could_have_are_refused() {
 #[test]
 fn row_001_a_move_needs_what_its_parts_would_need() {
     type Part = (Option<Operation>, &'static str);
-    let needed: [Part; 5] = [
+    let needed: [Part; 6] = [
         (Some(Operation::Read), "data/a/x"),
         (Some(Operation::Read), "metadata/a/x"),
         (Some(Operation::Delete), "metadata/a/x"),
         (None, "data/b"),
         (None, "metadata/b"),
+        (Some(Operation::Write), "undelete/a/x"),
     ];
     for missing in 0..=needed.len() {
         let may = move |operation: Option<Operation>, path: &str| {
             let place = needed.iter().position(|part| *part == (operation, path));
             place.is_some_and(|place| place != missing)
         };
-        for (verb, fine) in [("move", missing == 5), ("copy", missing == 5 || missing == 2)] {
+        for (verb, fine) in [("move", missing == 6), ("copy", missing == 6 || missing == 2)] {
             let mut mount = filled();
             mount.caller.rights = Some(Arc::new(May(may)));
             let answer = mount.write(&format!("{verb}/a/x"), &json!({"to": "b"}));

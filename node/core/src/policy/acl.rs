@@ -112,9 +112,11 @@ impl Acl {
                     capabilities: rule.grant.capabilities,
                 };
                 match &rule.path {
-                    RulePath::Plain(pattern) => add(&mut merged, pattern.clone(), rule, source),
+                    RulePath::Plain(pattern) => {
+                        add(&mut merged, pattern.clone(), &rule.grant, vec![source])
+                    }
                     RulePath::Template(template) => match template.render(caller) {
-                        Ok(pattern) => add(&mut merged, pattern, rule, source),
+                        Ok(pattern) => add(&mut merged, pattern, &rule.grant, vec![source]),
                         Err(fault) => {
                             let prefix = canonical::fold_path(template.certain_prefix());
                             let withholds = withholds(rule, fault, &prefix);
@@ -173,8 +175,26 @@ impl Acl {
 
     /// The same as a namespace below that of the policies knows it, at this path from there, with its
     /// slash: its own paths are asked about, and the rules are about whole ones.
-    pub(crate) fn seen_from(self, base: &str) -> Self {
-        Self { base: base.into(), ..self }
+    pub(crate) fn seen_from(mut self, base: &str) -> Self {
+        if self.root || base.is_empty() {
+            return self;
+        }
+        // Requests are folded behind their namespace, so these rules are as well.
+        let fold = |text: &str| {
+            let depth = base.matches('/').count();
+            let own = text.splitn(depth + 1, '/').nth(depth).unwrap_or_default();
+            [&text[..text.len() - own.len()], &canonical::fold_path(own)].concat()
+        };
+        let mut merged = BTreeMap::new();
+        for rule in self.rules {
+            let pattern = Pattern::new(&fold(&rule.pattern.text())).unwrap_or(rule.pattern);
+            add(&mut merged, pattern, &rule.grant, rule.sources);
+        }
+        for prefix in self.unrendered.iter_mut().filter_map(|rule| rule.withholds.as_mut()) {
+            *prefix = fold(prefix).into();
+        }
+        let (valid_until_ms, base) = (self.valid_until_ms, base.into());
+        Self { valid_until_ms, base, ..Self::of(merged, self.unrendered) }
     }
 
     /// The path as the rules have it.
@@ -300,15 +320,20 @@ impl Acl {
     }
 }
 
-fn add(merged: &mut BTreeMap<Pattern, MergedRule>, pattern: Pattern, rule: &Rule, source: Source) {
+fn add(
+    merged: &mut BTreeMap<Pattern, MergedRule>,
+    pattern: Pattern,
+    grant: &Grant,
+    sources: Vec<Source>,
+) {
     match merged.get_mut(&pattern) {
         Some(known) => {
-            known.grant.merge(&rule.grant);
-            known.sources.push(source);
+            known.grant.merge(grant);
+            known.sources.extend(sources);
         }
         None => {
-            let grant = rule.grant.clone();
-            let merged_rule = MergedRule { pattern: pattern.clone(), grant, sources: vec![source] };
+            let merged_rule =
+                MergedRule { pattern: pattern.clone(), grant: grant.clone(), sources };
             merged.insert(pattern, merged_rule);
         }
     }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use conclave_mount::fields::{DurationMs, Flag, Whole};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// Names of parameters, in lower case, each with the values it is about. No values stands for any
@@ -98,22 +100,32 @@ fn every_part_in(value: &Value, values: &[Value]) -> bool {
         }
 }
 
-/// Whether `value` is listed, or one of its parts is: nothing forbidden hides in a list.
+/// Whether `value` may mean what is listed, or one of its parts may: nothing forbidden hides in a list.
 fn any_part_in(value: &Value, values: &[Value]) -> bool {
-    is_in(value, values)
-        || match value {
-            Value::Array(parts) => parts.iter().any(|part| any_text_in(part, values)),
-            Value::String(_) => any_text_in(value, values),
-            _ => false,
-        }
+    let is_meant = |value: &Value| values.iter().any(|listed| may_mean(listed, value));
+    let hides = |value: &Value| {
+        let mut parts = value.as_str().into_iter().flat_map(|text| text.split(','));
+        is_meant(value) || parts.any(|part| is_meant(&part.trim().into()))
+    };
+    hides(value) || value.as_array().is_some_and(|parts| parts.iter().any(hides))
 }
 
-fn any_text_in(value: &Value, values: &[Value]) -> bool {
-    is_in(value, values)
-        || match value {
-            Value::String(text) => text.split(',').any(|part| text_is_in(part.trim(), values)),
-            _ => false,
+/// Whether a handler may take `value` for `listed`. Handlers fold names, and read `"t"` as `true`, `"07"` as 7
+/// and `"1m"` as 60: what is forbidden is so in every spelling.
+fn may_mean(listed: &Value, value: &Value) -> bool {
+    fn read_alike<T: DeserializeOwned + PartialEq>(one: &Value, other: &Value) -> bool {
+        T::deserialize(one).is_ok_and(|one| T::deserialize(other).is_ok_and(|other| one == other))
+    }
+    let is_named = match (listed, value) {
+        (Value::String(glob), Value::String(text)) => {
+            glob_matches(&glob.to_lowercase(), &text.to_lowercase())
         }
+        _ => same(listed, value),
+    };
+    is_named
+        || read_alike::<Flag>(listed, value)
+        || read_alike::<Whole>(listed, value)
+        || read_alike::<DurationMs>(listed, value)
 }
 
 fn is_in(value: &Value, values: &[Value]) -> bool {
@@ -214,6 +226,23 @@ mod tests {
         }
         for value in [json!("roots"), json!([]), json!(""), json!(null), json!(["a"])] {
             assert_eq!(denied.forbids("policies", &value), None, "{value}");
+        }
+    }
+
+    #[test]
+    fn no_forbidden_value_hides_in_another_spelling() {
+        for (listed, spellings, others) in [
+            (json!("Admin*"), json!(["ADMIN", "admins", ["a", " aDmin"]]), json!(["an-admin"])),
+            (json!(true), json!(["true", "T", "1"]), json!([false, "false", "0"])),
+            (json!(0), json!(["0", "+00", "", "0s"]), json!([1, "1"])),
+            (json!("1h"), json!([3600, "3600", "60m"]), json!([1, "2h"])),
+        ] {
+            let denied = rules(&[("a", std::slice::from_ref(&listed))]);
+            for (values, expected) in [(spellings, Some("a")), (others, None)] {
+                for value in values.as_array().unwrap() {
+                    assert_eq!(denied.forbids("a", value), expected, "{listed} {value}");
+                }
+            }
         }
     }
 

@@ -546,3 +546,25 @@ fn whose_shares_are_lost_can_still_be_deleted() {
     assert_eq!(bench.ledger.count_below(&id), 0);
     assert_eq!(code(bench.read("sys/namespaces/t")), ErrorCode::NotFound);
 }
+
+#[test]
+fn a_deny_in_capitals_holds_in_a_namespace_below() {
+    let bench = Bench::new();
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
+    Tenant::root(&bench, "team")
+        .write("sys/policies/acl/admin", &json!({"policy": EVERYTHING}))
+        .unwrap();
+    for (denied, is_read) in [
+        ("team/sys/policies/acl/Admin", false),
+        ("+/sys/policies/acl/Ad*", false),
+        ("team/sys/policies/acl/Other", true),
+    ] {
+        let rules = format!("{EVERYTHING}\npath \"{denied}\" {{ capabilities = [\"deny\"] }}")
+            .replacen('*', "+/*", 1);
+        bench.write("sys/policies/acl/above", &json!({"policy": rules})).unwrap();
+        let (token, _) = Tenant::root(&bench, "").make_token(&["above"]);
+        let read =
+            Tenant { bench: &bench, namespace: "team", token }.read("sys/policies/acl/Admin");
+        assert_eq!(read.is_ok(), is_read, "{denied}");
+    }
+}

@@ -157,7 +157,12 @@ fn values_for(rules: &[&(String, Vec<Value>)], name: &str) -> Option<Vec<Value>>
 fn hits(value: &Value, listed: &[Value], one: bool) -> bool {
     let is_listed = |value: &Value| {
         listed.iter().any(|known| match (known, value) {
+            // What is denied is so in capitals as well, and as a text.
+            (Value::String(glob), Value::String(text)) if one => {
+                text_fits(glob, &text.to_lowercase())
+            }
             (Value::String(glob), Value::String(text)) => text_fits(glob, text),
+            (_, Value::String(text)) if one && text == "1" => *known == 1 || *known == true,
             _ => known == value,
         })
     };

@@ -205,7 +205,7 @@ impl Random {
         let mut sent = Map::new();
         for _ in 0..1 + self.below(3) {
             let name = *self.pick(&["a", "A", "b", "B", "c", "a", "b"]);
-            let value = match self.below(12) {
+            let value = match self.below(14) {
                 0 => json!("x"),
                 1 => json!("yes"),
                 2 => json!("quiz"),
@@ -217,6 +217,8 @@ impl Random {
                 8 => json!(1),
                 9 => json!(true),
                 10 => json!(null),
+                11 => json!("X"),
+                12 => json!("1"),
                 _ => json!("q,x"),
             };
             sent.insert(name.into(), value);

@@ -33,7 +33,7 @@ pub(super) async fn row_049_hostile_json_is_refused(cell: &Cell) -> anyhow::Resu
         for caller in [cell.root(), cell.nobody()] {
             let begun = pace::now();
             let tried = caller.call("POST", &path, &[], body.as_bytes()).await?;
-            tried.is(&[400, 413], what)?;
+            tried.is(&[400], what)?;
             ensure!(begun.elapsed() < ANSWER_MAX, "{what} took {:?}", begun.elapsed());
         }
     }

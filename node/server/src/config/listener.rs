@@ -227,6 +227,6 @@ const NO_NEXT_PORT: &str = "a port below 65535, or set `cluster_address` too";
 /// A request of one value must fit.
 const REQUEST_BYTES_MIN: u64 = 64 * 1024;
 const REQUEST_BYTES_MAX: u64 = 1 << 30;
-/// A 1 MiB value, escaped at the worst, still fits.
-const REQUEST_BYTES_DEFAULT: u64 = 8 << 20;
+/// As clients of this API expect it.
+const REQUEST_BYTES_DEFAULT: u64 = 32 << 20;
 const REQUEST_DURATION_DEFAULT: Duration = Duration::from_secs(90);

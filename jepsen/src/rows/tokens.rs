@@ -245,6 +245,10 @@ pub(super) async fn row_086_a_token_of_a_network_works_from_there_alone(
     };
     let away = bound("away", json!(["192.0.2.0/24", "::ffff:192.0.2.7"])).await?;
     let one = bound("one", json!("127.0.0.2")).await?;
+    let narrowed = bound("narrowed", json!("127.0.0.0/8")).await?;
+    let before = cell.node.caller(&narrowed).get("auth/token/lookup-self").await?;
+    before.done("a use before its role is narrowed")?;
+    bound("narrowed", json!("127.0.0.2")).await?;
     let spoofs = ["192.0.2.1", "::ffff:192.0.2.1", "192.0.2.1, 127.0.0.1", "\"[::ffff:c000:201]\""];
     for door in &cell.nodes {
         for spoof in spoofs {
@@ -262,6 +266,8 @@ pub(super) async fn row_086_a_token_of_a_network_works_from_there_alone(
                 used.is(&[403], &format!("{method} from elsewhere that claims {spoof}"))?;
             }
         }
+        let used = door.caller(&narrowed).get("auth/token/lookup-self").await?;
+        used.is(&[403], "a use from where its role allows none any more")?;
         for (source, status) in [(2, 204), (1, 403)] {
             let from = IpAddr::V4(Ipv4Addr::new(127, 0, 0, source));
             let mut session = door.session_from(from).await?;
@@ -298,11 +304,22 @@ pub(super) async fn row_107_no_child_has_more_than_its_parent(cell: &Cell) -> an
         let made = parent.post("auth/token/create", &more).await?;
         made.is(&[400, 403], &format!("a child with {more}"))?;
     }
-    parent.post("auth/token/create-orphan", &json!({})).await?.is(&[403], "an orphan")?;
+    role_gives_no_more(cell, &parent).await?;
     let few = cell.token(json!({"policies": [makes], "num_uses": 5})).await?;
     few.post("auth/token/create", &json!({})).await?.is(&[400, 403], "a child of few uses")?;
     role_binds_renewals(cell).await?;
     tree_ends_at_once(cell, &parent).await
+}
+
+/// A role that names neither gives no orphan and no period.
+async fn role_gives_no_more(cell: &Cell, parent: &Caller) -> anyhow::Result<()> {
+    let role = cell.named("plain");
+    cell.root().post(&format!("auth/token/roles/{role}"), &json!({})).await?.done("a role")?;
+    let path = format!("auth/token/create/{role}");
+    parent.post(&path, &json!({"period": "1h"})).await?.is(&[400, 403], "a period by a role")?;
+    let made = parent.post(&path, &json!({"no_parent": true})).await?.done("a child by a role")?;
+    ensure!(made.at("/auth/orphan")? == json!(false), "a role gave an orphan");
+    Ok(())
 }
 
 /// What a role sets holds for renewals as well.
@@ -316,6 +333,11 @@ async fn role_binds_renewals(cell: &Cell) -> anyhow::Result<()> {
     let renewed = token.post("auth/token/renew-self", &json!({"increment": "1h"})).await?;
     let left = renewed.done("a renewal")?.at("/auth/lease_duration")?;
     ensure!(left.as_u64().is_some_and(|left| left <= 60), "beyond its role: {left} s");
+    cell.root().delete(&format!("auth/token/roles/{role}")).await?.done("the role's end")?;
+    token
+        .post("auth/token/renew-self", &json!({}))
+        .await?
+        .is(&[400], "a renewal without a role")?;
     Ok(())
 }
 

@@ -123,8 +123,7 @@ impl Core {
             let ignored = Vec::new();
             return Ok(Permit { caller: None, sudo: false, shown, ignored, rights, decided: None });
         }
-        let caller = self.caller(request, now_ms, tx)?;
-        let rights = self.rights_of(&caller.record, place, now_ms, tx)?;
+        let (caller, rights) = self.caller(request, place, now_ms, tx)?;
         let parameters = rights.acl.reads_parameters().then(|| parameters(request));
         let question = Question {
             capability: self.capability(request, target, &caller, tx)?,
@@ -155,19 +154,22 @@ impl Core {
         now_ms: u64,
         tx: &mut Transaction,
     ) -> Result<Arc<Acl>, Error> {
-        let caller = self.caller(request, now_ms, tx)?;
-        Ok(self.rights_of(&caller.record, place, now_ms, tx)?.acl)
+        Ok(self.caller(request, place, now_ms, tx)?.1.acl)
     }
 
-    /// Whose token the request has.
+    /// Whose token the request has, and what that may do there.
     fn caller(
         &self,
         request: &Request,
+        place: &Place<'_>,
         now_ms: u64,
         tx: &mut Transaction,
-    ) -> Result<Caller, Error> {
+    ) -> Result<(Caller, Standing), Error> {
         let token = request.token.as_ref().ok_or_else(errors::permission_denied)?;
-        self.tokens.authenticate(&self.barrier, tx, token, now_ms, request.client)
+        let caller = self.tokens.authenticate(&self.barrier, tx, token, now_ms, request.client)?;
+        let rights = self.rights_of(&caller.record, place, now_ms, tx)?;
+        token::check_networks(self, tx, &caller.record, request.client)?;
+        Ok((caller, rights))
     }
 
     /// What a token may do at a place, whose namespace the transaction is in: nothing where that is not
@@ -189,10 +191,26 @@ impl Core {
         let path = above.and_then(|above| place.namespace.below(above));
         let path = path.ok_or_else(errors::permission_denied)?;
         let below = Below { id: here, path, made_after: place.namespace.made_after };
-        self.enter(tx, own)?;
-        let rights = self.policies.rights_below(tx, Some(&below), policies, entity_id, now_ms);
+        self.at_home(tx, own, |tx| {
+            self.policies.rights_below(tx, Some(&below), policies, entity_id, now_ms)
+        })
+    }
+
+    /// Looks at the namespace that a token is of, and comes back to where it is used.
+    pub(crate) fn at_home<T>(
+        &self,
+        tx: &mut Transaction,
+        home: NamespaceId,
+        look: impl FnOnce(&mut Transaction) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let here = tx.namespace();
+        if here == home {
+            return look(tx);
+        }
+        self.enter(tx, home)?;
+        let seen = look(tx);
         self.enter(tx, here)?;
-        rights
+        seen
     }
 
     /// What the operation needs. A write to what is not there yet needs `create`.
@@ -217,7 +235,10 @@ fn exists(
     caller: &Caller,
     tx: &mut Transaction,
 ) -> Result<bool, Error> {
-    let Target::Mount { engine, mount, view, path, .. } = target else { return Ok(true) };
+    let (engine, mount, view, path) = match target {
+        Target::System { route, path, .. } => return route.exists(path, tx),
+        Target::Mount { engine, mount, view, path, .. } => (engine, mount, view, path),
+    };
     let token_id = call::token_id(caller);
     let asked = conclave_mount::Request {
         caller: conclave_mount::Caller { token_id, ..conclave_mount::Caller::default() },

@@ -1,5 +1,7 @@
 //! What looks like a mount and is the core itself.
 
+use crate::mounts::MountRecord;
+
 /// One of the three.
 pub(crate) struct BuiltIn {
     /// With a slash at its end.
@@ -33,8 +35,18 @@ impl BuiltIn {
         class: "auth",
         description: "token based credentials",
     };
-    /// Those that are listed among the secrets engines.
-    pub(crate) const ENGINES: [&Self; 2] = [&Self::IDENTITY, &Self::SYSTEM];
+
+    /// As a mount that nobody has tuned.
+    pub(crate) fn record(&self) -> MountRecord {
+        MountRecord {
+            path: self.path.into(),
+            kind: self.kind.into(),
+            id: vec![0; 16],
+            accessor: self.accessor.into(),
+            description: self.description.into(),
+            ..MountRecord::default()
+        }
+    }
 
     /// The one that serves a route of the core.
     pub(crate) fn at(path: &str) -> &'static Self {

@@ -113,7 +113,7 @@ fn of_core(route: &CoreRoute, open: bool) -> Described {
         help: route.help,
         sudo: route.sudo,
         public: route.serves_anybody(open),
-        creates: false,
+        creates: route.may_create(),
         fields: fields(route.bodies),
         tag: if route.pattern.starts_with("auth/") { "auth" } else { "system" },
         mounted_at: None,

@@ -93,7 +93,8 @@ async fn grant(
         renewable: true,
         kind: kind(login.kind, &mount.token_type),
         ..NewToken::default()
-    };
+    }
+    .given_at(mount);
     if new.policies.iter().any(|policy| policy == token::ROOT_POLICY) {
         return Err(Error::invalid("auth methods cannot create root tokens"));
     }

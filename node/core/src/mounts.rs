@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 
 use conclave_barrier::{Barrier, MountId, NamespaceId, Owner, Plain, Transaction};
 use conclave_mount::{Access, Engine, MountView, Operation, Route};
@@ -22,6 +22,9 @@ use crate::{EngineRegistry, Error, Request, errors, pattern, rows, token};
 struct MountTableRecord {
     #[prost(message, repeated, tag = "1")]
     mounts: Vec<MountRecord>,
+    /// `auth/token/`, once it was tuned.
+    #[prost(message, optional, tag = "2")]
+    of_tokens: Option<MountRecord>,
 }
 
 /// One mount.
@@ -126,14 +129,23 @@ impl MountRecord {
 
     /// What its engine may know of it.
     pub(crate) fn view(&self) -> MountView {
-        let max_ms = or(self.max_lease_ttl_ms, token::MAX_TTL_MS);
         MountView {
             path: self.path.clone(),
             accessor: self.accessor.clone(),
             options: self.options.clone(),
-            default_lease_ttl_ms: or(self.default_lease_ttl_ms, token::DEFAULT_TTL_MS).min(max_ms),
-            max_lease_ttl_ms: max_ms,
+            default_lease_ttl_ms: self.default_ttl_ms(),
+            max_lease_ttl_ms: self.max_ttl_ms(),
         }
+    }
+
+    /// How long what it hands out lives where nobody says.
+    pub(crate) fn default_ttl_ms(&self) -> u64 {
+        or(self.default_lease_ttl_ms, token::DEFAULT_TTL_MS).min(self.max_ttl_ms())
+    }
+
+    /// How long that lives at the most.
+    pub(crate) fn max_ttl_ms(&self) -> u64 {
+        or(self.max_lease_ttl_ms, token::MAX_TTL_MS)
     }
 
     /// The place of its rows. `MountTable::decode` has checked the length.
@@ -153,6 +165,7 @@ pub(crate) struct MountTable {
     mounts: Vec<Arc<MountRecord>>,
     /// What the engine of each may know of it.
     views: Vec<Arc<MountView>>,
+    of_tokens: Option<MountRecord>,
 }
 
 /// Where a path leads.
@@ -182,9 +195,23 @@ pub(crate) enum Target {
 }
 
 impl MountTable {
-    fn new(revision: u64, mounts: Vec<MountRecord>) -> Self {
+    fn new(revision: u64, MountTableRecord { mounts, of_tokens }: MountTableRecord) -> Self {
         let views = mounts.iter().map(|mount| Arc::new(mount.view())).collect();
-        Self { revision, mounts: mounts.into_iter().map(Arc::new).collect(), views }
+        Self { revision, mounts: mounts.into_iter().map(Arc::new).collect(), views, of_tokens }
+    }
+
+    /// `auth/token/`. The core serves it and it has no rows, so it is none of [`Self::mounts`]; but it has
+    /// lifetimes as they do.
+    pub(crate) fn of_tokens(&self) -> &MountRecord {
+        static UNTUNED: LazyLock<MountRecord> = LazyLock::new(|| BuiltIn::TOKEN.record());
+        self.of_tokens.as_ref().unwrap_or(&UNTUNED)
+    }
+
+    /// What clients take for mounts: those that are, and the core's own three.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &MountRecord> {
+        static OWN: LazyLock<[MountRecord; 2]> =
+            LazyLock::new(|| [BuiltIn::IDENTITY.record(), BuiltIn::SYSTEM.record()]);
+        self.mounts().chain(OWN.iter()).chain([self.of_tokens()])
     }
 
     pub(crate) fn mounts(&self) -> impl Iterator<Item = &MountRecord> {
@@ -223,15 +250,28 @@ impl MountTable {
         tx: &mut Transaction,
         change: impl FnOnce(&mut Vec<MountRecord>),
     ) -> Result<(), Error> {
-        let kept = self.mounts.iter().filter(|mount| !mount.is_built_in());
-        let mut mounts: Vec<MountRecord> = kept.map(|mount| MountRecord::clone(mount)).collect();
-        change(&mut mounts);
-        if mounts.len() > MOUNTS_MAX {
+        let mut table = self.record();
+        change(&mut table.mounts);
+        if table.mounts.len() > MOUNTS_MAX {
             return Err(Error::invalid(format!(
                 "a namespace has at most {MOUNTS_MAX} mounts; disable some"
             )));
         }
-        write_table(tx, mounts)
+        write_table(tx, &table)
+    }
+
+    /// Writes the table with other settings of `auth/token/`.
+    pub(crate) fn tune_tokens(
+        &self,
+        tx: &mut Transaction,
+        tuned: MountRecord,
+    ) -> Result<(), Error> {
+        write_table(tx, &MountTableRecord { of_tokens: Some(tuned), ..self.record() })
+    }
+
+    fn record(&self) -> MountTableRecord {
+        let mounts = self.mounts().filter(|mount| !mount.is_built_in()).cloned().collect();
+        MountTableRecord { mounts, of_tokens: self.of_tokens.clone() }
     }
 
     /// The mount that serves `path`: the longest whose own path it begins with.
@@ -266,9 +306,7 @@ impl MountTable {
         if mount.upgrading {
             return Err(errors::upgrading());
         }
-        let engine = engines.get(&mount.kind).ok_or_else(|| {
-            Error::internal(format!("this node has no engine of type {}", mount.kind))
-        })?;
+        let engine = engines.of(mount)?;
         let path = &path[mount.path.len()..];
         let serves = |route: &&Route| {
             route.operations.contains(&operation) && pattern::matches(route.pattern, path)
@@ -283,13 +321,13 @@ impl MountTable {
     }
 
     fn decode(row: Plain) -> Result<Self, Error> {
-        let record = MountTableRecord::decode(row.value)
+        let mut record = MountTableRecord::decode(row.value)
             .map_err(|error| Error::internal(format!("the mount table cannot be read: {error}")))?;
-        if record.mounts.iter().any(|mount| mount.id.len() != 16) {
+        if record.mounts.iter().chain(&record.of_tokens).any(|mount| mount.id.len() != 16) {
             return Err(Error::internal("a mount's id has the wrong length"));
         }
-        let mounts = record.mounts.into_iter().chain([cubbyhole()]).collect();
-        Ok(Self::new(row.revision, mounts))
+        record.mounts.push(cubbyhole());
+        Ok(Self::new(row.revision, record))
     }
 }
 
@@ -459,7 +497,7 @@ fn is_left_out(value: &RawValue) -> bool {
 
 /// Writes the table of a new cluster or namespace: nothing but what is built in.
 pub(crate) fn create_table(tx: &mut Transaction) -> Result<(), Error> {
-    write_table(tx, Vec::new())
+    write_table(tx, &MountTableRecord::default())
 }
 
 impl MountRecord {
@@ -508,8 +546,7 @@ pub(crate) fn cubbyholes() -> conclave_barrier::Path {
     }
 }
 
-fn write_table(tx: &mut Transaction, mounts: Vec<MountRecord>) -> Result<(), Error> {
-    let table = MountTableRecord { mounts };
+fn write_table(tx: &mut Transaction, table: &MountTableRecord) -> Result<(), Error> {
     tx.put(&rows::mounts(), table.encode_to_vec().into()).map_err(errors::from_barrier)
 }
 
@@ -551,7 +588,7 @@ mod tests {
         record.accessor = "a".into();
         record.description = "d".into();
         record.options.insert("version".into(), "2".into());
-        let table = MountTableRecord { mounts: vec![record] };
+        let table = MountTableRecord { mounts: vec![record], of_tokens: None };
         assert_eq!(
             hex::encode(table.encode_to_vec()),
             "0a2e0a02732f12026b761a10070707070707070707070707070707072201612a0164320c0a0776657273696f\
@@ -562,7 +599,8 @@ mod tests {
 
     #[test]
     fn the_longest_mount_wins_and_prefixes_end_at_slashes() {
-        let table = MountTable::new(1, vec![mount("a/"), mount("a/b/"), mount("ab/")]);
+        let mounts = vec![mount("a/"), mount("a/b/"), mount("ab/")];
+        let table = MountTable::new(1, MountTableRecord { mounts, of_tokens: None });
         let find = |path| table.find(path).map(|mount| mount.path.as_str());
         assert_eq!(find("a/x"), Some("a/"));
         assert_eq!(find("a/b/x"), Some("a/b/"));
@@ -578,6 +616,9 @@ mod tests {
             |value: Vec<u8>| MountTable::decode(Plain { value: value.into(), revision: 1 });
         assert!(decode(vec![0xff; 4]).is_err());
         let short = MountRecord { id: vec![7; 15], ..mount("a/") };
-        assert!(decode(MountTableRecord { mounts: vec![short] }.encode_to_vec()).is_err());
+        assert!(
+            decode(MountTableRecord { mounts: vec![short], of_tokens: None }.encode_to_vec())
+                .is_err()
+        );
     }
 }

@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use conclave_mount::Engine;
 
+use crate::Error;
+use crate::mounts::MountRecord;
+
 /// Engines by their type's name. The composition root fills it; the core knows none by name.
 #[derive(Clone)]
 pub struct EngineRegistry {
@@ -24,5 +27,11 @@ impl EngineRegistry {
 
     pub(crate) fn get(&self, kind: &str) -> Option<&Arc<dyn Engine>> {
         self.engines.get(kind)
+    }
+
+    /// The one that serves a mount.
+    pub(crate) fn of(&self, mount: &MountRecord) -> Result<&Arc<dyn Engine>, Error> {
+        let missing = || Error::internal(format!("this node has no engine of type {}", mount.kind));
+        self.get(&mount.kind).ok_or_else(missing)
     }
 }

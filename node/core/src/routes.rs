@@ -28,8 +28,12 @@ pub(crate) struct CoreRoute {
     pub(crate) help: &'static str,
     /// What its handler reads from the body.
     pub(crate) bodies: &'static [BodyFields],
+    /// Where a write may make what is not there yet, and needs `create` for that: whether a name is there.
+    exists: Option<Exists>,
     handler: Handler,
 }
+
+type Exists = fn(&mut Transaction, &str) -> Result<bool, Error>;
 
 /// What a route does, and so where it runs and whether its effect is part of a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -158,7 +162,18 @@ impl CoreRoute {
         help: &'static str,
     ) -> Self {
         let (sudo, apart, tokenless, bodies) = (false, false, Tokenless::No, &[]);
-        Self { pattern, operation, kind, sudo, apart, tokenless, help, bodies, handler }
+        Self {
+            pattern,
+            operation,
+            kind,
+            sudo,
+            apart,
+            tokenless,
+            help,
+            bodies,
+            exists: None,
+            handler,
+        }
     }
 
     /// The same, whose requests need not wait for each other.
@@ -179,6 +194,22 @@ impl CoreRoute {
     /// The same, with what its handler reads from the body.
     pub(crate) const fn takes(self, bodies: &'static [BodyFields]) -> Self {
         Self { bodies, ..self }
+    }
+
+    /// The same, whose writes need `create` where `exists` finds nothing under their name.
+    pub(crate) const fn creates(self, exists: Exists) -> Self {
+        Self { exists: Some(exists), ..self }
+    }
+
+    /// Whether a write may need `create`.
+    pub(crate) fn may_create(&self) -> bool {
+        self.exists.is_some()
+    }
+
+    /// Whether a write to this path needs `update`, and not `create`.
+    pub(crate) fn exists(&self, path: &str, tx: &mut Transaction) -> Result<bool, Error> {
+        let Some(exists) = self.exists else { return Ok(true) };
+        exists(tx, pattern::capture(self.pattern, path).unwrap_or_default())
     }
 
     /// Whether it serves callers without a token, told less or not.

@@ -246,6 +246,7 @@ pub(crate) const NONCE: &str = "0b1c2d3e-nonce";
 /// A core on a ledger of its own, with a root token.
 pub(crate) struct Bench {
     pub(crate) core: Arc<Core>,
+    methods: Vec<Arc<dyn conclave_mount::Engine>>,
     pub(crate) barrier: Arc<Barrier>,
     pub(crate) ledger: Arc<MemoryLedger>,
     pub(crate) world: Arc<World>,
@@ -271,8 +272,18 @@ impl Bench {
         let node = Arc::new(Node::default());
         let workers = Arc::new(Counted::default());
         let engine = Arc::new(conclave_engines::Kv::new());
-        let core = open_core(&barrier, &node, &ports, &workers, engine);
-        let bench = Self { core, barrier, ledger, world, node, ports, workers, root_token };
+        let core = open_core(&barrier, &node, &ports, &workers, vec![engine]);
+        let bench = Self {
+            core,
+            methods: Vec::new(),
+            barrier,
+            ledger,
+            world,
+            node,
+            ports,
+            workers,
+            root_token,
+        };
         let kv = serde_json::json!({ "type": "kv", "options": { "version": "2" } });
         bench.call(Operation::Write, "sys/mounts/secret", &kv).unwrap();
         bench
@@ -285,7 +296,15 @@ impl Bench {
 
     /// A core on the same ledger with this engine in place of KV.
     pub(crate) fn core_with(&self, engine: Arc<dyn conclave_mount::Engine>) -> Arc<Core> {
-        open_core(&self.barrier, &self.node, &self.ports, &self.workers, engine)
+        let engines = self.methods.iter().cloned().chain([engine]).collect();
+        open_core(&self.barrier, &self.node, &self.ports, &self.workers, engines)
+    }
+
+    /// The same, whose cores all have this auth method: each use of a token asks the one that gave it.
+    pub(crate) fn with_method(mut self, method: Arc<dyn conclave_mount::Engine>) -> Self {
+        self.methods.push(method);
+        let kv = self.core.engines.get("kv").expect("every core here has one");
+        Self { core: self.core_with(kv.clone()), ..self }
     }
 
     pub(crate) fn request(&self, operation: Operation, path: &str, body: &[u8]) -> Request {
@@ -372,11 +391,12 @@ fn open_core(
     node: &Arc<Node>,
     ports: &Ports,
     workers: &Arc<Counted>,
-    engine: Arc<dyn conclave_mount::Engine>,
+    mut engines: Vec<Arc<dyn conclave_mount::Engine>>,
 ) -> Arc<Core> {
+    engines.push(Arc::new(conclave_engines::Cubbyhole::new()));
     let core = Core::open(CoreParts {
         barrier: barrier.clone(),
-        engines: EngineRegistry::new(vec![engine, Arc::new(conclave_engines::Cubbyhole::new())]),
+        engines: EngineRegistry::new(engines),
         operator: node.clone(),
         audit_places: Arc::new(NoAuditPlaces),
         ports: ports.clone(),

@@ -1,10 +1,14 @@
 //! What an engine is.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use futures::future::{BoxFuture, FutureExt, ready};
 
-use crate::{BodyFields, EngineError, Lease, MountOptions, Operation, Request, Response, Storage};
+use crate::{
+    BodyFields, EngineError, Lease, MountOptions, Operation, Request, Response, Storage,
+    TokenFields,
+};
 
 /// Whether an operation may run on any node or only on the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,6 +133,20 @@ pub trait Engine: Send + Sync + 'static {
     /// names. Asked before the body is there, too: a name that stands in the path is found then.
     fn login_name<'a>(&self, _request: &'a Request) -> Option<Cow<'a, str>> {
         None
+    }
+
+    /// What the user or role that a login was granted for says of its tokens now; `metadata` is that login's.
+    /// `None` where it is gone: its tokens live to their end and are not renewed. Asked at each use of such a
+    /// token, so it reads one row and writes none.
+    ///
+    /// # Errors
+    /// As a read.
+    fn token_fields(
+        &self,
+        _metadata: &BTreeMap<String, String>,
+        _storage: &mut dyn Storage,
+    ) -> Result<Option<TokenFields>, EngineError> {
+        Ok(None)
     }
 
     /// Takes away rows that nobody needs any more: what ended by itself, or hung on what was deleted.

@@ -40,7 +40,7 @@ pub(super) fn log_in(
     if !Networks::parse(&role.login_cidrs)?.admit(address) {
         return Err(refused_here());
     }
-    metadata.insert("role_name".into(), name);
+    metadata.insert(ROLE_NAME.into(), name);
     let login = token.login(&role.role_id, metadata, address);
     let mut login = login.map_err(|error| match error.code {
         ErrorCode::PermissionDenied => refused_here(),
@@ -67,6 +67,9 @@ fn refused_here() -> EngineError {
                   secret id does not allow";
     EngineError { internal: Some(detail.into()), ..refused() }
 }
+
+/// Where a token's metadata says whose it is, whatever that of its secret id says there.
+pub(super) const ROLE_NAME: &str = "role_name";
 
 pub(super) const LOGIN: BodyFields = BodyFields::of::<LoginBody>(&[
     word("role_id", "The id of the role.").required(),

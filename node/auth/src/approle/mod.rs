@@ -42,9 +42,11 @@ mod terms;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use conclave_mount::{
     Access, Class, Engine, EngineError, ErrorCode, MountOptions, Operation, Request, Response,
-    Route, Storage, TokenFieldsBody,
+    Route, Storage, TokenFields, TokenFieldsBody,
 };
 use futures::future::{BoxFuture, FutureExt, ready};
 
@@ -134,6 +136,15 @@ impl Engine for AppRole {
             },
             _ => Ok(true),
         }
+    }
+
+    fn token_fields(
+        &self,
+        metadata: &BTreeMap<String, String>,
+        storage: &mut dyn Storage,
+    ) -> Result<Option<TokenFields>, EngineError> {
+        let Some(name) = metadata.get(login::ROLE_NAME) else { return Ok(None) };
+        Ok(RoleRecord::load(storage, name)?.map(|role| role.token))
     }
 
     fn sweep(&self, now_ms: u64, storage: &mut dyn Storage) -> Result<(), EngineError> {

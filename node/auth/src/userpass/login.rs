@@ -33,10 +33,13 @@ pub(super) async fn log_in(
     let Some((name, record)) = user.filter(|_| proven) else {
         return Err(EngineError::new(ErrorCode::PermissionDenied, "permission denied"));
     };
-    let metadata = BTreeMap::from([("username".to_owned(), name.clone())]);
+    let metadata = BTreeMap::from([(USERNAME.to_owned(), name.clone())]);
     let login = record.token.login(&name, metadata, request.caller.address)?;
     Ok(Response { login: Some(Box::new(login)), ..Response::default() })
 }
+
+/// Where a token's metadata says whose it is.
+pub(super) const USERNAME: &str = "username";
 
 pub(super) const LOGIN: BodyFields =
     BodyFields::of::<LoginBody>(&[word("password", "The user's password.").required()]);

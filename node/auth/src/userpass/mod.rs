@@ -21,12 +21,13 @@ mod users;
 mod tests;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use conclave_mount::{
     Access, Class, Engine, EngineError, ErrorCode, MountOptions, Operation, Request, Response,
-    Route, Storage, TokenFieldsBody, Workers,
+    Route, Storage, TokenFields, TokenFieldsBody, Workers,
 };
 use futures::future::BoxFuture;
 
@@ -112,6 +113,15 @@ impl Engine for Userpass {
     fn login_name<'a>(&self, request: &'a Request) -> Option<Cow<'a, str>> {
         let name = request.path.strip_prefix("login/").filter(|name| !name.contains('/'))?;
         (request.operation == Operation::Write).then_some(Cow::Borrowed(name))
+    }
+
+    fn token_fields(
+        &self,
+        metadata: &BTreeMap<String, String>,
+        storage: &mut dyn Storage,
+    ) -> Result<Option<TokenFields>, EngineError> {
+        let Some(name) = metadata.get(login::USERNAME) else { return Ok(None) };
+        Ok(UserRecord::load(storage, name)?.map(|user| user.token))
     }
 
     fn handle<'a>(

@@ -13,7 +13,9 @@ use crate::built_in::BuiltIn;
 use crate::canonical::fold_name;
 use crate::identity::Holder;
 use crate::routes::Ask;
-use crate::token::{self, Kind, NewToken, ROOT_POLICY, RoleRecord, TokenRecord};
+use crate::token::{
+    self, DEFAULT_POLICY, Kind, NewToken, ROOT_POLICY, RoleRecord, TokenRecord, tighter,
+};
 use crate::{Error, ErrorCode, Response, identity};
 
 /// A child of the caller's token.
@@ -21,7 +23,7 @@ pub(super) fn child(ask: &mut Ask<'_>) -> Result<Response, Error> {
     create(ask, false, None)
 }
 
-/// A token without a parent. The route asks for `sudo`.
+/// A token without a parent. The right to this path is the right to that: it needs no `sudo`.
 pub(super) fn orphan(ask: &mut Ask<'_>) -> Result<Response, Error> {
     create(ask, true, None)
 }
@@ -47,30 +49,31 @@ fn create(
     if parent.is_batch() {
         return Err(Error::invalid("batch tokens cannot create more tokens"));
     }
-    body.check(ask.sudo, role.is_some())?;
+    body.check(ask.sudo, orphan, role.is_some())?;
     let is_here = parent.is_of(ask.tx);
     // Names of policies mean others here than where the caller's token is from.
-    let foreign = TokenRecord { policies: Vec::new(), ..TokenRecord::default() };
-    let held = if is_here || parent.is_root() { parent } else { &foreign };
-    let policies = match role {
-        Some((name, role)) => roles::policies(name, role, &body.policies(), held)?,
-        None => policies(&body, held, ask.sudo)?,
-    };
+    let foreign = [DEFAULT_POLICY.to_owned()];
+    let held = if is_here || parent.is_root() { &parent.policies[..] } else { &foreign };
+    let policies = policies(&body, role, held, ask.sudo)?;
     check_root(&policies, parent, &body)?;
-    let orphan = orphan || body.no_parent();
+    let orphan = orphan || (body.no_parent() && role.is_none());
     let holder = match (role, body.entity_alias()) {
         (Some((_, role)), Some(alias)) => by_alias(ask, role, alias)?,
         _ if orphan || !is_here => None,
         _ => ask.call.permit.holder().cloned(),
     };
-    let new = NewToken {
+    let mut new = NewToken {
         entity_id: holder.as_ref().map(|holder| holder.id().to_owned()).unwrap_or_default(),
         parent: if orphan { Vec::new() } else { ask.caller.hash.to_vec() },
         path: path(ask, role),
         policies,
         ..body.into_new(role)?
     };
+    if !orphan && role.is_none() {
+        new.bound_cidrs.clone_from(&parent.bound_cidrs);
+    }
     let core = ask.core;
+    let new = new.given_at(core.mounts.at(ask.tx)?.of_tokens());
     let made = token::make(&core.barrier, &core.ports, ask.tx, new, ask.call.now_ms)?;
     let mut warnings = made.warnings;
     warnings.extend(missing_policies(ask, &made.record)?);
@@ -101,20 +104,34 @@ fn path(ask: &Ask<'_>, role: Option<(&str, &RoleRecord)>) -> String {
     }
 }
 
-/// Without a role: the parent's where none are named, and never more than the parent has unless
-/// the caller has `sudo`.
-fn policies(body: &Body, parent: &TokenRecord, sudo: bool) -> Result<Vec<String>, Error> {
-    let asked = body.policies();
-    if asked.is_empty() {
-        return Ok(parent.policies.clone());
-    }
-    let is_held = |policy: &String| {
-        policy.as_str() == token::DEFAULT_POLICY || parent.policies.contains(policy)
+/// What the role gives. Else those that the caller holds where none are named, and never more than these
+/// without `sudo`: not even `default`.
+fn policies(
+    body: &Body,
+    role: Option<(&str, &RoleRecord)>,
+    held: &[String],
+    sudo: bool,
+) -> Result<Vec<String>, Error> {
+    let (asked, default) = (body.policies(), DEFAULT_POLICY.to_owned());
+    let (mut policies, adds_default) = match role {
+        Some((name, role)) if roles::names_policies(role) => {
+            (roles::policies(name, role, asked, held)?, !roles::is_disallowed(role, &default))
+        }
+        _ if asked.is_empty() => (held.to_vec(), false),
+        _ if sudo || asked.iter().all(|policy| held.contains(policy)) => {
+            (asked, sudo || held.contains(&default))
+        }
+        _ => return Err(Error::invalid("child policies must be subset of parent")),
     };
-    if !sudo && !asked.iter().all(is_held) {
-        return Err(Error::invalid("child policies must be subset of parent"));
+    if role.is_some() && policies.iter().any(|policy| policy == ROOT_POLICY) {
+        return Err(Error::invalid("a role makes no root tokens; use 'auth/token/create'"));
     }
-    Ok(asked)
+    if body.no_default_policy() || role.is_some_and(|(_, role)| role.no_default_policy) {
+        policies.retain(|policy| *policy != default);
+    } else if adds_default {
+        policies.push(default);
+    }
+    Ok(policies)
 }
 
 /// Root begets root only, and an ending one begets no endless one.
@@ -183,14 +200,14 @@ struct Body {
 
 impl Body {
     /// What is refused whoever asks, and what needs `sudo`.
-    fn check(&self, sudo: bool, by_role: bool) -> Result<(), Error> {
+    fn check(&self, sudo: bool, orphan: bool, by_role: bool) -> Result<(), Error> {
         self.policies().iter().try_for_each(|policy| check_policy_name(policy))?;
         let id = self.id.as_deref().unwrap_or_default();
         let needs_sudo = if !id.is_empty() {
             "specify token id"
-        } else if self.no_parent() && !by_role {
+        } else if self.no_parent() && !orphan && !by_role {
             "create orphan token"
-        } else if self.period_ms() > 0 && !by_role {
+        } else if self.period_ms() > 0 {
             "create periodic token"
         } else {
             ""
@@ -223,6 +240,10 @@ impl Body {
     fn policies(&self) -> Vec<String> {
         let policies = self.policies.iter().flat_map(|list| &list.0);
         policies.map(|policy| policy.to_lowercase()).collect()
+    }
+
+    fn no_default_policy(&self) -> bool {
+        matches!(self.no_default_policy, Some(Flag(true)))
     }
 
     fn no_parent(&self) -> bool {
@@ -265,7 +286,8 @@ impl Body {
         let mut new = NewToken {
             text: self.id.filter(|id| !id.is_empty()).map(Zeroizing::new),
             display_name: display_name(self.display_name.as_deref().unwrap_or_default()),
-            no_default_policy: matches!(self.no_default_policy, Some(Flag(true))),
+            // Where it is due it stands among the policies.
+            no_default_policy: true,
             metadata: self.meta.unwrap_or_default(),
             ttl_ms,
             explicit_max_ttl_ms: explicit,
@@ -278,21 +300,12 @@ impl Body {
         let Some((name, role)) = role else { return Ok(new) };
         new.role = name.to_owned();
         new.renewable &= !role.fixed;
-        new.no_default_policy |= role.no_default_policy;
-        new.period_ms = if role.period_ms > 0 { role.period_ms } else { period };
+        new.period_ms = tighter(period, role.period_ms);
         new.explicit_max_ttl_ms = tighter(explicit, role.explicit_max_ttl_ms);
         new.num_uses = tighter(num_uses, role.num_uses);
         Networks::parse(&role.bound_cidrs)?;
         new.bound_cidrs.clone_from(&role.bound_cidrs);
         Ok(new)
-    }
-}
-
-/// The smaller of two bounds, where 0 is none.
-fn tighter(one: u64, other: u64) -> u64 {
-    match (one, other) {
-        (0, bound) | (bound, 0) => bound,
-        (one, other) => one.min(other),
     }
 }
 
@@ -320,10 +333,5 @@ mod tests {
         {
             assert_eq!(display_name(asked), name);
         }
-    }
-
-    #[test]
-    fn zero_bounds_nothing() {
-        assert_eq!([tighter(0, 0), tighter(0, 5), tighter(5, 0), tighter(5, 3)], [0, 5, 5, 3]);
     }
 }

@@ -70,10 +70,16 @@ pub(crate) fn find(
 
 /// A token that lives, by the `accessor` of the body.
 pub(super) fn find_accessor_in_body(ask: &mut Ask<'_>) -> Result<([u8; 32], TokenRecord), Error> {
-    let Object(AccessorBody { accessor }) = ask.request.parse()?;
-    let accessor = accessor.filter(|accessor| !accessor.is_empty());
-    let accessor = accessor.ok_or_else(|| Error::invalid("missing accessor"))?;
+    let accessor = accessor_in_body(ask)?;
     find_accessor(ask, &accessor)
+}
+
+/// The `accessor` of the body, which must be there.
+pub(super) fn accessor_in_body(ask: &Ask<'_>) -> Result<String, Error> {
+    let Object(AccessorBody { accessor }) = ask.request.parse()?;
+    accessor
+        .filter(|accessor| !accessor.is_empty())
+        .ok_or_else(|| Error::invalid("missing accessor"))
 }
 
 /// A token of this namespace that lives, by its accessor.

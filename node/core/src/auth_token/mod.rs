@@ -46,8 +46,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         "Makes a token without a parent.",
     )
     .apart()
-    .takes(&[create::CREATE])
-    .sudo(),
+    .takes(&[create::CREATE]),
     route(
         "auth/token/create/:role",
         Write,
@@ -123,6 +122,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
     route("auth/token/roles", List, Reads, Now(roles::list), "The names of all token roles."),
     route("auth/token/roles/:name", Read, Reads, Now(roles::read), "Shows a token role."),
     route("auth/token/roles/:name", Write, WritesRows, Now(roles::write), "Writes a token role.")
+        .creates(roles::exists)
         .takes(&[roles::ROLE]),
     route(
         "auth/token/roles/:name",

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::{lookup, view};
 use crate::routes::Ask;
-use crate::token::{self, Bounds, MAX_TTL_MS, TokenRecord};
+use crate::token::{self, Bounds, TokenRecord};
 use crate::{Error, ErrorCode, Response, identity, leases};
 
 /// The token in the body.
@@ -47,11 +47,15 @@ fn renew(
         if !record.renewable {
             return Err(Error::invalid("lease is not renewable"));
         }
+        token::refresh(ask.core, ask.tx, &mut record)?;
         let asked_ms = match increment {
             Some(DurationMs(ms)) if ms > 0 => ms,
             _ => record.ttl_ms,
         };
         let ttl_ms = bounds(&record).cap(asked_ms, record.period_ms, now_ms, &mut warnings);
+        if ttl_ms == 0 {
+            return Err(Error::invalid("past the max TTL, cannot renew; get a new token"));
+        }
         let ends_ms = now_ms.saturating_add(ttl_ms);
         leases::note_new_end(ask.tx, hash, (record.expires_ms, ends_ms))?;
         record.expires_ms = ends_ms;
@@ -64,11 +68,10 @@ fn renew(
 
 /// From its making on: a renewal never reaches beyond what a new token could have had.
 fn bounds(record: &TokenRecord) -> Bounds {
-    let max_ttl_ms = if record.max_ttl_ms == 0 { MAX_TTL_MS } else { record.max_ttl_ms };
     Bounds {
-        max_ttl_ms,
+        max_ttl_ms: record.max_ttl_ms,
         explicit_end_ms: token::explicit_end(record.created_ms, record.explicit_max_ttl_ms),
-        end_ms: Some(record.created_ms.saturating_add(max_ttl_ms)),
+        end_ms: Some(record.created_ms.saturating_add(record.max_ttl_ms)),
     }
 }
 

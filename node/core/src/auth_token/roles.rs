@@ -1,11 +1,12 @@
 //! `auth/token/roles`: what tokens made by a role are like.
 
+use conclave_barrier::Transaction;
 use conclave_mount::fields::{DurationMs, Flag, Object, TextList, Whole};
 use conclave_mount::{BodyFields, Networks, check_policy_name, word};
 use serde::{Deserialize, Serialize};
 
 use crate::routes::Ask;
-use crate::token::{self, DEFAULT_POLICY, ROOT_POLICY, RoleRecord, TokenRecord};
+use crate::token::{self, DEFAULT_POLICY, RoleRecord};
 use crate::{Error, ErrorCode, Response, errors, rows};
 
 /// Roles in one answer.
@@ -25,6 +26,10 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Response::json(&RoleView::new(&name, &role))
 }
 
+pub(super) fn exists(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
+    Ok(token::load_role(tx, name)?.is_some())
+}
+
 /// Changes what the body names; makes the role where it is not there yet.
 pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let name = ask.name().to_owned();
@@ -41,55 +46,50 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Which policies a token of this role gets.
+/// Whether the role says anything about policies. One that does not gives what its caller could give anyway.
+pub(super) fn names_policies(role: &RoleRecord) -> bool {
+    allows_by_name(role)
+        || !role.disallowed_policies.is_empty()
+        || !role.disallowed_policies_glob.is_empty()
+}
+
+fn allows_by_name(role: &RoleRecord) -> bool {
+    !role.allowed_policies.is_empty() || !role.allowed_policies_glob.is_empty()
+}
+
+/// Which policies a token gets of a role that names some. `held` are the caller's.
 pub(super) fn policies(
     name: &str,
     role: &RoleRecord,
-    asked: &[String],
-    parent: &TokenRecord,
+    asked: Vec<String>,
+    held: &[String],
 ) -> Result<Vec<String>, Error> {
-    let is_open = role.allowed_policies.is_empty() && role.allowed_policies_glob.is_empty();
-    let policies = match (is_open, asked.is_empty()) {
-        (true, true) => parent.policies.clone(),
-        (false, true) => role.allowed_policies.clone(),
-        (_, false) => asked.to_vec(),
+    let policies = match (asked.is_empty(), allows_by_name(role)) {
+        (false, _) => asked,
+        (true, true) => role.allowed_policies.clone(),
+        (true, false) => held.iter().filter(|policy| *policy != DEFAULT_POLICY).cloned().collect(),
     };
-    let is_allowed = |policy: &str| {
+    let is_allowed = |policy: &String| {
         policy == DEFAULT_POLICY
-            || role.allowed_policies.iter().any(|allowed| allowed == policy)
+            || role.allowed_policies.contains(policy)
             || role.allowed_policies_glob.iter().any(|glob| matches_glob(glob, policy))
     };
-    let is_held = |policy: &str| {
-        policy == DEFAULT_POLICY || parent.policies.iter().any(|held| held == policy)
-    };
-    for policy in &policies {
-        // A role that allows nothing by name gives what its caller holds, unless it is left out.
-        let restricts = !is_open
-            || !role.disallowed_policies.is_empty()
-            || !role.disallowed_policies_glob.is_empty();
-        if !is_open && !is_allowed(policy) {
-            return Err(denied(format!(
-                "token policies ({policies:?}) must be subset of the role's allowed policies \
-                 ({:?}) or glob policies ({:?})",
-                role.allowed_policies, role.allowed_policies_glob
-            )));
-        }
-        if is_disallowed(role, policy) {
-            return Err(denied(format!(
-                "token policy {policy:?} is disallowed by the role {name:?}; leave it out"
-            )));
-        }
-        if !restricts && !is_held(policy) && !parent.is_root() {
-            return Err(denied("child policies must be subset of parent".to_owned()));
-        }
+    if allows_by_name(role) && !policies.iter().all(is_allowed) {
+        return Err(denied(format!(
+            "token policies ({policies:?}) must be subset of the role's allowed policies \
+             ({:?}) or glob policies ({:?})",
+            role.allowed_policies, role.allowed_policies_glob
+        )));
     }
-    if policies.iter().any(|policy| policy == ROOT_POLICY) {
-        return Err(denied("a role makes no root tokens; use 'auth/token/create'".to_owned()));
+    if let Some(policy) = policies.iter().find(|policy| is_disallowed(role, policy)) {
+        return Err(denied(format!(
+            "token policy {policy:?} is disallowed by the role {name:?}; leave it out"
+        )));
     }
     Ok(policies)
 }
 
-fn is_disallowed(role: &RoleRecord, policy: &str) -> bool {
+pub(super) fn is_disallowed(role: &RoleRecord, policy: &str) -> bool {
     role.disallowed_policies.iter().any(|name| name == policy)
         || role.disallowed_policies_glob.iter().any(|glob| matches_glob(glob, policy))
 }

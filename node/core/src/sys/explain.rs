@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_mount::fields::{Object, TextList};
+use conclave_mount::fields::{DurationMs, Object, TextList};
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -11,7 +11,6 @@ use crate::auth_token;
 use crate::canonical::CanonicalPath;
 use crate::policy::{Acl, Capability, PageLimit, Question};
 use crate::routes::Ask;
-use crate::token;
 use crate::{Error, ErrorCode, Operation, Response};
 
 /// Decides a request that is not made, and names the rule that decided and those that lost.
@@ -25,7 +24,7 @@ pub(super) fn explain(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let question = Question {
         needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
         parameters: body.parameters.as_ref(),
-        wrap_ttl_ms: None,
+        wrap_ttl_ms: body.wrap_ttl.map(|DurationMs(ms)| ms).filter(|ms| *ms > 0),
         limit: PageLimit::of(body.limit.as_ref()),
         ..Question::new(path.as_str(), capability)
     };
@@ -36,9 +35,7 @@ pub(super) fn explain(ask: &mut Ask<'_>) -> Result<Response, Error> {
 fn acl(ask: &mut Ask<'_>, body: &Body) -> Result<Arc<Acl>, Error> {
     let (names, entity_id) = match (&body.token, &body.accessor, &body.policies) {
         (Some(text), None, None) => {
-            let found = token::find(&ask.core.barrier, ask.tx, text)?;
-            let found = found.filter(|(_, record)| record.is_of(ask.tx));
-            let (_, record) = found.ok_or_else(|| {
+            let (_, record) = auth_token::find(ask, text)?.ok_or_else(|| {
                 Error::new(ErrorCode::InvalidRequest, "there is no such token; name another")
             })?;
             (record.policies, record.entity_id)
@@ -91,6 +88,7 @@ pub(super) const EXPLAIN: BodyFields = BodyFields::of::<Body>(&[
     word("operation", "What is to be done there; `read` where nothing is said."),
     word("parameters", "The body that the request would have."),
     word("limit", "How many names a list would ask for."),
+    word("wrap_ttl", "For how long its answer would be wrapped."),
 ]);
 
 #[derive(Deserialize)]
@@ -102,4 +100,5 @@ struct Body {
     operation: Option<String>,
     parameters: Option<Map<String, Value>>,
     limit: Option<Value>,
+    wrap_ttl: Option<DurationMs>,
 }

@@ -54,13 +54,9 @@ pub(super) fn decode_share(text: &str) -> Result<Share, Error> {
         .ok_or_else(|| Error::invalid("'key' must be a valid hex or base64 string"))
 }
 
-/// The nonce of the attempt to cancel. Where a token is asked for, so is the nonce: whoever began
-/// another one meanwhile is not to be disturbed.
+/// The nonce of the attempt to cancel, where the caller names one.
 pub(super) fn nonce_to_cancel(ask: &Anybody<'_>) -> Result<Option<String>, Error> {
     let Object(CancelBody { nonce }) = ask.request.parse()?;
-    if nonce.is_empty() && !ask.core.operator.are_open() {
-        return Err(Error::invalid("'nonce' is missing; give that of the attempt to be cancelled"));
-    }
     Ok(Some(nonce).filter(|nonce| !nonce.is_empty()))
 }
 

@@ -3,7 +3,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use conclave_mount::fields::{Flag, Object, Whole, present};
+use conclave_mount::fields::{Flag, Object, Whole};
 use conclave_mount::{BodyFields, word};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -42,6 +42,16 @@ pub(super) fn start<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Erro
 pub(super) fn cancel<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
     async move {
         let nonce = nonce_to_cancel(&ask)?;
+        // Where a token is asked for, so is the nonce: whoever began another meanwhile is not to be disturbed.
+        // Clients of the second names, below `sys/rotate`, know of none.
+        if nonce.is_none()
+            && ask.route.pattern.starts_with("sys/rekey")
+            && !ask.core.operator.are_open()
+        {
+            return Err(Error::invalid(
+                "'nonce' is missing; give that of the attempt to be cancelled",
+            ));
+        }
         charge(&ask)?;
         step(&ask, RekeyStep::Cancel { nonce }).await?;
         Ok(Response::empty())
@@ -136,11 +146,8 @@ pub(super) const START_REKEY: BodyFields = BodyFields::of::<StartBody>(&[
 /// `stored_shares` and `backup` say nothing where shares are never kept.
 #[derive(Deserialize)]
 pub(super) struct StartBody {
-    #[serde(default, deserialize_with = "present")]
     secret_shares: Option<Whole>,
-    #[serde(default, deserialize_with = "present")]
     secret_threshold: Option<Whole>,
-    #[serde(default, deserialize_with = "present")]
     require_verification: Option<Flag>,
     #[serde(default)]
     pgp_keys: PgpKeys,

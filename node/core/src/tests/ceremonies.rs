@@ -120,8 +120,12 @@ fn row_045_cancelling_asks_for_a_token_and_the_nonce() {
             let denied = bench.anybody(Operation::Delete, path, &body);
             assert_eq!(code(denied), ErrorCode::PermissionDenied);
         }
-        let no_nonce = bench.call(Operation::Delete, path, &json!({}));
-        assert_eq!(code(no_nonce), ErrorCode::InvalidRequest);
+        if path != ATTEMPT {
+            assert_eq!(
+                code(bench.call(Operation::Delete, path, &json!({}))),
+                ErrorCode::InvalidRequest
+            );
+        }
         let own = bench.read(path).unwrap();
         assert_eq!((&own["started"], &own["nonce"]), (&json!(true), &json!(NONCE)));
         bench.call(Operation::Delete, path, &json!({"nonce": NONCE})).unwrap();
@@ -129,6 +133,16 @@ fn row_045_cancelling_asks_for_a_token_and_the_nonce() {
     }
     let restart = bench.anybody(Operation::Delete, "sys/rekey/verify", &json!({}));
     assert_eq!(code(restart), ErrorCode::PermissionDenied);
+}
+
+#[test]
+fn a_token_alone_cancels_where_clients_send_no_nonce() {
+    let bench = Bench::new();
+    for path in [ATTEMPT, "sys/rotate/root/init"] {
+        bench.write(path, &json!({"secret_shares": 3, "secret_threshold": 2})).unwrap();
+        bench.call(Operation::Delete, path, &json!({})).unwrap();
+        assert_eq!(bench.read(path).unwrap()["started"], false);
+    }
 }
 
 /// CVE-2026-5807: nobody without a token occupies the one attempt there is, or learns its nonce.
@@ -190,7 +204,7 @@ fn new_shares_are_handed_out_once() {
     });
     assert_eq!(bench.read(path).unwrap(), idle);
     for bad in
-        [json!({"pgp_keys": ["a"]}), json!({"secret_shares": 256}), json!({"secret_shares": null})]
+        [json!({"pgp_keys": ["a"]}), json!({"secret_shares": 256}), json!({"secret_shares": []})]
     {
         assert_eq!(code(bench.write(path, &bad)), ErrorCode::InvalidRequest);
     }

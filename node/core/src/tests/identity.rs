@@ -73,7 +73,8 @@ impl Town {
     }
 
     fn on(bench: Bench) -> Self {
-        let gate = bench.core_with(Arc::new(Gate));
+        let bench = bench.with_method(Arc::new(Gate));
+        let gate = bench.rival();
         let town = Self { bench, gate };
         for path in ["gate", "side"] {
             let path = format!("sys/auth/{path}");

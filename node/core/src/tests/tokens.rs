@@ -245,7 +245,154 @@ fn what_needs_sudo_is_refused_without_it() {
         assert!(error.message.contains(said), "{}", error.message);
     }
     let orphan = bench.as_token(&maker, Operation::Write, "auth/token/create-orphan", &json!({}));
-    assert_eq!(code(orphan), ErrorCode::PermissionDenied);
+    assert_eq!(code(orphan), ErrorCode::PermissionDenied, "it has no rule for that path");
+}
+
+/// One that may do everything below `auth/token/` that needs no `sudo`.
+fn maker(bench: &Bench, path: &str, mut body: Value) -> String {
+    let rules = "path \"auth/token/*\" { capabilities = [\"read\", \"update\"] }";
+    bench.write("sys/policies/acl/maker", &json!({"policy": rules})).unwrap();
+    body["policies"] = json!(["maker"]);
+    text(&auth(bench.write_raw(path, &body)))
+}
+
+fn auth(answer: Result<Response, Error>) -> Value {
+    serde_json::from_slice(&answer.unwrap().auth.unwrap()).unwrap()
+}
+
+#[test]
+fn who_may_write_to_create_orphan_needs_no_sudo() {
+    let bench = Bench::new();
+    let maker = maker(&bench, "auth/token/create", json!({}));
+    for body in [json!({}), json!({"no_parent": true})] {
+        let made = bench.as_token(&maker, Operation::Write, "auth/token/create-orphan", &body);
+        assert_eq!(auth(made)["orphan"], true);
+    }
+}
+
+#[test]
+fn a_role_gives_no_orphan_and_no_period_that_it_does_not_name() {
+    let bench = Bench::new();
+    let maker = maker(&bench, "auth/token/create", json!({}));
+    bench.write("auth/token/roles/ci", &json!({})).unwrap();
+    let make = |body| bench.as_token(&maker, Operation::Write, "auth/token/create/ci", &body);
+    assert_eq!(auth(make(json!({"no_parent": true})))["orphan"], false);
+    assert_eq!(code(make(json!({"period": "1h"}))), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn default_comes_from_a_parent_that_has_it_or_from_a_role() {
+    let bench = Bench::new();
+    let with = maker(&bench, "auth/token/create", json!({}));
+    let without = maker(&bench, "auth/token/create", json!({"no_default_policy": true}));
+    bench.write("auth/token/roles/bare", &json!({"disallowed_policies": "default"})).unwrap();
+    bench.write("auth/token/roles/named", &json!({"allowed_policies": "maker"})).unwrap();
+    for (parent, path, body, has_default) in [
+        (&with, "create", json!({}), true),
+        (&with, "create", json!({"policies": "maker"}), true),
+        (&with, "create", json!({"no_default_policy": true}), false),
+        (&with, "create/bare", json!({}), false),
+        (&without, "create", json!({}), false),
+        (&without, "create", json!({"policies": "maker"}), false),
+        (&without, "create/named", json!({}), true),
+    ] {
+        let made = bench.as_token(parent, Operation::Write, &format!("auth/token/{path}"), &body);
+        let expected = if has_default { json!(["default", "maker"]) } else { json!(["maker"]) };
+        assert_eq!(auth(made)["policies"], expected, "{path} {body}");
+    }
+    let asked = json!({"policies": "default"});
+    let made = bench.as_token(&without, Operation::Write, "auth/token/create", &asked);
+    assert_eq!(code(made), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn networks_hold_for_children_and_narrow_with_the_role() {
+    let bench = Bench::new();
+    let bind = |cidrs| bench.write("auth/token/roles/r", &json!({"token_bound_cidrs": cidrs}));
+    bind("10.0.0.0/8").unwrap();
+    let bound = maker(&bench, "auth/token/create/r", json!({}));
+    let make = |token: &str, from: [u8; 4]| {
+        let mut request = bench.request(Operation::Write, "auth/token/create", b"{}");
+        (request.token, request.client) = (Some(Token::new(token.to_owned())), Some(from.into()));
+        bench.send(&request)
+    };
+    let child = text(&auth(make(&bound, [10, 2, 0, 1])));
+    assert!(make(&child, [10, 2, 0, 1]).is_ok());
+    assert_eq!(code(make(&child, [192, 0, 2, 1])), ErrorCode::PermissionDenied);
+    bind("10.1.0.0/16").unwrap();
+    assert!(make(&bound, [10, 1, 0, 1]).is_ok());
+    assert_eq!(code(make(&bound, [10, 2, 0, 1])), ErrorCode::PermissionDenied);
+    bind("0.0.0.0/0").unwrap();
+    assert_eq!(code(make(&bound, [192, 0, 2, 1])), ErrorCode::PermissionDenied, "none widens");
+}
+
+#[test]
+fn a_renewal_gives_what_the_role_gives_now() {
+    let bench = Bench::new();
+    let role = |body| bench.write("auth/token/roles/r", &body).unwrap();
+    role(json!({"token_period": "700h"}));
+    let token = maker(&bench, "auth/token/create/r", json!({}));
+    let renew = || bench.as_token(&token, Operation::Write, "auth/token/renew-self", &json!({}));
+    role(json!({"token_period": "1h"}));
+    assert_eq!(auth(renew())["lease_duration"], 3600);
+    bench.pass(100);
+    role(json!({"token_explicit_max_ttl": "1m"}));
+    assert_eq!(code(renew()), ErrorCode::InvalidRequest, "it is older than that");
+    role(json!({"token_explicit_max_ttl": "3m"}));
+    assert_eq!(auth(renew())["lease_duration"], 80);
+    bench.call(Operation::Delete, "auth/token/roles/r", &json!({})).unwrap();
+    assert_eq!(code(renew()), ErrorCode::InvalidRequest);
+    assert!(bench.lives(&token));
+}
+
+#[test]
+fn a_new_role_needs_create() {
+    let bench = Bench::new();
+    let maker = maker(&bench, "auth/token/create", json!({}));
+    let write = || bench.as_token(&maker, Operation::Write, "auth/token/roles/r", &json!({}));
+    assert_eq!(code(write()), ErrorCode::PermissionDenied);
+    bench.write("auth/token/roles/r", &json!({})).unwrap();
+    assert!(write().is_ok());
+}
+
+#[test]
+fn the_mount_of_tokens_is_tuned_as_any_other() {
+    let bench = Bench::new();
+    let tuning = json!({"default_lease_ttl": "1h", "max_lease_ttl": "8760h"});
+    bench.write("sys/auth/token/tune", &tuning).unwrap();
+    bench.write("sys/mounts/more", &json!({"type": "kv"})).unwrap();
+    assert_eq!(bench.read("sys/auth").unwrap()["token/"]["config"]["default_lease_ttl"], 3600);
+    let life = |body| bench.make(&bench.root(), &body)["lease_duration"].clone();
+    assert_eq!(life(json!({"policies": "a"})), 3600);
+    assert_eq!(life(json!({"policies": "a", "ttl": "9000h"})), 8760 * 3600);
+    assert_eq!(life(json!({})), 0, "root lives for ever");
+    let token = maker(&bench, "auth/token/create", json!({}));
+    bench.write("sys/mounts/auth/token/tune", &json!({"max_lease_ttl": "2h"})).unwrap();
+    let renewed = bench.write_raw("auth/token/renew", &json!({"token": token, "increment": "9h"}));
+    assert_eq!(auth(renewed)["lease_duration"], 7200);
+    let batch = bench.write("sys/auth/token/tune", &json!({"token_type": "batch"}));
+    assert_eq!(code(batch), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn a_token_whose_parent_has_ended_is_explained_as_none() {
+    let bench = Bench::new();
+    let parent = maker(&bench, "auth/token/create", json!({}));
+    let asked = json!({"token": text(&bench.make(&parent, &json!({}))), "path": "auth/token/x"});
+    assert_eq!(bench.write("sys/policies/explain", &asked).unwrap()["allowed"], true);
+    bench.write("auth/token/revoke", &json!({"token": parent})).unwrap();
+    assert_eq!(code(bench.write("sys/policies/explain", &asked)), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn wrapping_is_explained() {
+    let bench = Bench::new();
+    let rules = "path \"a\" {\n capabilities = [\"read\"]\n min_wrapping_ttl = \"1m\"\n}";
+    bench.write("sys/policies/acl/wraps", &json!({"policy": rules})).unwrap();
+    for (ttl, allowed) in [("", false), ("59s", false), ("1m", true)] {
+        let asked = json!({"policies": "wraps", "path": "a", "wrap_ttl": ttl});
+        assert_eq!(bench.write("sys/policies/explain", &asked).unwrap()["allowed"], allowed);
+    }
 }
 
 #[test]
@@ -262,6 +409,8 @@ fn accessors_name_tokens_and_open_nothing() {
     assert!(!bench.lives(&text(&made)));
     let gone = bench.write("auth/token/lookup-accessor", &json!({"accessor": accessor}));
     assert_eq!(code(gone), ErrorCode::InvalidRequest);
+    let again = bench.write_raw("auth/token/revoke-accessor", &json!({"accessor": accessor}));
+    assert_eq!(again.unwrap().warnings, ["No token found with this accessor"]);
 }
 
 /// It stands in no row, and has rights all the same.

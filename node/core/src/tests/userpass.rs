@@ -97,3 +97,49 @@ fn a_new_password_is_hashed_once() {
     assert_eq!(people.hashes(), 1);
     assert_eq!(code(people.log_in()), ErrorCode::PermissionDenied);
 }
+
+#[test]
+fn the_lifetimes_of_the_mount_hold_for_logins() {
+    let people = People::new();
+    let tuning = json!({"default_lease_ttl": "1h", "max_lease_ttl": "2h"});
+    people.write("sys/auth/userpass/tune", &tuning).unwrap();
+    assert_eq!(people.log_in().unwrap()["lease_duration"], 3600);
+    people.write(ANNA, &json!({"token_ttl": "5h", "token_max_ttl": "9h"})).unwrap();
+    assert_eq!(people.log_in().unwrap()["lease_duration"], 7200);
+}
+
+#[test]
+fn no_token_is_renewed_that_its_user_would_not_get_now() {
+    let people = People::new();
+    people.write(ANNA, &json!({"token_policies": "admin", "token_period": "2h"})).unwrap();
+    let auth = people.log_in().unwrap();
+    let renew =
+        || people.call_as(auth["client_token"].as_str(), "auth/token/renew-self", &json!({}));
+    people.write(ANNA, &json!({"token_policies": "admin,more", "token_period": "1h"})).unwrap();
+    assert_eq!(renew().unwrap()["lease_duration"], 3600);
+    people.write(ANNA, &json!({"token_policies": "more"})).unwrap();
+    assert!(renew().unwrap_err().message.contains("policies have changed"));
+    finish(people.core.handle(&people.bench.request(Operation::Delete, ANNA, b""))).unwrap();
+    assert!(renew().unwrap_err().message.contains("is gone"));
+}
+
+#[test]
+fn narrower_networks_of_a_user_hold_for_tokens_that_are_out() {
+    let people = People::new();
+    let auth = people.log_in().unwrap();
+    let used = || people.call_as(auth["client_token"].as_str(), "cubbyhole/a", &json!({"a": 1}));
+    assert!(used().is_ok());
+    people.write(ANNA, &json!({"token_bound_cidrs": "198.51.100.0/24"})).unwrap();
+    assert_eq!(code(used()), ErrorCode::PermissionDenied);
+}
+
+/// `sys/auth` needs `sudo`, and `sys/mounts` does not.
+#[test]
+fn no_auth_method_comes_or_goes_by_the_paths_of_secrets_engines() {
+    let people = People::new();
+    let enabled = people.write("sys/mounts/auth/more", &json!({"type": "userpass"}));
+    assert_eq!(code(enabled), ErrorCode::InvalidRequest);
+    let disable = people.bench.request(Operation::Delete, "sys/mounts/auth/userpass", b"");
+    assert_eq!(code(finish(people.core.handle(&disable))), ErrorCode::InvalidRequest);
+    assert!(people.log_in().is_ok());
+}

@@ -37,13 +37,13 @@ pub(crate) fn authenticate(
     if !lives(tx, &record, now_ms)? {
         return Err(errors::permission_denied());
     }
-    check_address(&record, address)?;
+    check_address(&record.bound_cidrs, address)?;
     Ok(Caller { hash, record: Arc::new(record) })
 }
 
-/// Whether the token may be used from there.
-pub(super) fn check_address(record: &TokenRecord, address: Option<IpAddr>) -> Result<(), Error> {
-    let networks = Networks::parse(&record.bound_cidrs)
+/// Whether a token that is bound to these networks may be used from there.
+pub(super) fn check_address(cidrs: &[String], address: Option<IpAddr>) -> Result<(), Error> {
+    let networks = Networks::parse(cidrs)
         .map_err(|_| Error::internal("a token is bound to what is no network"))?;
     if networks.admit(address) { Ok(()) } else { Err(errors::permission_denied()) }
 }

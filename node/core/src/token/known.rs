@@ -45,7 +45,7 @@ impl KnownTokens {
             return authenticate(barrier, tx, token, now_ms, address);
         };
         if let Some(record) = self.find(tx, &hash, now_ms)? {
-            check_address(&record, address)?;
+            check_address(&record.bound_cidrs, address)?;
             return Ok(Caller { hash, record });
         }
         let caller = authenticate(barrier, tx, token, now_ms, address)?;

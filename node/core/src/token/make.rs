@@ -12,6 +12,7 @@ use super::record::{Kind, TokenRecord, Wrapping};
 use super::{
     ANCESTORS_MAX, DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY, batch, store, sweep, text,
 };
+use crate::mounts::MountRecord;
 use crate::{Error, errors, leases, namespaces};
 
 /// How long what is lent lives where nobody says: 32 days, as clients of this API expect.
@@ -57,6 +58,18 @@ pub(crate) struct NewToken {
     pub(crate) entity_id: String,
     /// Whether it is to open a wrapped answer.
     pub(crate) wraps: bool,
+}
+
+impl NewToken {
+    /// The same with the lifetimes of the mount that gives it: the default where it names none, and never more
+    /// than the longest.
+    pub(crate) fn given_at(mut self, mount: &MountRecord) -> Self {
+        self.max_ttl_ms = tighter(self.max_ttl_ms, mount.max_ttl_ms());
+        if self.ttl_ms == 0 && !self.policies.iter().any(|policy| policy == ROOT_POLICY) {
+            self.ttl_ms = mount.default_ttl_ms().min(self.max_ttl_ms);
+        }
+        self
+    }
 }
 
 /// A token that the commit will make.
@@ -245,6 +258,14 @@ pub(crate) fn explicit_end(from_ms: u64, explicit_max_ttl_ms: u64) -> Option<u64
     (explicit_max_ttl_ms > 0).then(|| from_ms.saturating_add(explicit_max_ttl_ms))
 }
 
+/// The smaller of two bounds, where 0 is none.
+pub(crate) fn tighter(one: u64, other: u64) -> u64 {
+    match (one, other) {
+        (0, bound) | (bound, 0) => bound,
+        (one, other) => one.min(other),
+    }
+}
+
 /// What caps the life of a token.
 pub(crate) struct Bounds {
     /// By role, mount or system.
@@ -311,6 +332,11 @@ mod tests {
         let renewal = Bounds { max_ttl_ms: 100, explicit_end_ms: None, end_ms: Some(1060) };
         assert_eq!(cap(&renewal, 90, 0), (60, 1));
         assert_eq!(cap(&renewal, 90, 90), (90, 0), "a period knows no end");
+    }
+
+    #[test]
+    fn zero_bounds_nothing() {
+        assert_eq!([tighter(0, 0), tighter(0, 5), tighter(5, 0), tighter(5, 3)], [0, 5, 5, 3]);
     }
 
     #[test]

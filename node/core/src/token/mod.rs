@@ -24,6 +24,7 @@ mod record;
 mod role;
 mod store;
 mod sweep;
+mod terms;
 mod text;
 mod wrapping_jwt;
 
@@ -31,7 +32,7 @@ pub(crate) use authenticate::{Caller, authenticate, charge_use, lives, mark_open
 pub(crate) use known::KnownTokens;
 pub(crate) use lease::{find_by_lease, list_leases, visit};
 pub(crate) use make::{
-    Bounds, DEFAULT_TTL_MS, MAX_TTL_MS, NewToken, create_root, explicit_end, make,
+    Bounds, DEFAULT_TTL_MS, MAX_TTL_MS, NewToken, create_root, explicit_end, make, tighter,
 };
 pub(crate) use order::revoke_below;
 pub(crate) use record::{Kind, TokenRecord};
@@ -42,6 +43,7 @@ pub(crate) use store::{
 pub(crate) use sweep::{
     TokenSweep, ask as ask_for_sweep, finish as finish_sweep, step as sweep_step,
 };
+pub(crate) use terms::{check_networks, refresh};
 pub(crate) use text::{make_base62, make_text};
 pub(crate) use wrapping_jwt::{Claims as JwtClaims, seal as seal_jwt};
 

@@ -82,6 +82,10 @@ pub(super) fn is_of_keys(path: &str) -> bool {
     KEY_ROUTES.contains(&path)
 }
 
+/// Where such steps begin and are cancelled, by the names that answer in an envelope.
+pub(super) const SECOND_NAMES: [&str; 3] =
+    ["sys/generate-root-token/attempt", "sys/rotate/root/init", "sys/rotate/recovery/init"];
+
 const KEY_ROUTES: [&str; 8] = [
     "sys/generate-root/attempt",
     "sys/generate-root/update",

@@ -73,7 +73,9 @@ impl HttpDoor {
         let takes_body = match operation {
             Operation::Write | Operation::Patch => true,
             // Its nonce says which attempt is to end.
-            Operation::Delete => ceremony::is_of_keys(path),
+            Operation::Delete => {
+                ceremony::is_of_keys(path) || ceremony::SECOND_NAMES.contains(&path)
+            }
             Operation::Read | Operation::List | Operation::Scan => false,
         };
         let (body, permit) = if takes_body {
@@ -117,8 +119,9 @@ pub(super) fn asks_for_help(request: &Request<Inbound>) -> bool {
     let mut values = pairs.filter_map(|pair| pair.strip_prefix("help="));
     match request.method().as_str() {
         "HELP" => true,
-        "GET" => values.any(|value| !value.is_empty()),
-        _ => false,
+        // A browser asks whether it may ask.
+        "OPTIONS" => false,
+        _ => values.any(|value| !value.is_empty()),
     }
 }
 

@@ -51,6 +51,8 @@ async fn help_and_the_document_stand_in_no_envelope() {
     // Also where the node answers by itself, streams, or lists.
     for asked in [
         "GET /v1/secret/data/app?help=1",
+        "DELETE /v1/secret/data/app?help=1",
+        "PUT /v1/sys/seal?help=1",
         "GET /v1/secret/metadata?help=1&list=true",
         "HELP /v1/secret/data/app",
         "GET /v1/sys/mounts?help=true",

@@ -230,7 +230,7 @@ fn read_lifetimes(root: &mut Section, warnings: &mut Vec<String>) -> Result<(), 
     for key in ["default_lease_ttl", "max_lease_ttl"] {
         if root.duration(key)?.is_some_and(|lifetime| lifetime != LEASE_TTL) {
             warnings.push(format!(
-                "`{key}` has no effect: it is 768h; tune it at each mount that needs another"
+                "`{key}` has no effect: it is 768h; tune it at each mount that needs another, `auth/token/` too"
             ));
         }
     }

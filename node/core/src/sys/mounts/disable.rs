@@ -2,13 +2,12 @@
 //! its id again. What it lent is taken back first; then they are swept. The tokens of an auth method end
 //! with it.
 
-use super::{check_path, path};
+use super::path_to_change;
 use crate::routes::Ask;
 use crate::{Error, Response, identity, leases, quotas, sweep, token};
 
 pub(in crate::sys) fn disable(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let path = path(ask);
-    check_path(&path)?;
+    let path = path_to_change(ask)?;
     let table = ask.core.mounts.at(ask.tx)?;
     // One that is not there is what the caller asked for.
     if let Some(mount) = table.get(&path) {

@@ -6,15 +6,14 @@ use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
 use super::tune::Tuning;
-use super::{check_free, check_path, path};
+use super::{check_free, path_to_change};
 use crate::canonical::CanonicalPath;
 use crate::mounts::{AUTH_PREFIX, MountRecord};
 use crate::routes::Ask;
 use crate::{Error, Operation, Response, token};
 
 pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let path = path(ask);
-    check_path(&path)?;
+    let path = path_to_change(ask)?;
     CanonicalPath::new(&path, Operation::List)?;
     let Object(body): Object<Body> = ask.request.parse()?;
     let (kind, implied) = kind(body.kind.as_deref().unwrap_or_default())?;

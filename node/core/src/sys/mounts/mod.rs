@@ -9,8 +9,7 @@ mod view;
 
 use std::collections::BTreeMap;
 
-use crate::built_in::BuiltIn;
-use crate::mounts::{AUTH_PREFIX, MountRecord};
+use crate::mounts::{AUTH_PREFIX, MountRecord, MountTable};
 use crate::routes::Ask;
 use crate::{Error, Response};
 
@@ -24,50 +23,59 @@ use view::MountView;
 /// Every secrets engine.
 pub(super) fn all(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let table = ask.core.mounts.at(ask.tx)?;
-    let mut views: BTreeMap<_, _> = table
-        .mounts()
-        .filter(|mount| !mount.is_auth())
-        .map(|mount| (mount.path.as_str(), MountView::new(mount)))
-        .collect();
-    views.extend(BuiltIn::ENGINES.map(|built_in| (built_in.path, built_in.view())));
+    let engines = table.listed().filter(|mount| !mount.is_auth());
+    let views: BTreeMap<_, _> = engines.map(|mount| (&mount.path, MountView::new(mount))).collect();
     Response::json(&views)
 }
 
 /// Every auth method, without the prefix that all share.
 pub(super) fn all_auth(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let table = ask.core.mounts.at(ask.tx)?;
-    let short = |mount: &'_ MountRecord| mount.path[AUTH_PREFIX.len()..].to_owned();
-    let mut views: BTreeMap<_, _> = table
-        .mounts()
-        .filter(|mount| mount.is_auth())
-        .map(|mount| (short(mount), MountView::new(mount)))
+    let views: BTreeMap<_, _> = table
+        .listed()
+        .filter_map(|mount| Some((mount.path.strip_prefix(AUTH_PREFIX)?, MountView::new(mount))))
         .collect();
-    views.insert("token/".into(), BuiltIn::TOKEN.view());
     Response::json(&views)
 }
 
 /// The mount at exactly the path that the request names.
 pub(super) fn one(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let path = path(ask);
-    let built_in = BuiltIn::at(&path);
-    if built_in.path == path {
-        return Response::json(&built_in.view());
-    }
     let table = ask.core.mounts.at(ask.tx)?;
-    let mount = table.get(&path).ok_or_else(|| not_mounted(&path))?;
-    Response::json(&MountView::new(mount))
+    Response::json(&MountView::new(listed_at(&table, &path(ask))?))
+}
+
+fn listed_at<'t>(table: &'t MountTable, path: &str) -> Result<&'t MountRecord, Error> {
+    table.listed().find(|mount| mount.path == path).ok_or_else(|| not_mounted(path))
 }
 
 /// The whole path of the mount that the request names, with its slash.
 fn path(ask: &Ask<'_>) -> String {
-    let prefix = if ask.route.pattern.starts_with("sys/auth/") { AUTH_PREFIX } else { "" };
+    let prefix = if is_below_sys_auth(ask) { AUTH_PREFIX } else { "" };
     [prefix, ask.name(), "/"].concat()
 }
 
+/// The same of a mount that is to come or to go. Auth methods do that where it needs `sudo`, and by no other
+/// name.
+fn path_to_change(ask: &Ask<'_>) -> Result<String, Error> {
+    let path = path(ask);
+    check_path(&path)?;
+    if path.starts_with(AUTH_PREFIX) && !is_below_sys_auth(ask) {
+        return Err(Error::invalid(format!(
+            "cannot mount or disable {path:?} here: it is the place of an auth method; use 'sys/auth'"
+        )));
+    }
+    Ok(path)
+}
+
+fn is_below_sys_auth(ask: &Ask<'_>) -> bool {
+    ask.route.pattern.starts_with("sys/auth/")
+}
+
+/// In the words by which Terraform knows that it is gone.
 fn not_mounted(path: &str) -> Error {
     Error::invalid(match path.strip_prefix(AUTH_PREFIX) {
-        Some(short) => format!("no auth engine at {short}; see 'sys/auth' for all"),
-        None => "no secret engine is mounted at this path; see 'sys/mounts' for all".to_owned(),
+        Some(short) => format!("No auth engine at {short}; see 'sys/auth' for all"),
+        None => format!("No secret engine mount at {path}; see 'sys/mounts' for all"),
     })
 }
 

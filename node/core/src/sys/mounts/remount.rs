@@ -6,7 +6,7 @@ use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{check_free, check_path, not_mounted};
+use super::{check_free, check_path};
 use crate::canonical::CanonicalPath;
 use crate::mounts::AUTH_PREFIX;
 use crate::routes::Ask;
@@ -25,7 +25,9 @@ pub(in crate::sys) fn remount(ask: &mut Ask<'_>) -> Result<Response, Error> {
         ));
     }
     let table = ask.core.mounts.at(ask.tx)?;
-    let mount = table.get(&from).ok_or_else(|| not_mounted(&from))?;
+    let mount = table.get(&from).ok_or_else(|| {
+        Error::invalid("no matching mount at 'from'; see 'sys/mounts' and 'sys/auth'")
+    })?;
     leases::end_below_mount(ask.tx, mount, &ask.call.unique, ask.call.now_ms)?;
     check_free(ask, &to)?;
     let place = ask.call.place;

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{DurationMs, Flag, Object, TextList, TextMap, Whole, present};
+use conclave_mount::fields::{DurationMs, Flag, Object, TextList, TextMap, Whole};
 use conclave_mount::{BodyFields, word};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::view::LockOutView;
-use super::{not_mounted, path};
+use super::{listed_at, path};
+use crate::built_in::BuiltIn;
 use crate::lock_out::{DURATION_MS_MAX, LockOutRecord, THRESHOLD_MAX};
 use crate::mounts::MountRecord;
 use crate::routes::Ask;
@@ -125,13 +126,9 @@ fn lifetime<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duratio
 /// When failed logins lock a name out; 0 stands for the default.
 #[derive(Default, Deserialize)]
 struct LockOutBody {
-    #[serde(default, deserialize_with = "present")]
     lockout_threshold: Option<Whole>,
-    #[serde(default, deserialize_with = "present")]
     lockout_duration: Option<DurationMs>,
-    #[serde(default, deserialize_with = "present")]
     lockout_counter_reset_duration: Option<DurationMs>,
-    #[serde(default, deserialize_with = "present")]
     lockout_disable: Option<Flag>,
 }
 
@@ -203,14 +200,18 @@ pub(in crate::sys) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let path = path(ask);
     let Object(tuning): Object<Tuning> = ask.request.parse()?;
     let table = ask.core.mounts.at(ask.tx)?;
-    let mount = table.get(&path).ok_or_else(|| not_mounted(&path))?;
-    if mount.is_built_in() {
-        return Err(Error::invalid(format!("{path:?} is part of every cluster and as it is")));
-    }
-    let warnings = tuning.warnings();
-    let mut tuned = MountRecord::clone(mount);
+    let mount = listed_at(&table, &path)?;
+    let done = Response { warnings: tuning.warnings(), ..Response::empty() };
+    let mut tuned = mount.clone();
     tuning.apply(&mut tuned)?;
     tuned.check_sizes()?;
+    if path == BuiltIn::TOKEN.path {
+        check_of_tokens(&tuned)?;
+        return table.tune_tokens(ask.tx, tuned).map(|()| done);
+    }
+    if mount.is_built_in() || table.get(&path).is_none() {
+        return Err(Error::invalid(format!("{path:?} is part of every cluster and as it is")));
+    }
     if tuned.keeps_versions() && !mount.keeps_versions() {
         tuned.upgrading = !sweep::upgrade(ask.core, &tuned, 0, ask.call.now_ms, ask.tx)?;
     }
@@ -219,28 +220,36 @@ pub(in crate::sys) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
             *place = tuned;
         }
     })?;
-    Ok(Response { warnings, ..Response::empty() })
+    Ok(done)
+}
+
+/// Refuses settings that would have no effect at `auth/token/`.
+fn check_of_tokens(tuned: &MountRecord) -> Result<(), Error> {
+    let is_plain = matches!(tuned.token_type.as_str(), "" | "default-service")
+        && tuned.lock_out.is_none()
+        && tuned.audit_non_hmac_request_keys.is_empty()
+        && tuned.audit_non_hmac_response_keys.is_empty();
+    if !is_plain {
+        return Err(Error::invalid(
+            "'auth/token/' takes no 'token_type', lock-out or fields in clear; leave them out",
+        ));
+    }
+    Ok(())
 }
 
 pub(in crate::sys) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let path = path(ask);
     let table = ask.core.mounts.at(ask.tx)?;
-    let built_in = MountRecord { path: path.clone(), ..MountRecord::default() };
-    let mount = match table.get(&path) {
-        Some(mount) => mount,
-        None if ["sys/", "identity/", "auth/token/"].contains(&path.as_str()) => &built_in,
-        None => return Err(not_mounted(&path)),
-    };
-    let view = mount.view();
+    let mount = listed_at(&table, &path)?;
     Response::json(&TuningView {
         allowed_response_headers: &mount.allowed_response_headers,
         audit_non_hmac_request_keys: &mount.audit_non_hmac_request_keys,
         audit_non_hmac_response_keys: &mount.audit_non_hmac_response_keys,
-        default_lease_ttl: view.default_lease_ttl_ms / 1000,
+        default_lease_ttl: mount.default_ttl_ms() / 1000,
         description: &mount.description,
         force_no_cache: false,
         listing_visibility: &mount.listing_visibility,
-        max_lease_ttl: view.max_lease_ttl_ms / 1000,
+        max_lease_ttl: mount.max_ttl_ms() / 1000,
         options: (!mount.options.is_empty()).then_some(&mount.options),
         passthrough_request_headers: &mount.passthrough_request_headers,
         token_type: mount.is_auth().then_some(match mount.token_type.as_str() {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::view::{BriefView, MountView};
-use crate::built_in::BuiltIn;
 use crate::help::is_shown;
 use crate::mounts::{AUTH_PREFIX, MountRecord};
 use crate::routes::Anybody;
@@ -16,18 +15,11 @@ use crate::{Error, ErrorCode, Response};
 pub(in crate::sys) fn all(mut ask: Anybody<'_>) -> Result<Response, Error> {
     let acl = ask.acl()?;
     let table = ask.core.mounts.at(ask.tx)?;
-    let shown = table.mounts().filter(|mount| is_shown(mount, Some(&acl)));
+    let shown = table.listed().filter(|mount| is_shown(mount, Some(&acl)));
     if ask.call.request.token.is_none() {
         return Response::json(&Mounts::new(shown, BriefView::new));
     }
-    let mut mounts = Mounts::new(shown, MountView::new);
-    for built_in in BuiltIn::ENGINES.iter().filter(|built_in| acl.shows_mount(built_in.path)) {
-        mounts.secret.insert(built_in.path, built_in.view());
-    }
-    if acl.shows_mount(BuiltIn::TOKEN.path) {
-        mounts.auth.insert("token/", BuiltIn::TOKEN.view());
-    }
-    Response::json(&mounts)
+    Response::json(&Mounts::new(shown, MountView::new))
 }
 
 /// The mount that serves a path. One that is not there and one that the caller may not see are the

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::built_in::BuiltIn;
 use crate::lock_out::LockOutRecord;
 use crate::mounts::MountRecord;
 use crate::uuid::format_uuid;
@@ -116,36 +115,5 @@ impl<'a> BriefView<'a> {
     pub(super) fn new(mount: &'a MountRecord) -> Self {
         let options = (!mount.options.is_empty()).then_some(&mount.options);
         Self { description: &mount.description, options, kind: &mount.kind }
-    }
-}
-
-impl BuiltIn {
-    pub(super) fn view(&self) -> MountView<'static> {
-        MountView {
-            accessor: self.accessor,
-            config: ConfigView {
-                allowed_response_headers: &[],
-                audit_non_hmac_request_keys: &[],
-                audit_non_hmac_response_keys: &[],
-                default_lease_ttl: 0,
-                force_no_cache: false,
-                listing_visibility: "",
-                max_lease_ttl: 0,
-                passthrough_request_headers: &[],
-                token_type: (self.kind == "token").then_some("default-service"),
-                user_lockout_config: None,
-            },
-            deprecation_status: "supported",
-            description: self.description,
-            external_entropy_access: false,
-            local: false,
-            options: None,
-            plugin_version: "",
-            running_plugin_version: env!("CARGO_PKG_VERSION"),
-            running_sha256: "",
-            seal_wrap: false,
-            kind: self.kind,
-            uuid: format_uuid(&[0; 16]),
-        }
     }
 }

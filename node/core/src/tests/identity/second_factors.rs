@@ -163,7 +163,7 @@ fn every_rule_must_be_satisfied_and_one_method_of_each_will_do() {
     let url = make_key(town, &other, &guarded.anna);
     let group = town.make("identity/group", &json!({"member_entity_ids": [guarded.anna]}));
     guarded.rule("phone", &json!({"identity_group_ids": [group]}));
-    let either = json!({"auth_method_types": "gate", "mfa_method_ids": [other, guarded.method_id]});
+    let either = json!({"auth_method_types": "door", "mfa_method_ids": [other, guarded.method_id]});
     let rule = "identity/mfa/login-enforcement/either";
     assert_eq!(code(town.write(rule, &either)), ErrorCode::InvalidRequest, "no such type here");
     let either = json!({

@@ -9,15 +9,16 @@ use http_body_util::BodyExt;
 use hyper::body::Body;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::GatewayConfig;
-use crate::config::Limits;
+use crate::config::{HELD_BYTES_MAX, JsonLimits, Limits};
 use crate::refusal::Refusal;
+use crate::{GatewayConfig, json};
 
 /// What every connection of the node shares.
 pub(crate) struct Admission {
     requests: Arc<Semaphore>,
     body_bytes: Arc<Semaphore>,
     body_bytes_max: usize,
+    json: JsonLimits,
     body_time_limit: std::time::Duration,
     ports: Ports,
 }
@@ -35,6 +36,7 @@ impl Admission {
             requests: Arc::new(Semaphore::new(limits.requests_in_flight_max)),
             body_bytes: Arc::new(Semaphore::new(limits.body_bytes_in_flight_max)),
             body_bytes_max: config.request_bytes_max,
+            json: config.json,
             body_time_limit: limits.body_time,
             ports,
         }
@@ -59,7 +61,7 @@ impl Admission {
         // The lower bound of the size hint is the content length where one was sent.
         let announced = body.size_hint().lower();
         if announced > self.body_bytes_max as u64 {
-            return Err(self.too_large());
+            return Err(too_large(self.body_bytes_max));
         }
         match self.ports.within(self.body_time_limit, self.collect(body, permit)).await {
             Ok(outcome) => outcome,
@@ -83,7 +85,11 @@ impl Admission {
             // Trailers say nothing that a request could mean.
             let Ok(chunk) = frame.into_data() else { continue };
             if pieces.bytes + chunk.len() > self.body_bytes_max {
-                return Err(self.too_large());
+                return Err(too_large(self.body_bytes_max));
+            }
+            if pieces.bytes + chunk.len() > HELD_BYTES_MAX {
+                json::check_beginning(&pieces.join(), &self.json)?;
+                return Err(too_large(HELD_BYTES_MAX));
             }
             self.reserve(chunk.len(), permit)?;
             pieces.push(chunk);
@@ -92,7 +98,7 @@ impl Admission {
     }
 
     fn reserve(&self, bytes: usize, permit: &mut Permit) -> Result<(), Refusal> {
-        let bytes = u32::try_from(bytes).map_err(|_| self.too_large())?;
+        let bytes = u32::try_from(bytes).map_err(|_| too_large(self.body_bytes_max))?;
         let more = Arc::clone(&self.body_bytes)
             .try_acquire_many_owned(bytes)
             .map_err(|_| Refusal::busy("large bodies"))?;
@@ -102,13 +108,13 @@ impl Admission {
         }
         Ok(())
     }
+}
 
-    fn too_large(&self) -> Refusal {
-        Refusal::new(
-            ErrorCode::TooLarge,
-            format!("the body is above {} bytes; send less at once", self.body_bytes_max),
-        )
-    }
+fn too_large(bytes_max: usize) -> Refusal {
+    Refusal::new(
+        ErrorCode::TooLarge,
+        format!("the body is above {bytes_max} bytes; send less at once"),
+    )
 }
 
 /// A body so far. Until it is joined it takes little more memory than the budget counts: one buffer that grows

@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
-
 use crate::{Proxies, ResponseHeaders};
 
 /// What a listener's configuration says of its doors.
 #[derive(Debug, Clone)]
 pub struct GatewayConfig {
-    /// The longest body.
+    /// The longest body that is looked at. Of one above 8 MiB only that much is, to say what is wrong with it.
     pub request_bytes_max: usize,
     /// The longest backup that is taken. It is never held in memory.
     pub backup_bytes_max: u64,
@@ -115,10 +113,7 @@ impl Limits {
             head_time: Duration::from_secs(10),
             idle_time: Duration::from_secs(90),
             body_time: Duration::from_secs(30),
-            body_bytes_in_flight_max: config
-                .request_bytes_max
-                .saturating_add(config.request_bytes_max / 2)
-                .min(Semaphore::MAX_PERMITS),
+            body_bytes_in_flight_max: config.request_bytes_max.min(HELD_BYTES_MAX) * 3 / 2,
             requests_in_flight_max: 4096,
             streams_per_connection_max: 256,
         }
@@ -143,3 +138,6 @@ pub(crate) const TOKEN_BYTES_MAX: usize = 8 << 10;
 /// What the gateway grants a request beyond its time limit, so that the core's own, better worded
 /// error comes first.
 pub(crate) const TIME_LIMIT_GRACE: Duration = Duration::from_secs(5);
+
+/// The most that is held of one body. The core takes far less, however it is escaped.
+pub(crate) const HELD_BYTES_MAX: usize = 8 << 20;

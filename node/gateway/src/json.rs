@@ -19,15 +19,42 @@ pub(crate) fn check_object(body: &[u8], limits: &JsonLimits) -> Result<(), Refus
     if first != Some(&b'{') {
         return Err(Refusal::invalid("failed to parse JSON input: the body must be a JSON object"));
     }
+    scan(body, limits).map_err(Fault::into_refusal)
+}
+
+/// The same of a body whose end is not there: refuses what is wrong with it however it goes on.
+pub(crate) fn check_beginning(body: &[u8], limits: &JsonLimits) -> Result<(), Refusal> {
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Ok(());
+    }
+    match scan(body, limits) {
+        Err(fault) if !fault.error.is_eof() => Err(fault.into_refusal()),
+        _ => Ok(()),
+    }
+}
+
+fn scan(body: &[u8], limits: &JsonLimits) -> Result<(), Fault> {
     let mut scan = Scan { limits, values: 0, strings: 0, memory_bytes: 0, fault: None };
     let mut deserializer = serde_json::Deserializer::from_slice(body);
     let outcome = ValueSeed { scan: &mut scan, depth: 0 }
         .deserialize(&mut deserializer)
         .and_then(|()| deserializer.end());
-    outcome.map_err(|error| match scan.fault {
-        Some(fault) => Refusal::invalid(format!("failed to parse JSON input: {fault}")),
-        None => conclave_core::Error::from_json(&error).into(),
-    })
+    outcome.map_err(|error| Fault { error, bound: scan.fault })
+}
+
+struct Fault {
+    error: serde_json::Error,
+    /// The one that was passed, where the syntax is sound.
+    bound: Option<&'static str>,
+}
+
+impl Fault {
+    fn into_refusal(self) -> Refusal {
+        match self.bound {
+            Some(bound) => Refusal::invalid(format!("failed to parse JSON input: {bound}")),
+            None => conclave_core::Error::from_json(&self.error).into(),
+        }
+    }
 }
 
 struct Scan<'l> {

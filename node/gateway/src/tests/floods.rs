@@ -25,6 +25,19 @@ async fn row_048_a_huge_body_is_refused_early() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn row_049_a_body_that_is_too_long_to_hold_is_judged_by_its_beginning() {
+    let bench = Bench::new();
+    let keys: Vec<_> = (0..1_000_000).map(|number| format!("\"k{number}\":0")).collect();
+    let sound = format!("\"a\":\"{}\"", "x".repeat(9 << 20));
+    for (fields, expected) in [(keys.join(","), 400), (sound, 413)] {
+        assert_eq!(
+            bench.status_of("POST /v1/echo/a", "", &format!("{{{fields}}}")).await,
+            expected
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn row_048_all_bodies_together_have_a_budget_that_is_given_back() {
     let bench = Bench::with(|_, limits| limits.body_bytes_in_flight_max = 50_000);
     // Holds 40,000 bytes and never ends.

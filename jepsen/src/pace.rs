@@ -55,13 +55,19 @@ pub(crate) fn task<T: Send + 'static>(
     tokio::spawn(future)
 }
 
-/// Runs `future` on a thread and a runtime of its own: it has one core at most, and holds up no task here.
+/// Runs `future` as if on another machine, on a thread and a runtime of its own: it has one core at most, and
+/// gives that up to whoever else wants it.
 pub(crate) async fn apart<T: Send + 'static>(
     future: impl Future<Output = anyhow::Result<T>> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let run =
-        || tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(future);
-    tokio::task::spawn_blocking(run).await?
+    let (done, outcome) = tokio::sync::oneshot::channel();
+    let run = || {
+        // On Linux that is this thread's alone.
+        rustix::process::nice(19)?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(future)
+    };
+    std::thread::Builder::new().spawn(move || drop(done.send(run())))?;
+    outcome.await?
 }
 
 const POLL: Duration = Duration::from_millis(20);

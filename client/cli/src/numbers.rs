@@ -23,7 +23,10 @@ fn value_of(raw: &RawValue, depth_left: usize) -> Result<Value, Error> {
     match text.as_bytes() {
         [b'{', ..] => serde_json::from_str::<BTreeMap<String, &RawValue>>(text)?
             .into_iter()
-            .map(|(key, value)| Ok((key, value_of(value, depth_left)?)))
+            .map(|(key, value)| match key.as_str() {
+                KEY => Err(Error::custom("it has a key that is reserved")),
+                _ => Ok((key, value_of(value, depth_left)?)),
+            })
             .collect(),
         [b'[', ..] => serde_json::from_str::<Vec<&RawValue>>(text)?
             .into_iter()
@@ -92,7 +95,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_deep_is_refused() {
+    fn what_is_too_deep_or_could_be_mistaken_is_refused() {
+        assert!(parse(json!({KEY: "7"}).to_string().as_bytes()).is_err());
         assert!(parse(["[".repeat(10_000), "]".repeat(10_000)].concat().as_bytes()).is_err());
     }
 }

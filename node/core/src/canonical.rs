@@ -17,14 +17,15 @@ pub struct CanonicalPath(String);
 
 impl CanonicalPath {
     /// Takes a path that was percent-decoded once. Folds only what clients rely on: a LIST gets its
-    /// slash, and names that mean the same in every case are in lower case from here on, so that no
+    /// slash, the path of a mount loses that which tables of mounts show it with, and names that mean the same in every case are in lower case from here on, so that no
     /// other spelling of a name goes past a policy.
     ///
     /// # Errors
     /// `InvalidRequest`, naming the rule.
     pub fn new(path: &str, operation: Operation) -> Result<Self, Error> {
         let list = operation.lists();
-        let inner = if list { path.strip_suffix('/').unwrap_or(path) } else { path };
+        let inner =
+            if list || names_a_mount(path) { path.strip_suffix('/').unwrap_or(path) } else { path };
         let inner = &*fold_path(inner);
         conclave_mount::path::check(inner)
             .map_err(|rule| Error::invalid(format!("the path is not canonical: {rule}")))?;
@@ -51,6 +52,12 @@ pub(crate) fn fold_path(path: &str) -> Cow<'_, str> {
         return path.to_lowercase().into();
     }
     path.into()
+}
+
+fn names_a_mount(path: &str) -> bool {
+    ["sys/mounts/", "sys/auth/", "sys/internal/ui/mounts/"]
+        .iter()
+        .any(|prefix| path.starts_with(prefix))
 }
 
 /// Policies, headers of requests, entities and groups. Their handlers rely on it.
@@ -136,6 +143,8 @@ mod tests {
         for path in ["/sys/x", "kv//data/x", "kv/data/x/", "/", "//", "kv/data//"] {
             assert_eq!(accepted(path, Operation::Read), None, "{path}");
         }
+        assert_eq!(accepted("sys/auth/a/", Operation::Delete).as_deref(), Some("sys/auth/a"));
+        assert_eq!(accepted("sys/auth/a//", Operation::Delete), None);
         for path in ["kv//", "//", "/", "/kv/", ""] {
             assert_eq!(accepted(path, Operation::List), None, "{path}");
         }

@@ -88,6 +88,9 @@ pub(crate) struct MountRecord {
     /// What the tokens of an auth method hang on: see `token/method.rs`.
     #[prost(bytes = "vec", tag = "19")]
     pub(crate) token_parent: Vec<u8>,
+    /// Kept for clients that ask for it back; no cache here is ever stale.
+    #[prost(bool, tag = "20")]
+    pub(crate) force_no_cache: bool,
 }
 
 impl MountRecord {

@@ -239,7 +239,7 @@ impl Core {
     }
 
     /// Whom a login says it is, where its path says so.
-    fn login_name(&self, path: &str) -> Option<String> {
+    pub(crate) fn login_name(&self, path: &str) -> Option<String> {
         let (_, target) = self.known_target("", path, Operation::Write).ok()?;
         let Ok(Target::Mount { engine, mount, path, .. }) = target else { return None };
         let request = mount.is_auth().then(|| call::unread(Operation::Write, &path))?;

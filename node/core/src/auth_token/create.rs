@@ -1,9 +1,8 @@
 //! Making tokens.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_mount::fields::{DurationMs, Flag, Object, TextList, Whole};
+use conclave_mount::fields::{DurationMs, Flag, Object, TextList, TextMap, Whole};
 use conclave_mount::{BodyFields, Login, Networks, check_policy_name, word};
 use serde::Deserialize;
 use zeroize::Zeroizing;
@@ -114,8 +113,8 @@ fn policies(
 ) -> Result<Vec<String>, Error> {
     let (asked, default) = (body.policies(), DEFAULT_POLICY.to_owned());
     let (mut policies, adds_default) = match role {
-        Some((name, role)) if roles::names_policies(role) => {
-            (roles::policies(name, role, asked, held)?, !roles::is_disallowed(role, &default))
+        Some((name, role)) if role.names_policies() => {
+            (roles::policies(name, role, asked, held)?, !role.disallows(&default))
         }
         _ if asked.is_empty() => (held.to_vec(), false),
         _ if sudo || asked.iter().all(|policy| held.contains(policy)) => {
@@ -182,7 +181,7 @@ pub(super) const CREATE: BodyFields = BodyFields::of::<Body>(&[
 struct Body {
     id: Option<String>,
     policies: Option<TextList>,
-    meta: Option<BTreeMap<String, String>>,
+    meta: Option<TextMap>,
     no_parent: Option<Flag>,
     no_default_policy: Option<Flag>,
     renewable: Option<Flag>,
@@ -288,7 +287,7 @@ impl Body {
             display_name: display_name(self.display_name.as_deref().unwrap_or_default()),
             // Where it is due it stands among the policies.
             no_default_policy: true,
-            metadata: self.meta.unwrap_or_default(),
+            metadata: self.meta.unwrap_or_default().0,
             ttl_ms,
             explicit_max_ttl_ms: explicit,
             period_ms: period,

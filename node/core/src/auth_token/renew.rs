@@ -48,8 +48,12 @@ fn renew(
             return Err(Error::invalid("lease is not renewable"));
         }
         token::refresh(ask.core, ask.tx, &mut record)?;
+        // Where nobody says: what its login gave, or else what it was given last.
         let asked_ms = match increment {
             Some(DurationMs(ms)) if ms > 0 => ms,
+            _ if record.renewed_ms > 0 && record.mount_path_bytes == 0 => {
+                record.expires_ms.saturating_sub(record.renewed_ms)
+            }
             _ => record.ttl_ms,
         };
         let ttl_ms = bounds(&record).cap(asked_ms, record.period_ms, now_ms, &mut warnings);

@@ -46,17 +46,6 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Whether the role says anything about policies. One that does not gives what its caller could give anyway.
-pub(super) fn names_policies(role: &RoleRecord) -> bool {
-    allows_by_name(role)
-        || !role.disallowed_policies.is_empty()
-        || !role.disallowed_policies_glob.is_empty()
-}
-
-fn allows_by_name(role: &RoleRecord) -> bool {
-    !role.allowed_policies.is_empty() || !role.allowed_policies_glob.is_empty()
-}
-
 /// Which policies a token gets of a role that names some. `held` are the caller's.
 pub(super) fn policies(
     name: &str,
@@ -64,24 +53,19 @@ pub(super) fn policies(
     asked: Vec<String>,
     held: &[String],
 ) -> Result<Vec<String>, Error> {
-    let policies = match (asked.is_empty(), allows_by_name(role)) {
+    let policies = match (asked.is_empty(), role.allows_by_name()) {
         (false, _) => asked,
         (true, true) => role.allowed_policies.clone(),
         (true, false) => held.iter().filter(|policy| *policy != DEFAULT_POLICY).cloned().collect(),
     };
-    let is_allowed = |policy: &String| {
-        policy == DEFAULT_POLICY
-            || role.allowed_policies.contains(policy)
-            || role.allowed_policies_glob.iter().any(|glob| matches_glob(glob, policy))
-    };
-    if allows_by_name(role) && !policies.iter().all(is_allowed) {
+    if !policies.iter().all(|policy| role.allows(policy)) {
         return Err(denied(format!(
             "token policies ({policies:?}) must be subset of the role's allowed policies \
              ({:?}) or glob policies ({:?})",
             role.allowed_policies, role.allowed_policies_glob
         )));
     }
-    if let Some(policy) = policies.iter().find(|policy| is_disallowed(role, policy)) {
+    if let Some(policy) = policies.iter().find(|policy| role.disallows(policy)) {
         return Err(denied(format!(
             "token policy {policy:?} is disallowed by the role {name:?}; leave it out"
         )));
@@ -89,32 +73,12 @@ pub(super) fn policies(
     Ok(policies)
 }
 
-pub(super) fn is_disallowed(role: &RoleRecord, policy: &str) -> bool {
-    role.disallowed_policies.iter().any(|name| name == policy)
-        || role.disallowed_policies_glob.iter().any(|glob| matches_glob(glob, policy))
-}
-
 /// Refuses an alias, in its one spelling, that the role does not allow its tokens.
 pub(super) fn check_entity_alias(role: &RoleRecord, alias: &str) -> Result<(), Error> {
-    match role.allowed_entity_aliases.iter().any(|allowed| matches_glob(allowed, alias)) {
+    match role.allows_alias(alias) {
         true => Ok(()),
         false => Err(denied("invalid 'entity_alias' value: the role does not allow it".to_owned())),
     }
-}
-
-/// `*` stands for any text, wherever it stands.
-fn matches_glob(glob: &str, text: &str) -> bool {
-    let mut parts = glob.split('*');
-    let first = parts.next().unwrap_or_default();
-    let Some(mut rest) = text.strip_prefix(first) else { return false };
-    let Some(last) = parts.next_back() else { return rest.is_empty() };
-    for part in parts {
-        match rest.find(part) {
-            Some(place) => rest = &rest[place + part.len()..],
-            None => return false,
-        }
-    }
-    rest.ends_with(last)
 }
 
 fn denied(message: String) -> Error {
@@ -150,12 +114,12 @@ struct Body {
     orphan: Option<Flag>,
     renewable: Option<Flag>,
     path_suffix: Option<String>,
-    #[serde(alias = "explicit_max_ttl")]
+    explicit_max_ttl: Option<DurationMs>,
     token_explicit_max_ttl: Option<DurationMs>,
-    #[serde(alias = "period")]
+    period: Option<DurationMs>,
     token_period: Option<DurationMs>,
     token_num_uses: Option<Whole>,
-    #[serde(alias = "bound_cidrs")]
+    bound_cidrs: Option<TextList>,
     token_bound_cidrs: Option<TextList>,
     token_no_default_policy: Option<Flag>,
     token_type: Option<String>,
@@ -180,7 +144,7 @@ impl Body {
         set(&mut role.allowed_policies_glob, lower(self.allowed_policies_glob));
         set(&mut role.disallowed_policies_glob, lower(self.disallowed_policies_glob));
         set(&mut role.allowed_entity_aliases, lower(self.allowed_entity_aliases));
-        if let Some(TextList(cidrs)) = self.token_bound_cidrs {
+        if let Some(TextList(cidrs)) = self.token_bound_cidrs.or(self.bound_cidrs) {
             Networks::parse(&cidrs)?;
             role.bound_cidrs = cidrs;
         }
@@ -192,9 +156,12 @@ impl Body {
         }
         role.orphan = self.orphan.map_or(role.orphan, |Flag(flag)| flag);
         role.fixed = self.renewable.map_or(role.fixed, |Flag(renewable)| !renewable);
-        role.explicit_max_ttl_ms =
-            self.token_explicit_max_ttl.map_or(role.explicit_max_ttl_ms, |DurationMs(ms)| ms);
-        role.period_ms = self.token_period.map_or(role.period_ms, |DurationMs(ms)| ms);
+        role.explicit_max_ttl_ms = self
+            .token_explicit_max_ttl
+            .or(self.explicit_max_ttl)
+            .map_or(role.explicit_max_ttl_ms, |DurationMs(ms)| ms);
+        role.period_ms =
+            self.token_period.or(self.period).map_or(role.period_ms, |DurationMs(ms)| ms);
         role.num_uses = self.token_num_uses.map_or(role.num_uses, |Whole(uses)| uses);
         role.no_default_policy =
             self.token_no_default_policy.map_or(role.no_default_policy, |Flag(flag)| flag);
@@ -269,28 +236,6 @@ impl<'a> RoleView<'a> {
             token_num_uses: role.num_uses,
             token_period: role.period_ms / 1000,
             token_type: if role.kind.is_empty() { "default-service" } else { &role.kind },
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stars_stand_for_any_text() {
-        for (glob, text, matches) in [
-            ("a*", "abc", true),
-            ("*c", "abc", true),
-            ("a*c", "abc", true),
-            ("a*b*c", "a-b-c", true),
-            ("a*b*c", "acb", false),
-            ("abc", "abc", true),
-            ("abc", "abcd", false),
-            ("*", "", true),
-            ("a*a", "a", false),
-        ] {
-            assert_eq!(matches_glob(glob, text), matches, "{glob} {text}");
         }
     }
 }

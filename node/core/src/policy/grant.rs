@@ -117,11 +117,11 @@ impl Grant {
         }
     }
 
-    /// A required name must be sent as the rule's handler reads it, in lower case; for what is
+    /// A required name must be sent as the rule's handler reads it, in lower case and not as `null`; for what is
     /// forbidden or allowed, case makes no difference.
     fn check_parameters(&self, sent: Option<&Map<String, Value>>) -> Result<(), Denial<'_>> {
         for name in &self.required {
-            if !sent.is_some_and(|sent| sent.contains_key(&**name)) {
+            if sent.and_then(|sent| sent.get(&**name)).is_none_or(Value::is_null) {
                 return Err(Denial::ParameterMissing(name));
             }
         }

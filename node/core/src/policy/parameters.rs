@@ -111,7 +111,7 @@ fn any_part_in(value: &Value, values: &[Value]) -> bool {
 }
 
 /// Whether a handler may take `value` for `listed`. Handlers fold names, and read `"t"` as `true`, `"07"` as 7
-/// and `"1m"` as 60: what is forbidden is so in every spelling.
+/// and `"1m"` as 60, and `null` as an empty list: what is forbidden is so in every spelling.
 fn may_mean(listed: &Value, value: &Value) -> bool {
     fn read_alike<T: DeserializeOwned + PartialEq>(one: &Value, other: &Value) -> bool {
         T::deserialize(one).is_ok_and(|one| T::deserialize(other).is_ok_and(|other| one == other))
@@ -123,9 +123,20 @@ fn may_mean(listed: &Value, value: &Value) -> bool {
         _ => same(listed, value),
     };
     is_named
+        || (is_nothing(listed) && is_nothing(value))
         || read_alike::<Flag>(listed, value)
         || read_alike::<Whole>(listed, value)
         || read_alike::<DurationMs>(listed, value)
+}
+
+fn is_nothing(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::String(text) => text.split(',').all(|part| part.trim().is_empty()),
+        Value::Array(parts) => parts.iter().all(is_nothing),
+        Value::Object(fields) => fields.is_empty(),
+        Value::Bool(_) | Value::Number(_) => false,
+    }
 }
 
 fn is_in(value: &Value, values: &[Value]) -> bool {
@@ -235,6 +246,7 @@ mod tests {
             (json!("Admin*"), json!(["ADMIN", "admins", ["a", " aDmin"]]), json!(["an-admin"])),
             (json!(true), json!(["true", "T", "1"]), json!([false, "false", "0"])),
             (json!(0), json!(["0", "+00", "", "0s"]), json!([1, "1"])),
+            (json!([]), json!([null, "", " , ", [""], {}]), json!([0, "a", ["a"]])),
             (json!("1h"), json!([3600, "3600", "60m"]), json!([1, "2h"])),
         ] {
             let denied = rules(&[("a", std::slice::from_ref(&listed))]);

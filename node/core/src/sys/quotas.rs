@@ -260,6 +260,11 @@ pub(super) fn path(ask: &mut Ask<'_>, asked: &str, role: &str) -> Result<String,
             "a quota with a 'role' is about an auth method; send the path of one",
         ));
     }
+    if !role.is_empty() && core.login_name(&format!("{with_slash}login/name")).is_none() {
+        return Err(Error::invalid(
+            "logins of this method name their role in the body, and quotas are asked before that is read; leave 'role' out",
+        ));
+    }
     if is_mount {
         return Ok(with_slash);
     }

@@ -153,3 +153,24 @@ fn secret_ids_that_ended_leave_no_row() {
     }
     assert_eq!(machines.bench.ledger.row_count(), before);
 }
+
+#[test]
+fn a_token_answers_to_its_own_role_whatever_its_secret_id_says() {
+    let machines = Machines::new();
+    machines.write("auth/approle/role/other", &json!({})).unwrap();
+    let secret_id = machines.make(&json!({"metadata": r#"{"role_name":"other"}"#}));
+    let token = text(&machines.log_in(&secret_id).unwrap());
+    let renew =
+        || machines.call_as(Some(&token), Operation::Write, "auth/token/renew-self", &json!({}));
+    assert!(renew().is_ok());
+    let root = Some(machines.bench.root_token.as_str());
+    machines.call_as(root, Operation::Delete, "auth/approle/role/web", &json!({})).unwrap();
+    assert_eq!(code(renew()), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn a_quota_for_one_role_would_count_nothing_and_is_refused() {
+    let quota = json!({"path": "auth/approle/", "role": "web", "rate": 1});
+    let refused = Machines::new().write("sys/quotas/rate-limit/q", &quota).unwrap_err();
+    assert!(refused.message.contains("leave 'role' out"), "{}", refused.message);
+}

@@ -568,3 +568,19 @@ fn a_deny_in_capitals_holds_in_a_namespace_below() {
         assert_eq!(read.is_ok(), is_read, "{denied}");
     }
 }
+
+#[test]
+fn a_token_is_renewed_by_the_terms_of_its_own_namespace() {
+    let bench = Bench::new();
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
+    bench.write("sys/auth/token/tune", &json!({"max_lease_ttl": "1h"})).unwrap();
+    bench
+        .write("sys/policies/acl/above", &json!({"policy": EVERYTHING.replace('*', "team/*")}))
+        .unwrap();
+    let (token, _) = Tenant::root(&bench, "").make_token(&["above"]);
+    let below = Tenant { bench: &bench, namespace: "team", token };
+    let renewed =
+        below.send(Operation::Write, "auth/token/renew-self", &json!({"increment": "9h"}));
+    let auth: Value = serde_json::from_slice(&renewed.unwrap().auth.unwrap()).unwrap();
+    assert_eq!(auth["lease_duration"], 3600);
+}

@@ -184,8 +184,10 @@ fn time_ends_tokens_and_renewal_prolongs_them() {
     let renewed = bench
         .as_token(&short, Operation::Write, "auth/token/renew-self", &json!({"increment": "20s"}))
         .unwrap();
-    let auth: Value = serde_json::from_slice(&renewed.auth.unwrap()).unwrap();
-    assert_eq!(auth["lease_duration"], 20);
+    assert_eq!(auth(Ok(renewed))["lease_duration"], 20);
+    bench.pass(19);
+    let again = auth(bench.write_raw("auth/token/renew", &json!({"token": short})));
+    assert_eq!(again["lease_duration"], 20, "as long as the last time");
     bench.pass(19);
     assert!(bench.lives(&short));
     bench.pass(1);
@@ -340,6 +342,8 @@ fn a_renewal_gives_what_the_role_gives_now() {
     assert_eq!(code(renew()), ErrorCode::InvalidRequest, "it is older than that");
     role(json!({"token_explicit_max_ttl": "3m"}));
     assert_eq!(auth(renew())["lease_duration"], 80);
+    role(json!({"disallowed_policies_glob": "m*"}));
+    assert!(renew().unwrap_err().message.contains("policies have changed"));
     bench.call(Operation::Delete, "auth/token/roles/r", &json!({})).unwrap();
     assert_eq!(code(renew()), ErrorCode::InvalidRequest);
     assert!(bench.lives(&token));
@@ -464,6 +468,9 @@ fn roles_say_what_their_tokens_are_like() {
         code(bench.write_raw("auth/token/create/none", &json!({}))),
         ErrorCode::InvalidRequest
     );
+    let read = bench.read("auth/token/roles/ci").unwrap();
+    bench.write("auth/token/roles/ci", &read).unwrap();
+    assert_eq!(bench.read("auth/token/roles/ci").unwrap(), read, "it is written as it is read");
     let listed = bench.call(Operation::List, "auth/token/roles", &json!({})).unwrap();
     assert_eq!(listed, json!({"keys": ["ci"]}));
 }

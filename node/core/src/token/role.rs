@@ -2,6 +2,8 @@
 
 use prost::Message;
 
+use super::DEFAULT_POLICY;
+
 /// A role. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct RoleRecord {
@@ -47,4 +49,76 @@ pub(crate) struct RoleRecord {
     /// Names of entity aliases its tokens may carry.
     #[prost(string, repeated, tag = "14")]
     pub(crate) allowed_entity_aliases: Vec<String>,
+}
+
+impl RoleRecord {
+    /// Whether it says anything about policies. One that does not gives what its caller could give anyway.
+    pub(crate) fn names_policies(&self) -> bool {
+        self.allows_by_name()
+            || !self.disallowed_policies.is_empty()
+            || !self.disallowed_policies_glob.is_empty()
+    }
+
+    /// Whether it lists the policies that its tokens may have.
+    pub(crate) fn allows_by_name(&self) -> bool {
+        !self.allowed_policies.is_empty() || !self.allowed_policies_glob.is_empty()
+    }
+
+    /// Whether the policy is among those, where there are any.
+    pub(crate) fn allows(&self, policy: &str) -> bool {
+        !self.allows_by_name()
+            || policy == DEFAULT_POLICY
+            || is_among(&self.allowed_policies, &self.allowed_policies_glob, policy)
+    }
+
+    /// Whether its tokens must not have the policy.
+    pub(crate) fn disallows(&self, policy: &str) -> bool {
+        is_among(&self.disallowed_policies, &self.disallowed_policies_glob, policy)
+    }
+
+    /// Whether its tokens may stand for this alias, in its one spelling.
+    pub(crate) fn allows_alias(&self, alias: &str) -> bool {
+        is_among(&[], &self.allowed_entity_aliases, alias)
+    }
+}
+
+fn is_among(names: &[String], globs: &[String], text: &str) -> bool {
+    names.iter().any(|name| name == text) || globs.iter().any(|glob| matches_glob(glob, text))
+}
+
+/// `*` stands for any text, wherever it stands.
+fn matches_glob(glob: &str, text: &str) -> bool {
+    let mut parts = glob.split('*');
+    let first = parts.next().unwrap_or_default();
+    let Some(mut rest) = text.strip_prefix(first) else { return false };
+    let Some(last) = parts.next_back() else { return rest.is_empty() };
+    for part in parts {
+        match rest.find(part) {
+            Some(place) => rest = &rest[place + part.len()..],
+            None => return false,
+        }
+    }
+    rest.ends_with(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stars_stand_for_any_text() {
+        for (glob, text, matches) in [
+            ("a*", "abc", true),
+            ("*c", "abc", true),
+            ("a*c", "abc", true),
+            ("a*b*c", "a-b-c", true),
+            ("a*b*c", "acb", false),
+            ("abc", "abc", true),
+            ("abc", "abcd", false),
+            ("*", "", true),
+            ("a*a", "a", false),
+        ] {
+            assert_eq!(matches_glob(glob, text), matches, "{glob} {text}");
+        }
+    }
 }

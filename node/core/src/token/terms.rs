@@ -1,7 +1,8 @@
 //! What a token's role or user says of it now.
 //!
 //! A token's row holds what it was given. Whoever narrows a role means the tokens that are out, too: its
-//! networks hold at every use of them, and no renewal gives what a new token would not get.
+//! networks hold at every use of them, and no renewal gives what a new token would not get. Whoever deletes
+//! one revokes nothing: its tokens live to their end, as they were given. Children answer to their own rows.
 
 use std::net::IpAddr;
 
@@ -36,7 +37,7 @@ pub(crate) fn check_networks(
     check_address(&networks.unwrap_or_default(), address)
 }
 
-/// Brings what bounds a token's life up to date, before it is renewed. The transaction is in its namespace.
+/// Brings what bounds a token's life up to date, before it is renewed.
 ///
 /// # Errors
 /// `InvalidRequest` where no such token would be given now.
@@ -45,6 +46,10 @@ pub(crate) fn refresh(
     tx: &mut Transaction,
     token: &mut TokenRecord,
 ) -> Result<(), Error> {
+    core.at_home(tx, token.namespace()?, |tx| refresh_here(core, tx, token))
+}
+
+fn refresh_here(core: &Core, tx: &mut Transaction, token: &mut TokenRecord) -> Result<(), Error> {
     let table = core.mounts.at(tx)?;
     if let Some(mount) = method_of(&table, token) {
         let fields = fields_of(core, tx, mount, token)?;
@@ -65,6 +70,9 @@ pub(crate) fn refresh(
     if !token.role.is_empty() {
         let role = store::load_role(tx, &token.role)?.filter(|role| !role.fixed);
         let role = role.ok_or_else(|| not_renewed("its role is gone or allows no renewals"))?;
+        if !token.policies.iter().all(|policy| role.allows(policy) && !role.disallows(policy)) {
+            return Err(not_renewed("policies have changed"));
+        }
         token.period_ms = role.period_ms;
         token.explicit_max_ttl_ms = tighter(token.explicit_max_ttl_ms, role.explicit_max_ttl_ms);
     }

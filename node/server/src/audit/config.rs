@@ -124,7 +124,8 @@ impl DeviceConfig {
     pub fn shares_file_with(&self, other: &Self) -> bool {
         let file = |config: &Self| match &config.target {
             Target::File { path, .. } => Some(path.canonicalize().unwrap_or_else(|_| path.clone())),
-            _ => None,
+            Target::Stdout => Some("/dev/stdout".into()),
+            Target::Syslog { .. } | Target::Socket { .. } => None,
         };
         file(self).is_some_and(|own| Some(own) == file(other))
     }

@@ -110,7 +110,7 @@ fn conditions(stanzas: &[&Stanza], ask: &Ask, lists: bool) -> (bool, &'static st
     }
     let empty = Map::new();
     let sent = ask.sent.as_ref().unwrap_or(&empty);
-    if required.iter().any(|name| !sent.contains_key(name)) {
+    if required.iter().any(|name| matches!(sent.get(name), None | Some(Value::Null))) {
         return (false, "required", None);
     }
     let denied: Vec<_> = stanzas.iter().flat_map(|s| &s.denied).collect();

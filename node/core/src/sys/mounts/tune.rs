@@ -49,8 +49,7 @@ pub(super) struct Tuning {
     allowed_response_headers: Option<TextList>,
     token_type: Option<String>,
     user_lockout_config: Option<Object<LockOutBody>>,
-    #[serde(rename = "force_no_cache")]
-    _force_no_cache: Option<Flag>,
+    force_no_cache: Option<Flag>,
     #[serde(rename = "plugin_name")]
     _plugin_name: Option<String>,
     description: Option<String>,
@@ -95,6 +94,9 @@ impl Tuning {
         }
         if let Some(Object(body)) = self.user_lockout_config {
             mount.lock_out = Some(body.apply(mount)?);
+        }
+        if let Some(Flag(asked)) = self.force_no_cache {
+            mount.force_no_cache = asked;
         }
         if let Some(description) = self.description {
             mount.description = description;
@@ -240,14 +242,18 @@ fn check_of_tokens(tuned: &MountRecord) -> Result<(), Error> {
 pub(in crate::sys) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let path = path(ask);
     let table = ask.core.mounts.at(ask.tx)?;
-    let mount = listed_at(&table, &path)?;
+    // In the words by which clients know that they have yet to mount it.
+    let missing = |_| {
+        Error::invalid(format!("cannot fetch sysview for path {path:?}; nothing is mounted there"))
+    };
+    let mount = listed_at(&table, &path).map_err(missing)?;
     Response::json(&TuningView {
         allowed_response_headers: &mount.allowed_response_headers,
         audit_non_hmac_request_keys: &mount.audit_non_hmac_request_keys,
         audit_non_hmac_response_keys: &mount.audit_non_hmac_response_keys,
         default_lease_ttl: mount.default_ttl_ms() / 1000,
         description: &mount.description,
-        force_no_cache: false,
+        force_no_cache: mount.force_no_cache,
         listing_visibility: &mount.listing_visibility,
         max_lease_ttl: mount.max_ttl_ms() / 1000,
         options: (!mount.options.is_empty()).then_some(&mount.options),

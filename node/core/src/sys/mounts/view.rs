@@ -80,7 +80,7 @@ impl<'a> MountView<'a> {
                 audit_non_hmac_request_keys: &mount.audit_non_hmac_request_keys,
                 audit_non_hmac_response_keys: &mount.audit_non_hmac_response_keys,
                 default_lease_ttl: mount.default_lease_ttl_ms / 1000,
-                force_no_cache: false,
+                force_no_cache: mount.force_no_cache,
                 listing_visibility: &mount.listing_visibility,
                 max_lease_ttl: mount.max_lease_ttl_ms / 1000,
                 passthrough_request_headers: &mount.passthrough_request_headers,

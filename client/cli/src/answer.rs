@@ -91,7 +91,8 @@ impl Answer {
     /// The whole answer, or one field of it.
     pub(crate) fn show(&self, format: Format, field: Option<&str>) -> Result<Output, Failure> {
         if let Some(field) = field {
-            return one_field(format, self.field(field), field);
+            let shown = one_field(format, self.field(field), field)?;
+            return Ok(shown.with_notes(&self.warning_text()));
         }
         if !format.is_table() {
             return Ok(Output::document(format, &self.envelope()));
@@ -274,7 +275,10 @@ mod tests {
 
     #[test]
     fn fields_are_found_where_scripts_look() {
-        let field = |answer: &Answer, name| shown(answer, Format::Raw, Some(name));
+        let show =
+            |answer: &Answer, name| answer.show(Format::Raw, Some(name)).expect("it is there");
+        let field = |answer: &Answer, name| show(answer, name).text;
+        assert_eq!(show(&data(), "zip").notes, data().warning_text());
         assert_eq!(field(&login(), "token").trim(), "hvs.000000000000000000000000");
         assert_eq!(field(&login(), "policies").trim(), "[default dev]");
         assert_eq!(field(&login(), "token_duration").trim(), "2764800");

@@ -18,6 +18,16 @@ pub(crate) fn in_words(seconds: u64) -> String {
     text
 }
 
+/// Seconds from such words, or from a number alone.
+pub(crate) fn parse(text: &str) -> Option<u64> {
+    let part = |sum: u64, part: &str| {
+        let unit = |(unit, seconds)| Some((part.strip_suffix(unit)?, seconds));
+        let (count, seconds) = UNITS.into_iter().find_map(unit)?;
+        sum.checked_add(count.parse::<u64>().ok()?.checked_mul(seconds)?)
+    };
+    text.parse().ok().or_else(|| text.split_inclusive(char::is_alphabetic).try_fold(0, part))
+}
+
 /// Whether the field's name says that its number is a time in seconds.
 pub(crate) fn is_named_so(field: &str) -> bool {
     let ends = ["period", "ttl", "duration"];
@@ -31,6 +41,8 @@ pub(crate) fn is_named_so(field: &str) -> bool {
 pub(crate) fn of_field(field: &str, value: &Value) -> Option<String> {
     value.as_u64().filter(|_| is_named_so(field)).map(in_words)
 }
+
+const UNITS: [(char, u64); 3] = [('h', 3600), ('m', 60), ('s', 1)];
 
 #[cfg(test)]
 mod tests {
@@ -50,7 +62,9 @@ mod tests {
             (2_764_800, "768h"),
         ] {
             assert_eq!(in_words(seconds), text);
+            assert_eq!(parse(text), Some(seconds));
         }
+        assert_eq!(["90", "1m30", "5ms", "s"].map(parse), [Some(90), None, None, None]);
     }
 
     #[test]

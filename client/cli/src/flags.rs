@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::num::ParseIntError;
 use std::path::PathBuf;
+use std::str::FromStr;
 
+use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args, Command as Tree, CommandFactory, Parser};
 
 use crate::commands::Command;
@@ -12,7 +15,7 @@ use crate::output::Format;
 /// A replicated cluster that keeps secrets.
 #[derive(Debug, Parser)]
 #[command(name = "conclave", version, arg_required_else_help = true, propagate_version = false)]
-#[command(after_help = AFTER_HELP)]
+#[command(after_help = AFTER_HELP, args_override_self = true)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -43,7 +46,7 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) tls_server_name: Option<String>,
     /// Accept any certificate: whoever sits between can read everything [env: CONCLAVE_SKIP_VERIFY]
-    #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     pub(crate) tls_skip_verify: Option<bool>,
     /// The token to act with; other users see a command line, so prefer [env: CONCLAVE_TOKEN]
     #[arg(long, global = true, value_name = "TOKEN", hide_env_values = true)]
@@ -55,8 +58,14 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "DURATION")]
     pub(crate) wrap_ttl: Option<String>,
     /// How to print the answer [env: CONCLAVE_FORMAT]
-    #[arg(long, global = true, value_enum, value_name = "FORMAT")]
+    #[arg(long, global = true, value_enum, ignore_case = true, value_name = "FORMAT")]
     pub(crate) format: Option<Format>,
+    /// A header for every request, NAME=VALUE
+    #[arg(long, global = true, hide = true, value_name = "NAME=VALUE")]
+    pub(crate) header: Vec<String>,
+    /// Fail where a question would be asked
+    #[arg(long, global = true, hide = true)]
+    pub(crate) non_interactive: bool,
     /// Print the request as a line for `curl`, and do not send it
     #[arg(long, global = true, hide = true)]
     pub(crate) output_curl_string: bool,
@@ -71,6 +80,8 @@ Seldom needed, with every command:
       --ca-path <FOLDER>      Like --ca-cert, with many files [env: CONCLAVE_CAPATH]
       --client-cert <FILE>    PEM file with a certificate of your own, for proxies that ask for one [env: CONCLAVE_CLIENT_CERT]
       --client-key <FILE>     PEM file with its key [env: CONCLAVE_CLIENT_KEY]
+      --header <NAME=VALUE>   Send this header too, for a proxy or the audit log; repeat the flag for more
+      --non-interactive       Fail instead of asking for a password, token, key or code
       --output-curl-string    Print the request as a line for curl instead of sending it
       --output-policy         Print the policy that the request needs instead of sending it
 
@@ -83,8 +94,31 @@ impl std::fmt::Debug for Global {
     }
 }
 
+/// A number, or `-1`, which scripts write for a flag that is to count as left out.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Count(Option<u64>);
+
+impl Count {
+    pub(crate) fn given(self) -> Option<u64> {
+        self.0
+    }
+
+    /// For flags to which 0 can mean nothing else either.
+    pub(crate) fn positive(self) -> Option<u64> {
+        self.0.filter(|count| *count > 0)
+    }
+}
+
+impl FromStr for Count {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        (text != "-1").then(|| text.parse()).transpose().map(Self)
+    }
+}
+
 /// Makes `-name` and `-name=value` into `--name` and `--name=value`, which is all clap takes.
-/// Single letters, `-` alone and everything behind `--` stay. A flag that is only there or not may
+/// Single letters (`-f`, `-n=5`), `-` alone and everything behind `--` stay. A flag that is only there or not may
 /// say so: `-orphan=true`, `-orphan=false`.
 pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
     let switches = switches(&Cli::command());
@@ -95,7 +129,7 @@ pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
         if place == 0 || ended {
             return Some(argument);
         }
-        let long = bytes.len() > 2 && bytes[0] == b'-' && bytes[1].is_ascii_alphabetic();
+        let long = matches!(bytes, [b'-', first, second, ..] if first.is_ascii_alphabetic() && *second != b'=');
         let mut longer = OsString::from(if long { "-" } else { "" });
         longer.push(argument);
         resolve_switch(longer, &switches)
@@ -105,15 +139,15 @@ pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
 
 /// `--name=true` as `--name`, `--name=false` as nothing, where that is a switch.
 fn resolve_switch(argument: OsString, switches: &BTreeSet<String>) -> Option<OsString> {
-    let parts = argument.to_str().and_then(|text| text.strip_prefix("--")?.split_once('='));
+    let parts = argument.to_str().and_then(|text| text.split_once('='));
     match parts.filter(|(name, _)| switches.contains(*name)) {
-        Some((name, "true" | "t" | "1")) => Some(format!("--{name}").into()),
-        Some((_, "false" | "f" | "0")) => None,
+        Some((name, "true" | "True" | "TRUE" | "t" | "T" | "1")) => Some(name.into()),
+        Some((_, "false" | "False" | "FALSE" | "f" | "F" | "0")) => None,
         _ => Some(argument),
     }
 }
 
-/// The flags that take no value wherever they occur.
+/// The flags that take no value wherever they occur, with their dashes.
 fn switches(root: &Tree) -> BTreeSet<String> {
     let (mut with_value, mut without) = (BTreeSet::new(), BTreeSet::new());
     let mut todo = vec![root];
@@ -122,7 +156,8 @@ fn switches(root: &Tree) -> BTreeSet<String> {
             let is_switch = matches!(argument.get_action(), ArgAction::SetTrue);
             let names = argument.get_long_and_visible_aliases().unwrap_or_default();
             let kind = if is_switch { &mut without } else { &mut with_value };
-            kind.extend(names.into_iter().map(str::to_owned));
+            kind.extend(names.into_iter().map(|name| format!("--{name}")));
+            kind.extend(argument.get_short().map(|letter| format!("-{letter}")));
         }
         todo.extend(command.get_subcommands());
     }
@@ -158,6 +193,18 @@ mod tests {
         );
         assert_eq!(rewritten("vault kv get -field=true a"), "vault kv get --field=true a");
         assert_eq!(rewritten("vault write -force=1 a --force=f"), "vault write --force a");
+    }
+
+    #[test]
+    fn a_single_letter_may_have_its_value_behind_an_equals_sign() {
+        assert_eq!(rewritten("vault operator init -n=1 -t=1"), "vault operator init -n=1 -t=1");
+        assert_eq!(rewritten("vault write -f=True a -f=FALSE"), "vault write -f a");
+    }
+
+    #[test]
+    fn minus_one_is_no_count_and_other_negative_numbers_are_mistakes() {
+        let given = |text: &str| text.parse().map(Count::given).ok();
+        assert_eq!(["-1", "0", "-2"].map(given), [Some(None), Some(Some(0)), None]);
     }
 
     #[test]

@@ -19,6 +19,7 @@ pub(crate) enum Format {
     /// One JSON document.
     Json,
     /// One YAML document.
+    #[value(alias = "yml")]
     Yaml,
     /// One JSON document on one line.
     Raw,

@@ -17,6 +17,7 @@ use crate::address::Address;
 use crate::cluster::{Cluster, Route};
 use crate::config::{Config, ReadPreference, RetryLimits, Timeouts, Token};
 use crate::error::Error;
+use crate::header::Header;
 use crate::kv::Kv;
 use crate::logical::Logical;
 use crate::operator::Operator;
@@ -60,9 +61,11 @@ pub(crate) struct Shared {
 /// What every request carries.
 #[derive(Clone)]
 struct Identity {
-    authorization: Option<MetadataValue<Ascii>>,
+    /// The name of its header, and the value.
+    token: Option<(&'static str, MetadataValue<Ascii>)>,
     namespace: String,
     namespace_header: Option<MetadataValue<Ascii>>,
+    headers: Vec<Header>,
 }
 
 impl Client {
@@ -70,7 +73,7 @@ impl Client {
     /// set. Nodes that do not answer are no error: each connection is made when it is needed, and
     /// made again after a loss. Must be called inside a tokio runtime.
     pub async fn connect(config: Config) -> Result<Self, Error> {
-        let identity = Identity::new(config.token.as_ref(), &config.namespace)?;
+        let identity = Identity::new(config.token.as_ref(), &config.namespace, &config.headers)?;
         let cluster = Arc::new(Cluster::new(&config)?);
         if config.discover {
             cluster.refresh().await;
@@ -96,7 +99,11 @@ impl Client {
         let seed = xorshift(shared.seed.load(Ordering::Relaxed));
         let shared = Shared {
             cluster: shared.cluster.clone(),
-            identity: Identity::new(Some(token), &shared.identity.namespace)?,
+            identity: Identity::new(
+                Some(token),
+                &shared.identity.namespace,
+                &shared.identity.headers,
+            )?,
             timeouts: shared.timeouts,
             retry: shared.retry,
             read_preference: shared.read_preference,
@@ -183,8 +190,11 @@ impl Client {
         let Shared { identity, timeouts, .. } = &*self.shared;
         let mut request = Request::new(message);
         request.set_timeout(timeouts.attempt);
-        if let Some(authorization) = &identity.authorization {
-            request.metadata_mut().insert("authorization", authorization.clone());
+        for header in &identity.headers {
+            header.add_to(request.metadata_mut());
+        }
+        if let Some((name, token)) = &identity.token {
+            request.metadata_mut().insert(*name, token.clone());
         }
         if let Some(namespace) = &identity.namespace_header {
             request.metadata_mut().insert(NAMESPACE_METADATA, namespace.clone());
@@ -371,28 +381,40 @@ impl fmt::Debug for Client {
 }
 
 impl Identity {
-    fn new(token: Option<&Token>, namespace: &str) -> Result<Self, Error> {
-        let authorization = token.map(bearer).transpose()?;
+    fn new(token: Option<&Token>, namespace: &str, headers: &[Header]) -> Result<Self, Error> {
+        let token = token.map(|token| token_header(token, headers)).transpose()?;
         let namespace_header = (!namespace.is_empty())
             .then(|| MetadataValue::try_from(namespace))
             .transpose()
             .map_err(|_| Error::Config {
                 message: "the namespace has characters that cannot be sent; correct it".into(),
             })?;
-        Ok(Self { authorization, namespace: namespace.to_owned(), namespace_header })
+        Ok(Self {
+            token,
+            namespace: namespace.to_owned(),
+            namespace_header,
+            headers: headers.to_vec(),
+        })
     }
 }
 
-fn bearer(token: &Token) -> Result<MetadataValue<Ascii>, Error> {
+/// A token goes as a bearer's, unless the caller needs that header for a proxy.
+fn token_header(
+    token: &Token,
+    headers: &[Header],
+) -> Result<(&'static str, MetadataValue<Ascii>), Error> {
+    let is_taken = headers.iter().any(|header| header.name() == "authorization");
+    let (name, scheme) =
+        if is_taken { ("x-vault-token", "") } else { ("authorization", "Bearer ") };
     let mut value =
-        MetadataValue::try_from(format!("Bearer {}", token.expose().trim())).map_err(|_| {
+        MetadataValue::try_from(format!("{scheme}{}", token.expose().trim())).map_err(|_| {
             Error::Config {
                 message: "the token has characters that no token has; copy it again".into(),
             }
         })?;
     // Keeps it out of header compression tables and of tonic's own debug output.
     value.set_sensitive(true);
-    Ok(value)
+    Ok((name, value))
 }
 
 /// Where the typed services find the namespace.

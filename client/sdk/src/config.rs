@@ -5,6 +5,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::header::Header;
+
 /// Everything a [`Client`](crate::Client) is made from. Only `addresses` and, for those with TLS
 /// without `danger_accept_invalid_certs`, `ca` must be given.
 #[derive(Debug, Clone)]
@@ -20,6 +22,8 @@ pub struct Config {
     pub token: Option<Token>,
     /// Empty for the root namespace.
     pub namespace: String,
+    /// Sent with every request but the questions of `discover`, which carry no token either.
+    pub headers: Vec<Header>,
     /// How long things may take.
     pub timeouts: Timeouts,
     /// How often a request is sent again, and after which pauses.
@@ -53,6 +57,7 @@ impl Config {
             client_certificate: None,
             token: None,
             namespace: String::new(),
+            headers: Vec::new(),
             timeouts: Timeouts::default(),
             retry: RetryLimits::default(),
             read_preference: ReadPreference::default(),

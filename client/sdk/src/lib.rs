@@ -13,6 +13,7 @@ mod client;
 mod cluster;
 mod config;
 mod error;
+mod header;
 mod keeper;
 mod kv;
 mod logical;
@@ -32,6 +33,7 @@ pub use config::{
     Timeouts, Token,
 };
 pub use error::Error;
+pub use header::Header;
 pub use keeper::{Hold, Keeper};
 pub use kv::{Kv, PutResult, Secret, SecretData};
 pub use logical::{Logical, LogicalResponse, Operation};

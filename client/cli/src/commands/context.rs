@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use conclave_sdk::{Client, ClientCertificate, Config, ErrorCode, Logical, Operation};
+use conclave_sdk::{Client, ClientCertificate, Config, ErrorCode, Header, Logical, Operation};
 use serde_json::Value;
 
 use super::Failure;
@@ -17,7 +17,7 @@ use crate::flags::Global;
 use crate::numbers::Exact;
 use crate::output::Format;
 use crate::style::Style;
-use crate::token;
+use crate::{duration, terminal, token};
 
 /// The flags and the environment.
 pub(crate) struct Context {
@@ -74,6 +74,18 @@ impl Context {
         flag || self.environment.get("DETAILED").is_some_and(is_true)
     }
 
+    /// Asks for a secret that the command line lacks.
+    pub(crate) fn ask(&self, prompt: &str) -> Result<String, Failure> {
+        if self.global.non_interactive {
+            let question = prompt.lines().last().unwrap_or_default();
+            let what = question.split_once(" (").map_or(question, |(what, _)| what);
+            return Err(Failure::local(format!(
+                "{what} is missing, and -non-interactive forbids to ask; give it with the command"
+            )));
+        }
+        terminal::read_secret(prompt)
+    }
+
     /// A client as flags and environment describe it, for what has no path of its own.
     pub(crate) async fn client(&self) -> Result<Client, Failure> {
         if self.global.output_curl_string || self.global.output_policy {
@@ -121,7 +133,7 @@ impl Context {
 
     async fn connect(&self, token: Option<String>) -> Result<Api, Failure> {
         let config = self.config(token)?;
-        let curl = self.global.output_curl_string.then(|| self.curl(&config));
+        let curl = self.global.output_curl_string.then(|| self.curl(&config)).transpose()?;
         let base = self.node_address()?.trim_end_matches('/').to_owned();
         let logical = Client::connect(config).await?.logical();
         let output_policy = self.global.output_policy;
@@ -140,6 +152,9 @@ impl Context {
             config = config.with_ca_pem(pem);
         }
         config.client_certificate = self.client_certificate()?;
+        for (name, value) in self.headers()? {
+            config.headers.push(Header::new(name, value)?);
+        }
         let namespace = self.global.namespace.as_deref().or(self.environment.get("NAMESPACE"));
         config.namespace = namespace.unwrap_or_default().to_owned();
         let name = self.global.tls_server_name.as_deref();
@@ -156,16 +171,17 @@ impl Context {
             None => ATTEMPTS_MAX,
         };
         if let Some(text) = self.environment.get("CLIENT_TIMEOUT") {
-            let seconds = text.strip_suffix('s').unwrap_or(text).parse();
-            let seconds = seconds.map_err(|_| not_a("CLIENT_TIMEOUT", "number of seconds"))?;
+            let seconds = duration::parse(text)
+                .ok_or_else(|| not_a("CLIENT_TIMEOUT", "time like 90 or 2m"))?;
             config.timeouts.request = Duration::from_secs(seconds);
             config.timeouts.attempt = config.timeouts.request;
         }
         Ok(config)
     }
 
-    fn curl(&self, config: &Config) -> Curl {
-        Curl {
+    fn curl(&self, config: &Config) -> Result<Curl, Failure> {
+        let headers = self.headers()?.into_iter();
+        Ok(Curl {
             program: self.style.program(),
             ca_file: self.ca_file(),
             client_certificate: config.client_certificate.clone(),
@@ -173,7 +189,16 @@ impl Context {
             namespace: config.namespace.clone(),
             wrap_ttl: String::new(),
             pass_codes: Vec::new(),
-        }
+            headers: headers.map(|(name, value)| format!("{name}: {value}")).collect(),
+        })
+    }
+
+    /// Names and values; a name may come again.
+    fn headers(&self) -> Result<Vec<(&str, &str)>, Failure> {
+        let pairs = self.global.header.iter().map(|header| header.split_once('='));
+        let pairs: Option<_> = pairs.collect();
+        pairs
+            .ok_or_else(|| Failure::local("a header has no value; write -header=NAME=VALUE".into()))
     }
 
     fn trusts_all(&self) -> bool {

@@ -23,6 +23,8 @@ pub(super) struct Curl {
     pub(super) wrap_ttl: String,
     /// Of second factors, each behind its method.
     pub(super) pass_codes: Vec<String>,
+    /// The caller's own, each as `Name: value`.
+    pub(super) headers: Vec<String>,
 }
 
 impl Curl {
@@ -57,6 +59,9 @@ impl Curl {
         }
         for code in &self.pass_codes {
             line += &format!(" -H {}", quoted(&format!("X-Vault-MFA: {code}")));
+        }
+        for header in &self.headers {
+            line += &format!(" -H {}", quoted(header));
         }
         if operation == Operation::Patch {
             line += " -H 'Content-Type: application/merge-patch+json'";
@@ -102,6 +107,7 @@ mod tests {
             namespace: String::new(),
             wrap_ttl: String::new(),
             pass_codes: Vec::new(),
+            headers: Vec::new(),
         };
         let body = json!({"data": {"k": "it's"}});
         let url = "https://127.0.0.1:8200/v1/secret/data/a b";

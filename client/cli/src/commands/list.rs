@@ -1,6 +1,6 @@
 //! `conclave list` and `scan`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use conclave_sdk::Operation;
@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::read::nothing_at;
 use super::{Context, Failure, path};
 use crate::answer::{self, Answer};
+use crate::flags::Count;
 use crate::output::{self, Format, Output};
 use crate::style::Style;
 
@@ -18,6 +19,9 @@ pub(crate) struct List {
     /// Print only this field of the answer
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
+    /// Show what the answer tells of each name, too [env: CONCLAVE_DETAILED]
+    #[arg(long)]
+    detailed: bool,
     #[command(flatten)]
     page: Page,
     /// The path, as the API has it: `secret/metadata`
@@ -31,15 +35,16 @@ pub(crate) struct Page {
     /// Only names behind this one: the last of the page before
     #[arg(long, value_name = "NAME")]
     after: Option<String>,
-    /// At most so many names
-    #[arg(long, value_name = "COUNT")]
-    limit: Option<u64>,
+    /// At most so many names; 0 or -1: no limit
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
+    limit: Option<Count>,
 }
 
 impl Page {
     pub(crate) fn query(&self) -> BTreeMap<String, String> {
         let after = self.after.clone().map(|after| ("after".to_owned(), after));
-        let limit = self.limit.map(|limit| ("limit".to_owned(), limit.to_string()));
+        let limit = self.limit.and_then(Count::positive);
+        let limit = limit.map(|limit| ("limit".to_owned(), limit.to_string()));
         after.into_iter().chain(limit).collect()
     }
 }
@@ -59,6 +64,12 @@ impl List {
         match &self.field {
             _ if answer.wrap_info.is_some() => answer.show(format, self.field.as_deref()),
             Some(field) => answer::one_field(format, answer.data.get(field).cloned(), field),
+            None if context.is_detailed(self.detailed) && answer.keys().is_some() => {
+                Ok(match format.is_table() {
+                    true => detailed(&answer),
+                    false => Output::document(format, &answer.envelope()),
+                })
+            }
             None => show(&answer, format, &path),
         }
     }
@@ -84,6 +95,21 @@ pub(crate) fn show(answer: &Answer, format: Format, path: &str) -> Result<Output
     Ok(Output::good(output::table(&["Keys"], &rows)).with_notes(&answer.warning_text()))
 }
 
+/// The names, with a column for each thing that is known of any of them.
+pub(crate) fn detailed(answer: &Answer) -> Output {
+    let known = &answer.data["key_info"];
+    let names: Vec<String> = answer.keys().into_iter().flatten().map(output::plain).collect();
+    let fields = names.iter().filter_map(|name| known[name].as_object());
+    let fields: BTreeSet<&str> = fields.flat_map(|one| one.keys().map(String::as_str)).collect();
+    let row = |name: &String| {
+        let cell = |field: &&str| known[name].get(*field).map(output::plain).unwrap_or_default();
+        [name.clone()].into_iter().chain(fields.iter().map(cell)).collect()
+    };
+    let rows: Vec<Vec<String>> = names.iter().map(row).collect();
+    let titles: Vec<&str> = ["Keys"].into_iter().chain(fields.iter().copied()).collect();
+    Output::good(output::table(&titles, &rows)).with_notes(&answer.warning_text())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,6 +122,13 @@ mod tests {
         crate::golden::check("output/list.txt", &shown(Format::Table));
         crate::golden::check("output/list.json", &shown(Format::Json));
         crate::golden::check("output/list.yaml", &shown(Format::Yaml));
+    }
+
+    #[test]
+    fn a_name_of_which_nothing_is_known_has_its_row_among_the_details() {
+        let data = json!({"keys": ["app", "team/"], "key_info": {"app": {"version": 2}}});
+        let shown = detailed(&Answer { data, ..Answer::default() });
+        crate::golden::check("output/list-detailed.txt", &shown.text);
     }
 
     #[test]

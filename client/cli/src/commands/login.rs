@@ -90,7 +90,7 @@ impl Login {
             return Err(Failure::local("'role_id' must be specified: write role_id=ID".into()));
         }
         if !data.contains_key("secret_id") {
-            let secret_id = terminal::read_secret("Secret ID (will be hidden): ")?;
+            let secret_id = context.ask("Secret ID (will be hidden): ")?;
             data.insert("secret_id".into(), secret_id.into());
         }
         let login = format!("auth/{}/login", self.mount("approle")?);
@@ -109,7 +109,7 @@ impl Login {
         let codes = if self.mfa.is_empty() { known() } else { self.mfa.clone() };
         let api = context.api_as(None).await?.with_pass_codes(codes)?;
         let answer = api.write("authenticating", login, &Value::Object(data)).await?;
-        second_factor::complete(&api, answer).await
+        second_factor::complete(context, &api, answer).await
     }
 
     /// Where the method is, without `auth/`.
@@ -131,7 +131,7 @@ impl Login {
             Failure::local("'username' must be specified: write username=NAME".into())
         })?;
         if !data.contains_key("password") {
-            let password = terminal::read_secret("Password (will be hidden): ")?;
+            let password = context.ask("Password (will be hidden): ")?;
             data.insert("password".into(), password.into());
         }
         self.send(context, &format!("auth/{mount}/login/{name}"), data).await
@@ -193,7 +193,7 @@ impl Login {
 async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Answer, Failure> {
     let token = match data.remove(TOKEN) {
         Some(Value::String(token)) => token,
-        _ => terminal::read_secret(TOKEN_PROMPT)?,
+        _ => context.ask(TOKEN_PROMPT)?,
     };
     let api = context.api_as(Some(token.clone())).await?;
     let found = api.read("auth/token/lookup-self", &std::collections::BTreeMap::new()).await;

@@ -2,17 +2,20 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Api, Failure};
+use super::{Api, Context, Failure};
 use crate::answer::Answer;
-use crate::terminal;
 
 /// Gives the login's answer where it has a token; where it waits for a second factor, asks for the code
 /// and gives what comes of that.
-pub(super) async fn complete(api: &Api, answer: Answer) -> Result<Answer, Failure> {
+pub(super) async fn complete(
+    context: &Context,
+    api: &Api,
+    answer: Answer,
+) -> Result<Answer, Failure> {
     let requirement = answer.auth.as_ref().and_then(|auth| auth.get("mfa_requirement"));
     let Some(Value::Object(requirement)) = requirement else { return Ok(answer) };
     let rules = requirement.get("mfa_constraints").and_then(Value::as_object);
-    let codes = ask(rules.into_iter().flat_map(Map::values), terminal::read_secret)?;
+    let codes = ask(rules.into_iter().flat_map(Map::values), |prompt| context.ask(prompt))?;
     let body = json!({
         "mfa_request_id": requirement.get("mfa_request_id"),
         "mfa_payload": codes,

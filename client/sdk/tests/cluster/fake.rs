@@ -254,7 +254,7 @@ fn lost() -> Status {
 impl Kv for Node {
     async fn put(&self, request: Request<KvPutRequest>) -> Result<Response<KvPutResponse>, Status> {
         self.enter("put").await?;
-        for key in ["authorization", "x-vault-namespace", "grpc-timeout"] {
+        for key in ["authorization", "x-vault-token", "x-vault-namespace", "grpc-timeout"] {
             if let Some(value) = request.metadata().get(key) {
                 let value = value.to_str().unwrap_or("?").to_owned();
                 self.lock().headers.push((key.to_owned(), value));

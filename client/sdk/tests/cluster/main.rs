@@ -6,7 +6,7 @@ mod keeper;
 
 use std::time::{Duration, Instant};
 
-use conclave_sdk::{Client, Error, ErrorCode, ReadPreference, Token};
+use conclave_sdk::{Client, Error, ErrorCode, Header, ReadPreference, Token};
 use serde_json::json;
 
 use crate::fake::{Fault, Nodes};
@@ -41,6 +41,19 @@ async fn values_come_back_and_metadata_goes_along() {
     assert_eq!(value("x-vault-namespace"), Some("team"));
     assert!(value("grpc-timeout").is_some());
     assert!(!format!("{client:?} {secret:?}").contains("hvs.test"));
+}
+
+#[tokio::test]
+async fn the_token_makes_way_for_a_header_that_a_proxy_needs() {
+    let nodes = Nodes::start(1).await;
+    let mut config = nodes.config();
+    config.headers.push(Header::new("Authorization", "Bearer proxy").expect("valid"));
+    let client = Client::connect(config).await.expect("a valid configuration");
+    client.kv("secret").put("a", json!({"k": "v"}), None).await.expect("written");
+    let seen = &nodes.lock().headers;
+    for (name, value) in [("authorization", "Bearer proxy"), ("x-vault-token", "hvs.test")] {
+        assert!(seen.contains(&(name.into(), value.into())), "{name}: {seen:?}");
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! `conclave kv list` and `scan`.
 
-use clap::Args;
+use clap::{Arg, Args};
 use conclave_sdk::Operation;
 
 use super::place::Place;
@@ -10,6 +10,7 @@ use crate::output::Output;
 
 /// List the names below a path.
 #[derive(Debug, Args)]
+#[command(mut_arg("path", optional_with_mount))]
 pub(crate) struct List {
     #[command(flatten)]
     place: Place,
@@ -31,4 +32,9 @@ impl List {
             None => nothing_below(&path, format, context.style),
         }
     }
+}
+
+/// `-mount` alone names the top of the mount.
+fn optional_with_mount(path: Arg) -> Arg {
+    path.required(false).required_unless_present("mount").default_value("").hide_default_value(true)
 }

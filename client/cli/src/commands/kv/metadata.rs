@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
 use conclave_sdk::Operation;
 use serde_json::{Map, Value, json};
@@ -12,6 +13,7 @@ use crate::answer;
 use crate::commands::delete::deleted;
 use crate::commands::read::nothing_at;
 use crate::commands::write::written;
+use crate::flags::Count;
 use crate::output::{self, Output};
 
 /// Settings and history of a secret.
@@ -110,11 +112,11 @@ pub(crate) struct Patch {
 struct Settings {
     #[command(flatten)]
     place: Place,
-    /// How many versions are kept; 0: as many as the mount says
-    #[arg(long, value_name = "COUNT")]
-    max_versions: Option<u64>,
+    /// How many versions are kept; 0: as many as the mount says; -1: as before
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
+    max_versions: Option<Count>,
     /// Whether every write must name the version that it replaces
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     cas_required: Option<bool>,
     /// After this time a version is deleted by itself: 30m, 768h
     #[arg(long, value_name = "DURATION")]
@@ -143,7 +145,7 @@ impl Settings {
 
     fn body(&self, removed: &[String]) -> Result<Value, Failure> {
         let mut body = Map::new();
-        if let Some(count) = self.max_versions {
+        if let Some(count) = self.max_versions.and_then(Count::given) {
             body.insert("max_versions".into(), count.into());
         }
         if let Some(required) = self.cas_required {

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
-use conclave_sdk::Operation;
+use conclave_sdk::{ErrorCode, Operation};
 use serde_json::{Map, Value, json};
 
 use super::place::Place;
 use super::put::{options, show_written};
 use super::{Context, Failure};
 use crate::commands::read::nothing_at;
+use crate::flags::Count;
 use crate::output::Output;
 use crate::values;
 
@@ -18,12 +19,13 @@ use crate::values;
 pub(crate) struct Patch {
     #[command(flatten)]
     place: Place,
-    /// Write only if this is the current version
-    #[arg(long, value_name = "VERSION")]
-    cas: Option<u64>,
-    /// How: by one call, or by reading and writing, which needs no right to patch
-    #[arg(long, value_enum, default_value = "patch", value_name = "METHOD")]
-    method: Method,
+    /// Write only if this is the current version; 0 or -1: whichever it is
+    #[arg(long, value_name = "VERSION", allow_negative_numbers = true)]
+    cas: Option<Count>,
+    /// How: by one call, or by reading and writing, which needs no right to patch. Without it,
+    /// the second where the first is denied
+    #[arg(long, value_enum, value_name = "METHOD")]
+    method: Option<Method>,
     /// A field to take away; may be given again
     #[arg(long, value_name = "KEY")]
     remove_data: Vec<String>,
@@ -60,28 +62,40 @@ impl Patch {
         let path = target.versioned("data")?;
         let doing = format!("writing data to {path}");
         let none = BTreeMap::new();
-        let answer = if self.method == Method::Patch {
-            let body = json!({ "data": data, "options": options(self.cas) });
-            api.call(&doing, Operation::Patch, &path, &none, Some(&body)).await?
-        } else {
-            let found = api.read(&path, &none).await?.ok_or_else(|| nothing_at(&path))?;
-            api.write(&doing, &path, &changed(&found.data, data, self.cas)).await?
-        };
-        show_written(format, &target, &answer, self.field.as_deref())
+        let cas = self.cas.and_then(Count::positive);
+        let show = |answer| show_written(format, &target, &answer, self.field.as_deref());
+        if self.method != Some(Method::ReadAndWrite) {
+            let body = json!({ "data": data, "options": options(cas) });
+            let patched = api.call(&doing, Operation::Patch, &path, &none, Some(&body)).await;
+            let code = patched.as_ref().err().and_then(Failure::code);
+            // Policies that are older than the right to patch give only those to read and update.
+            if self.method.is_some() || code != Some(ErrorCode::PermissionDenied) {
+                return show(patched?);
+            }
+        }
+        let found = api.read(&path, &none).await?.ok_or_else(|| nothing_at(&path))?;
+        show(api.write(&doing, &path, &changed(&found.data, data, cas)).await?)
     }
 }
 
 /// What is written in the place of what was read: only if nobody wrote in between.
 fn changed(found: &Value, data: Map<String, Value>, cas: Option<u64>) -> Value {
-    let mut whole = found["data"].as_object().cloned().unwrap_or_default();
-    for (name, value) in data {
+    let whole = merged(&found["data"], data);
+    let version = cas.or(found["metadata"]["version"].as_u64());
+    json!({ "data": whole, "options": options(version) })
+}
+
+/// RFC 7396, as a node does it: both methods leave the same secret.
+fn merged(old: &Value, changes: Map<String, Value>) -> Value {
+    let mut whole = old.as_object().cloned().unwrap_or_default();
+    for (name, value) in changes {
         match value {
             Value::Null => drop(whole.remove(&name)),
+            Value::Object(inner) => drop(whole.insert(name.clone(), merged(&old[&name], inner))),
             value => drop(whole.insert(name, value)),
         }
     }
-    let version = cas.or(found["metadata"]["version"].as_u64());
-    json!({ "data": whole, "options": options(version) })
+    Value::Object(whole)
 }
 
 #[cfg(test)]
@@ -95,5 +109,12 @@ mod tests {
         let expected = json!({"data": {"a": "1", "c": "3"}, "options": {"cas": 7}});
         assert_eq!(changed(&found, data.clone(), None), expected);
         assert_eq!(changed(&found, data, Some(6))["options"]["cas"], 6);
+    }
+
+    #[test]
+    fn fields_of_an_inner_object_stay_unless_they_are_named() {
+        let changes = Map::from_iter([("db".into(), json!({"user": "bob", "port": null}))]);
+        let old = json!({"db": {"user": "ada", "password": "x", "port": 1}});
+        assert_eq!(merged(&old, changes), json!({"db": {"user": "bob", "password": "x"}}));
     }
 }

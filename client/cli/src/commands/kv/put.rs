@@ -7,6 +7,7 @@ use super::place::{Place, Target};
 use super::{Context, Failure};
 use crate::answer::{self, Answer};
 use crate::commands::write::written;
+use crate::flags::Count;
 use crate::output::{self, Format, Output};
 use crate::values;
 
@@ -15,9 +16,9 @@ use crate::values;
 pub(crate) struct Put {
     #[command(flatten)]
     place: Place,
-    /// Write only if this is the current version; 0: only if there is none
-    #[arg(long, value_name = "VERSION")]
-    cas: Option<u64>,
+    /// Write only if this is the current version; 0: only if there is none; -1: in any case
+    #[arg(long, value_name = "VERSION", allow_negative_numbers = true)]
+    cas: Option<Count>,
     /// Print only this field of what was written: `version`
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
@@ -39,9 +40,10 @@ impl Put {
         let data = values::parse(&self.data, std::io::stdin())?;
         let api = context.api().await?;
         let target = self.place.secret(&api).await?;
+        let cas = self.cas.and_then(Count::given);
         let body = match target.has_versions() {
-            true => json!({ "data": data, "options": options(self.cas) }),
-            false if self.cas.is_some() => {
+            true => json!({ "data": data, "options": options(cas) }),
+            false if cas.is_some() => {
                 return Err(Failure::local("-cas needs a mount with versions".into()));
             }
             false => Value::Object(data),

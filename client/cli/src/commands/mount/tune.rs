@@ -1,6 +1,7 @@
 //! `tune`.
 
 use clap::Args;
+use clap::builder::BoolishValueParser;
 use serde_json::{Map, Value};
 
 use super::settings::Settings;
@@ -12,9 +13,28 @@ use crate::output::Output;
 pub(crate) struct Tune {
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    lock_out: LockOut,
     /// Where it is
     #[arg(value_name = "PATH")]
     path: String,
+}
+
+/// When failed logins lock a name out.
+#[derive(Debug, Args)]
+struct LockOut {
+    /// Of an auth method: so many failed logins lock a name out
+    #[arg(long, value_name = "COUNT")]
+    user_lockout_threshold: Option<u64>,
+    /// How long the name stays locked out
+    #[arg(long, value_name = "DURATION")]
+    user_lockout_duration: Option<String>,
+    /// After this time without another, failed logins are forgotten
+    #[arg(long, value_name = "DURATION")]
+    user_lockout_counter_reset_duration: Option<String>,
+    /// Lock nobody out
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
+    user_lockout_disable: Option<bool>,
 }
 
 impl Tune {
@@ -33,6 +53,23 @@ impl Tune {
         let mut body = self.settings.config();
         body.extend(self.settings.description().map(|text| ("description".into(), text.into())));
         body.extend(self.settings.options()?.map(|options| ("options".into(), options)));
+        body.extend(self.lock_out.config().map(|config| ("user_lockout_config".into(), config)));
         Ok(body)
+    }
+}
+
+impl LockOut {
+    /// What was said; `None` where nothing was.
+    fn config(&self) -> Option<Value> {
+        let time = |text: &Option<String>| text.as_deref().map(Value::from);
+        let fields = [
+            ("lockout_threshold", self.user_lockout_threshold.map(Value::from)),
+            ("lockout_duration", time(&self.user_lockout_duration)),
+            ("lockout_counter_reset_duration", time(&self.user_lockout_counter_reset_duration)),
+            ("lockout_disable", self.user_lockout_disable.map(Value::from)),
+        ];
+        let said = fields.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
+        let config: Map<String, Value> = said.collect();
+        (!config.is_empty()).then_some(Value::Object(config))
     }
 }

@@ -1,17 +1,14 @@
 //! `conclave namespace list` and `scan`.
 
-use std::collections::BTreeSet;
-
 use std::collections::BTreeMap;
 
 use clap::Args;
 use conclave_sdk::Operation;
-use serde_json::Value;
 
 use super::{Context, Failure, TABLE};
 use crate::answer::Answer;
 use crate::commands::list;
-use crate::output::{self, Format, Output};
+use crate::output::{Format, Output};
 use crate::style::Style;
 
 /// List namespaces.
@@ -40,22 +37,12 @@ impl List {
     }
 }
 
-/// A column for each thing that is known of any of them.
+/// Scripts get what is known of each, by its path.
 fn detailed(answer: &Answer, format: Format) -> Output {
-    let known = answer.data.get("key_info").cloned().unwrap_or_default();
-    if !format.is_table() {
-        return Output::document(format, &known);
+    match format.is_table() {
+        true => list::detailed(answer),
+        false => Output::document(format, &answer.data["key_info"]),
     }
-    let namespaces: Vec<_> = known.as_object().into_iter().flatten().collect();
-    let fields = namespaces.iter().filter_map(|(_, one)| one.as_object());
-    let fields: BTreeSet<&str> = fields.flat_map(|one| one.keys().map(String::as_str)).collect();
-    let row = |(path, one): &(&String, &Value)| {
-        let cell = |field: &&str| one.get(*field).map(output::plain).unwrap_or_default();
-        [(*path).clone()].into_iter().chain(fields.iter().map(cell)).collect()
-    };
-    let rows: Vec<Vec<String>> = namespaces.iter().map(row).collect();
-    let titles: Vec<&str> = ["Keys"].into_iter().chain(fields.iter().copied()).collect();
-    Output::good(output::table(&titles, &rows)).with_notes(&answer.warning_text())
 }
 
 #[cfg(test)]

@@ -88,7 +88,7 @@ impl GenerateRoot {
             )));
         }
         let given = Given { key: self.key.as_deref(), nonce: self.nonce.as_deref() };
-        let (key, nonce) = given.read(&nonce_now)?;
+        let (key, nonce) = given.read(context, &nonce_now)?;
         let body = json!({ "key": key, "nonce": nonce });
         Ok(render(&api.write("posting unseal key", UPDATE, &body).await?, format))
     }

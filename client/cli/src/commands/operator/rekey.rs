@@ -102,12 +102,18 @@ impl Rekey {
                  \"{program} operator rekey -init\"."
             )));
         }
-        self.give(&api, &nonce_now, format).await
+        self.give(context, &api, &nonce_now, format).await
     }
 
-    async fn give(&self, api: &Api, nonce_now: &str, format: Format) -> Result<Output, Failure> {
+    async fn give(
+        &self,
+        context: &Context,
+        api: &Api,
+        nonce_now: &str,
+        format: Format,
+    ) -> Result<Output, Failure> {
         let given = Given { key: self.key.as_deref(), nonce: self.nonce.as_deref() };
-        let (key, nonce) = given.read(nonce_now)?;
+        let (key, nonce) = given.read(context, nonce_now)?;
         let path = self.path(if self.verify { "verify" } else { "update" });
         let body = json!({ "key": key, "nonce": nonce });
         let answer = api.write("posting unseal key", &path, &body).await?;

@@ -1,6 +1,6 @@
 //! A share of a key that a person gives, and the attempt that it is for.
 
-use super::Failure;
+use super::{Context, Failure};
 use crate::terminal;
 
 /// What stands on the command line.
@@ -14,7 +14,11 @@ pub(super) struct Given<'a> {
 impl Given<'_> {
     /// The share, and the nonce. A share that comes from a script must say which attempt it is for:
     /// another one may have been started meanwhile. A person at a terminal is shown it.
-    pub(super) fn read(&self, nonce_now: &str) -> Result<(String, String), Failure> {
+    pub(super) fn read(
+        &self,
+        context: &Context,
+        nonce_now: &str,
+    ) -> Result<(String, String), Failure> {
         let named = self.nonce.filter(|nonce| !nonce.is_empty());
         let missing =
             || Failure::local("Missing nonce value: specify it via the -nonce flag".into());
@@ -22,7 +26,7 @@ impl Given<'_> {
             None => {
                 let nonce = named.unwrap_or(nonce_now).to_owned();
                 let prompt = format!("Operation nonce: {nonce}\nUnseal Key (will be hidden): ");
-                Ok((terminal::read_secret(&prompt)?, nonce))
+                Ok((context.ask(&prompt)?, nonce))
             }
             Some("-") => {
                 let nonce = named.ok_or_else(missing)?.to_owned();
@@ -36,10 +40,14 @@ impl Given<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::environment::Environment;
+    use crate::flags::Global;
+    use crate::style::Style;
 
     #[test]
     fn a_share_on_the_command_line_names_its_attempt() {
-        let read = |nonce| Given { key: Some(" ab "), nonce }.read("now").ok();
+        let context = Context::new(Global::default(), Environment::of([]), Style::Conclave);
+        let read = |nonce| Given { key: Some(" ab "), nonce }.read(&context, "now").ok();
         assert_eq!(read(Some("n")), Some(("ab".to_owned(), "n".to_owned())));
         assert_eq!(read(None), None);
         assert_eq!(read(Some("")), None);

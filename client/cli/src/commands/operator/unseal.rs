@@ -7,7 +7,6 @@ use clap::Args;
 use super::{Context, Failure};
 use crate::commands::status;
 use crate::output::Output;
-use crate::terminal;
 
 /// Give a node one unseal key.
 #[derive(Args)]
@@ -35,17 +34,17 @@ impl Unseal {
         let mut status = if self.reset {
             operator.unseal_reset(&address).await?
         } else {
-            operator.unseal(&address, self.key()?).await?
+            operator.unseal(&address, self.key(context)?).await?
         };
         status.version = context.style.version_of_node(status.version);
         // Progress is a success, also while more keys are needed.
         Ok(Output::good(status::render(&status, format).text))
     }
 
-    fn key(&self) -> Result<Vec<u8>, Failure> {
+    fn key(&self, context: &Context) -> Result<Vec<u8>, Failure> {
         let text = match &self.key {
             Some(key) => key.trim().to_owned(),
-            None => terminal::read_secret("Unseal Key (will be hidden): ")?,
+            None => context.ask("Unseal Key (will be hidden): ")?,
         };
         decode(&text)
     }

@@ -1,6 +1,7 @@
 //! `conclave token create`.
 
 use clap::Args;
+use clap::builder::BoolishValueParser;
 use serde_json::{Map, Value};
 
 use super::{Context, Failure};
@@ -38,7 +39,7 @@ pub(crate) struct Create {
     #[arg(long)]
     no_default_policy: bool,
     /// Whether it can be prolonged [default: true]
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     renewable: Option<bool>,
     /// The token role to follow
     #[arg(long, value_name = "NAME")]

@@ -1,0 +1,76 @@
+//! Headers of the caller's own.
+
+use tonic::metadata::{Ascii, MetadataKey, MetadataMap, MetadataValue};
+
+use crate::error::Error;
+
+/// Sent along with requests: for a proxy before the cluster, or for the audit log. Its `Debug` hides
+/// the value, which may be a credential.
+#[derive(Debug, Clone)]
+pub struct Header {
+    name: MetadataKey<Ascii>,
+    value: MetadataValue<Ascii>,
+}
+
+impl Header {
+    /// Fails for what no header can hold, and for a name that the client or its transport sets.
+    pub fn new(name: &str, value: &str) -> Result<Self, Error> {
+        let refused = |message: String| Error::Config { message };
+        // What stands in the place of a name may be a misplaced value, so it is not repeated.
+        let name: MetadataKey<Ascii> = name.parse().map_err(|_| {
+            refused("a header's name cannot be sent; use letters, digits and dashes".into())
+        })?;
+        let is_reserved = RESERVED.contains(&name.as_str())
+            || RESERVED_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix));
+        if is_reserved {
+            return Err(refused(format!("the header {name} is the client's own; leave it out")));
+        }
+        let mut value: MetadataValue<Ascii> = value.parse().map_err(|_| {
+            refused(format!("the header {name} has characters that cannot be sent; correct it"))
+        })?;
+        value.set_sensitive(true);
+        Ok(Self { name, value })
+    }
+
+    /// In lower case.
+    pub(crate) fn name(&self) -> &str {
+        self.name.as_str()
+    }
+
+    pub(crate) fn add_to(&self, metadata: &mut MetadataMap) {
+        metadata.append(self.name.clone(), self.value.clone());
+    }
+}
+
+/// HTTP/2 forbids them, or gRPC has its own values for them.
+const RESERVED: [&str; 9] = [
+    "connection",
+    "content-length",
+    "content-type",
+    "host",
+    "keep-alive",
+    "proxy-connection",
+    "te",
+    "transfer-encoding",
+    "upgrade",
+];
+const RESERVED_PREFIXES: [&str; 2] = ["grpc-", "x-vault-"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_cannot_be_sent_or_is_set_by_the_client_is_refused() {
+        for name in ["", "a b", "a-bin", "X-Vault-Token", "grpc-timeout", "Host"] {
+            assert!(Header::new(name, "v").is_err(), "{name}");
+        }
+        assert!(Header::new("a", "b\r\nc: d").is_err());
+    }
+
+    #[test]
+    fn debug_hides_the_value() {
+        let header = Header::new("Proxy-Authorization", "canary").expect("valid");
+        assert!(!format!("{header:?}").contains("canary"));
+    }
+}

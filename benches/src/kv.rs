@@ -167,7 +167,8 @@ impl Bench {
         for node in &mut door.nodes {
             *node = node.with_token(&token);
         }
-        let body = json!({"data": {"v": "x".repeat(arguments.value_bytes)}}).to_string().into();
+        let body =
+            json!({"data": {"payload": "x".repeat(arguments.value_bytes)}}).to_string().into();
         let (span, versions) = (arguments.schedule.span(), Arc::default());
         let bench = Self { whose, door, secrets: arguments.secrets, body, span, versions };
         let fillers = bench.works(Kind::Write, FILLERS, &bench.door.nodes[..1]).await?;
@@ -208,10 +209,14 @@ impl Bench {
     ) -> anyhow::Result<Figures> {
         let name = format!("{}{name}", self.whose);
         let door = self.door.as_led_now().await?;
-        let works = self.works(kind, clients, &door.nodes[..nodes]).await?;
-        let figures = load::run(&name, works, pace, self.span, &door.pids).await?;
+        let run = async |span| {
+            let works = self.works(kind, clients, &door.nodes[..nodes]).await?;
+            load::run(&name, works, pace, span, &door.pids).await
+        };
+        let warm_up = run(self.span.mul_f64(WARM_UP_SHARE)).await?;
+        let figures = run(self.span).await?;
         door.check_leader().await.context(name)?;
-        Ok(figures)
+        Ok(Figures { errors: warm_up.errors + figures.errors, ..figures })
     }
 }
 
@@ -268,5 +273,8 @@ async fn make_token(root: &Http) -> anyhow::Result<String> {
     Ok(answer["auth"]["client_token"].as_str().context("no token")?.to_owned())
 }
 
+/// Of a turn, before it: three seconds for ten. A node that rested while others were measured has to fetch its
+/// pages from the disk again, and followers rest longest.
+const WARM_UP_SHARE: f64 = 0.3;
 /// Connections of the point at a fixed rate.
 const RATE_CLIENTS: usize = 64;

@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use crate::pace::{Alarm, now, pause, task, until};
-use crate::process::cpu_seconds;
+use crate::process::{MachineTime, cpu_seconds};
 
 /// One client: does the same thing again and again.
 pub(crate) trait Work: Send + 'static {
@@ -36,25 +36,29 @@ pub(crate) struct Figures {
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
     pub(crate) cpu_seconds_per_1000: f64,
+    /// The share of the machine that went neither to the nodes nor to their clients. Above 5 the point
+    /// says little.
+    pub(crate) others_percent: f64,
     pub(crate) errors: u64,
 }
 
 /// Head of a table of [`Figures`].
 pub(crate) const TABLE_HEAD: &str =
-    "| operation | clients | req/s | p50 ms | p99 ms | node CPU s per 1,000 | errors |
-|---|---|---|---|---|---|---|";
+    "| operation | clients | req/s | p50 ms | p99 ms | node CPU s per 1,000 | others % | errors |
+|---|---|---|---|---|---|---|---|";
 
 impl Figures {
     /// A row of the table.
     pub(crate) fn row(&self) -> String {
         format!(
-            "| {} | {} | {:.0} | {:.2} | {:.2} | {:.3} | {} |",
+            "| {} | {} | {:.0} | {:.2} | {:.2} | {:.3} | {:.0} | {} |",
             self.operation,
             self.clients,
             self.per_second,
             self.p50_ms,
             self.p99_ms,
             self.cpu_seconds_per_1000,
+            self.others_percent,
             self.errors
         )
     }
@@ -70,7 +74,7 @@ pub(crate) async fn run<W: Work>(
 ) -> anyhow::Result<Figures> {
     let clients = works.len();
     let errors = Arc::new(AtomicU64::new(0));
-    let cpu_before = cpu_seconds(pids)?;
+    let (cpu_before, others_before) = (cpu_seconds(pids)?, time_of_others(pids)?);
     let begun = now();
     let tasks: Vec<_> = works
         .into_iter()
@@ -90,6 +94,7 @@ pub(crate) async fn run<W: Work>(
         latencies.add(task.await??)?;
     }
     let seconds = begun.elapsed().as_secs_f64();
+    let others = time_of_others(pids)?;
     settle(pids).await?;
     let cpu = cpu_seconds(pids)? - cpu_before;
     let count = latencies.len() as f64;
@@ -100,8 +105,17 @@ pub(crate) async fn run<W: Work>(
         p50_ms: latencies.value_at_quantile(0.5) as f64 / 1e6,
         p99_ms: latencies.value_at_quantile(0.99) as f64 / 1e6,
         cpu_seconds_per_1000: cpu / count * 1000.0,
+        others_percent: (others.busy - others_before.busy).max(0.0) * 100.0
+            / (others.all - others_before.all),
         errors: errors.load(Ordering::Relaxed),
     })
+}
+
+/// The machine's time, where what these nodes and this process have used does not count as busy.
+fn time_of_others(pids: &[u32]) -> anyhow::Result<MachineTime> {
+    let ours = cpu_seconds(pids)? + cpu_seconds(&[std::process::id()])?;
+    let machine = MachineTime::now()?;
+    Ok(MachineTime { busy: machine.busy - ours, ..machine })
 }
 
 /// Clients that write at first what is to be there.

@@ -17,6 +17,28 @@ pub(crate) fn cpu_seconds(pids: &[u32]) -> anyhow::Result<f64> {
     Ok(total)
 }
 
+/// Seconds of all cores together.
+#[derive(Clone, Copy)]
+pub(crate) struct MachineTime {
+    pub(crate) all: f64,
+    /// In which they worked, or the machine's host kept them from it.
+    pub(crate) busy: f64,
+}
+
+impl MachineTime {
+    pub(crate) fn now() -> anyhow::Result<Self> {
+        let stat = std::fs::read_to_string("/proc/stat")?;
+        let ticks = stat.split_whitespace().skip(1).take(8).map(str::parse);
+        let ticks: Vec<f64> = ticks.collect::<Result<_, _>>()?;
+        let [user, nice, system, idle, iowait, irq, softirq, steal] = ticks[..] else {
+            anyhow::bail!("/proc/stat has too few numbers");
+        };
+        let per_second = rustix::param::clock_ticks_per_second() as f64;
+        let busy = (user + nice + system + irq + softirq + steal) / per_second;
+        Ok(Self { all: busy + (idle + iowait) / per_second, busy })
+    }
+}
+
 /// What a process has in memory, in MiB.
 #[derive(Clone, Copy)]
 pub(crate) struct Memory {

@@ -111,6 +111,7 @@ fn medians(turns: &[Figures]) -> Figures {
         p50_ms: median(|turn| turn.p50_ms),
         p99_ms: median(|turn| turn.p99_ms),
         cpu_seconds_per_1000: median(|turn| turn.cpu_seconds_per_1000),
+        others_percent: median(|turn| turn.others_percent),
         errors: turns.iter().map(|turn| turn.errors).sum(),
         ..turns[0].clone()
     }

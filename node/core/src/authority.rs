@@ -27,6 +27,8 @@ pub(crate) struct Permit {
     pub(crate) sudo: bool,
     /// How many and which names of a list the caller is shown.
     pub(crate) shown: Shown,
+    /// Whether all that the caller may have is the answer to a first run of this request.
+    pub(crate) is_for_replay: bool,
     /// Fields of the body that nothing reads.
     ignored: Vec<String>,
     rights: Standing,
@@ -42,6 +44,18 @@ struct Decided {
 }
 
 impl Permit {
+    fn for_anybody(acl: Arc<Acl>) -> Self {
+        Self {
+            caller: None,
+            sudo: false,
+            shown: Shown::default(),
+            is_for_replay: false,
+            ignored: Vec::new(),
+            rights: Standing { acl, holder: None },
+            decided: None,
+        }
+    }
+
     /// What the caller may do, for routes and engines that ask about other paths.
     pub(crate) fn acl(&self) -> &Arc<Acl> {
         &self.rights.acl
@@ -54,7 +68,7 @@ impl Permit {
 
     /// The answer to a list with the names alone that the caller may know; any other as it is.
     pub(crate) fn filter(&self, path: &CanonicalPath, answer: Response) -> Result<Response, Error> {
-        self.shown.filter(self.acl(), path.as_str(), answer)
+        self.shown.cut(self.acl(), path.as_str(), answer)
     }
 
     /// The answer with a word about what the caller may take for a setting.
@@ -119,31 +133,34 @@ impl Core {
         let open = self.operator.are_open();
         if target.is_ok_and(|target| target.needs_no_token(request, open)) {
             let acl = Arc::new(Acl::compile(&[], None, now_ms));
-            let (shown, rights) = (Shown::default(), Standing { acl, holder: None });
-            let ignored = Vec::new();
-            return Ok(Permit { caller: None, sudo: false, shown, ignored, rights, decided: None });
+            return Ok(Permit::for_anybody(acl));
         }
         let (caller, rights) = self.caller(request, place, now_ms, tx)?;
         let parameters = rights.acl.reads_parameters().then(|| parameters(request));
-        let question = Question {
-            capability: self.capability(request, target, &caller, tx)?,
+        let capability = self.capability(request, target, &caller, tx)?;
+        let question = |capability| Question {
             needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
             parameters: parameters.as_ref(),
             wrap_ttl_ms: request.wrap.map(|wrap| wrap.ttl_ms),
             limit: limit(request),
-            ..Question::new(place.path.as_str(), Capability::Read)
+            ..Question::new(place.path.as_str(), capability)
         };
-        let decision = rights.acl.decide(&question);
-        if !decision.allowed {
-            return Err(denied(&rights.acl, &decision));
-        }
-        let (sudo, shown) = (decision.sudo, Shown::new(&decision));
-        let decided = Some(Decided { capability: question.capability, rule: decision.rule });
+        let decision = rights.acl.decide(&question(capability));
+        let is_for_replay = !decision.allowed;
+        let (capability, decision) = match decision.allowed {
+            true => (capability, decision),
+            false => may_have_created(request, target, capability)
+                .then(|| (Capability::Create, rights.acl.decide(&question(Capability::Create))))
+                .filter(|(_, first_run)| first_run.allowed)
+                .ok_or_else(|| denied(&rights.acl, &decision))?,
+        };
+        let (sudo, shown) = (decision.sudo, Shown::new(request, &decision)?);
+        let decided = Some(Decided { capability, rule: decision.rule });
         let ignored = match target {
             Ok(target) => target.ignored(&request.body),
             Err(_) => Vec::new(),
         };
-        Ok(Permit { caller: Some(caller), sudo, shown, ignored, rights, decided })
+        Ok(Permit { caller: Some(caller), sudo, shown, is_for_replay, ignored, rights, decided })
     }
 
     /// What the request's token may do, for what is asked without a permit.
@@ -229,6 +246,14 @@ impl Core {
     }
 }
 
+/// Whether what is there may be what this very request made, when it was sent first. It needed `create` then,
+/// and needs no more to be told so again.
+fn may_have_created(request: &Request, target: Result<&Target, &Error>, needs: Capability) -> bool {
+    needs == Capability::Update
+        && request.idempotency.is_some()
+        && target.is_ok_and(|target| target.writes_rows(request.operation))
+}
+
 fn exists(
     request: &Request,
     target: &Target,
@@ -294,6 +319,12 @@ impl Rights for MountRights {
 
     fn may_create(&self, path: &str) -> bool {
         self.allows(Capability::Create, path)
+    }
+
+    fn are_parameters_ruled(&self, path: &str) -> bool {
+        let path = [self.mount.as_str(), path].concat();
+        let rule = self.acl.decide(&Question::new(&path, Capability::Read)).rule;
+        rule.is_some_and(|rule| self.acl.rule(rule).grant.reads_parameters())
     }
 }
 

@@ -17,8 +17,8 @@ pub struct CanonicalPath(String);
 
 impl CanonicalPath {
     /// Takes a path that was percent-decoded once. Folds only what clients rely on: a LIST gets its
-    /// slash, the path of a mount loses that which tables of mounts show it with, and names that mean the same in every case are in lower case from here on, so that no
-    /// other spelling of a name goes past a policy.
+    /// slash, the path of a mount loses its own, and names that mean the same in every case are in
+    /// lower case from here on, so that no other spelling of a name goes past a policy.
     ///
     /// # Errors
     /// `InvalidRequest`, naming the rule.

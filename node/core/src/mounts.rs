@@ -302,6 +302,9 @@ impl MountTable {
                 Found::Route(route) => (route, true),
                 Found::OtherOperation(route) => (route, false),
             };
+            if pattern::has_name_with_period(route.pattern, path) {
+                return Err(errors::no_handler(path));
+            }
             return Ok(Target::System { route, serves, path: path.to_owned() });
         }
         let found = self.find_with_view(path);

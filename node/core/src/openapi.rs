@@ -7,6 +7,7 @@ use conclave_mount::{Field, Kind};
 use serde_json::{Map, Value, json};
 
 use crate::Operation;
+use crate::shown::{AFTER, LIMIT};
 
 /// One operation on one path.
 #[derive(Clone)]
@@ -94,6 +95,7 @@ impl Document {
         });
         if let Some(flag) = flag(one.operation) {
             made["parameters"] = json!([query(flag, true)]);
+            add_paging(&mut made);
         }
         if !one.fields.is_empty() {
             let media = match one.operation {
@@ -194,6 +196,21 @@ fn merge(there: &mut Value, one: &Described) {
         parameter["required"] = false.into();
     }
     there["parameters"] = parameters.into();
+    if one.operation.lists() {
+        add_paging(there);
+    }
+}
+
+/// What every list takes, once.
+fn add_paging(operation: &mut Value) {
+    let Some(parameters) = operation["parameters"].as_array_mut() else { return };
+    for (name, kind) in [(AFTER, "string"), (LIMIT, "integer")] {
+        if parameters.iter().all(|parameter| parameter["name"] != name) {
+            let schema = json!({"type": kind});
+            parameters
+                .push(json!({"name": name, "in": "query", "required": false, "schema": schema}));
+        }
+    }
 }
 
 fn query(name: &str, required: bool) -> Value {
@@ -272,8 +289,8 @@ mod tests {
         assert_eq!(path["x-vault-createSupported"], true);
         assert_eq!(path["parameters"].as_array().unwrap().len(), 2);
         let names: Vec<_> = path["get"]["parameters"].as_array().unwrap().iter().collect();
-        assert_eq!(names.len(), 2, "{names:?}");
-        assert_eq!((&names[0]["name"], &names[1]["name"]), (&json!("list"), &json!("scan")));
+        let called: Vec<_> = names.iter().map(|parameter| &parameter["name"]).collect();
+        assert_eq!(called, ["list", "after", "limit", "scan"]);
         assert_eq!(names[0]["required"], false);
         assert_eq!(path["post"]["operationId"], "write-a-name-rest");
     }

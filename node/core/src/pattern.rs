@@ -32,6 +32,12 @@ pub(crate) fn capture<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
     path.split('/').nth(place)
 }
 
+/// Whether what stands for a `:name` ends in a period. No route has such a name: clients know them as 404.
+pub(crate) fn has_name_with_period(pattern: &str, path: &str) -> bool {
+    let parts = pattern.split('/').take_while(|part| !part.starts_with('*'));
+    parts.zip(path.split('/')).any(|(part, name)| part.starts_with(':') && name.ends_with('.'))
+}
+
 /// Whether a pattern has this name for a part of the path.
 pub(crate) fn names(pattern: &str, name: &str) -> bool {
     pattern.split('/').any(|part| part.strip_prefix([':', '*']) == Some(name))

@@ -18,13 +18,14 @@
 mod pace;
 mod rules;
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use conclave_barrier::Transaction;
 use prost::Message;
 
-use crate::canonical::fold_name;
+use crate::canonical::{fold_name, fold_path};
 use crate::mounts::Target;
 use crate::{Core, Error, Operation, Token, call, errors, leases, rows};
 use pace::{Pacer, Who};
@@ -179,7 +180,7 @@ impl Core {
         if rules.is_empty() {
             return None;
         }
-        let path = path.trim_end_matches('/');
+        let path = &*self.fold_whole_path(path.trim_end_matches('/'));
         let role = if rules.have_roles() { self.login_name(path) } else { None };
         let rule = rules.find(path, role.as_deref())?;
         let holder =
@@ -191,6 +192,19 @@ impl Core {
             metrics::counter!("conclave_core_quota_refusals_total").increment(1);
         }
         Some(Standing { shown: rules.shows_headers, ..pacing })
+    }
+
+    /// A path from the root namespace on, in the one spelling of all that lead to the same: a quota is about
+    /// every one of them.
+    pub(crate) fn fold_whole_path<'p>(&self, path: &'p str) -> Cow<'p, str> {
+        if path.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase()) {
+            return path.into();
+        }
+        if let Some(((login, _), name)) = path.rsplit_once('/').zip(self.login_name(path)) {
+            return [login, "/", &name].concat().into();
+        }
+        let (namespace, inside) = path.split_at(self.namespace_bytes("", path));
+        [namespace, &fold_path(inside)].concat().into()
     }
 
     /// Who holds a token, as far as this node has heard; none where it is no good, or stands for nobody.

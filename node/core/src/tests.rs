@@ -12,6 +12,7 @@ mod mounting;
 mod namespaces;
 mod pipeline;
 mod respelling;
+mod rules;
 mod sys;
 mod tidy;
 mod tokens;

@@ -67,6 +67,10 @@ pub trait Rights: Send + Sync {
     /// Whether they allow a write at `path` that makes what is not there yet. [`Rights::may`] asks
     /// about a write to what is there.
     fn may_create(&self, path: &str) -> bool;
+
+    /// Whether they say what may be sent to `path`. Then nothing can be done in its stead: there would be no
+    /// request to judge.
+    fn are_parameters_ruled(&self, path: &str) -> bool;
 }
 
 /// Who asks. Empty where nobody has logged in: at a login.

@@ -328,6 +328,10 @@ impl<F: Fn(Option<Operation>, &str) -> bool + Send + Sync> Rights for May<F> {
     fn may_create(&self, path: &str) -> bool {
         self.0(None, path)
     }
+
+    fn are_parameters_ruled(&self, _path: &str) -> bool {
+        false
+    }
 }
 
 /// Does the work in place: for tests and the simulation, where one thread is all there is.

@@ -12,9 +12,11 @@ use crate::routes::Ask;
 use crate::token::{self, TokenRecord};
 use crate::{Error, ErrorCode, Response, identity};
 
-/// The token in the body.
+/// The token in the body, or the caller's own where the body names none. An empty one is refused: who checks what
+/// somebody else has handed in must not be shown its own for it.
 pub(super) fn any(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let text = token_in_body(ask)?;
+    let Object(TokenBody { token }) = ask.request.parse()?;
+    let Some(text) = token else { return own(ask) };
     let (_, record) = find(ask, &text)?.ok_or_else(bad_token)?;
     show(ask, &text, &record)
 }
@@ -87,20 +89,30 @@ pub(crate) fn find_accessor(
     ask: &mut Ask<'_>,
     accessor: &str,
 ) -> Result<([u8; 32], TokenRecord), Error> {
+    let found = find_accessor_anywhere(ask, accessor)?;
+    found.filter(|(_, record)| record.is_of(ask.tx)).ok_or_else(invalid_accessor)
+}
+
+/// A token that lives, of whatever namespace.
+pub(super) fn find_accessor_anywhere(
+    ask: &mut Ask<'_>,
+    accessor: &str,
+) -> Result<Option<([u8; 32], TokenRecord)>, Error> {
     let found = token::find_by_accessor(&ask.core.barrier, ask.tx, accessor)?;
-    match found {
-        Some((hash, record))
-            if record.is_of(ask.tx) && token::lives(ask.tx, &record, ask.call.now_ms)? =>
-        {
-            Ok((hash, record))
-        }
-        _ => Err(Error::invalid("invalid accessor")),
-    }
+    let Some((hash, record)) = found else { return Ok(None) };
+    Ok(token::lives(ask.tx, &record, ask.call.now_ms)?.then_some((hash, record)))
+}
+
+pub(super) fn invalid_accessor() -> Error {
+    Error::invalid("invalid accessor")
 }
 
 fn bad_token() -> Error {
     Error::new(ErrorCode::PermissionDenied, "bad token")
 }
+
+pub(super) const TOKEN_OR_OWN: BodyFields =
+    BodyFields::of::<TokenBody>(&[word("token", "The text of the token; else the caller's.")]);
 
 pub(super) const TOKEN: BodyFields =
     BodyFields::of::<TokenBody>(&[word("token", "The text of the token.").required()]);

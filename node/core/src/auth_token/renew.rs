@@ -7,14 +7,13 @@ use serde::Deserialize;
 use super::{lookup, view};
 use crate::routes::Ask;
 use crate::token::{self, Bounds, TokenRecord};
-use crate::{Error, ErrorCode, Response, identity, leases};
+use crate::{Error, Response, identity, leases};
 
 /// The token in the body.
 pub(super) fn any(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let text = lookup::token_in_body(ask)?;
     let found = lookup::find(ask, &text)?;
-    let (hash, record) =
-        found.ok_or_else(|| Error::new(ErrorCode::PermissionDenied, "token not found"))?;
+    let (hash, record) = found.ok_or_else(|| Error::invalid("token not found"))?;
     renew(ask, &text, &hash, record)
 }
 
@@ -41,31 +40,27 @@ fn renew(
         return Err(Error::invalid("batch tokens cannot be renewed; log in again"));
     }
     let Object(Body { increment }) = ask.request.parse()?;
-    let now_ms = ask.call.now_ms;
-    let mut warnings = Vec::new();
-    if record.expires_ms > 0 {
-        if !record.renewable {
-            return Err(Error::invalid("lease is not renewable"));
-        }
-        token::refresh(ask.core, ask.tx, &mut record)?;
-        // Where nobody says: what its login gave, or else what it was given last.
-        let asked_ms = match increment {
-            Some(DurationMs(ms)) if ms > 0 => ms,
-            _ if record.renewed_ms > 0 && record.mount_path_bytes == 0 => {
-                record.expires_ms.saturating_sub(record.renewed_ms)
-            }
-            _ => record.ttl_ms,
-        };
-        let ttl_ms = bounds(&record).cap(asked_ms, record.period_ms, now_ms, &mut warnings);
-        if ttl_ms == 0 {
-            return Err(Error::invalid("past the max TTL, cannot renew; get a new token"));
-        }
-        let ends_ms = now_ms.saturating_add(ttl_ms);
-        leases::note_new_end(ask.tx, hash, (record.expires_ms, ends_ms))?;
-        record.expires_ms = ends_ms;
-        record.renewed_ms = now_ms;
-        token::put(ask.tx, hash, &record)?;
+    if !record.renewable {
+        return Err(Error::invalid("lease is not renewable"));
     }
+    let now_ms = ask.call.now_ms;
+    let login_ttl_ms = token::refresh(ask.core, ask.tx, &mut record)?;
+    // Where nobody says: what a login would give now, or else what it was given last.
+    let asked_ms = match (increment, login_ttl_ms) {
+        (Some(DurationMs(ms @ 1..)), _) | (_, Some(ms)) => ms,
+        _ if record.renewed_ms > 0 => record.expires_ms.saturating_sub(record.renewed_ms),
+        _ => record.ttl_ms,
+    };
+    let mut warnings = Vec::new();
+    let ttl_ms = bounds(&record).cap(asked_ms, record.period_ms, now_ms, &mut warnings);
+    if ttl_ms == 0 {
+        return Err(Error::invalid("past the max TTL, cannot renew; get a new token"));
+    }
+    let ends_ms = now_ms.saturating_add(ttl_ms);
+    leases::note_new_end(ask.tx, hash, (record.expires_ms, ends_ms))?;
+    record.expires_ms = ends_ms;
+    record.renewed_ms = now_ms;
+    token::put(ask.tx, hash, &record)?;
     let holder = identity::untold_holder(ask.tx, &record.entity_id)?;
     view::granted(text, &record, holder.as_ref(), warnings, now_ms)
 }

@@ -27,15 +27,13 @@ pub(super) fn own(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) fn by_accessor(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let accessor = lookup::accessor_in_body(ask)?;
     // One that is gone is what the caller asked for; one that lives in another namespace is not.
-    let lives = match token::find_by_accessor(&ask.core.barrier, ask.tx, &accessor)? {
-        Some((_, record)) => token::lives(ask.tx, &record, ask.call.now_ms)?,
-        None => false,
-    };
-    if !lives {
+    let Some((hash, record)) = lookup::find_accessor_anywhere(ask, &accessor)? else {
         let warnings = vec!["No token found with this accessor".to_owned()];
         return Ok(Response { warnings, ..Response::empty() });
+    };
+    if !record.is_of(ask.tx) {
+        return Err(lookup::invalid_accessor());
     }
-    let (hash, record) = lookup::find_accessor(ask, &accessor)?;
     token::delete(&ask.core.barrier, ask.tx, &hash, &record)?;
     Ok(Response::empty())
 }

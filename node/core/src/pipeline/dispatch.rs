@@ -18,6 +18,10 @@ impl Core {
         progress: &Progress,
         lent: &mut Option<Lent>,
     ) -> Result<Response, Error> {
+        if call.permit.is_for_replay {
+            // Where the request ran before, apply has that run's answer stand in place of this one.
+            return Err(errors::permission_denied());
+        }
         match target {
             Target::System { serves: false, .. } => Err(errors::unsupported_operation()),
             Target::System { route, path, .. } => {

@@ -43,7 +43,7 @@ impl Grant {
     }
 
     /// Whether what is sent plays a part.
-    pub(super) fn reads_parameters(&self) -> bool {
+    pub(crate) fn reads_parameters(&self) -> bool {
         !(self.allowed.is_empty() && self.denied.is_empty() && self.required.is_empty())
     }
 

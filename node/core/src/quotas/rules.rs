@@ -51,8 +51,10 @@ impl Scope {
     fn contains(&self, path: &str) -> bool {
         match self {
             Self::Everything => true,
-            Self::Mount(mount) => path.starts_with(mount) || Some(path) == mount.strip_suffix('/'),
-            Self::Prefix(prefix) => path.starts_with(prefix.as_str()),
+            // The list of a directory is asked for at its own path.
+            Self::Mount(above) | Self::Prefix(above) => {
+                path.starts_with(above) || Some(path) == above.strip_suffix('/')
+            }
             Self::Exact(exact) => path == exact,
         }
     }

@@ -8,6 +8,7 @@ use conclave_mount::{BodyFields, word};
 use serde::{Deserialize, Serialize};
 
 use crate::auth_token::{self, find_accessor};
+use crate::canonical::fold_path;
 use crate::policy::Acl;
 use crate::routes::Ask;
 use crate::token::TokenRecord;
@@ -53,7 +54,7 @@ fn view(ask: &Ask<'_>, acl: &Arc<Acl>) -> Result<Response, Error> {
     if paths.len() > PATHS_MAX {
         return Err(Error::invalid(format!("at most {PATHS_MAX} paths; ask several times")));
     }
-    let of = |path: &String| acl.capabilities(path.trim_start_matches('/'));
+    let of = |path: &String| acl.capabilities(&fold_path(path.trim_start_matches('/')));
     let capabilities = match paths.as_slice() {
         [only] => Some(of(only)),
         _ => None,

@@ -272,7 +272,7 @@ pub(super) fn path(ask: &mut Ask<'_>, asked: &str, role: &str) -> Result<String,
     if table.find(inside).is_none() && !routes::is_own(inside) {
         return Err(invalid());
     }
-    Ok([stem, star].concat())
+    Ok([&core.fold_whole_path(stem), star].concat())
 }
 
 /// `5`, `0.5` or either as a string.

@@ -181,6 +181,27 @@ fn a_request_with_a_key_runs_once_on_whatever_node() {
     assert_eq!(current_version(&bench), 2, "another key is another request");
 }
 
+#[test]
+fn who_may_only_create_is_told_its_first_answer_and_changes_nothing() {
+    let bench = Bench::new();
+    let allow = |capability: &str| {
+        let policy = format!("path \"secret/data/app\" {{ capabilities = [\"{capability}\"] }}");
+        bench.write("sys/policies/acl/once", &json!({"policy": policy})).unwrap();
+    };
+    allow("create");
+    let token = super::tokens::text(&bench.make(&bench.root(), &json!({"policies": ["once"]})));
+    let send = |key| {
+        let token = Some(Token::new(token.clone()));
+        bench.send(&Request { token, ..put(&bench, &json!({"data": {"value": 1}}), key) })
+    };
+    let first = send("k-1").unwrap();
+    assert_eq!(send("k-1").unwrap().data, first.data);
+    assert_eq!(code(send("k-2")), ErrorCode::PermissionDenied);
+    assert_eq!(current_version(&bench), 1);
+    allow("read");
+    assert_eq!(code(send("k-1")), ErrorCode::PermissionDenied, "a replay passes policy again");
+}
+
 /// Loses the answer to the `nth` commit from now.
 fn lose_answer(bench: &Bench, nth: i32) {
     let ledger = bench.ledger.clone();

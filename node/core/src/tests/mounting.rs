@@ -114,7 +114,7 @@ fn a_mount_cannot_stand_in_another_or_in_the_core() {
     enable("a/b").unwrap();
     assert_eq!(code(enable("a")), ErrorCode::InvalidRequest, "it would hide what is below");
     let unknown = bench.write("sys/mounts/x", &json!({"type": "nothing"}));
-    assert!(unknown.unwrap_err().message.contains("plugin not found in the catalog: nothing"));
+    assert!(unknown.unwrap_err().message.contains("plugin not found in the catalog"));
     assert_eq!(code(bench.write("sys/mounts/x", &json!({}))), ErrorCode::InvalidRequest);
 }
 
@@ -208,4 +208,14 @@ fn policies_are_kept_as_they_were_written() {
     let capabilities =
         bench.write("sys/capabilities-self", &json!({"paths": ["secret/x"]})).unwrap();
     assert_eq!(capabilities, json!({"capabilities": ["root"], "secret/x": ["root"]}));
+}
+
+#[test]
+fn a_type_means_what_it_says_and_there_is_one_cubbyhole() {
+    let bench = Bench::new();
+    bench.write("sys/mounts/two", &json!({"type": "kv-v2", "options": {"version": "1"}})).unwrap();
+    assert_eq!(bench.read("sys/mounts/two").unwrap()["options"]["version"], "2");
+    let second = bench.write("sys/mounts/more", &json!({"type": "cubbyhole"}));
+    assert_eq!(code(second), ErrorCode::InvalidRequest);
+    assert_eq!(bench.read("sys/internal/ui/mounts/auth/token/x").unwrap()["path"], "auth/token/");
 }

@@ -204,6 +204,23 @@ fn time_ends_tokens_and_renewal_prolongs_them() {
 }
 
 #[test]
+fn what_has_no_end_or_is_not_there_is_not_renewed() {
+    let bench = Bench::new();
+    let endless = bench.write_raw("auth/token/renew-self", &json!({})).unwrap_err();
+    assert_eq!(endless.message, "lease is not renewable");
+    let unknown = bench.write_raw("auth/token/renew", &json!({"token": "hvs.none"}));
+    assert_eq!(code(unknown), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn a_lookup_that_names_no_token_is_of_the_callers() {
+    let bench = Bench::new();
+    assert_eq!(bench.write("auth/token/lookup", &json!({})).unwrap()["id"], bench.root());
+    let empty = bench.write("auth/token/lookup", &json!({"token": ""}));
+    assert_eq!(code(empty), ErrorCode::PermissionDenied);
+}
+
+#[test]
 fn a_token_of_three_uses_has_three() {
     let bench = Bench::new();
     let few = text(&bench.make(&bench.root(), &json!({"num_uses": 3, "policies": ["default"]})));
@@ -347,6 +364,13 @@ fn a_renewal_gives_what_the_role_gives_now() {
     bench.call(Operation::Delete, "auth/token/roles/r", &json!({})).unwrap();
     assert_eq!(code(renew()), ErrorCode::InvalidRequest);
     assert!(bench.lives(&token));
+}
+
+#[test]
+fn a_name_that_ends_in_a_period_has_no_route() {
+    let bench = Bench::new();
+    assert_eq!(code(bench.write("auth/token/roles/a.", &json!({}))), ErrorCode::NotFound);
+    bench.write("auth/token/roles/a.b", &json!({})).unwrap();
 }
 
 #[test]

@@ -124,6 +124,19 @@ fn no_token_is_renewed_that_its_user_would_not_get_now() {
 }
 
 #[test]
+fn a_renewal_gives_what_a_login_would_give_now() {
+    let people = People::new();
+    people.write(ANNA, &json!({"token_ttl": "2h"})).unwrap();
+    let auth = people.log_in().unwrap();
+    let renew = |body| {
+        let renewed = people.call_as(auth["client_token"].as_str(), "auth/token/renew-self", &body);
+        renewed.unwrap()["lease_duration"].clone()
+    };
+    people.write(ANNA, &json!({"token_ttl": "1m"})).unwrap();
+    assert_eq!([renew(json!({"increment": "1h"})), renew(json!({}))], [3600, 60]);
+}
+
+#[test]
 fn narrower_networks_of_a_user_hold_for_tokens_that_are_out() {
     let people = People::new();
     let auth = people.log_in().unwrap();
@@ -142,4 +155,19 @@ fn no_auth_method_comes_or_goes_by_the_paths_of_secrets_engines() {
     let disable = people.bench.request(Operation::Delete, "sys/mounts/auth/userpass", b"");
     assert_eq!(code(finish(people.core.handle(&disable))), ErrorCode::InvalidRequest);
     assert!(people.log_in().is_ok());
+}
+
+#[test]
+fn a_quota_counts_every_spelling_of_its_path() {
+    let people = People::new();
+    for (path, spellings) in [
+        ("auth/userpass/login/Anna", ["auth/userpass/login/anna", "auth/userpass/login/ANNA"]),
+        ("sys/policies/acl/default", ["sys/policies/acl/default", "sys/policies/acl/DEFAULT"]),
+        ("auth/userpass/users/*", ["auth/userpass/users/anna", "auth/userpass/users/"]),
+    ] {
+        let quota = json!({"path": path, "rate": 1, "interval": "1h"});
+        people.write("sys/quotas/rate-limit/q", &quota).unwrap();
+        let allowed = |path| people.core.within_quota(path, None, &|| None).map(|one| one.allowed);
+        assert_eq!(spellings.map(allowed), [Some(true), Some(false)], "{path}");
+    }
 }

@@ -37,7 +37,8 @@ pub(crate) fn check_networks(
     check_address(&networks.unwrap_or_default(), address)
 }
 
-/// Brings what bounds a token's life up to date, before it is renewed.
+/// Brings what bounds a token's life up to date, before it is renewed. Of a login's token it tells how long
+/// a new one would live, in milliseconds.
 ///
 /// # Errors
 /// `InvalidRequest` where no such token would be given now.
@@ -45,11 +46,15 @@ pub(crate) fn refresh(
     core: &Core,
     tx: &mut Transaction,
     token: &mut TokenRecord,
-) -> Result<(), Error> {
+) -> Result<Option<u64>, Error> {
     core.at_home(tx, token.namespace()?, |tx| refresh_here(core, tx, token))
 }
 
-fn refresh_here(core: &Core, tx: &mut Transaction, token: &mut TokenRecord) -> Result<(), Error> {
+fn refresh_here(
+    core: &Core,
+    tx: &mut Transaction,
+    token: &mut TokenRecord,
+) -> Result<Option<u64>, Error> {
     let table = core.mounts.at(tx)?;
     if let Some(mount) = method_of(&table, token) {
         let fields = fields_of(core, tx, mount, token)?;
@@ -64,7 +69,8 @@ fn refresh_here(core: &Core, tx: &mut Transaction, token: &mut TokenRecord) -> R
         token.period_ms = fields.period_ms;
         token.max_ttl_ms = tighter(fields.max_ttl_ms, mount.max_ttl_ms());
         token.explicit_max_ttl_ms = tighter(token.explicit_max_ttl_ms, fields.explicit_max_ttl_ms);
-        return Ok(());
+        let default_ms = mount.default_ttl_ms().min(token.max_ttl_ms);
+        return Ok(Some(if fields.ttl_ms > 0 { fields.ttl_ms } else { default_ms }));
     }
     token.max_ttl_ms = table.of_tokens().max_ttl_ms();
     if !token.role.is_empty() {
@@ -76,7 +82,7 @@ fn refresh_here(core: &Core, tx: &mut Transaction, token: &mut TokenRecord) -> R
         token.period_ms = role.period_ms;
         token.explicit_max_ttl_ms = tighter(token.explicit_max_ttl_ms, role.explicit_max_ttl_ms);
     }
-    Ok(())
+    Ok(None)
 }
 
 /// The auth method at which a login gave the token.

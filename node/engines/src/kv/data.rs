@@ -16,7 +16,7 @@ pub(super) fn read(
     name: &str,
     storage: &mut dyn Storage,
 ) -> Result<Response, EngineError> {
-    let number = query_whole(request, "version")?.unwrap_or(0);
+    let number = version_asked(request)?;
     let record = NameRecord::load(storage, name)?.ok_or_else(EngineError::not_found)?;
     let version = record.version(number).ok_or_else(EngineError::not_found)?;
     if !version.is_readable(request.now_ms) {
@@ -26,6 +26,14 @@ pub(super) fn read(
     let data = record.data(storage, version)?;
     let data = compose("data", &data, &record, version)?;
     Ok(Response { data: Some(data), ..Response::default() })
+}
+
+/// The number in `?version=`; 0, the newest, where there is none. Clients that fill in a template send it empty.
+pub(super) fn version_asked(request: &Request) -> Result<u64, EngineError> {
+    if request.query.get("version").is_some_and(String::is_empty) {
+        return Ok(0);
+    }
+    Ok(query_whole(request, "version")?.unwrap_or(0))
 }
 
 /// Writes the next version.

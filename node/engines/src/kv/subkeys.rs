@@ -5,7 +5,7 @@ use conclave_mount::{EngineError, Request, Response, Storage};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use super::data::compose;
+use super::data::{compose, version_asked};
 use super::merge::{DEPTH_MAX, fields};
 use super::record::NameRecord;
 
@@ -16,7 +16,7 @@ pub(super) fn read(
     name: &str,
     storage: &mut dyn Storage,
 ) -> Result<Response, EngineError> {
-    let number = query_whole(request, "version")?.unwrap_or(0);
+    let number = version_asked(request)?;
     let depth = match query_whole(request, "depth")?.unwrap_or(0) {
         0 => DEPTH_MAX,
         depth => usize::try_from(depth).unwrap_or(DEPTH_MAX).min(DEPTH_MAX),

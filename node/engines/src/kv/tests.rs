@@ -193,7 +193,7 @@ fn row_106_a_destroyed_version_never_comes_back() {
         let body: Value = serde_json::from_slice(&error.data.unwrap()).unwrap();
         assert_eq!(body["metadata"]["destroyed"], true);
     }
-    assert_eq!(mount.value("app", "3"), Ok(3));
+    assert_eq!([mount.value("app", "3"), mount.value("app", "")], [Ok(3), Ok(3)]);
     let mut rows = mount.rows.rows.values();
     let is_left = rows.any(|row| row.windows(6).any(|bytes| bytes == b"100000"));
     assert!(!is_left, "the data itself is gone");
@@ -416,7 +416,7 @@ fn row_055_wrong_types_are_refused_without_an_echo() {
 fn wrong_query_parameters_are_refused() {
     let mut mount = mount();
     mount.put("app", 1).unwrap();
-    for version in ["-1", "x", "", "1.0", "99999999999999999999"] {
+    for version in ["-1", "x", "1.0", "99999999999999999999"] {
         assert_eq!(mount.value("app", version), Err(ErrorCode::InvalidRequest), "{version}");
     }
 }

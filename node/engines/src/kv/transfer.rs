@@ -143,7 +143,8 @@ fn names_below(
     Ok(itself.into_iter().chain(below).collect())
 }
 
-/// Reading all of the source, deleting it where it goes, and making all of the target.
+/// Reading all of the source, deleting it where it goes, and making all of the target: every version, and
+/// whatever settings.
 fn check_rights(
     rights: &dyn Rights,
     kind: Kind,
@@ -151,11 +152,12 @@ fn check_rights(
     target: &str,
 ) -> Result<(), EngineError> {
     let (data, metadata) = (format!("data/{source}"), format!("metadata/{source}"));
+    let made = [format!("data/{target}"), format!("metadata/{target}")];
     let allowed = rights.may(Operation::Read, &data)
         && rights.may(Operation::Read, &metadata)
         && (kind == Kind::Copy || rights.may(Operation::Delete, &metadata))
-        && rights.may_create(&format!("data/{target}"))
-        && rights.may_create(&format!("metadata/{target}"));
+        && made.iter().all(|path| rights.may_create(path))
+        && !made.iter().chain([&data]).any(|path| rights.are_parameters_ruled(path));
     if allowed { Ok(()) } else { Err(denied()) }
 }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::lease_id;
 use crate::leases::LeaseId;
 use crate::routes::Ask;
-use crate::{Error, Response, errors, leases, rows, token};
+use crate::{Error, Response, errors, leases, rows, shown, token};
 
 /// Names in one answer; `after` continues.
 const NAMES_MAX: usize = 100_000;
@@ -79,9 +79,11 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
         keys.truncate(limit);
         warnings.extend(warning);
     }
-    let Some(last) = keys.last() else { return Err(Error::not_found()) };
+    if keys.is_empty() {
+        return Err(Error::not_found());
+    }
     if more {
-        warnings.push(format!("there are more; ask again with after={last}"));
+        warnings.push(shown::MORE.to_owned());
     }
     Ok(Response { warnings, ..Response::json(&json!({"keys": keys}))? })
 }

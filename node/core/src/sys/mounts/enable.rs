@@ -22,7 +22,7 @@ pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let engine = ask.core.engines.get(kind).filter(|engine| engine.class() == class);
     if engine.is_none() {
         return Err(Error::invalid(format!(
-            "plugin not found in the catalog: {kind}; this version has no such engine"
+            "plugin not found in the catalog: {kind:?}; this version has no such engine"
         )));
     }
     let table = ask.core.mounts.at(ask.tx)?;
@@ -36,7 +36,7 @@ pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
         ..MountRecord::make(&ask.core.ports, kind, auth)
     };
     if let Some((name, value)) = implied {
-        mount.options.entry(name.into()).or_insert_with(|| value.into());
+        mount.options.insert(name.into(), value.into());
     }
     check_version(&mount)?;
     let mut warnings = Vec::new();
@@ -68,8 +68,13 @@ type Implied = Option<(&'static str, &'static str)>;
 fn kind(asked: &str) -> Result<(&str, Implied), Error> {
     match asked {
         "" => Err(Error::invalid("backend type must be specified as a string; send 'type'")),
+        // What a token leaves is cleared away at the one that every namespace has.
+        "cubbyhole" => {
+            Err(Error::invalid("mount type of \"cubbyhole\" is not mountable; use 'cubbyhole/'"))
+        }
         "kv-v2" => Ok(("kv", Some(("version", "2")))),
-        "kv-v1" | "generic" => Ok(("kv", Some(("version", "1")))),
+        "kv-v1" => Ok(("kv", Some(("version", "1")))),
+        "generic" => Ok(("kv", None)),
         other => Ok((other, None)),
     }
 }

@@ -28,7 +28,8 @@ pub(in crate::sys) fn one(mut ask: Anybody<'_>) -> Result<Response, Error> {
     let path = [ask.name(), "/"].concat();
     let acl = ask.acl()?;
     let table = ask.core.mounts.at(ask.tx)?;
-    let mount = table.find(&path).filter(|mount| acl.shows_mount(&mount.path));
+    let mount = table.listed().find(|mount| path.starts_with(&mount.path));
+    let mount = mount.filter(|mount| acl.shows_mount(&mount.path));
     let mount = mount.ok_or_else(|| {
         Error::new(
             ErrorCode::PermissionDenied,

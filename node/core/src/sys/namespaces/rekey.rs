@@ -4,6 +4,7 @@
 //! Without verification new shares are in force before they are told, and an answer that is lost then is
 //! lost for good; with it they take force once enough of them came back.
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_barrier::NamespaceId;
 use conclave_mount::fields::Object;
 
@@ -51,9 +52,12 @@ pub(super) fn give(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(ask.request)?;
     let (namespace, seal) = sealable(ask)?;
     let (core, id) = (ask.core, namespace.id()?);
-    let new = planned(ask, id, &seal).filter(|new| new.nonce == nonce).ok_or_else(|| {
-        Error::invalid("no new shares are being made under this nonce; begin at 'rotate/root/init'")
-    })?;
+    let new =
+        planned(ask, id, &seal).filter(|new| is_same(&new.nonce, &nonce)).ok_or_else(|| {
+            Error::invalid(
+                "no new shares are being made under this nonce; begin at 'rotate/root/init'",
+            )
+        })?;
     if new.handed_out.is_some() {
         return Err(Error::invalid("the new shares were made; give them at 'rotate/root/verify'"));
     }
@@ -85,7 +89,7 @@ pub(super) fn verify(ask: &mut Ask<'_>) -> Result<Response, Error> {
         )
     };
     let attempt = core.namespaces.planned_shares(id).ok_or_else(unknown)?;
-    let handed_out = attempt.handed_out.clone().filter(|(known, _)| *known == nonce);
+    let handed_out = attempt.handed_out.clone().filter(|(known, _)| is_same(known, &nonce));
     let (_, new) = handed_out.ok_or_else(unknown)?;
     if seal == new {
         return secret_json(&Verified { nonce: &nonce, complete: true });
@@ -123,4 +127,8 @@ fn progress(ask: &Ask<'_>, id: NamespaceId, seal: &ShareRecord) -> RekeyProgress
     let begun = RekeyProgress { nonce, plan, given, ..idle };
     let Some((verification_nonce, _)) = handed_out else { return begun };
     RekeyProgress { given: required, verified: given, verification_nonce, ..begun }
+}
+
+fn is_same(known: &str, given: &str) -> bool {
+    verify_slices_are_equal(known.as_bytes(), given.as_bytes()).is_ok()
 }

@@ -1,0 +1,112 @@
+//! Rules of policies where a request is more than its path: lists, copies, questions about other paths.
+
+use serde_json::{Value, json};
+
+use super::tokens::text;
+use crate::testing::{Bench, code};
+use crate::{ErrorCode, Operation, Token};
+
+fn token_with(bench: &Bench, policy: &str) -> String {
+    bench.write("sys/policies/acl/own", &json!({"policy": policy})).unwrap();
+    text(&bench.make(&bench.root(), &json!({"policies": ["own"]})))
+}
+
+/// The data, and whether more is said to follow.
+fn list(
+    bench: &Bench,
+    token: &str,
+    path: &str,
+    query: &[(&str, &str)],
+) -> Result<(Value, bool), ErrorCode> {
+    let mut request = bench.request(Operation::List, path, b"");
+    request.token = Some(Token::new(token.to_owned()));
+    request.query = query.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+    let answer = bench.send(&request).map_err(|error| error.code)?;
+    Ok((serde_json::from_slice(&answer.data.unwrap()).unwrap(), !answer.warnings.is_empty()))
+}
+
+#[test]
+fn pages_tell_nothing_of_the_names_that_a_filter_hides() {
+    let bench = Bench::new();
+    for name in ["a", "b", "open-1", "open-1-", "open-2", "z"] {
+        bench.write(&format!("secret/data/{name}"), &json!({"data": {}})).unwrap();
+    }
+    let token = token_with(
+        &bench,
+        r#"path "secret/metadata/" {
+             capabilities = ["list"]
+             pagination_limit = 1
+             list_scan_response_keys_filter_path = "secret/data/{{ .key }}"
+           }
+           path "secret/data/open-1" { capabilities = ["read"] }
+           path "secret/data/open-2" { capabilities = ["read"] }"#,
+    );
+    let after = |name| list(&bench, &token, "secret/metadata", &[("after", name)]);
+    assert_eq!(after(""), Ok((json!({"keys": ["open-1"]}), true)));
+    assert_eq!(after("open-1"), Ok((json!({"keys": ["open-2"]}), false)));
+    assert_eq!([after("y"), after("zz")], [Err(ErrorCode::NotFound), Err(ErrorCode::NotFound)]);
+}
+
+#[test]
+fn row_004_the_limit_holds_for_the_cores_own_lists() {
+    let bench = Bench::new();
+    let token = token_with(
+        &bench,
+        "path \"*\" {\n capabilities = [\"list\", \"sudo\"]\n pagination_limit = 1\n}",
+    );
+    let (accessors, more) = list(&bench, &token, "auth/token/accessors", &[]).unwrap();
+    assert!(accessors["keys"].as_array().unwrap().len() == 1 && more);
+    let second = list(&bench, &token, "sys/policy", &[("after", "default")]);
+    assert_eq!(second, Ok((json!({"keys": ["own"], "policies": ["own"]}), true)));
+    let (detailed, _) = list(&bench, &token, "sys/policies/detailed/acl", &[]).unwrap();
+    assert_eq!(detailed["key_info"].as_object().unwrap().len(), 1);
+}
+
+#[test]
+fn without_a_policys_limit_zero_and_less_ask_for_all() {
+    let bench = Bench::new();
+    bench.write("secret/data/a", &json!({"data": {}})).unwrap();
+    let limited = |limit| list(&bench, &bench.root(), "secret/metadata", &[("limit", limit)]);
+    for limit in ["0", "-1", "max"] {
+        assert_eq!(limited(limit), Ok((json!({"keys": ["a"]}), false)), "{limit}");
+    }
+    assert_eq!(limited("1e3"), Err(ErrorCode::InvalidRequest));
+}
+
+#[test]
+fn row_105_a_copy_goes_round_no_rule_about_parameters() {
+    let bench = Bench::new();
+    for name in ["free", "newest-only"] {
+        bench.write(&format!("secret/data/{name}"), &json!({"data": {}})).unwrap();
+    }
+    let token = token_with(
+        &bench,
+        r#"path "secret/*" { capabilities = ["create", "read", "update"] }
+           path "secret/data/newest-only" {
+             capabilities = ["read"]
+             denied_parameters = { version = [] }
+           }
+           path "secret/metadata/plain" {
+             capabilities = ["create"]
+             denied_parameters = { max_versions = [] }
+           }"#,
+    );
+    let copy = |from: &str, to: &str| {
+        bench.as_token(&token, Operation::Write, &format!("secret/copy/{from}"), &json!({"to": to}))
+    };
+    assert_eq!(code(copy("newest-only", "mine")), ErrorCode::PermissionDenied);
+    assert_eq!(code(copy("free", "plain")), ErrorCode::PermissionDenied);
+    copy("free", "mine").unwrap();
+}
+
+#[test]
+fn capabilities_are_those_of_the_path_that_a_request_would_have() {
+    let bench = Bench::new();
+    let token = token_with(
+        &bench,
+        r#"path "sys/policies/acl/*" { capabilities = ["read"] }
+           path "sys/policies/acl/admin" { capabilities = ["deny"] }"#,
+    );
+    let asked = json!({"token": token, "paths": ["sys/policies/acl/ADMIN"]});
+    assert_eq!(bench.write("sys/capabilities", &asked).unwrap()["capabilities"], json!(["deny"]));
+}

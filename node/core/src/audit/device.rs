@@ -45,6 +45,8 @@ pub struct DeviceOptions {
     pub elide_list_responses: bool,
     /// Whether accessors are hidden.
     pub hmac_accessor: bool,
+    /// Whether names of fields are hidden, but for the words of this API.
+    pub hmac_names: bool,
     /// Nothing is hidden: for tests.
     pub danger_log_raw: bool,
     /// Each record is durable before its request goes on.
@@ -64,6 +66,7 @@ impl Default for DeviceOptions {
             hash_paths: false,
             elide_list_responses: false,
             hmac_accessor: true,
+            hmac_names: true,
             danger_log_raw: false,
             sync: false,
         }

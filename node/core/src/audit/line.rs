@@ -91,7 +91,7 @@ impl Line<'_> {
         if let Some(response) = response {
             line.object("response", |object| self.response(request, response, object));
         }
-        line.text("error", cut(record.error, TEXT_BYTES_MAX));
+        line.text("error", &self.message(record.error));
         line.text("alarm", record.alarm);
         line.text("forwarded_from", record.forwarded_from);
         (out, hashing)
@@ -168,19 +168,19 @@ impl Line<'_> {
     }
 
     fn request_data(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
-        let readable = request.mount.readable_request_keys;
-        self.body(request.body, self.rules(readable, false), object);
+        let rules = self.rules(request.mount.readable_request_keys, false);
+        self.body(request.body, rules, object);
         let Some(query) = request.query.filter(|query| !query.is_empty()) else { return };
-        let name = if request.body.is_empty() { "data" } else { "query" };
-        object.object(name, |object| {
-            for (name, value) in query {
-                let out = object.chosen_field(name);
-                match self.format.options.danger_log_raw || readable.contains(name) {
-                    true => write_text(value, out),
-                    false => self.format.key.write(value.as_bytes(), out),
-                }
+        let out = object.field(if request.body.is_empty() { "data" } else { "query" });
+        for (number, (name, value)) in query.iter().enumerate() {
+            out.push(if number == 0 { b'{' } else { b',' });
+            rules.write_name(name, out);
+            match rules.shows(name) {
+                true => write_text(value, out),
+                false => rules.key.write(value.as_bytes(), out),
             }
-        });
+        }
+        out.push(b'}');
     }
 
     fn response(
@@ -201,7 +201,8 @@ impl Line<'_> {
         let rules = self.rules(request.mount.readable_response_keys, count_lists);
         self.body(response.data, rules, object);
         let warnings = response.warnings.iter().take(TEXTS_MAX);
-        object.texts("warnings", warnings.map(|warning| cut(warning, TEXT_BYTES_MAX)));
+        let warnings: Vec<_> = warnings.map(|warning| self.message(warning)).collect();
+        object.texts("warnings", texts(&warnings));
         self.path("redirect", response.redirect, object);
         if let Some(wrap) = &response.wrap {
             object.object("wrap_info", |object| self.wrap(wrap, object));
@@ -218,8 +219,23 @@ impl Line<'_> {
     }
 
     fn rules<'r>(&'r self, readable: &'r [String], count_lists: bool) -> Rules<'r> {
-        let raw = self.format.options.danger_log_raw;
-        Rules { key: self.format.key, readable, count_lists, raw }
+        let DeviceOptions { hmac_names: hides_names, danger_log_raw: raw, .. } =
+            *self.format.options;
+        Rules { key: self.format.key, readable, count_lists, hides_names, raw }
+    }
+
+    /// An error or a warning. What it has in double quotes or in brackets came from the caller, and is hidden.
+    fn message(self, text: &str) -> String {
+        let (mut message, mut rest) = (String::new(), text);
+        while let Some(at) = rest.find(['"', '[']).filter(|_| !self.format.options.danger_log_raw) {
+            let (said, quoted) = rest.split_at(at + 1);
+            let closing = if said.ends_with('[') { "]" } else { "\"" };
+            // The last one: no quote or bracket of the caller's ends it early.
+            let (hidden, after) = quoted.rsplit_once(closing).unwrap_or((quoted, ""));
+            message.extend([said, &self.format.key.hash(hidden.as_bytes()), closing]);
+            rest = after;
+        }
+        cut(&(message + rest), TEXT_BYTES_MAX).to_owned()
     }
 
     /// `data`, and `data_form` where it is one hash.

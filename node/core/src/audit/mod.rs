@@ -21,6 +21,7 @@ mod record;
 mod told;
 
 mod line;
+pub(crate) mod names;
 mod object;
 mod values;
 

@@ -1,7 +1,7 @@
 //! Bodies without their values.
 //!
 //! ```text
-//! {"a": 1, "b": ["x", null]}  →  {"a": "hmac-sha256:…", "b": ["hmac-sha256:…", null]}
+//! {"ttl": 1, "b": ["x", null]}  →  {"ttl": "hmac-sha256:…", "hmac-sha256:…": ["hmac-sha256:…", null]}
 //! ```
 //!
 //! A number is hashed as its shortest decimal text, a boolean as `true` or `false`, a string as its
@@ -13,8 +13,8 @@ use std::fmt;
 
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use super::HashKey;
 use super::object::write_text;
+use super::{HashKey, names};
 
 /// The deepest nesting that is written value by value. The doors let no deeper body in.
 const DEPTH_MAX: usize = 66;
@@ -31,8 +31,26 @@ pub(super) struct Rules<'a> {
     pub(super) readable: &'a [String],
     /// A list's names and their details become counts.
     pub(super) count_lists: bool,
+    /// Names that are no words of this API are hidden, too.
+    pub(super) hides_names: bool,
     /// Everything stays readable.
     pub(super) raw: bool,
+}
+
+impl Rules<'_> {
+    /// Writes a field's name and its colon.
+    pub(super) fn write_name(&self, name: &str, out: &mut Vec<u8>) {
+        match self.hides_names && !self.raw && !names::is_word(name) && !self.shows(name) {
+            true => self.key.write(name.as_bytes(), out),
+            false => write_text(name, out),
+        }
+        out.push(b':');
+    }
+
+    /// Whether the value of a field at the top stays readable.
+    pub(super) fn shows(&self, name: &str) -> bool {
+        self.raw || self.readable.iter().any(|readable| readable == name)
+    }
 }
 
 /// How a body was written.
@@ -183,15 +201,14 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
             if !std::mem::take(&mut empty) {
                 self.state.out.push(b',');
             }
-            write_text(&name, self.state.out);
-            self.state.out.push(b':');
             let rules = self.state.rules;
+            rules.write_name(&name, self.state.out);
             let top = depth == 1;
             if top && rules.count_lists && LISTED.contains(&&*name) {
                 access.next_value_seed(Counted(self.state))?;
                 continue;
             }
-            let readable = rules.raw || (top && rules.readable.iter().any(|key| *key == *name));
+            let readable = rules.raw || (top && rules.shows(&name));
             access.next_value_seed(Value { state: &mut *self.state, depth, readable })?;
         }
         self.state.out.push(b'}');
@@ -273,7 +290,8 @@ mod tests {
 
     fn written(body: &str, change: impl FnOnce(&mut Rules<'_>)) -> (String, Form) {
         let key = key();
-        let mut rules = Rules { key: &key, readable: &[], count_lists: false, raw: false };
+        let mut rules =
+            Rules { key: &key, readable: &[], count_lists: false, hides_names: false, raw: false };
         change(&mut rules);
         let mut out = Vec::new();
         let form = write_body(body.as_bytes(), rules, &mut out);
@@ -281,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn every_scalar_is_hidden_and_every_name_is_readable() {
+    fn every_scalar_is_hidden() {
         let body = r#"{"s":"x","n":-5,"f":1.50,"b":true,"z":null,"o":{"i":[1,[2],{}],"é\"":""}}"#;
         let h = hashed;
         assert_eq!(
@@ -303,11 +321,24 @@ mod tests {
     }
 
     #[test]
+    fn row_069_a_name_that_somebody_chose_is_hidden() {
+        let body = r#"{"data":{"sk-live-1":null,"password":null}}"#;
+        let expected = format!(r#"{{"data":{{{}:null,"password":null}}}}"#, hashed("sk-live-1"));
+        assert_eq!(written(body, |rules| rules.hides_names = true).0, expected);
+    }
+
+    #[test]
     fn named_fields_stay_readable_at_the_top_only() {
         let readable = ["a".to_owned()];
         let body = r#"{"a":["x",1,{"a":"y"}],"b":{"a":"z"}}"#;
         let key = key();
-        let rules = Rules { key: &key, readable: &readable, count_lists: false, raw: false };
+        let rules = Rules {
+            key: &key,
+            readable: &readable,
+            count_lists: false,
+            hides_names: false,
+            raw: false,
+        };
         let mut out = Vec::new();
         write_body(body.as_bytes(), rules, &mut out);
         let expected =
@@ -350,7 +381,7 @@ mod tests {
             secret in "[a-z]{12}",
         ) {
             let key = key();
-            let rules = Rules { key: &key, readable: &[], count_lists: true, raw: false };
+            let rules = Rules { key: &key, readable: &[], count_lists: true, hides_names: false, raw: false };
             let mut bytes = body;
             bytes.extend_from_slice(secret.as_bytes());
             for body in [bytes, format!("{{\"keys\":\"{secret}\",\"a\":[\"{secret}\"]}}").into_bytes()] {

@@ -1,5 +1,7 @@
 //! Cores on one ledger, each with devices in memory.
 
+mod one_key;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -557,11 +559,22 @@ fn headers_are_logged_as_their_rules_say_and_a_forwarded_request_says_whence() {
     assert!(!node.places.sink("file/").text().contains("canary-1"));
 }
 
+#[test]
+fn row_069_what_a_warning_or_an_error_repeats_is_hidden() {
+    let (bench, node) = node();
+    node.write(&bench, "secret/data/a", &json!({"data": {"canary": 1}, "]canary": 1})).unwrap();
+    node.write(&bench, "sys/mounts/b", &json!({"type": "\"canary"})).unwrap_err();
+    node.write(&bench, "sys/policies/acl/c", &json!({"policy": "canary = 1"})).unwrap_err();
+    let text = node.places.sink("file/").text();
+    assert!(!text.contains("canary"), "{text}");
+    assert!(text.contains("unrecognized parameters: [hmac-sha256:"), "{text}");
+}
+
 /// THREATS row 67: neither a token nor an accessor is in the log, wherever it stands.
 #[test]
 fn row_067_tokens_and_accessors_are_in_no_line() {
     let (bench, node) = node();
-    let made = node.write(&bench, "auth/token/create", &json!({"display_name": "x"})).unwrap();
+    let made = node.write(&bench, "auth/token/create", &json!({"ttl": "1h"})).unwrap();
     let (token, accessor) =
         (made["client_token"].as_str().unwrap(), made["accessor"].as_str().unwrap());
     let bodies = [

@@ -130,7 +130,7 @@ fn mounts_of_one_type_share_generic_paths() {
         names.map(|one| one["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(names(metadata), ["kv_v2_mount_path", "path"]);
-    assert_eq!(names(&metadata["get"]), ["list", "scan"]);
+    assert_eq!(names(&metadata["get"]), ["list", "after", "limit", "scan"]);
     assert_eq!(metadata["parameters"][0]["schema"]["default"], "secret");
     assert!(paths["/{kv_v1_mount_path}/{path}"].is_object());
     assert!(paths["/cubbyhole/{path}"].is_object());
@@ -154,6 +154,8 @@ fn the_routes_tell_of_the_fields_that_are_read() {
         differ.extend(faults(&path, route.bodies));
         let fields = fields(route.bodies);
         assert!(fields.is_empty() || !operation.lists() && operation != Operation::Read, "{path}");
+        let hidden = fields.iter().filter(|field| !crate::audit::names::is_word(field.name));
+        differ.extend(hidden.map(|field| format!("audit/names.txt lacks {}", field.name)));
         let refused = |name: &str| {
             let mut body = serde_json::Map::new();
             for field in fields.iter().filter(|field| field.required) {

@@ -205,6 +205,7 @@ fn read_common(options: &mut Options) -> Result<DeviceOptions, DeviceConfigError
         hash_paths: options.boolean("hash_paths")?.unwrap_or(false),
         elide_list_responses: options.boolean("elide_list_responses")?.unwrap_or(false),
         hmac_accessor: options.boolean("hmac_accessor")?.unwrap_or(true),
+        hmac_names: options.boolean("hmac_names")?.unwrap_or(true),
         danger_log_raw: options.boolean("danger_log_raw")?.unwrap_or(false),
         sync: options.boolean("sync")?.unwrap_or(false),
         ..DeviceOptions::default()

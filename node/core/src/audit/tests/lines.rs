@@ -330,8 +330,9 @@ fn a_person_finds_a_value_by_its_hash() {
     world.run(audit.request(&record)).unwrap();
     let data = &records(&sink.text())[0]["request"]["data"];
     for path in ["file/", "file"] {
-        assert_eq!(data["a"], audit.hash(path, b"x").unwrap());
-        assert_eq!(data["b"], audit.hash(path, b"7").unwrap());
+        let hash = |text: &[u8]| audit.hash(path, text).unwrap();
+        assert_eq!(data[hash(b"a")], hash(b"x"));
+        assert_eq!(data[hash(b"b")], hash(b"7"));
     }
     assert_eq!(audit.hash("other", b"x"), Err(UnknownDevice));
 }

@@ -155,7 +155,10 @@ fn row_007_a_full_disk_blocks_and_heals_by_itself() {
     };
     let mount = "mount -t tmpfs -o size=128k none \"$DISK\"";
     if !namespace().arg(mount).status().is_ok_and(|status| status.success()) {
-        eprintln!("no mount namespace here: the core's tests show a full disk in memory");
+        let lack = "`unshare` gives no mount namespace here, so no real disk is filled";
+        assert!(!std::env::var("CI").is_ok_and(|value| value == "true"), "{lack}");
+        // Not by `eprintln!`: the harness swallows that of a test that passes.
+        writeln!(std::io::stderr(), "SKIPPED: the audit's full disk: {lack}").unwrap();
         return;
     }
     let run = format!("{mount} && exec \"$0\" --exact {INNER} --ignored --nocapture");

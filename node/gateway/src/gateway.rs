@@ -136,7 +136,7 @@ impl Gateway {
                     if is_http_2 {
                         signals.count_answer();
                     } else {
-                        signals.expect_head();
+                        signals.expect_head_after(answer.status());
                     }
                     Ok::<_, Infallible>(answer)
                 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use conclave_ports::Ports;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use http::StatusCode;
 use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 
 use crate::chatter::Chatter;
@@ -26,6 +27,8 @@ pub(crate) struct Signals {
     ambiguous: AtomicBool,
     /// Requests of HTTP/2 that were answered since the wire last looked.
     answered: AtomicU32,
+    /// The last answer of HTTP/1 was that the peer asks too much.
+    overdrawn: AtomicBool,
 }
 
 impl Signals {
@@ -34,11 +37,13 @@ impl Signals {
             expects_head: AtomicBool::new(true),
             ambiguous: AtomicBool::new(false),
             answered: AtomicU32::new(0),
+            overdrawn: AtomicBool::new(false),
         })
     }
 
-    /// A request was answered: what comes next is a head.
-    pub(crate) fn expect_head(&self) {
+    /// A request of HTTP/1 was answered so: what comes next is a head.
+    pub(crate) fn expect_head_after(&self, status: StatusCode) {
+        self.overdrawn.store(status == StatusCode::TOO_MANY_REQUESTS, Ordering::Relaxed);
         self.expects_head.store(true, Ordering::Release);
     }
 
@@ -80,7 +85,8 @@ pub(crate) struct Wire<I> {
 }
 
 /// After the last answer the peer may still be sending, and a socket that is closed with unread
-/// bytes takes the answer back. So the rest is read and dropped, for a while.
+/// bytes takes the answer back. So the rest is read and dropped, for a while. Who was told that it asks too much
+/// has the while, but not the work: little of its rest is read.
 struct Linger {
     limit: BoxFuture<'static, ()>,
     bytes_left: usize,
@@ -208,13 +214,17 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
+        let is_overdrawn = this.signals.overdrawn.load(Ordering::Relaxed);
         let linger = match &mut this.linger {
             Some(linger) => linger,
             none => {
                 ready!(Pin::new(&mut this.inner).poll_shutdown(context))?;
                 let limit = this.ports.clock.sleep(LINGER_TIME);
-                let bytes_left =
-                    if this.chatter.is_some() { LINGER_FRAME_BYTES_MAX } else { LINGER_BYTES_MAX };
+                let bytes_left = match this.chatter {
+                    Some(_) => LINGER_FRAME_BYTES_MAX,
+                    None if is_overdrawn => SCRATCH_BYTES,
+                    None => LINGER_BYTES_MAX,
+                };
                 none.insert(Linger { limit, bytes_left })
             }
         };
@@ -227,6 +237,9 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
                     linger.bytes_left = linger.bytes_left.saturating_sub(bytes_read);
                 }
             }
+        }
+        if is_overdrawn && linger.bytes_left == 0 {
+            ready!(linger.limit.poll_unpin(context));
         }
         Poll::Ready(Ok(()))
     }

@@ -1,9 +1,12 @@
 //! The JSON around an answer's data. The data is spliced in as it is: it was written as JSON once
 //! and is not parsed again.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use conclave_core::Response;
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use super::openid::Endpoint;
 
@@ -86,6 +89,19 @@ pub(super) fn errors(message: &str, data: Option<&Bytes>) -> Bytes {
     out.into()
 }
 
+/// The envelope's members, which nothing that is doubled replaces.
+const OWN: [&str; 9] = [
+    "request_id",
+    "lease_id",
+    "renewable",
+    "lease_duration",
+    "data",
+    "wrap_info",
+    "warnings",
+    "auth",
+    "mount_type",
+];
+
 /// Paths whose answers are doubled, and everything below them or that goes on with a hyphen.
 const DOUBLED_BELOW: [&str; 7] = [
     "sys/mounts",
@@ -113,15 +129,12 @@ const DOUBLED: [&str; 10] = [
 
 /// Writes the members of the object `data`, each after a comma.
 fn write_members(out: &mut Vec<u8>, data: &[u8]) {
-    let members = data
-        .trim_ascii()
-        .strip_prefix(b"{")
-        .and_then(|rest| rest.strip_suffix(b"}"))
-        .map(<[u8]>::trim_ascii)
-        .unwrap_or_default();
-    if !members.is_empty() {
+    let members: BTreeMap<String, &RawValue> = serde_json::from_slice(data).unwrap_or_default();
+    for (name, value) in members.iter().filter(|(name, _)| !OWN.contains(&name.as_str())) {
         out.push(b',');
-        out.extend_from_slice(members);
+        write_json(out, name);
+        out.push(b':');
+        out.extend_from_slice(value.get().as_bytes());
     }
 }
 
@@ -142,6 +155,14 @@ mod tests {
             let body = String::from_utf8(success("id", &response, shape).into()).unwrap();
             assert!(body.contains(r#""wrap_info":{"token":"t"}"#), "{shape:?}: {body}");
         }
+    }
+
+    #[test]
+    fn what_is_doubled_replaces_nothing_of_the_envelope() {
+        let data = Some(Bytes::from_static(br#"{"a":1,"data":["deny"]}"#));
+        let body = success("id", &Response { data, ..Response::default() }, Shape::Doubled);
+        let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
+        assert_eq!([&body["a"], &body["data"]["a"]], [1, 1]);
     }
 
     #[test]

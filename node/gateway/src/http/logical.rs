@@ -51,11 +51,11 @@ impl HttpDoor {
         peer: Peer,
     ) -> Result<core::Response, Refusal> {
         let mut query = head::query(request.uri())?;
-        let operation = if asks_for_help(&request) {
+        let (operation, path) = if asks_for_help(&request) {
             query.insert("help".into(), "1".into());
-            Operation::Read
+            (Operation::Read, path.strip_suffix('/').unwrap_or(path))
         } else {
-            head::operation(request.method(), &mut query)?
+            (head::operation(request.method(), &mut query)?, path)
         };
         CanonicalPath::new(path, operation)?;
         let headers = request.headers();

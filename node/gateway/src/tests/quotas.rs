@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use conclave_proto::v1;
 use conclave_proto::v1::logical_client::LogicalClient;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::Code;
 
 use super::grpc::wire;
@@ -35,6 +36,21 @@ async fn row_050_a_quota_is_asked_before_the_body_is_read() {
     assert_eq!(bench.fake.calls.load(Ordering::SeqCst), served);
     assert_eq!(bench.status_of("POST /v1/echo/a", "", "{}").await, 200);
     assert_eq!(bench.status_of("GET /v1/sys/health", "", "").await, 200);
+}
+
+/// To decrypt what is dropped costs several times what the refusal does.
+#[tokio::test(start_paused = true)]
+async fn row_050_nor_is_the_body_read_afterwards() {
+    let bench = Bench::new();
+    bench.status_of("POST /v1/paced/a", "", "{}").await;
+    let (mut stream, began) = (bench.connect(), tokio::time::Instant::now());
+    let head = "POST /v1/paced/a HTTP/1.1\r\nhost: c\r\ncontent-length: 8388608\r\n\r\n";
+    stream.write_all(head.as_bytes()).await.unwrap();
+    stream.write_all(&vec![b' '; 8 << 20]).await.unwrap_err();
+    assert_eq!(began.elapsed().as_secs(), 1, "its answer has time to arrive");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    assert_eq!(status(&answer), 429);
 }
 
 #[tokio::test(start_paused = true)]

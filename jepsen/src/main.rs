@@ -31,7 +31,7 @@ use workloads::{Effort, Workload};
 #[command(name = "conclave-jepsen", version)]
 struct Arguments {
     /// `ci`: what every change must pass; `timed` and `untimed` are its halves, and only beside the
-    /// second may something else run. `all`: the same in full. `rows-at-scale`: five known failures
+    /// second may something else run. `all`: the same in full. `rows-at-scale`: six known failures
     /// at their whole counts, for a release build; `JEPSEN_CONCLAVED` names another `conclaved` than
     /// the one beside this program. Else one workload.
     #[arg(value_parser = parse_selection)]

@@ -1,6 +1,6 @@
-//! Rows 19, 47, 48, 51 and 56 with the counts and criteria that THREATS states. They take minutes, and
-//! mean something only with a release build on a quiet machine; every change passes their short forms
-//! in `times` and `floods`. A row tells its figures whether it is met or missed.
+//! Rows 19, 47, 48, 50, 51 and 56 with the counts and criteria that THREATS states. They take minutes,
+//! and mean something only with a release build on a quiet machine; every change passes their short
+//! forms in `times` and `floods`. A row tells its figures whether it is met or missed.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use futures::future::try_join_all;
 use serde_json::json;
 use tokio::net::TcpSocket;
 
-use super::bystander::{at_rest, during};
+use super::bystander::{Seen, at_rest, during};
+use super::door::Session;
 use super::floods::{self, HEAD, Readers, pour, trickle};
 use super::{Cell, Door, Request, connections};
 use crate::pace;
@@ -22,13 +23,14 @@ pub(crate) enum AtScale {
     Logins,
     Joins,
     Bodies,
+    Refusals,
     Decisions,
     Floods,
 }
 
 impl AtScale {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Logins, Self::Joins, Self::Bodies, Self::Decisions, Self::Floods];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Logins, Self::Joins, Self::Bodies, Self::Refusals, Self::Decisions, Self::Floods];
 
     /// Its name on the command line.
     pub(crate) fn name(self) -> &'static str {
@@ -36,6 +38,7 @@ impl AtScale {
             Self::Logins => "row-19",
             Self::Joins => "row-47",
             Self::Bodies => "row-48",
+            Self::Refusals => "row-50",
             Self::Decisions => "row-51",
             Self::Floods => "row-56",
         }
@@ -47,6 +50,7 @@ impl AtScale {
             Self::Logins => logins(cell).await,
             Self::Joins => joins(cell).await,
             Self::Bodies => bodies(cell).await,
+            Self::Refusals => refusals(cell).await,
             Self::Decisions => decisions(cell).await,
             Self::Floods => flooded(cell, effort).await,
         }
@@ -95,7 +99,7 @@ fn mann_whitney_z<T: Ord>(one: &[T], other: &[T]) -> f64 {
 /// so each must be refused.
 async fn joins(cell: &Cell) -> anyhow::Result<Finding> {
     let members = floods::members(cell).await?;
-    let rest = at_rest(cell).await?.p99;
+    let rest = at_rest(cell).await?.p99();
     let strangers = async {
         let mut session = cell.node.session().await?;
         for number in 0..JOINS {
@@ -105,7 +109,7 @@ async fn joins(cell: &Cell) -> anyhow::Result<Finding> {
     };
     let ((), seen) = during(cell, strangers).await?;
     ensure!(members == floods::members(cell).await?, "the members changed");
-    let (grown, slowed) = (seen.growth_kib, seen.p99.div_duration_f64(rest));
+    let (grown, slowed) = (seen.growth_kib(), seen.p99().div_duration_f64(rest));
     let figures = format!(
         "{JOINS} joins refused: +{grown} KiB (16 MiB); p99 {slowed:.2} times {rest:.2?} (2)"
     );
@@ -123,12 +127,57 @@ async fn bodies(cell: &Cell) -> anyhow::Result<Finding> {
         }
         try_join_all((0..BODIES).map(|_| floods::endless(door))).await
     };
-    let grown = during(cell, strangers).await?.1.growth_kib;
+    let grown = during(cell, strangers).await?.1.growth_kib();
     let figures = format!(
         "{BODIES} bodies of 33 MiB and {BODIES} endless ones told 413, {BODIES} more at once \
          refused: +{grown} KiB at the peak (64 MiB)"
     );
     Ok((grown < 64 << 10, figures))
+}
+
+/// A body that is not read ends its connection, so each request has its own, opened before the clock is
+/// read. All else that the node does meanwhile counts: closing them, and the one request a second that
+/// the quota lets through.
+async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
+    let mount = cell.kv().await?;
+    let quota = json!({"rate": 1, "interval": "1s", "path": format!("{mount}/")});
+    cell.arrange("sys/quotas/rate-limit/flood", &quota).await?;
+    let body = json!({"data": {"text": "x".repeat(1 << 20)}}).to_string();
+    let (target, body) = (&format!("/v1/{mount}/data/x"), body.as_bytes());
+    let request = Request { method: "POST", target, token: "", headers: &[], body };
+    let (mut cpu, mut refused, begun) = (Duration::ZERO, 0, pace::now());
+    for _ in 0..REFUSAL_ROUNDS {
+        let sessions = open_sessions(&cell.node).await?;
+        let before = cell.node.cpu()?;
+        for mut session in sessions {
+            let reply = session.ask(&request).await?.is(&[403, 429], "1 MiB of a stranger")?;
+            refused += u32::from(reply.status == 429);
+        }
+        pace::pause(CLOSING).await;
+        cpu += cell.node.cpu()? - before;
+    }
+    let passed = REFUSAL_ROUNDS * OPEN_SESSIONS - refused;
+    let seconds = begun.elapsed().as_secs();
+    ensure!(u64::from(passed) <= seconds + 2, "{passed} passed the quota in {seconds} s");
+    let each = cpu / refused;
+    let figures = format!(
+        "{refused} bodies of 1 MiB told 429, {passed} let through: {each:.0?} of CPU each \
+         ({REFUSAL_CPU_MAX:?})"
+    );
+    Ok((each < REFUSAL_CPU_MAX, figures))
+}
+
+/// Each has had an answer, so the node too is done with its handshake.
+async fn open_sessions(door: &Door) -> anyhow::Result<Vec<Session>> {
+    let target = "/v1/sys/seal-status";
+    let request = Request { method: "GET", target, token: "", headers: &[], body: b"" };
+    let mut sessions = Vec::new();
+    for _ in 0..OPEN_SESSIONS {
+        let mut session = door.session().await?;
+        session.ask(&request).await?.done(target)?;
+        sessions.push(session);
+    }
+    Ok(sessions)
 }
 
 async fn decisions(cell: &Cell) -> anyhow::Result<Finding> {
@@ -142,7 +191,7 @@ async fn decisions(cell: &Cell) -> anyhow::Result<Finding> {
     };
     let all = |from, to| try_join_all((from..from + CLIENTS).map(|first| client(first..to)));
     all(0, WARM_UP).await?;
-    let grown = during(cell, all(WARM_UP, WARM_UP + DECISIONS)).await?.1.growth_kib;
+    let grown = during(cell, all(WARM_UP, WARM_UP + DECISIONS)).await?.1.growth_kib();
     Ok((grown < 10 << 10, format!("{DECISIONS} decisions: +{grown} KiB at the peak (10 MiB)")))
 }
 
@@ -156,29 +205,50 @@ async fn flooded(cell: &Cell, effort: Effort) -> anyhow::Result<Finding> {
 
 async fn each_flood(cell: &Cell, effort: Effort) -> anyhow::Result<Finding> {
     let frames = floods::hostile_frames().map(|(name, frames)| (name, Some(frames)));
-    let span = if effort.full { FLOOD } else { FLOOD_SHORT };
     let (mut met, mut figures) = (true, String::new());
     for (name, frames) in frames.into_iter().chain([("broken handshakes", None)]) {
-        // Anew for each: the machine's pace changes.
-        let rest = at_rest(cell).await?.p99;
-        let door = cell.node.clone();
-        let flooding = pace::apart(async move {
-            try_join_all(
-                (0..FLOOD_CONNECTIONS * effort.scale)
-                    .map(|_| flood(&door, frames.as_deref(), span)),
-            )
-            .await
-        });
-        let (connections, seen) = during(cell, flooding).await?;
-        let (grown, slowed) = (seen.growth_kib, seen.p99.div_duration_f64(rest));
+        let Turns { rest, flood, span, connections } = in_turns(cell, frames, effort).await?;
+        let (rest, grown) = (rest.p99(), flood.growth_kib());
+        let slowed = flood.p99().div_duration_f64(rest);
         met &= slowed < 3.0 && grown < 64 << 10;
         figures += &format!(
-            "\n   {name} for {span:?} over {} connections: p99 {slowed:.2} times {rest:.2?} (3); \
-             +{grown} KiB (64 MiB)",
-            connections.iter().sum::<usize>()
+            "\n   {name} for {span:.0?} over {connections} connections: p99 {slowed:.2} times \
+             {rest:.2?} (3); +{grown} KiB (64 MiB)"
         );
     }
     Ok((met, figures))
+}
+
+/// One flood and the rests between its slices, each pooled.
+struct Turns {
+    rest: Seen,
+    flood: Seen,
+    /// Of the flood in all.
+    span: Duration,
+    connections: usize,
+}
+
+/// Rest and flood take turns, so that what else the machine does hits both alike.
+async fn in_turns(cell: &Cell, frames: Option<Vec<u8>>, effort: Effort) -> anyhow::Result<Turns> {
+    let (whole, slices) = if effort.full { FLOOD } else { FLOOD_SHORT };
+    let (mut rests, mut floods) = (Vec::new(), Vec::new());
+    let (mut span, mut connections) = (Duration::ZERO, 0);
+    for left in (1..=slices).rev() {
+        pace::pause(EBB).await;
+        rests.push(at_rest(cell).await?);
+        // A slice lasts until its last connection has ended; the later ones are shorter for that.
+        let slice = whole.saturating_sub(span) / left;
+        let (door, frames, begun) = (cell.node.clone(), frames.clone(), pace::now());
+        let flooding = pace::apart(async move {
+            let each = |_| flood(&door, frames.as_deref(), slice);
+            try_join_all((0..FLOOD_CONNECTIONS * effort.scale).map(each)).await
+        });
+        let (counts, seen) = during(cell, flooding).await?;
+        span += begun.elapsed();
+        connections += counts.iter().sum::<usize>();
+        floods.push(seen);
+    }
+    Ok(Turns { rest: Seen::pooled(rests), flood: Seen::pooled(floods), span, connections })
 }
 
 /// These frames, or else a broken handshake, on one connection after the other; how many there were.
@@ -207,14 +277,23 @@ const LOGINS: usize = 500;
 const Z_MAX: f64 = 2.576;
 const JOINS: usize = 10_000;
 const BODIES: usize = 100;
+const REFUSAL_ROUNDS: u32 = 20;
+/// In each round: they take many ticks of the clock, and fewer descriptors than any process may have.
+const OPEN_SESSIONS: u32 = 500;
+/// A node holds such a connection for a second.
+const CLOSING: Duration = Duration::from_millis(1100);
+const REFUSAL_CPU_MAX: Duration = Duration::from_micros(200);
 const DECISIONS: usize = 1_000_000;
 /// Decisions before memory is looked at: buffers and caches fill once.
 const WARM_UP: usize = 10_000;
 const CLIENTS: usize = 64;
-const FLOOD: Duration = Duration::from_secs(60);
+/// How long in all, and in how many slices. With their rests, seven floods take a little over ten minutes.
+const FLOOD: (Duration, u32) = (Duration::from_secs(60), 6);
+const FLOOD_SHORT: (Duration, u32) = (Duration::from_secs(10), 2);
+/// Before a rest: what a flood leaves to do must not make the rest look slow.
+const EBB: Duration = Duration::from_millis(500);
 /// At a time: enough to keep the core of who floods busy, where the node lets it.
 const FLOOD_CONNECTIONS: u32 = 8;
-const FLOOD_SHORT: Duration = Duration::from_secs(10);
 /// A `ClientHello` of one byte, in two records.
 const BROKEN_HELLO: &[u8] = b"\x16\x03\x01\x00\x02\x01\x00\x16\x03\x01\x00\x03\x00\x01\x00";
 const BODY: &[u8] = b"PUT /v1/secret/data/x HTTP/1.1\r\nHost: node\r\nContent-Length: 9999\r\n\r\n";

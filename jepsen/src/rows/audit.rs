@@ -60,8 +60,7 @@ pub(super) async fn row_068_a_raw_device_leaks_on_no_other(cell: &Cell) -> anyho
     cell.are_in_no_log([&canary])
 }
 
-/// CVE-2025-62513: bytes and numbers were no strings, and so not hidden. Names of fields stay readable
-/// by design, as in the logs that operators know.
+/// CVE-2025-62513: bytes and numbers were no strings, and so not hidden.
 pub(super) async fn row_069_values_of_every_type_are_hashed(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.kv().await?;
     let canaries = writes_canaries(cell, &cell.root(), &mount).await?;
@@ -78,6 +77,7 @@ async fn writes_canaries(cell: &Cell, caller: &Caller, mount: &str) -> anyhow::R
         "number": number,
         "fraction": 0.918_273_645_546,
         "flag": true,
+        text("name"): {text("inner"): null},
         "list": [text("list"), [text("deep")], {"in": text("inlist")}],
         "object": {"key": {"deeper": text("leaf")}},
         "bytes": text("bytes").bytes().collect::<Vec<u8>>(),
@@ -97,7 +97,7 @@ async fn writes_canaries(cell: &Cell, caller: &Caller, mount: &str) -> anyhow::R
     caller.get(&query).await?.is(&[400], "a query that is no number")?;
     let kinds = [
         "text", "list", "deep", "inlist", "leaf", "bytes", "patched", "meta", "cub", "rawbody",
-        "query",
+        "query", "name", "inner",
     ];
     let mut canaries: Vec<String> = kinds.into_iter().map(text).collect();
     canaries.push(number.to_string());

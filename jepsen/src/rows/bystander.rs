@@ -9,10 +9,32 @@ use crate::pace;
 
 /// What was seen.
 pub(super) struct Seen {
+    /// Of the bystander's reads; never none.
+    times: Vec<Duration>,
+    /// The node's resident memory at first, and at its most.
+    before_kib: u64,
+    peak_kib: u64,
+}
+
+impl Seen {
+    /// Slices as one, the earliest first. What one leaves behind in memory counts in the next.
+    pub(super) fn pooled(slices: Vec<Self>) -> Self {
+        let join = |mut all: Self, next: Self| {
+            all.times.extend(next.times);
+            Self { peak_kib: all.peak_kib.max(next.peak_kib), ..all }
+        };
+        slices.into_iter().reduce(join).expect("there is a slice")
+    }
+
     /// Of the bystander's reads.
-    pub(super) p99: Duration,
+    pub(super) fn p99(&self) -> Duration {
+        *self.times.clone().select_nth_unstable(self.times.len() * 99 / 100).1
+    }
+
     /// The most that the node's resident memory was above what it was at first.
-    pub(super) growth_kib: u64,
+    pub(super) fn growth_kib(&self) -> u64 {
+        self.peak_kib - self.before_kib
+    }
 }
 
 /// While nothing else happens.
@@ -49,9 +71,25 @@ async fn watch(caller: Caller, before_kib: u64, ended: Arc<AtomicBool>) -> anyho
         peak_kib = peak_kib.max(caller.door.resident_kib()?);
         pace::pause(BETWEEN_READS).await;
     }
-    times.sort_unstable();
-    Ok(Seen { p99: times[times.len() * 99 / 100], growth_kib: peak_kib - before_kib })
+    Ok(Seen { times, before_kib, peak_kib })
 }
 
 const REST: Duration = Duration::from_secs(4);
 const BETWEEN_READS: Duration = Duration::from_millis(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slices_are_judged_as_one() {
+        let slice = |ms, count, before_kib, peak_kib| Seen {
+            times: vec![Duration::from_millis(ms); count],
+            before_kib,
+            peak_kib,
+        };
+        let all =
+            Seen::pooled(vec![slice(9, 1, 10, 20), slice(1, 297, 20, 30), slice(5, 2, 25, 28)]);
+        assert_eq!((all.p99(), all.growth_kib()), (Duration::from_millis(5), 20));
+    }
+}

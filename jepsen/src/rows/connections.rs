@@ -9,17 +9,19 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::door::Request;
-use super::{Cell, Door, Reply};
+use super::{Cell, Door, Reply, descriptors};
 use crate::pace;
 
 /// CVE-2024-6468: one bad connection ended the loop that accepts them.
-pub(super) async fn row_052_garbage_and_resets_end_no_listener(cell: &Cell) -> anyhow::Result<()> {
+pub(super) async fn row_052_garbage_resets_and_a_lack_of_descriptors_end_no_listener(
+    cell: &Cell,
+) -> anyhow::Result<()> {
     let [api, peer] = addresses(&cell.node)?;
     let garbage: [&[u8]; 7] = [
         b"PROXY TCP4 1.1.1.1 2.2.2.2 1 99999999\r\n",
         b"\r\n\r\n\0\r\nQUIT\n\x21\x11\xff\xff",
         b"\x16\x03\x01\xff\xff\x01\xff\xff\xff",
-        b"\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00",
+        SHORT_HELLO,
         b"GET / HTTP/1.1\r\nHost: x\r\n\r\n",
         b"SSH-2.0-x\r\n",
         &[0; 4096],
@@ -41,8 +43,24 @@ pub(super) async fn row_052_garbage_and_resets_end_no_listener(cell: &Cell) -> a
         read.is(&[200], "a read while garbage and silence hold connections")?;
     }
     drop(silent);
+    both_ports_accept(cell).await.context("after garbage")?;
+    descriptors::exhaust(&cell.node, [api, peer]).await?;
+    both_ports_accept(cell).await.context("after a lack of descriptors")?;
     let mount = cell.kv().await?;
     cell.put(&format!("{mount}/data/x"), json!({"after": "garbage"})).await
+}
+
+/// The members' connections are open already, so that the cluster works says nothing of their port. The
+/// kernel lets anybody connect; only a node that accepted answers with an alert of TLS.
+async fn both_ports_accept(cell: &Cell) -> anyhow::Result<()> {
+    cell.root().get("sys/mounts").await?.is(&[200], "a read on a new connection")?;
+    let [_, peer] = addresses(&cell.node)?;
+    let mut stream = TcpStream::connect(peer).await.context("the port for peers")?;
+    stream.write_all(SHORT_HELLO).await?;
+    let first =
+        pace::within(CUT_MAX, "an answer at the port for peers", stream.read_u8()).await??;
+    ensure!(first == ALERT, "the port for peers answers with {first:#04x}");
+    Ok(())
 }
 
 /// A connection that is reset in the moment it is accepted.
@@ -281,4 +299,8 @@ pub(super) async fn row_110_a_stranger_at_the_peer_port_is_cut_off(
 }
 
 const ROUNDS: usize = 14;
+/// A `ClientHello` of one byte.
+const SHORT_HELLO: &[u8] = b"\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00";
+/// A type of record (RFC 8446, section 5.1).
+const ALERT: u8 = 21;
 const CUT_MAX: Duration = Duration::from_secs(15);

@@ -70,6 +70,16 @@ impl Door {
         let words = line.context("the process has no VmRSS")?.split_whitespace().next();
         words.context("VmRSS without a number")?.parse().context("VmRSS")
     }
+
+    /// The time that the node's process has computed, itself and in the kernel, to a tick of the clock.
+    pub(crate) fn cpu(&self) -> anyhow::Result<Duration> {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.node.pid))?;
+        let (_, fields) = stat.rsplit_once(')').context("the process has no name")?;
+        // `utime` and `stime` of proc_pid_stat(5).
+        let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>);
+        let ticks = ticks.sum::<Result<u64, _>>().context("the process's times")?;
+        Ok(Duration::from_micros(ticks * 1_000_000 / rustix::param::clock_ticks_per_second()))
+    }
 }
 
 /// One connection.

@@ -173,6 +173,7 @@ pub(super) async fn row_031_a_failed_login_leaves_no_token(cell: &Cell) -> anyho
         }
     }
     left_no_token(cell, &mount, &before).await?;
+    left_no_token(cell, &machines::fail_logins(cell, CHEAP_FAILURES).await?, &before).await?;
     let right = cell.log_in(&cell.node, &mount, "anna", &right).await?.is(&[200], "a login")?;
     let accessor = right.text("/auth/accessor")?;
     ensure!(accessors(cell).await?.contains(&accessor), "a good login is in the list");
@@ -229,3 +230,5 @@ async fn accessors(cell: &Cell) -> anyhow::Result<BTreeSet<String>> {
 
 /// A password hash each.
 const FAILURES: usize = 4;
+/// Of AppRole, which hashes no password.
+const CHEAP_FAILURES: usize = 1000;

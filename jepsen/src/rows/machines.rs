@@ -100,6 +100,25 @@ pub(super) async fn row_087_a_secret_id_for_k_logins_yields_k_tokens(
     second_factors::one_code_yields_one_token(cell).await
 }
 
+/// Row 31: so many logins fail, in turns at the role, at the secret id, and at the token's network
+/// when both were right. Answers with their mount.
+pub(super) async fn fail_logins(cell: &Cell, count: usize) -> anyhow::Result<String> {
+    let machines = Machines::new(cell, json!({})).await?;
+    // Who is locked out does not reach the method.
+    let off = json!({"user_lockout_config": {"lockout_disable": true}});
+    cell.arrange(&format!("sys/auth/{}/tune", machines.mount), &off).await?;
+    let (away, _) = machines.make(json!({"token_bound_cidrs": "192.0.2.1/32"})).await?;
+    let bodies = [("no-id", away.as_str()), ("web-id", "wrong"), ("web-id", &away)]
+        .map(|(role, secret)| json!({"role_id": role, "secret_id": secret}).to_string());
+    let target = &format!("/v1/auth/{}/login", machines.mount);
+    let mut session = cell.node.session().await?;
+    for body in bodies.iter().map(String::as_bytes).cycle().take(count) {
+        let request = Request { method: "POST", target, token: "", headers: &[], body };
+        session.ask(&request).await?.is(&[400], "a login that must fail")?;
+    }
+    Ok(machines.mount)
+}
+
 /// Row 86 of secret ids: a login and its token keep to their networks, also to what the role says now.
 pub(super) async fn secret_ids_work_from_their_networks_alone(cell: &Cell) -> anyhow::Result<()> {
     let machines = Machines::new(cell, json!({"secret_id_bound_cidrs": "127.0.0.0/8"})).await?;

@@ -14,6 +14,7 @@ mod bystander;
 mod cell;
 mod ceremonies;
 mod connections;
+mod descriptors;
 mod door;
 mod floods;
 mod identity;
@@ -121,7 +122,6 @@ pub(crate) const TOGETHER: &[Row] = rows![
     ceremonies::row_046_a_ceremony_completes_while_strangers_try_to_start_and_cancel,
     bodies::row_049_hostile_json_is_refused,
     floods::row_050_a_quota_is_asked_before_the_body_is_read,
-    connections::row_052_garbage_and_resets_end_no_listener,
     kv::row_054_what_is_too_long_is_refused_and_no_node_dies,
     bodies::row_055_wrong_types_make_no_server_error,
     bodies::row_057_compressed_bodies_are_refused,
@@ -154,7 +154,7 @@ pub(crate) const TOGETHER: &[Row] = rows![
     wrapping::row_112_only_what_was_wrapped_opens_and_only_once,
 ];
 
-/// Rows that measure time or memory, one after the other when all else is done.
+/// Rows that measure time or memory or that starve a node, one after the other when all else is done.
 pub(crate) const ALONE: &[Row] = rows![
     times::row_019_a_missing_user_costs_a_whole_password_hash,
     times::row_034_a_token_that_is_nearly_right_takes_as_long,
@@ -162,6 +162,7 @@ pub(crate) const ALONE: &[Row] = rows![
     floods::row_047_joins_of_strangers_take_no_memory,
     floods::row_048_huge_and_endless_bodies_are_refused_early,
     floods::row_051_deciding_takes_no_memory,
+    connections::row_052_garbage_resets_and_a_lack_of_descriptors_end_no_listener,
 ];
 
 /// Every row.

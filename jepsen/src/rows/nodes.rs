@@ -3,41 +3,74 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
-use super::{API_LOGS, Cell};
+use super::{API_LOGS, Cell, Door, floods};
+use crate::cluster::Cluster;
 
 /// CVE-2021-3282: one route in one role asked for no token.
 pub(super) async fn row_060_no_member_is_moved_without_a_token(cell: &Cell) -> anyhow::Result<()> {
     let before = configuration(cell).await?;
-    let known = cell.with_policy("none", "path \"x\" { capabilities = [\"read\"] }").await?;
+    let known = cell.with_policy("none", NO_RIGHTS).await?;
     for door in &cell.nodes {
-        for caller in [door.nobody(), door.caller("hvs.wrong"), known.at(door)] {
-            for (method, path) in [
-                ("POST", "sys/storage/raft/remove-peer"),
-                ("POST", "sys/storage/raft/demote"),
-                ("POST", "sys/storage/raft/promote"),
-                ("POST", "sys/storage/raft/join-token"),
-                ("GET", "sys/storage/raft/configuration"),
-                ("GET", "sys/storage/raft/snapshot"),
-                ("POST", "sys/storage/raft/snapshot"),
-                ("POST", "sys/storage/raft/snapshot-force"),
-                ("PUT", "sys/step-down"),
-                ("PUT", "sys/seal"),
-                ("PUT", "sys/rotate"),
-                ("PUT", "sys/rotate/keyring"),
-            ] {
-                let body = json!({"server_id": "node-1"}).to_string();
-                let tried = caller.call(method, path, &[], body.as_bytes()).await?;
-                tried.is(&[403], &format!("{method} {path} at node {}", door.node.id))?;
-            }
-        }
-        let again = json!({"secret_shares": 1, "secret_threshold": 1});
-        door.nobody().post("sys/init", &again).await?.is(&[400, 403], "a second init")?;
+        moves_nobody(door, &known.token, 403).await?;
     }
     let after = configuration(cell).await?;
     ensure!(before == after, "the members were {before} and are {after}");
+    Box::pin(nor_at_a_learner_or_a_sealed_node()).await
+}
+
+/// In a cluster of its own: the other rows need every node to vote and to serve.
+async fn nor_at_a_learner_or_a_sealed_node() -> anyhow::Result<()> {
+    let cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
+    let client = cluster.client().await?;
+    let cell = Cell::only(&cluster, cluster.leader(&client).await?)?;
+    let (learner, sealed) = (&cell.nodes[1], &cell.nodes[2]);
+    let known = cell.with_policy("none", NO_RIGHTS).await?;
+    let demote = json!({"server_id": learner.node.id.to_string()});
+    cell.arrange("sys/storage/raft/demote", &demote).await?;
+    // A read there is linearizable: after it the learner knows that it is one.
+    cell.root().at(learner).get("sys/mounts").await?.done("a read at the learner")?;
+    client.operator().seal(&sealed.node.api_addr).await?;
+    let before = floods::members(&cell).await?;
+    let learners = before.iter().filter(|member| member.ends_with("false")).count();
+    ensure!(learners == 1, "the members are {before:?}: void");
+    moves_nobody(learner, &known.token, 403).await.context("a learner")?;
+    // It can judge no token, and says to everybody that it is sealed (VAULT_API §0).
+    moves_nobody(sealed, &known.token, 503).await.context("a sealed node")?;
+    let after = floods::members(&cell).await?;
+    ensure!(before == after, "the members were {before:?} and are {after:?}");
+    cluster.stop().await
+}
+
+/// Demands this status for who has no token, a wrong one, or one without rights.
+async fn moves_nobody(door: &Door, known: &str, status: u16) -> anyhow::Result<()> {
+    for caller in [door.nobody(), door.caller("hvs.wrong"), door.caller(known)] {
+        for (method, path) in [
+            ("POST", "sys/storage/raft/remove-peer"),
+            ("POST", "sys/storage/raft/demote"),
+            ("POST", "sys/storage/raft/promote"),
+            ("POST", "sys/storage/raft/join-token"),
+            ("GET", "sys/storage/raft/configuration"),
+            ("GET", "sys/storage/raft/snapshot"),
+            ("POST", "sys/storage/raft/snapshot"),
+            ("POST", "sys/storage/raft/snapshot-force"),
+            ("PUT", "sys/step-down"),
+            ("PUT", "sys/seal"),
+            ("PUT", "sys/rotate"),
+            ("PUT", "sys/rotate/keyring"),
+        ] {
+            let body = json!({"server_id": "node-1"}).to_string();
+            let tried = caller.call(method, path, &[], body.as_bytes()).await?;
+            tried.is(&[status], &format!("{method} {path} at node {}", door.node.id))?;
+        }
+    }
+    // These two ask for no token in any role (VAULT_API §1); a member refuses them to everybody.
+    let again = json!({"secret_shares": 1, "secret_threshold": 1});
+    door.nobody().post("sys/init", &again).await?.is(&[400, 403], "a second init")?;
+    let away = json!({"leader_cluster_addr": "127.0.0.1:1"});
+    door.nobody().post("sys/storage/raft/join", &away).await?.is(&[400, 403], "a second join")?;
     Ok(())
 }
 
@@ -131,3 +164,5 @@ fn private_below(folder: &Path) -> anyhow::Result<usize> {
     }
     Ok(looked)
 }
+
+const NO_RIGHTS: &str = "path \"x\" { capabilities = [\"read\"] }";

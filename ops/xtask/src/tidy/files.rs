@@ -32,7 +32,8 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
     Ok(())
 }
 
-fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> anyhow::Result<()> {
+/// Adds the Rust files below a folder.
+pub(super) fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> anyhow::Result<()> {
     let entries =
         std::fs::read_dir(folder).with_context(|| format!("reading {}", folder.display()))?;
     for entry in entries {

@@ -1,10 +1,11 @@
 //! Rules about the tree that no compiler keeps: who imports whom, how long files are, which crates
-//! and licences may come in, and that the architecture page names what exists.
+//! and licences may come in, how secrets are compared, and that the architecture page names what exists.
 
 mod architecture;
 mod dependencies;
 mod files;
 mod imports;
+mod secrets;
 
 use anyhow::{Context, bail};
 use serde_json::Value;
@@ -22,6 +23,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     imports::check(&metadata, &mut breaches);
     dependencies::check(&metadata, &mut breaches);
     files::check(&step::root(), &mut breaches)?;
+    secrets::check(&step::root(), &mut breaches)?;
     architecture::check(&step::root(), &metadata, &mut breaches)?;
     if breaches.is_empty() {
         println!("== tidy: ok");

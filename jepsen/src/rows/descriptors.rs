@@ -1,0 +1,56 @@
+//! A node that has no file descriptor left, for a moment.
+
+use std::fs::File;
+use std::io::{Read, Seek, SeekFrom};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::Context;
+use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use tokio::net::TcpStream;
+
+use super::Door;
+use crate::pace;
+
+/// Connects to both ports of a node that can open nothing, until it has said of each that it could not
+/// accept. The node must log to a file, and nobody else may need it meanwhile.
+pub(super) async fn exhaust(door: &Door, [api, peer]: [SocketAddr; 2]) -> anyhow::Result<()> {
+    let mut log = File::open(format!("/proc/{}/fd/2", door.node.pid)).context("the node's log")?;
+    log.seek(SeekFrom::End(0))?;
+    let _lack = Lack::begin(door)?;
+    let _waiting = (TcpStream::connect(api).await?, TcpStream::connect(peer).await?);
+    let mut said = Vec::new();
+    pace::until(COMPLAINT_MAX, "a failure to accept at both ports", async || {
+        log.read_to_end(&mut said).is_ok()
+            && COMPLAINTS.iter().all(|words| String::from_utf8_lossy(&said).contains(words))
+    })
+    .await
+}
+
+/// While it lives, a process gets no new descriptor.
+struct Lack {
+    pid: Pid,
+    before: Rlimit,
+}
+
+impl Lack {
+    fn begin(door: &Door) -> anyhow::Result<Self> {
+        let pid = Pid::from_raw(i32::try_from(door.node.pid)?).context("the node runs no more")?;
+        // The hard limit, which the node has from this process, stays: only root could raise it again.
+        let lowered = Rlimit { current: Some(STANDARD_STREAMS), ..getrlimit(Resource::Nofile) };
+        let before = prlimit(Some(pid), Resource::Nofile, lowered).context("prlimit")?;
+        Ok(Self { pid, before })
+    }
+}
+
+impl Drop for Lack {
+    fn drop(&mut self) {
+        // A node that stays without descriptors fails whatever is asked of it next.
+        let _ = prlimit(Some(self.pid), Resource::Nofile, self.before);
+    }
+}
+
+const STANDARD_STREAMS: u64 = 3;
+const COMPLAINTS: [&str; 2] =
+    ["a connection could not be accepted", "a peer connection could not be accepted"];
+const COMPLAINT_MAX: Duration = Duration::from_secs(15);

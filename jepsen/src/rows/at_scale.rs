@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use tokio::net::TcpSocket;
 
@@ -136,8 +137,8 @@ async fn bodies(cell: &Cell) -> anyhow::Result<Finding> {
 }
 
 /// A body that is not read ends its connection, so each request has its own, opened before the clock is
-/// read. All else that the node does meanwhile counts: closing them, and the one request a second that
-/// the quota lets through.
+/// read. Closing them counts, and the one request a second that the quota lets through; what the node
+/// uses at rest does not.
 async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
     let mount = cell.kv().await?;
     let quota = json!({"rate": 1, "interval": "1s", "path": format!("{mount}/")});
@@ -148,13 +149,14 @@ async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
     let (mut cpu, mut refused, begun) = (Duration::ZERO, 0, pace::now());
     for _ in 0..REFUSAL_ROUNDS {
         let sessions = open_sessions(&cell.node).await?;
-        let before = cell.node.cpu()?;
-        for mut session in sessions {
-            let reply = session.ask(&request).await?.is(&[403, 429], "1 MiB of a stranger")?;
-            refused += u32::from(reply.status == 429);
-        }
-        pace::pause(CLOSING).await;
-        cpu += cell.node.cpu()? - before;
+        let idle = cpu_until_closed(&cell.node, async { Ok(()) }).await?.1;
+        let ask = async |mut session: Session| {
+            Ok(session.ask(&request).await?.is(&[403, 429], "1 MiB of a stranger")?.status)
+        };
+        let flood = stream::iter(sessions).map(ask).buffer_unordered(CLIENTS).try_collect();
+        let (statuses, used): (Vec<u16>, _) = cpu_until_closed(&cell.node, flood).await?;
+        refused += statuses.iter().map(|status| u32::from(*status == 429)).sum::<u32>();
+        cpu += used.saturating_sub(idle);
     }
     let passed = REFUSAL_ROUNDS * OPEN_SESSIONS - refused;
     let seconds = begun.elapsed().as_secs();
@@ -165,6 +167,17 @@ async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
          ({REFUSAL_CPU_MAX:?})"
     );
     Ok((each < REFUSAL_CPU_MAX, figures))
+}
+
+/// What comes of `work`, and the node's CPU time for it and for closing its connections.
+async fn cpu_until_closed<T>(
+    door: &Door,
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<(T, Duration)> {
+    let before = door.cpu()?;
+    let outcome = work.await?;
+    pace::pause(CLOSING).await;
+    Ok((outcome, door.cpu()? - before))
 }
 
 /// Each has had an answer, so the node too is done with its handshake.

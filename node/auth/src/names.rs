@@ -1,7 +1,7 @@
 //! Lists of names, a page at a time.
 
 use conclave_mount::fields::query_whole;
-use conclave_mount::{EngineError, Request, Response, Storage};
+use conclave_mount::{EngineError, MORE_NAMES, Request, Response, Storage};
 use serde::Serialize;
 
 /// Names in one answer; `after` continues.
@@ -24,7 +24,7 @@ pub(crate) fn list(
     }
     let mut response = Response::json(&ListView { keys: page.names })?;
     if page.more {
-        response.warnings.push("more names follow; give the last one as 'after'".into());
+        response.warnings.push(MORE_NAMES.into());
     }
     Ok(response)
 }

@@ -27,8 +27,9 @@ pub(crate) struct Permit {
     pub(crate) sudo: bool,
     /// How many and which names of a list the caller is shown.
     pub(crate) shown: Shown,
-    /// Whether all that the caller may have is the answer to a first run of this request.
-    pub(crate) is_for_replay: bool,
+    /// Where all that the caller may have is the answer to a first run of this request: what it is told if
+    /// there was none.
+    pub(crate) refusal: Option<String>,
     /// Fields of the body that nothing reads.
     ignored: Vec<String>,
     rights: Standing,
@@ -44,14 +45,14 @@ struct Decided {
 }
 
 impl Permit {
-    fn for_anybody(acl: Arc<Acl>) -> Self {
+    fn bare(rights: Standing) -> Self {
         Self {
             caller: None,
             sudo: false,
             shown: Shown::default(),
-            is_for_replay: false,
+            refusal: None,
             ignored: Vec::new(),
-            rights: Standing { acl, holder: None },
+            rights,
             decided: None,
         }
     }
@@ -89,7 +90,8 @@ impl Permit {
 
     /// Whether the request uses up one of the times that its token may be used.
     pub(crate) fn costs_a_use(&self) -> bool {
-        self.caller.as_ref().is_some_and(|caller| caller.record.uses_left > 0)
+        self.refusal.is_none()
+            && self.caller.as_ref().is_some_and(|caller| caller.record.uses_left > 0)
     }
 
     /// The policies that let the request through.
@@ -133,7 +135,7 @@ impl Core {
         let open = self.operator.are_open();
         if target.is_ok_and(|target| target.needs_no_token(request, open)) {
             let acl = Arc::new(Acl::compile(&[], None, now_ms));
-            return Ok(Permit::for_anybody(acl));
+            return Ok(Permit::bare(Standing { acl, holder: None }));
         }
         let (caller, rights) = self.caller(request, place, now_ms, tx)?;
         let parameters = rights.acl.reads_parameters().then(|| parameters(request));
@@ -146,21 +148,23 @@ impl Core {
             ..Question::new(place.path.as_str(), capability)
         };
         let decision = rights.acl.decide(&question(capability));
-        let is_for_replay = !decision.allowed;
-        let (capability, decision) = match decision.allowed {
-            true => (capability, decision),
-            false => may_have_created(request, target, capability)
-                .then(|| (Capability::Create, rights.acl.decide(&question(Capability::Create))))
-                .filter(|(_, first_run)| first_run.allowed)
-                .ok_or_else(|| denied(&rights.acl, &decision))?,
-        };
+        if !decision.allowed {
+            let refusal = denied(&rights.acl, &decision);
+            if !may_have_created(request, target, capability)
+                || !rights.acl.decide(&question(Capability::Create)).allowed
+            {
+                return Err(refusal);
+            }
+            let refusal = Some(refusal.message);
+            return Ok(Permit { caller: Some(caller), refusal, ..Permit::bare(rights) });
+        }
         let (sudo, shown) = (decision.sudo, Shown::new(request, &decision)?);
         let decided = Some(Decided { capability, rule: decision.rule });
         let ignored = match target {
             Ok(target) => target.ignored(&request.body),
             Err(_) => Vec::new(),
         };
-        Ok(Permit { caller: Some(caller), sudo, shown, is_for_replay, ignored, rights, decided })
+        Ok(Permit { caller: Some(caller), sudo, shown, refusal: None, ignored, rights, decided })
     }
 
     /// What the request's token may do, for what is asked without a permit.

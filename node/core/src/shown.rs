@@ -5,8 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_mount::MORE_NAMES;
 use serde_json::{Map, Value};
 
+use crate::canonical::fold_path;
 use crate::policy::{Acl, Capability, Decision, ListFilter, Page, Question};
 use crate::{Error, ErrorCode, Request, Response};
 
@@ -36,13 +38,13 @@ impl Shown {
     }
 
     /// The query as the handler sees it. Where names are hidden it is asked for all: where a page of its own
-    /// ends would tell of them.
+    /// begins and ends would tell of them.
     pub(crate) fn query(&self, asked: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let mut query = asked.clone();
-        match self.limit.filter(|_| self.filter.is_none()) {
-            Some(names) => drop(query.insert(LIMIT.to_owned(), names.to_string())),
-            None if self.is_list => drop(query.remove(LIMIT)),
-            None => {}
+        match (&self.filter, self.limit) {
+            (Some(_), _) => query.retain(|name, _| name != AFTER && name != LIMIT),
+            (None, Some(names)) => drop(query.insert(LIMIT.to_owned(), names.to_string())),
+            (None, None) => query.retain(|name, _| !self.is_list || name != LIMIT),
         }
         query
     }
@@ -50,25 +52,30 @@ impl Shown {
     /// The answer to a LIST of `path` with those names alone that the caller wants and may know.
     ///
     /// # Errors
-    /// `NotFound` where none is left, as where none is there.
+    /// `NotFound` where none is left, as where none is there. `TooLarge` where names are to be hidden of more
+    /// than the handler tells at once.
     pub(crate) fn cut(&self, acl: &Acl, path: &str, answer: Response) -> Result<Response, Error> {
         let cuts = self.after.is_some() || self.limit.is_some() || self.filter.is_some();
         let Some(data) = answer.data.as_ref().filter(|_| cuts) else { return Ok(answer) };
         let mut data: Map<String, Value> = serde_json::from_slice(data)
             .map_err(|_| Error::internal("the answer to a LIST is no JSON object"))?;
         let Some(Value::Array(all)) = data.get("keys").cloned() else { return Ok(answer) };
-        let names = all.iter().filter_map(Value::as_str);
-        let mut names: BTreeSet<_> = names.filter(|name| self.shows(acl, path, name)).collect();
         let mut warnings = answer.warnings;
+        if self.filter.is_some() && warnings.iter().any(|warning| warning == MORE_NAMES) {
+            return Err(too_many_to_filter());
+        }
+        let all: BTreeSet<_> = all.iter().filter_map(Value::as_str).collect();
+        let mut names = all.clone();
+        names.retain(|name| self.shows(acl, path, name));
         if names.is_empty() {
-            return Err(if warnings.is_empty() { Error::not_found() } else { nothing_shown() });
+            return Err(Error::not_found());
         }
         if let Some(&next) = self.limit.and_then(|limit| names.iter().nth(limit)) {
             names.retain(|name| *name < next);
-            warnings = vec![MORE.to_owned()];
+            warnings.push(MORE_NAMES.to_owned());
         }
         if names.len() < all.len() {
-            keep(&mut data, &names);
+            keep(&mut data, &names, &all);
         }
         Ok(Response { data: Response::json(&data)?.data, warnings, ..answer })
     }
@@ -76,6 +83,7 @@ impl Shown {
     fn shows(&self, acl: &Acl, path: &str, name: &str) -> bool {
         let may_know = |filter: &ListFilter| {
             let path = filter.path_for(path, name);
+            let path = fold_path(&path);
             let may = |capability| acl.decide(&Question::new(&path, capability)).allowed;
             may(Capability::Read) || may(Capability::List)
         };
@@ -93,25 +101,30 @@ fn parse_limit(asked: &str) -> Result<Option<usize>, Error> {
     Ok(usize::try_from(limit).ok().filter(|limit| *limit > 0))
 }
 
-/// Leaves of a list what is about these names. Some lists have them twice, and some tell of them by ids.
-fn keep(data: &mut Map<String, Value>, names: &BTreeSet<&str>) {
-    let is_kept = |name: &Value| name.as_str().is_some_and(|name| names.contains(name));
+/// Leaves of a list of `all` what is about these names. Some lists have them twice, and some tell of them by ids.
+fn keep(data: &mut Map<String, Value>, names: &BTreeSet<&str>, all: &BTreeSet<&str>) {
+    let is_kept = |key: &String, about: &mut Value| {
+        let name = if all.contains(key.as_str()) {
+            Some(&**key)
+        } else {
+            about.get("name").and_then(Value::as_str)
+        };
+        name.is_some_and(|name| names.contains(name))
+    };
     for part in data.values_mut() {
         match part {
-            Value::Array(all) => *all = names.iter().map(|name| Value::from(*name)).collect(),
-            Value::Object(about) => {
-                about.retain(|key, one| names.contains(key.as_str()) || is_kept(&one["name"]));
-            }
+            Value::Array(listed) => *listed = names.iter().map(|name| Value::from(*name)).collect(),
+            Value::Object(about) => about.retain(is_kept),
             _ => {}
         }
     }
 }
 
-/// The handler has stopped at its own bound, and said so.
-fn nothing_shown() -> Error {
+fn too_many_to_filter() -> Error {
     Error::new(
         ErrorCode::TooLarge,
-        "too many names here are hidden from you to look through at once; give a later 'after'",
+        "there are more names here than your policy's filter can look through; ask for a directory \
+         below, or without details",
     )
 }
 
@@ -119,5 +132,3 @@ fn nothing_shown() -> Error {
 pub(crate) const LIMIT: &str = "limit";
 /// The one for the name behind which a list goes on.
 pub(crate) const AFTER: &str = "after";
-/// What is said with a page that is not the last.
-pub(crate) const MORE: &str = "more names follow; give the last one as 'after'";

@@ -1,7 +1,7 @@
 //! LIST and SCAN: pages of names, with bounded work.
 
 use conclave_mount::fields::query_whole;
-use conclave_mount::{EngineError, ErrorCode, Request, Response, Storage, path};
+use conclave_mount::{EngineError, ErrorCode, MORE_NAMES, Request, Response, Storage, path};
 use serde::Serialize;
 
 /// Names in one answer; `after` continues.
@@ -71,7 +71,7 @@ pub(crate) fn answer(
     }
     let mut response = Response::json(view)?;
     if more {
-        response.warnings.push("more names follow; give the last one as 'after'".into());
+        response.warnings.push(MORE_NAMES.into());
     }
     Ok(response)
 }

@@ -144,6 +144,9 @@ impl Request {
     }
 }
 
+/// The warning of a list that is not whole.
+pub const MORE_NAMES: &str = "more names follow; give the last one as 'after'";
+
 /// What an engine answers.
 #[derive(Default)]
 pub struct Response {

@@ -225,9 +225,14 @@ impl Line<'_> {
     }
 
     /// An error or a warning. What it has in double quotes or in brackets came from the caller, and is hidden.
+    /// Paths stand in it without either, so where they are hidden all of it is.
     fn message(self, text: &str) -> String {
+        let DeviceOptions { hash_paths, danger_log_raw, .. } = *self.format.options;
+        if hash_paths && !danger_log_raw && !text.is_empty() {
+            return self.format.key.hash(text.as_bytes());
+        }
         let (mut message, mut rest) = (String::new(), text);
-        while let Some(at) = rest.find(['"', '[']).filter(|_| !self.format.options.danger_log_raw) {
+        while let Some(at) = rest.find(['"', '[']).filter(|_| !danger_log_raw) {
             let (said, quoted) = rest.split_at(at + 1);
             let closing = if said.ends_with('[') { "]" } else { "\"" };
             // The last one: no quote or bracket of the caller's ends it early.

@@ -60,7 +60,8 @@ impl Entry {
         permit: &Permit,
     ) -> Self {
         let told = permit.caller.as_ref();
-        let decision = told.map(|_| Decision { allowed: true, granting: permit.granting() });
+        let allowed = permit.refusal.is_none();
+        let decision = told.map(|_| Decision { allowed, granting: permit.granting() });
         Self {
             operation: permit.operation_name(request.operation),
             caller: told.map(|caller| caller.record.clone()),

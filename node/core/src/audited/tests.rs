@@ -565,9 +565,24 @@ fn row_069_what_a_warning_or_an_error_repeats_is_hidden() {
     node.write(&bench, "secret/data/a", &json!({"data": {"canary": 1}, "]canary": 1})).unwrap();
     node.write(&bench, "sys/mounts/b", &json!({"type": "\"canary"})).unwrap_err();
     node.write(&bench, "sys/policies/acl/c", &json!({"policy": "canary = 1"})).unwrap_err();
+    node.write(&bench, "sys/tools/hash", &json!({"input": "", "algorithm": "canary"})).unwrap_err();
     let text = node.places.sink("file/").text();
     assert!(!text.contains("canary"), "{text}");
     assert!(text.contains("unrecognized parameters: [hmac-sha256:"), "{text}");
+}
+
+#[test]
+fn an_overwrite_that_is_denied_is_logged_so_whatever_key_it_has() {
+    let (bench, node) = node();
+    let token = weak_token(&bench);
+    let policy = json!({"policy": r#"path "secret/data/a" { capabilities = ["create"] }"#});
+    bench.write("sys/policies/acl/weak", &policy).unwrap();
+    bench.write("secret/data/a", &json!({"data": {}})).unwrap();
+    let mut request = with_token(&bench, &token, Operation::Write, "secret/data/a");
+    request.idempotency = Some(crate::Idempotency::Keyed(crate::IdempotencyKey::new("k").unwrap()));
+    assert_eq!(code(node.send(&request)), ErrorCode::PermissionDenied);
+    let logged = node.records("file/").pop().unwrap();
+    assert_eq!(logged["auth"]["policy_results"], json!({"allowed": false}));
 }
 
 /// THREATS row 67: neither a token nor an accessor is in the log, wherever it stands.

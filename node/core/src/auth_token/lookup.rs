@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_mount::fields::Object;
+use conclave_mount::fields::{Object, present};
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
@@ -12,7 +12,7 @@ use crate::routes::Ask;
 use crate::token::{self, TokenRecord};
 use crate::{Error, ErrorCode, Response, identity};
 
-/// The token in the body, or the caller's own where the body names none. An empty one is refused: who checks what
+/// The token in the body, or the caller's own where the body names none. An empty one and `null` are refused: who checks what
 /// somebody else has handed in must not be shown its own for it.
 pub(super) fn any(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(TokenBody { token }) = ask.request.parse()?;
@@ -119,6 +119,7 @@ pub(super) const TOKEN: BodyFields =
 
 #[derive(Deserialize)]
 struct TokenBody {
+    #[serde(default, deserialize_with = "present")]
     token: Option<String>,
 }
 

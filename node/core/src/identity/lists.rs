@@ -85,10 +85,12 @@ fn few(ids: Vec<String>) -> Result<Vec<String>, Error> {
     )))
 }
 
+/// With one more than is asked for: the page is cut behind the handler, which then knows that more follow.
 fn page(ask: &Ask<'_>) -> Result<(String, usize), Error> {
     let after = ask.request.query.get("after").cloned().unwrap_or_default();
     let limit = query_whole(ask.request, "limit")?.filter(|limit| *limit > 0);
-    Ok((after, limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)))
+    let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
+    Ok((after, if limit < SHOWN_MAX { limit + 1 } else { limit }))
 }
 
 fn show<T: Kept>(

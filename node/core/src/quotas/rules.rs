@@ -2,7 +2,7 @@
 
 use super::pace::Pace;
 use super::{QuotaRecord, QuotaTable};
-use crate::canonical::fold_name;
+use crate::canonical::{fold_name, fold_path};
 
 /// Every quota, ready to be asked.
 #[derive(Default)]
@@ -51,10 +51,8 @@ impl Scope {
     fn contains(&self, path: &str) -> bool {
         match self {
             Self::Everything => true,
-            // The list of a directory is asked for at its own path.
-            Self::Mount(above) | Self::Prefix(above) => {
-                path.starts_with(above) || Some(path) == above.strip_suffix('/')
-            }
+            Self::Mount(mount) => path.starts_with(mount) || Some(path) == mount.strip_suffix('/'),
+            Self::Prefix(prefix) => path.starts_with(prefix.as_str()),
             Self::Exact(exact) => path == exact,
         }
     }
@@ -85,7 +83,7 @@ impl Rules {
             revision,
             shows_headers: table.shows_headers,
             rules: numbered.map(rule).collect(),
-            exempt: table.exempt_paths().iter().map(|path| Scope::new(path)).collect(),
+            exempt: table.exempt_paths().iter().map(|path| Scope::new(&fold_path(path))).collect(),
         }
     }
 
@@ -104,6 +102,12 @@ impl Rules {
         if self.exempt.iter().any(|scope| scope.contains(path)) {
             return None;
         }
+        // The list of a directory is asked for at its own path. So is a secret of that name, which must not
+        // get away from its own quota to that of the directory.
+        self.most_specific(path, role).or_else(|| self.most_specific(&[path, "/"].concat(), role))
+    }
+
+    fn most_specific(&self, path: &str, role: Option<&str>) -> Option<&Rule> {
         let is_about = |rule: &&Rule| {
             rule.scope.contains(path)
                 && rule.role.as_deref().is_none_or(|wanted| Some(wanted) == role)

@@ -78,7 +78,7 @@ pub(super) fn hash(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let in_path = ask.request.path.split('/').nth(3).map(str::to_owned);
     let algorithm = in_path.or(body.algorithm).unwrap_or_else(|| "sha2-256".into());
     let sum = sum(&algorithm, &input)
-        .ok_or_else(|| Error::invalid(format!("unsupported algorithm {algorithm}")))?;
+        .ok_or_else(|| Error::invalid(format!("unsupported algorithm {algorithm:?}")))?;
     Response::json(&json!({"sum": format.write(&sum)}))
 }
 

@@ -189,7 +189,9 @@ fn who_may_only_create_is_told_its_first_answer_and_changes_nothing() {
         bench.write("sys/policies/acl/once", &json!({"policy": policy})).unwrap();
     };
     allow("create");
-    let token = super::tokens::text(&bench.make(&bench.root(), &json!({"policies": ["once"]})));
+    let token = super::tokens::text(
+        &bench.make(&bench.root(), &json!({"policies": ["once"], "num_uses": 2})),
+    );
     let send = |key| {
         let token = Some(Token::new(token.clone()));
         bench.send(&Request { token, ..put(&bench, &json!({"data": {"value": 1}}), key) })
@@ -198,6 +200,7 @@ fn who_may_only_create_is_told_its_first_answer_and_changes_nothing() {
     assert_eq!(send("k-1").unwrap().data, first.data);
     assert_eq!(code(send("k-2")), ErrorCode::PermissionDenied);
     assert_eq!(current_version(&bench), 1);
+    assert_eq!(send("k-1").unwrap().data, first.data, "the refusal has cost no use");
     allow("read");
     assert_eq!(code(send("k-1")), ErrorCode::PermissionDenied, "a replay passes policy again");
 }

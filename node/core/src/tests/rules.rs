@@ -110,3 +110,45 @@ fn capabilities_are_those_of_the_path_that_a_request_would_have() {
     let asked = json!({"token": token, "paths": ["sys/policies/acl/ADMIN"]});
     assert_eq!(bench.write("sys/capabilities", &asked).unwrap()["capabilities"], json!(["deny"]));
 }
+
+#[test]
+fn a_filter_judges_a_name_as_a_request_for_it_is_judged() {
+    let bench = Bench::new();
+    for name in ["Anna", "Boss", "Carl"] {
+        bench.write("identity/entity", &json!({"name": name})).unwrap();
+    }
+    let token = token_with(
+        &bench,
+        r#"path "identity/entity/name/" {
+             capabilities = ["list"]
+             list_scan_response_keys_filter_path = "identity/entity/name/{{ .key }}"
+           }
+           path "identity/entity/name/*" { capabilities = ["read"] }
+           path "identity/entity/name/Boss" { capabilities = ["deny"] }"#,
+    );
+    let (shown, _) = list(&bench, &token, "identity/entity/name", &[]).unwrap();
+    assert_eq!(shown["keys"], json!(["Anna", "Carl"]));
+    assert_eq!(shown["key_info"].as_object().unwrap().len(), 2);
+    let page = list(&bench, &bench.root(), "identity/entity/name", &[("limit", "1")]).unwrap();
+    assert_eq!((&page.0["keys"], page.1), (&json!(["Anna"]), true));
+}
+
+/// Else the place where it stops could be searched for, and would spell a hidden name.
+#[test]
+fn a_list_that_is_too_long_to_filter_is_so_behind_every_name() {
+    let bench = Bench::new();
+    for number in 0..=1000 {
+        bench.write(&format!("secret/data/{number}"), &json!({"data": {}})).unwrap();
+    }
+    let token = token_with(
+        &bench,
+        r#"path "secret/detailed-metadata/" {
+             capabilities = ["list"]
+             list_scan_response_keys_filter_path = "secret/data/{{ .key }}"
+           }"#,
+    );
+    for after in ["", "5"] {
+        let listed = list(&bench, &token, "secret/detailed-metadata", &[("after", after)]);
+        assert_eq!(listed, Err(ErrorCode::TooLarge));
+    }
+}

@@ -218,6 +218,8 @@ fn a_lookup_that_names_no_token_is_of_the_callers() {
     assert_eq!(bench.write("auth/token/lookup", &json!({})).unwrap()["id"], bench.root());
     let empty = bench.write("auth/token/lookup", &json!({"token": ""}));
     assert_eq!(code(empty), ErrorCode::PermissionDenied);
+    let null = bench.write("auth/token/lookup", &json!({"token": null}));
+    assert_eq!(code(null), ErrorCode::InvalidRequest);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Showing leases.
 
+use conclave_mount::MORE_NAMES;
 use conclave_mount::fields::query_whole;
 use conclave_mount::format_time;
 use serde::Serialize;
@@ -8,7 +9,7 @@ use serde_json::json;
 use super::lease_id;
 use crate::leases::LeaseId;
 use crate::routes::Ask;
-use crate::{Error, Response, errors, leases, rows, shown, token};
+use crate::{Error, Response, errors, leases, rows, token};
 
 /// Names in one answer; `after` continues.
 const NAMES_MAX: usize = 100_000;
@@ -83,7 +84,7 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
         return Err(Error::not_found());
     }
     if more {
-        warnings.push(shown::MORE.to_owned());
+        warnings.push(MORE_NAMES.to_owned());
     }
     Ok(Response { warnings, ..Response::json(&json!({"keys": keys}))? })
 }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use conclave_ports::Ports;
 use futures::FutureExt;
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
-use http::{Method, Request, Response, Version};
+use http::{Method, Request, Response, StatusCode, Version};
 use http_body_util::{Either, Full};
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
@@ -125,6 +125,8 @@ impl Gateway {
             move |request: Request<Incoming>| {
                 asked.store(true, Ordering::Relaxed);
                 let is_http_2 = request.version() == Version::HTTP_2;
+                let length = request.body().size_hint().exact();
+                let is_long = length.is_none_or(|bytes| bytes > SHORT_BODY_BYTES_MAX);
                 let (inner, signals) = (Arc::clone(&inner), Arc::clone(&signals));
                 let request = inner.discarder.watch(request);
                 async move {
@@ -136,7 +138,10 @@ impl Gateway {
                     if is_http_2 {
                         signals.count_answer();
                     } else {
-                        signals.expect_head_after(answer.status());
+                        if is_long && answer.status() == StatusCode::TOO_MANY_REQUESTS {
+                            signals.leave_unread();
+                        }
+                        signals.expect_head();
                     }
                     Ok::<_, Infallible>(answer)
                 }
@@ -276,3 +281,6 @@ const KEEP_ALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(
 
 /// How long the peer may take to say so.
 const KEEP_ALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
+
+/// So much of a body is read away also where its peer asks too much: that is cheaper than to hold the connection.
+const SHORT_BODY_BYTES_MAX: u64 = 64 << 10;

@@ -13,7 +13,6 @@ use std::time::Duration;
 use conclave_ports::Ports;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use http::StatusCode;
 use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 
 use crate::chatter::Chatter;
@@ -27,8 +26,8 @@ pub(crate) struct Signals {
     ambiguous: AtomicBool,
     /// Requests of HTTP/2 that were answered since the wire last looked.
     answered: AtomicU32,
-    /// The last answer of HTTP/1 was that the peer asks too much.
-    overdrawn: AtomicBool,
+    /// What the peer still sends is not worth reading.
+    unwanted: AtomicBool,
 }
 
 impl Signals {
@@ -37,13 +36,17 @@ impl Signals {
             expects_head: AtomicBool::new(true),
             ambiguous: AtomicBool::new(false),
             answered: AtomicU32::new(0),
-            overdrawn: AtomicBool::new(false),
+            unwanted: AtomicBool::new(false),
         })
     }
 
-    /// A request of HTTP/1 was answered so: what comes next is a head.
-    pub(crate) fn expect_head_after(&self, status: StatusCode) {
-        self.overdrawn.store(status == StatusCode::TOO_MANY_REQUESTS, Ordering::Relaxed);
+    /// A request was told that its peer asks too much, and the rest of its long body stays unread.
+    pub(crate) fn leave_unread(&self) {
+        self.unwanted.store(true, Ordering::Relaxed);
+    }
+
+    /// A request was answered: what comes next is a head.
+    pub(crate) fn expect_head(&self) {
         self.expects_head.store(true, Ordering::Release);
     }
 
@@ -86,7 +89,7 @@ pub(crate) struct Wire<I> {
 
 /// After the last answer the peer may still be sending, and a socket that is closed with unread
 /// bytes takes the answer back. So the rest is read and dropped, for a while. Who was told that it asks too much
-/// has the while, but not the work: little of its rest is read.
+/// has the while, but not the work: its rest is not read.
 struct Linger {
     limit: BoxFuture<'static, ()>,
     bytes_left: usize,
@@ -214,20 +217,19 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        let is_overdrawn = this.signals.overdrawn.load(Ordering::Relaxed);
         let linger = match &mut this.linger {
             Some(linger) => linger,
             none => {
                 ready!(Pin::new(&mut this.inner).poll_shutdown(context))?;
                 let limit = this.ports.clock.sleep(LINGER_TIME);
-                let bytes_left = match this.chatter {
-                    Some(_) => LINGER_FRAME_BYTES_MAX,
-                    None if is_overdrawn => SCRATCH_BYTES,
-                    None => LINGER_BYTES_MAX,
-                };
+                let bytes_left =
+                    if this.chatter.is_some() { LINGER_FRAME_BYTES_MAX } else { LINGER_BYTES_MAX };
                 none.insert(Linger { limit, bytes_left })
             }
         };
+        if this.signals.unwanted.load(Ordering::Relaxed) {
+            return linger.limit.poll_unpin(context).map(Ok);
+        }
         while linger.bytes_left > 0 && linger.limit.poll_unpin(context).is_pending() {
             let mut buffer = ReadBuf::new(&mut this.scratch);
             let read = Pin::new(&mut this.inner).poll_read(context, buffer.unfilled());
@@ -237,9 +239,6 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
                     linger.bytes_left = linger.bytes_left.saturating_sub(bytes_read);
                 }
             }
-        }
-        if is_overdrawn && linger.bytes_left == 0 {
-            ready!(linger.limit.poll_unpin(context));
         }
         Poll::Ready(Ok(()))
     }

@@ -151,7 +151,8 @@ async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
         let sessions = open_sessions(&cell.node).await?;
         let idle = cpu_until_closed(&cell.node, async { Ok(()) }).await?.1;
         let ask = async |mut session: Session| {
-            Ok(session.ask(&request).await?.is(&[403, 429], "1 MiB of a stranger")?.status)
+            let reply = session.ask(&request).await?.is(&[403, 429], "1 MiB of a stranger")?;
+            session.reset().map(|()| reply.status)
         };
         let flood = stream::iter(sessions).map(ask).buffer_unordered(CLIENTS).try_collect();
         let (statuses, used): (Vec<u16>, _) = cpu_until_closed(&cell.node, flood).await?;

@@ -96,6 +96,12 @@ impl Session {
         self.stream.write_all(bytes).await.is_ok() && self.stream.flush().await.is_ok()
     }
 
+    /// Ends the connection and drops what was not sent. Else that is freed when the node's reset arrives, which
+    /// on loopback happens in the node's time.
+    pub(crate) fn reset(self) -> anyhow::Result<()> {
+        Ok(self.stream.get_ref().0.set_zero_linger()?)
+    }
+
     /// Sends a request and waits for its answer.
     pub(crate) async fn ask(&mut self, request: &Request<'_>) -> anyhow::Result<Reply> {
         self.send(&request.bytes("keep-alive")).await;

@@ -130,7 +130,7 @@ impl Gateway {
                 let (inner, signals) = (Arc::clone(&inner), Arc::clone(&signals));
                 let request = inner.discarder.watch(request);
                 async move {
-                    let answer = if signals.is_ambiguous() {
+                    let mut answer = if signals.is_ambiguous() {
                         inner.refuse_ambiguous(peer)
                     } else {
                         inner.serve(request, peer).await
@@ -140,6 +140,9 @@ impl Gateway {
                     } else {
                         if is_long && answer.status() == StatusCode::TOO_MANY_REQUESTS {
                             signals.leave_unread();
+                            answer
+                                .headers_mut()
+                                .insert(CONNECTION, HeaderValue::from_static("close"));
                         }
                         signals.expect_head();
                     }

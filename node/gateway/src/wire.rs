@@ -161,6 +161,10 @@ impl<I: Read + Unpin> Read for Wire<I> {
         mut out: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
+        if this.signals.unwanted.load(Ordering::Relaxed) {
+            // hyper looks once whether the body is about to end. To it the peer has.
+            return Poll::Ready(Ok(()));
+        }
         if this.chatter.is_none() && !this.signals.expects_head.load(Ordering::Acquire) {
             return Pin::new(&mut this.inner).poll_read(context, out);
         }

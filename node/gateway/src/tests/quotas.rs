@@ -51,6 +51,7 @@ async fn row_050_nor_is_the_body_read_afterwards() {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
     assert_eq!(status(&answer), 429);
+    assert!(answer.contains("\r\nconnection: close\r\n"), "{answer}");
 }
 
 #[tokio::test(start_paused = true)]

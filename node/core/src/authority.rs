@@ -19,7 +19,8 @@ use crate::token::{self, Caller, TokenRecord};
 use crate::{Core, Error, Operation, Request, Response, call, errors, storage};
 
 /// Proof that a request was authorised: its token lives and its policies allow the request, or its
-/// route asks for no token. Nothing outside this module can make one.
+/// route asks for no token. One with a `refusal` runs no handler: it is good for a replay alone. Nothing
+/// outside this module can make one.
 pub(crate) struct Permit {
     /// Absent where the route asks for no token.
     pub(crate) caller: Option<Caller>,

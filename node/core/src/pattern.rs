@@ -32,7 +32,7 @@ pub(crate) fn capture<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
     path.split('/').nth(place)
 }
 
-/// Whether what stands for a `:name` ends in a period. No route has such a name: clients know them as 404.
+/// Whether what stands for a `:name` ends in a period. The core's own routes answer that with 404.
 pub(crate) fn has_name_with_period(pattern: &str, path: &str) -> bool {
     let parts = pattern.split('/').take_while(|part| !part.starts_with('*'));
     parts.zip(path.split('/')).any(|(part, name)| part.starts_with(':') && name.ends_with('.'))

@@ -12,8 +12,8 @@ use crate::routes::Ask;
 use crate::token::{self, TokenRecord};
 use crate::{Error, ErrorCode, Response, identity};
 
-/// The token in the body, or the caller's own where the body names none. An empty one and `null` are refused: who checks what
-/// somebody else has handed in must not be shown its own for it.
+/// The token in the body, or the caller's own where the body names none. An empty one and `null` are
+/// refused: who checks what somebody else has handed in must not be shown its own for it.
 pub(super) fn any(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(TokenBody { token }) = ask.request.parse()?;
     let Some(text) = token else { return own(ask) };

@@ -1,5 +1,5 @@
 //! The JSON around an answer's data. The data is spliced in as it is: it was written as JSON once
-//! and is not parsed again.
+//! and is not parsed again, but for the names of what is doubled.
 
 use std::collections::BTreeMap;
 

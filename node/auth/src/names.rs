@@ -1,7 +1,6 @@
 //! Lists of names, a page at a time.
 
-use conclave_mount::fields::query_whole;
-use conclave_mount::{EngineError, MORE_NAMES, Request, Response, Storage};
+use conclave_mount::{EngineError, Request, Response, Storage};
 use serde::Serialize;
 
 /// Names in one answer; `after` continues.
@@ -13,20 +12,12 @@ pub(crate) fn list(
     directory: &str,
     storage: &mut dyn Storage,
 ) -> Result<Response, EngineError> {
-    let limit = query_whole(request, "limit")?.unwrap_or(NAMES_MAX as u64);
-    let limit = usize::try_from(limit).ok().filter(|limit| (1..=NAMES_MAX).contains(limit));
-    let limit = limit
-        .ok_or_else(|| EngineError::invalid(format!("'limit' must be from 1 to {NAMES_MAX}")))?;
-    let after = request.query.get("after").map(String::as_str).filter(|after| !after.is_empty());
-    let page = storage.list(directory, after, limit)?;
-    if page.names.is_empty() {
+    let Request { page, .. } = request;
+    let found = storage.list(directory, page.after.as_deref(), page.names(NAMES_MAX))?;
+    if found.names.is_empty() {
         return Err(EngineError::not_found());
     }
-    let mut response = Response::json(&ListView { keys: page.names })?;
-    if page.more {
-        response.warnings.push(MORE_NAMES.into());
-    }
-    Ok(response)
+    Ok(Response { has_more: found.more, ..Response::json(&ListView { keys: found.names })? })
 }
 
 #[derive(Serialize)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_barrier::{NamespaceId, Transaction};
-use conclave_mount::Rights;
+use conclave_mount::{Page, Rights};
 use serde_json::{Map, Value};
 
 use crate::audit::GrantingPolicy;
@@ -13,14 +13,13 @@ use crate::mounts::Target;
 use crate::namespaces::{self, Place};
 use crate::policies::{Below, Standing};
 use crate::policy::{Acl, Capability, Decision, PageLimit, Question, RuleId};
-use crate::shown::{self, Shown};
+use crate::shown::Shown;
 use crate::sys::EXPLAIN_PATH;
 use crate::token::{self, Caller, TokenRecord};
-use crate::{Core, Error, Operation, Request, Response, call, errors, storage};
+use crate::{Core, Error, ErrorCode, Operation, Request, Response, call, errors, storage};
 
 /// Proof that a request was authorised: its token lives and its policies allow the request, or its
-/// route asks for no token. One with a `refusal` runs no handler: it is good for a replay alone. Nothing
-/// outside this module can make one.
+/// route asks for no token. Nothing outside this module can make one.
 pub(crate) struct Permit {
     /// Absent where the route asks for no token.
     pub(crate) caller: Option<Caller>,
@@ -28,33 +27,36 @@ pub(crate) struct Permit {
     pub(crate) sudo: bool,
     /// How many and which names of a list the caller is shown.
     pub(crate) shown: Shown,
-    /// Where all that the caller may have is the answer to a first run of this request: what it is told if
-    /// there was none.
-    pub(crate) refusal: Option<String>,
     /// Fields of the body that nothing reads.
     ignored: Vec<String>,
     rights: Standing,
-    /// Absent where nothing had to be decided.
-    decided: Option<Decided>,
+    ground: Ground,
 }
 
-/// What let a request through, for the audit log.
-struct Decided {
-    capability: Capability,
-    /// None for the policy `root`.
-    rule: Option<RuleId>,
+/// What let a request through.
+enum Ground {
+    /// Its route asks for no token.
+    Open,
+    /// The rule that decided; none for the policy `root`.
+    Policy { capability: Capability, rule: Option<RuleId> },
+    /// It may have run before, and may have that answer alone. Where there is none it is told `refusal`.
+    Replay { refusal: String },
 }
 
 impl Permit {
-    fn bare(rights: Standing) -> Self {
-        Self {
-            caller: None,
-            sudo: false,
-            shown: Shown::default(),
-            refusal: None,
-            ignored: Vec::new(),
-            rights,
-            decided: None,
+    fn bare(rights: Standing, ground: Ground) -> Self {
+        let (shown, ignored) = (Shown::default(), Vec::new());
+        Self { caller: None, sudo: false, shown, ignored, rights, ground }
+    }
+
+    /// Whether a handler may run. Where none may, apply has the answer of an earlier run stand in place of
+    /// this refusal, if there was one.
+    pub(crate) fn may_run(&self) -> Result<(), Error> {
+        match &self.ground {
+            Ground::Open | Ground::Policy { .. } => Ok(()),
+            Ground::Replay { refusal } => {
+                Err(Error::new(ErrorCode::PermissionDenied, refusal.clone()))
+            }
         }
     }
 
@@ -85,19 +87,19 @@ impl Permit {
 
     /// Whether the answer may be wrapped for so long: what comes of a wish may be less than it.
     pub(crate) fn may_wrap(&self, ttl_ms: u64) -> bool {
-        let rule = self.decided.as_ref().and_then(|decided| decided.rule);
-        rule.is_none_or(|rule| self.acl().rule(rule).grant.may_wrap(ttl_ms))
+        let Ground::Policy { rule: Some(rule), .. } = self.ground else { return true };
+        self.acl().rule(rule).grant.may_wrap(ttl_ms)
     }
 
-    /// Whether the request uses up one of the times that its token may be used.
-    pub(crate) fn costs_a_use(&self) -> bool {
-        self.refusal.is_none()
-            && self.caller.as_ref().is_some_and(|caller| caller.record.uses_left > 0)
+    /// The caller, where the request uses up one of the times that its token may be used.
+    pub(crate) fn charged(&self) -> Option<&Caller> {
+        let Ground::Policy { .. } = self.ground else { return None };
+        self.caller.as_ref().filter(|caller| caller.record.uses_left > 0)
     }
 
     /// The policies that let the request through.
     pub(crate) fn granting(&self) -> Vec<GrantingPolicy> {
-        let Some(Decided { capability, rule }) = &self.decided else { return Vec::new() };
+        let Ground::Policy { capability, rule } = &self.ground else { return Vec::new() };
         let namespace_id = self
             .caller
             .as_ref()
@@ -115,8 +117,8 @@ impl Permit {
 
     /// What is asked for, in the words of the audit log.
     pub(crate) fn operation_name(&self, operation: Operation) -> &'static str {
-        match &self.decided {
-            Some(Decided { capability: Capability::Create, .. }) => Capability::Create.name(),
+        match &self.ground {
+            Ground::Policy { capability: Capability::Create, .. } => Capability::Create.name(),
             _ => operation.name(),
         }
     }
@@ -136,7 +138,7 @@ impl Core {
         let open = self.operator.are_open();
         if target.is_ok_and(|target| target.needs_no_token(request, open)) {
             let acl = Arc::new(Acl::compile(&[], None, now_ms));
-            return Ok(Permit::bare(Standing { acl, holder: None }));
+            return Ok(Permit::bare(Standing { acl, holder: None }, Ground::Open));
         }
         let (caller, rights) = self.caller(request, place, now_ms, tx)?;
         let parameters = rights.acl.reads_parameters().then(|| parameters(request));
@@ -156,16 +158,16 @@ impl Core {
             {
                 return Err(refusal);
             }
-            let refusal = Some(refusal.message);
-            return Ok(Permit { caller: Some(caller), refusal, ..Permit::bare(rights) });
+            let ground = Ground::Replay { refusal: refusal.message };
+            return Ok(Permit { caller: Some(caller), ..Permit::bare(rights, ground) });
         }
         let (sudo, shown) = (decision.sudo, Shown::new(request, &decision)?);
-        let decided = Some(Decided { capability, rule: decision.rule });
+        let ground = Ground::Policy { capability, rule: decision.rule };
         let ignored = match target {
             Ok(target) => target.ignored(&request.body),
             Err(_) => Vec::new(),
         };
-        Ok(Permit { caller: Some(caller), sudo, shown, refusal: None, ignored, rights, decided })
+        Ok(Permit { caller: Some(caller), sudo, shown, ignored, rights, ground })
     }
 
     /// What the request's token may do, for what is asked without a permit.
@@ -292,7 +294,7 @@ fn denied(acl: &Acl, decision: &Decision<'_>) -> Error {
 
 /// How many names a LIST asks for.
 fn limit(request: &Request) -> PageLimit {
-    match request.query.get(shown::LIMIT) {
+    match request.query.get(Page::LIMIT) {
         Some(limit) if request.operation.lists() => {
             PageLimit::of(Some(&Value::String(limit.clone())))
         }

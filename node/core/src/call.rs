@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use conclave_barrier::ledger::ReadPoint;
 use conclave_barrier::{Barrier, Transaction};
-use conclave_mount::{Computed, MountView};
+use conclave_mount::{Computed, MountView, Page};
 
 use crate::authority::{MountRights, Permit};
 use crate::namespaces::Place;
@@ -45,7 +45,7 @@ impl Call<'_> {
             now_ms: self.now_ms,
             unique: self.unique,
             computed: self.computed.clone(),
-            query: self.permit.shown.query(&self.request.query),
+            page: self.permit.shown.page_of_handler(),
             ..unauthorised(self.request, path)
         }
     }
@@ -83,6 +83,7 @@ pub(crate) fn unauthorised(request: &Request, path: &str) -> conclave_mount::Req
         path: path.to_owned(),
         body: request.body.clone(),
         query: request.query.clone(),
+        page: Page::default(),
         now_ms: 0,
         unique: [0; 16],
         computed: Computed::default(),
@@ -98,6 +99,7 @@ pub(crate) fn unread(operation: Operation, path: &str) -> conclave_mount::Reques
         path: path.to_owned(),
         body: Bytes::new(),
         query: BTreeMap::new(),
+        page: Page::default(),
         now_ms: 0,
         unique: [0; 16],
         computed: Computed::default(),

@@ -7,7 +7,7 @@ use conclave_mount::{Field, Kind};
 use serde_json::{Map, Value, json};
 
 use crate::Operation;
-use crate::shown::{AFTER, LIMIT};
+use conclave_mount::Page;
 
 /// One operation on one path.
 #[derive(Clone)]
@@ -204,7 +204,7 @@ fn merge(there: &mut Value, one: &Described) {
 /// What every list takes, once.
 fn add_paging(operation: &mut Value) {
     let Some(parameters) = operation["parameters"].as_array_mut() else { return };
-    for (name, kind) in [(AFTER, "string"), (LIMIT, "integer")] {
+    for (name, kind) in [(Page::AFTER, "string"), (Page::LIMIT, "integer")] {
         if parameters.iter().all(|parameter| parameter["name"] != name) {
             let schema = json!({"type": kind});
             parameters

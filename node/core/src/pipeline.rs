@@ -133,7 +133,7 @@ impl Core {
         if start.is_unconfirmed() && (answer.is_err() || tx.is_empty()) {
             return Ok(None);
         }
-        if !target.writes_rows(request.operation) && !permit.costs_a_use() && !is_wrapped {
+        if !target.writes_rows(request.operation) && permit.charged().is_none() && !is_wrapped {
             return without_entry(answer, &tx).map(|answer| Some(Done::from(answer).by(&target)));
         }
         let done = self.settle(&call, answer, tx, progress, lent).await?;

@@ -168,8 +168,8 @@ pub(crate) struct Quotas {
 }
 
 impl Core {
-    /// Counts a request that has arrived at this node; its path is that from the root namespace on. None where no
-    /// quota is about it. Waits for no other node.
+    /// Counts a request that has arrived at this node; its path is that from the root namespace on, and ends in a
+    /// slash where it lists and nowhere else. None where no quota is about it. Waits for no other node.
     pub fn within_quota(
         &self,
         path: &str,
@@ -180,7 +180,7 @@ impl Core {
         if rules.is_empty() {
             return None;
         }
-        let path = &*self.fold_whole_path(path.trim_end_matches('/'));
+        let path = &*self.fold_whole_path(path);
         let role = if rules.have_roles() { self.login_name(path) } else { None };
         let rule = rules.find(path, role.as_deref())?;
         let holder =

@@ -113,6 +113,8 @@ pub struct Response {
     pub data: Option<Bytes>,
     /// Hints for the caller.
     pub warnings: Vec<String>,
+    /// Of a handler's list: further names follow its last. The pipeline makes a warning of it.
+    pub has_more: bool,
     /// JSON of `auth`: a token that was made or renewed.
     pub auth: Option<Bytes>,
     /// JSON of `wrap_info`: what opens the answer that stands in this one's place.
@@ -161,6 +163,7 @@ impl From<conclave_mount::Response> for Response {
         Self {
             data: answer.data,
             warnings: answer.warnings,
+            has_more: answer.has_more,
             lease_duration_s: answer.keep_ms / 1000,
             ..Self::default()
         }

@@ -1,26 +1,16 @@
 //! LIST and SCAN: pages of names, with bounded work.
 
-use conclave_mount::fields::query_whole;
-use conclave_mount::{EngineError, ErrorCode, MORE_NAMES, Request, Response, Storage, path};
+use conclave_mount::{EngineError, ErrorCode, Page, Response, Storage, path};
 use serde::Serialize;
 
 /// Names in one answer; `after` continues.
-pub(crate) const NAMES_MAX: usize = 100_000;
+const NAMES_MAX: usize = 100_000;
 /// Names that one request looks at, shown or not.
 const EXAMINED_MAX: usize = 100_000;
 /// Directories that one SCAN opens.
 const LISTS_MAX: usize = 10_000;
 /// Names that a SCAN takes from a directory at a time.
 const CHUNK_NAMES: usize = 10_000;
-
-/// Which part of the names a request wants.
-#[derive(Debug, Clone)]
-pub(crate) struct Page {
-    /// Names above this one.
-    pub(crate) after: Option<String>,
-    /// At most so many.
-    pub(crate) limit: usize,
-}
 
 /// Names, sorted.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -33,24 +23,6 @@ pub(crate) struct Names {
 
 /// Whether a name is shown.
 pub(crate) type Visible<'a> = &'a dyn Fn(&str) -> bool;
-
-impl Page {
-    /// What the query says. A limit that does not limit is refused, so that no policy about limits
-    /// is escaped.
-    pub(crate) fn of(request: &Request, limit_max: usize) -> Result<Self, EngineError> {
-        let after = request.query.get("after").filter(|after| !after.is_empty()).cloned();
-        let limit = match query_whole(request, "limit")? {
-            None => limit_max,
-            Some(limit) => usize::try_from(limit)
-                .ok()
-                .filter(|limit| (1..=limit_max).contains(limit))
-                .ok_or_else(|| {
-                    EngineError::invalid(format!("'limit' must be from 1 to {limit_max}"))
-                })?,
-        };
-        Ok(Self { after, limit })
-    }
-}
 
 impl Names {
     /// Clients take an empty list for a 404.
@@ -69,11 +41,7 @@ pub(crate) fn answer(
     if keys.is_empty() {
         return Err(if more { nothing_shown() } else { EngineError::not_found() });
     }
-    let mut response = Response::json(view)?;
-    if more {
-        response.warnings.push(MORE_NAMES.into());
-    }
-    Ok(response)
+    Ok(Response { has_more: more, ..Response::json(view)? })
 }
 
 /// The visible names directly in `directory`.
@@ -85,8 +53,9 @@ pub(crate) fn list(
 ) -> Result<Names, EngineError> {
     let mut names = Names::default();
     let (mut after, mut examined) = (page.after.clone(), 0);
-    while names.keys.len() < page.limit && examined < EXAMINED_MAX {
-        let missing = page.limit - names.keys.len();
+    let limit = page.names(NAMES_MAX);
+    while names.keys.len() < limit && examined < EXAMINED_MAX {
+        let missing = limit - names.keys.len();
         let found = storage.list(directory, after.as_deref(), missing)?;
         names.more = found.more;
         examined += found.names.len();
@@ -115,7 +84,7 @@ pub(crate) fn scan(
         if !visible(&name) {
             continue;
         }
-        if names.keys.len() == page.limit {
+        if names.keys.len() == page.names(NAMES_MAX) {
             names.more = true;
             return Ok(names);
         }
@@ -150,7 +119,7 @@ struct Directory {
 
 impl<'a> Walk<'a> {
     fn new(root: &'a str, page: &Page) -> Result<Self, EngineError> {
-        let chunk = (page.limit + 1).min(CHUNK_NAMES);
+        let chunk = (page.names(NAMES_MAX) + 1).min(CHUNK_NAMES);
         let mut open = vec![Directory::new(String::new(), None)];
         if let Some(after) = &page.after {
             path::check(after.strip_suffix('/').unwrap_or(after))
@@ -254,7 +223,7 @@ mod tests {
     }
 
     fn page(after: Option<&str>, limit: usize) -> Page {
-        Page { after: after.map(str::to_owned), limit }
+        Page { after: after.map(str::to_owned), limit: Some(limit) }
     }
 
     fn names_in() -> impl Strategy<Value = Vec<String>> {

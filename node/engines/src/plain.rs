@@ -11,7 +11,7 @@ use conclave_mount::{
 use prost::Message;
 use serde_json::value::RawValue;
 
-use crate::listing::{self, NAMES_MAX, Page, Visible};
+use crate::listing::{self, Visible};
 use crate::longest;
 
 /// One value. It has no `Debug`: it is secret. Tags are never reused.
@@ -84,12 +84,11 @@ fn names(
     directory: &str,
     visible: Visible<'_>,
 ) -> Result<Response, EngineError> {
-    let page = Page::of(request, NAMES_MAX)?;
     let path = format!("{directory}/{}", request.path);
     let path = path.trim_end_matches('/');
     let names = match request.operation {
-        Operation::Scan => listing::scan(storage, path, &page, visible),
-        _ => listing::list(storage, path, &page, visible),
+        Operation::Scan => listing::scan(storage, path, &request.page, visible),
+        _ => listing::list(storage, path, &request.page, visible),
     };
     names?.answer()
 }

@@ -10,22 +10,33 @@ use http::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use crate::Service;
 use crate::refusal::Refusal;
 
-/// Counts a request for `path` in a namespace and leaves in `standing` where its caller stands.
+/// What a quota knows of a request.
+pub(crate) struct Asked<'a> {
+    pub(crate) namespace: &'a str,
+    pub(crate) path: &'a str,
+    /// Whether it is a LIST or a SCAN.
+    pub(crate) lists: bool,
+    pub(crate) client: Option<IpAddr>,
+    pub(crate) token: &'a dyn Fn() -> Option<Token>,
+}
+
+/// Counts a request and leaves in `standing` where its caller stands.
 ///
 /// # Errors
 /// `Busy` where it comes too soon.
 pub(crate) fn check(
     service: &dyn Service,
-    namespace: &str,
-    path: &str,
-    client: Option<IpAddr>,
-    token: &dyn Fn() -> Option<Token>,
+    &Asked { namespace, path, lists, client, token }: &Asked<'_>,
     standing: &mut Option<Standing>,
 ) -> Result<(), Refusal> {
-    let whole = match namespace.trim_matches('/') {
-        "" | "root" => Cow::Borrowed(path),
-        namespace => Cow::Owned([namespace, "/", path].concat()),
-    };
+    let mut whole = Cow::Borrowed(path.trim_end_matches('/'));
+    match namespace.trim_matches('/') {
+        "" | "root" => {}
+        namespace => whole = [namespace, "/", &whole].concat().into(),
+    }
+    if lists {
+        whole += "/";
+    }
     *standing = service.within_quota(&whole, client, token);
     if standing.is_none_or(|standing| standing.allowed) {
         return Ok(());

@@ -103,7 +103,8 @@ pub trait Service: Send + Sync + 'static {
 
     /// Counts a request that arrived here, before anything of it but its head was read, and tells
     /// where its caller stands; none where no rate quota is about it. The path is that from the root
-    /// namespace on; `token` is asked where identities are counted. Must not wait.
+    /// namespace on, with a slash at its end where it lists; `token` is asked where identities are counted.
+    /// Must not wait.
     fn within_quota(
         &self,
         path: &str,

@@ -128,6 +128,7 @@ pub mod fields;
 mod lease;
 mod login;
 mod networks;
+mod page;
 pub mod path;
 mod request;
 mod storage;
@@ -144,9 +145,8 @@ pub use error::{EngineError, ErrorCode};
 pub use lease::{EFFECT_LIMIT_MAX, Effect, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease};
 pub use login::{Login, TokenKind};
 pub use networks::Networks;
-pub use request::{
-    Caller, MORE_NAMES, MountOptions, MountView, Operation, Request, Response, Rights,
-};
+pub use page::Page;
+pub use request::{Caller, MountOptions, MountView, Operation, Request, Response, Rights};
 pub use storage::{Entry, ListPage, Storage, StorageError};
 pub use time::format_time;
 pub use token_fields::{TokenFields, TokenFieldsBody, TokenFieldsView, check_policy_name};

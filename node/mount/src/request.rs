@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::Deserialize;
 
-use crate::{Computed, EngineError, Login, NewLease};
+use crate::{Computed, EngineError, Login, NewLease, Page};
 
 /// What is to be done. Values travel between nodes and are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -120,6 +120,8 @@ pub struct Request {
     pub body: Bytes,
     /// Query parameters, percent-decoded.
     pub query: BTreeMap<String, String>,
+    /// Which names a LIST or SCAN wants, after what the caller's policies say of that.
+    pub page: Page,
     /// The cluster's time, milliseconds since the Unix epoch: what an engine stamps into records.
     pub now_ms: u64,
     /// Random, this request's alone: what an engine derives new ids from. The same for every
@@ -144,9 +146,6 @@ impl Request {
     }
 }
 
-/// The warning of a list that is not whole.
-pub const MORE_NAMES: &str = "more names follow; give the last one as 'after'";
-
 /// What an engine answers.
 #[derive(Default)]
 pub struct Response {
@@ -154,6 +153,8 @@ pub struct Response {
     pub data: Option<Bytes>,
     /// Hints for the caller.
     pub warnings: Vec<String>,
+    /// Of a list: further names follow its last.
+    pub has_more: bool,
     /// For how long the caller may keep what it read: `lease_duration` of an answer without a lease.
     pub keep_ms: u64,
     /// A login that was granted. The core makes the token.

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::{
     Access, BodyFields, Caller, Computed, Engine, EngineError, Entry, ErrorCode, Kind, ListPage,
-    MountView, Operation, Request, Response, Rights, Storage, StorageError, Workers,
+    MountView, Operation, Page, Request, Response, Rights, Storage, StorageError, Workers,
 };
 
 mod lender;
@@ -150,13 +150,15 @@ impl<E: Engine> Mount<E> {
         body: &[u8],
         query: &[(&str, &str)],
     ) -> Request {
+        let query = query.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         let mut unique = [7; 16];
         unique[..8].copy_from_slice(&self.now_ms.to_be_bytes());
         Request {
             operation,
             path: path.to_owned(),
             body: Bytes::copy_from_slice(body),
-            query: query.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
+            page: Page::of(&query).expect("a test's limit is a number"),
+            query,
             now_ms: self.now_ms,
             unique,
             computed: Computed::default(),
@@ -244,7 +246,7 @@ impl<E: Engine> Mount<E> {
         let response = self.call_raw(operation, path, b"", query)?;
         let keys = json(&response)["keys"].clone();
         let keys = serde_json::from_value(keys).expect("an answer to LIST has keys");
-        Ok((keys, !response.warnings.is_empty()))
+        Ok((keys, response.has_more))
     }
 
     /// What the engine says of a write at `path`.

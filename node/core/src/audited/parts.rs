@@ -60,7 +60,7 @@ impl Entry {
         permit: &Permit,
     ) -> Self {
         let told = permit.caller.as_ref();
-        let allowed = permit.refusal.is_none();
+        let allowed = permit.may_run().is_ok();
         let decision = told.map(|_| Decision { allowed, granting: permit.granting() });
         Self {
             operation: permit.operation_name(request.operation),

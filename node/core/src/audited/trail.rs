@@ -88,7 +88,7 @@ impl<'a> Trail<'a> {
     /// Whether the request may come to more than an answer.
     fn writes(&self, target: &Target, permit: &Permit) -> bool {
         let Request { operation, wrap, .. } = self.request;
-        !target.only_reads_rows(*operation) || wrap.is_some() || permit.costs_a_use()
+        !target.only_reads_rows(*operation) || wrap.is_some() || permit.charged().is_some()
     }
 
     /// Logs the answer, and before it a request that was refused before it could be executed.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::query_whole;
 use serde::Serialize;
 use serde_json::json;
 
@@ -50,7 +49,7 @@ type About<T> = fn(&mut Ask<'_>, &MountTable, &T) -> Result<Info, Error>;
 
 /// A page of a shelf.
 fn by_id<T: Kept>(ask: &mut Ask<'_>, shelf: &Shelf<T>, about: About<T>) -> Result<Response, Error> {
-    let (after, limit) = page(ask)?;
+    let (after, limit) = page(ask);
     let mut found = Vec::new();
     for id in few(shelf.ids(ask.tx, Some(&after), limit.min(SHOWN_MAX + 1))?)? {
         found.extend(shelf.load(ask.tx, &id)?);
@@ -65,7 +64,7 @@ fn by_name<T: Kept>(
     name: fn(&T) -> &str,
     about: About<T>,
 ) -> Result<Response, Error> {
-    let (after, limit) = page(ask)?;
+    let (after, limit) = page(ask);
     let mut found = Vec::new();
     for id in few(shelf.ids(ask.tx, None, SHOWN_MAX + 1)?)? {
         let record = shelf.load(ask.tx, &id)?;
@@ -86,11 +85,10 @@ fn few(ids: Vec<String>) -> Result<Vec<String>, Error> {
 }
 
 /// With one more than is asked for: the page is cut behind the handler, which then knows that more follow.
-fn page(ask: &Ask<'_>) -> Result<(String, usize), Error> {
-    let after = ask.request.query.get("after").cloned().unwrap_or_default();
-    let limit = query_whole(ask.request, "limit")?.filter(|limit| *limit > 0);
-    let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
-    Ok((after, if limit < SHOWN_MAX { limit + 1 } else { limit }))
+fn page(ask: &Ask<'_>) -> (String, usize) {
+    let page = &ask.request.page;
+    let limit = page.names(usize::MAX);
+    (page.after.clone().unwrap_or_default(), if limit < SHOWN_MAX { limit + 1 } else { limit })
 }
 
 fn show<T: Kept>(

@@ -6,7 +6,7 @@ use crate::call::{Call, Progress};
 use crate::leases::{self, Lent};
 use crate::mounts::Target;
 use crate::routes::{Anybody, Ask};
-use crate::{Core, Error, ErrorCode, Response, errors, login, storage};
+use crate::{Core, Error, Response, errors, login, storage};
 
 impl Core {
     /// Runs the engine or the core's own route. The call's permit is the only way in.
@@ -18,10 +18,7 @@ impl Core {
         progress: &Progress,
         lent: &mut Option<Lent>,
     ) -> Result<Response, Error> {
-        if let Some(refusal) = &call.permit.refusal {
-            // Where the request ran before, apply has that run's answer stand in place of this one.
-            return Err(Error::new(ErrorCode::PermissionDenied, refusal.clone()));
-        }
+        call.permit.may_run()?;
         match target {
             Target::System { serves: false, .. } => Err(errors::unsupported_operation()),
             Target::System { route, path, .. } => {

@@ -31,8 +31,9 @@ impl Core {
             tx = self.barrier.transaction(tx.view().clone());
         }
         // What a wrapping token opens and was not told is still wrapped.
-        let charged = call.permit.caller.as_ref().filter(|_| call.permit.costs_a_use());
-        if let Some(caller) = charged.filter(|caller| answer.is_ok() || !caller.record.wraps()) {
+        if let Some(caller) = call.permit.charged()
+            && (answer.is_ok() || !caller.record.wraps())
+        {
             token::charge_use(&self.barrier, &mut tx, caller)?;
         }
         if tag.is_none() && tx.is_empty() {

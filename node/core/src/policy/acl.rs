@@ -8,7 +8,7 @@ use super::capability::{Capabilities, Capability};
 use super::grant::Grant;
 use super::identity::IdentityView;
 use super::pattern::Pattern;
-use super::question::{Decision, Denial, Page, Question, TemplateFault};
+use super::question::{Decision, Denial, Question, TemplateFault};
 use super::trie::{Entry, Rank, Slot, Trie};
 use super::written::{Policy, Position, Rule, RulePath};
 use crate::canonical;
@@ -246,10 +246,10 @@ impl Acl {
         };
         match grant.check(question) {
             Err(denial) => Decision { denied_because: Some(denial), ..decision },
-            Ok(page) => {
+            Ok(names_max) => {
                 let filter = grant.list_filter.as_ref();
                 let list_filter = filter.filter(|_| question.capability.lists());
-                Decision { allowed: true, page, list_filter, ..decision }
+                Decision { allowed: true, names_max, list_filter, ..decision }
             }
         }
     }
@@ -365,7 +365,7 @@ const fn refusal(denied_because: Option<Denial<'_>>) -> Decision<'_> {
         root: false,
         rule: None,
         denied_because,
-        page: Page::AsAsked,
+        names_max: None,
         list_filter: None,
     }
 }

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::capability::{Capabilities, Capability};
 use super::list_filter::ListFilter;
 use super::parameters::{ParameterRules, Permitted};
-use super::question::{Denial, Page, PageLimit, Question};
+use super::question::{Denial, PageLimit, Question};
 
 /// The name under which LIST and SCAN take a page's size.
 pub(super) const LIMIT: &str = "limit";
@@ -77,7 +77,7 @@ impl Grant {
     }
 
     /// Whether it gives what is asked for.
-    pub(super) fn check(&self, question: &Question<'_>) -> Result<Page, Denial<'_>> {
+    pub(super) fn check(&self, question: &Question<'_>) -> Result<Option<u64>, Denial<'_>> {
         if self.denies() {
             return Err(Denial::Explicit);
         }
@@ -91,7 +91,7 @@ impl Grant {
         if question.capability.takes_parameters() {
             self.check_parameters(question.parameters)?;
         }
-        if question.capability.lists() { self.page(question.limit) } else { Ok(Page::AsAsked) }
+        if question.capability.lists() { self.page(question.limit) } else { Ok(None) }
     }
 
     /// Whether an answer that it gives may be wrapped for so long.
@@ -141,16 +141,14 @@ impl Grant {
     }
 
     /// How many names may be shown. 0 would be all, so it is above every limit.
-    fn page(&self, limit: PageLimit) -> Result<Page, Denial<'_>> {
-        let Some(max) = self.page_max else {
-            return Ok(if limit == PageLimit::Max { Page::Unlimited } else { Page::AsAsked });
-        };
+    fn page(&self, limit: PageLimit) -> Result<Option<u64>, Denial<'_>> {
+        let Some(max) = self.page_max else { return Ok(None) };
         match limit {
             PageLimit::Absent if self.required.iter().any(|name| **name == *LIMIT) => {
                 Err(Denial::ParameterMissing(LIMIT))
             }
-            PageLimit::Absent | PageLimit::Max => Ok(Page::AtMost(max)),
-            PageLimit::Count(count) if (1..=max).contains(&count) => Ok(Page::AsAsked),
+            PageLimit::Absent | PageLimit::Max => Ok(Some(max)),
+            PageLimit::Count(count) if (1..=max).contains(&count) => Ok(None),
             PageLimit::Count(_) | PageLimit::Unreadable => Err(Denial::PageLimit(max)),
         }
     }

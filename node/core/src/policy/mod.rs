@@ -41,7 +41,7 @@ pub(crate) use acl::{Acl, MergedRule, RuleId};
 pub(crate) use capability::Capability;
 pub(crate) use identity::{AliasView, GroupView, IdentityView};
 pub(crate) use list_filter::ListFilter;
-pub(crate) use question::{Decision, Page, PageLimit, Question};
+pub(crate) use question::{Decision, PageLimit, Question};
 pub(crate) use written::Policy;
 
 // What tests look at beside.

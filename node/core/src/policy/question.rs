@@ -45,7 +45,7 @@ pub(crate) enum PageLimit {
     Absent,
     /// `max`: as many as the policy lets through.
     Max,
-    /// This many. Engines read 0 as all.
+    /// This many; 0 is all.
     Count(u64),
     /// Whatever else: negative, a fraction, too large, not a number.
     Unreadable,
@@ -63,18 +63,6 @@ impl PageLimit {
     }
 }
 
-/// How many names the engine must be asked for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Page {
-    /// As the caller asked.
-    #[default]
-    AsAsked,
-    /// All of them: the caller said `max` and no policy sets a limit.
-    Unlimited,
-    /// This many, because the caller named no number and the policy does.
-    AtMost(u64),
-}
-
 /// The answer to a [`Question`].
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Decision<'a> {
@@ -88,8 +76,8 @@ pub(crate) struct Decision<'a> {
     pub(crate) rule: Option<RuleId>,
     /// Why the caller may not.
     pub(crate) denied_because: Option<Denial<'a>>,
-    /// How many names a LIST or SCAN may show.
-    pub(crate) page: Page,
+    /// How many names a LIST or SCAN may show, where the caller named no number and the policy does.
+    pub(crate) names_max: Option<u64>,
     /// Which names a LIST or SCAN may show.
     pub(crate) list_filter: Option<&'a ListFilter>,
 }

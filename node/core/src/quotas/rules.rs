@@ -47,13 +47,13 @@ impl Scope {
         }
     }
 
-    /// Whether it is about this path, which has no slash at its end.
+    /// Whether it is about this path. That of a list is both a name and the directory of that name.
     fn contains(&self, path: &str) -> bool {
         match self {
             Self::Everything => true,
             Self::Mount(mount) => path.starts_with(mount) || Some(path) == mount.strip_suffix('/'),
             Self::Prefix(prefix) => path.starts_with(prefix.as_str()),
-            Self::Exact(exact) => path == exact,
+            Self::Exact(exact) => path.trim_end_matches('/') == exact,
         }
     }
 
@@ -96,18 +96,12 @@ impl Rules {
         self.rules.iter().any(|rule| rule.role.is_some())
     }
 
-    /// The most specific rule for a path without a slash at its end. `role` is the folded name that
+    /// The most specific rule for a path, which ends in a slash where it is that of a list. `role` is the folded name that
     /// a login claims.
     pub(super) fn find(&self, path: &str, role: Option<&str>) -> Option<&Rule> {
         if self.exempt.iter().any(|scope| scope.contains(path)) {
             return None;
         }
-        // The list of a directory is asked for at its own path. So is a secret of that name, which must not
-        // get away from its own quota to that of the directory.
-        self.most_specific(path, role).or_else(|| self.most_specific(&[path, "/"].concat(), role))
-    }
-
-    fn most_specific(&self, path: &str, role: Option<&str>) -> Option<&Rule> {
         let is_about = |rule: &&Rule| {
             rule.scope.contains(path)
                 && rule.role.as_deref().is_none_or(|wanted| Some(wanted) == role)

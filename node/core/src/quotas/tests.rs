@@ -59,6 +59,8 @@ fn the_most_specific_quota_counts() {
     assert_eq!(find("secretx/data", None), Some(0));
     assert_eq!(find("secret/metadata", None), Some(1));
     assert_eq!(find("secret/data/a", None), Some(2), "a secret is not the directory of its name");
+    assert_eq!(find("secret/data/a/", None), Some(3), "its list is");
+    assert_eq!(find("secret/data/a/b/", None), Some(4));
     assert_eq!(find("secret", None), Some(1));
     assert_eq!(find("secret/data/x", None), Some(2));
     assert_eq!(find("secret/data/a/x", None), Some(3));

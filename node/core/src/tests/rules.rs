@@ -152,3 +152,17 @@ fn a_list_that_is_too_long_to_filter_is_so_behind_every_name() {
         assert_eq!(listed, Err(ErrorCode::TooLarge));
     }
 }
+
+#[test]
+fn a_policys_limit_above_the_handlers_bound_gives_a_page_of_that_bound() {
+    let bench = Bench::new();
+    for number in 0..=1000 {
+        bench.write(&format!("secret/data/{number}"), &json!({"data": {}})).unwrap();
+    }
+    let token = token_with(
+        &bench,
+        "path \"secret/*\" {\n capabilities = [\"list\"]\n pagination_limit = 5000\n}",
+    );
+    let (page, more) = list(&bench, &token, "secret/detailed-metadata", &[]).unwrap();
+    assert_eq!((page["keys"].as_array().unwrap().len(), more), (1000, true));
+}

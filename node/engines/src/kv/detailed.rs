@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::metadata;
 use super::record::NameRecord;
 use super::view::NameView;
-use crate::listing::{self, Page};
+use crate::listing;
 
 /// Names in one answer: each costs a row.
 const NAMES_MAX: usize = 1_000;
@@ -22,7 +22,7 @@ pub(super) fn list(
     directory: &str,
     storage: &mut dyn Storage,
 ) -> Result<Response, EngineError> {
-    let page = Page::of(request, NAMES_MAX)?;
+    let page = request.page.clone().at_most(NAMES_MAX);
     let mut names = metadata::names(request, directory, &page, storage)?;
     let (mut records, mut versions) = (BTreeMap::new(), 0);
     for (place, key) in names.keys.iter().enumerate() {

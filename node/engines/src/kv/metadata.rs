@@ -1,12 +1,12 @@
 //! `metadata/*path`: names, their settings and their history.
 
 use conclave_mount::fields::Object;
-use conclave_mount::{EngineError, Operation, Request, Response, Storage};
+use conclave_mount::{EngineError, Operation, Page, Request, Response, Storage};
 
 use super::metadata_fields::{Change, PatchBody, WriteBody};
 use super::record::{ConfigRecord, NAMES, NameRecord};
 use super::view::NameView;
-use crate::listing::{self, NAMES_MAX, Names, Page};
+use crate::listing::{self, Names};
 use crate::plain;
 
 /// The names directly below `directory`, those with more below them with a slash; for SCAN all
@@ -16,8 +16,7 @@ pub(super) fn list(
     directory: &str,
     storage: &mut dyn Storage,
 ) -> Result<Response, EngineError> {
-    let page = Page::of(request, NAMES_MAX)?;
-    names(request, directory, &page, storage)?.answer()
+    names(request, directory, &request.page, storage)?.answer()
 }
 
 /// What the page has of the names at `directory` that the caller may see.

@@ -7,13 +7,14 @@
 
 use conclave_mount::fields::{Flag, Object, Whole, present};
 use conclave_mount::{
-    BodyFields, EngineError, ErrorCode, Operation, Request, Response, Rights, Storage, path, word,
+    BodyFields, EngineError, ErrorCode, Operation, Page, Request, Response, Rights, Storage, path,
+    word,
 };
 use serde::{Deserialize, Serialize};
 
 use super::data::CAS_MISMATCH;
 use super::record::{NAMES, NameRecord};
-use crate::listing::{self, Page};
+use crate::listing;
 
 /// Names that go in one change.
 pub(super) const NAMES_MAX: usize = 1_000;
@@ -130,7 +131,7 @@ fn names_below(
     if !rights.may(Operation::List, &format!("metadata/{from}/")) {
         return Err(denied());
     }
-    let page = Page { after: None, limit: NAMES_MAX };
+    let page = Page::default().at_most(NAMES_MAX);
     let found = listing::scan(storage, &format!("{NAMES}/{from}"), &page, &|_| true)?;
     if found.more {
         return Err(EngineError::new(

@@ -1,9 +1,9 @@
 //! From version 1 to 2: each secret becomes the first version of its name.
 
-use conclave_mount::{Caller, EngineError, Storage};
+use conclave_mount::{Caller, EngineError, Page, Storage};
 
 use super::record::{ConfigRecord, NameRecord};
-use crate::listing::{self, Page};
+use crate::listing;
 use crate::{kv1, plain};
 
 /// What one change holds of several secrets; a larger one goes alone.
@@ -16,8 +16,7 @@ pub(super) fn step(
     names: usize,
     storage: &mut dyn Storage,
 ) -> Result<bool, EngineError> {
-    let found =
-        listing::scan(storage, kv1::SECRETS, &Page { after: None, limit: names }, &|_| true)?;
+    let found = listing::scan(storage, kv1::SECRETS, &Page::default().at_most(names), &|_| true)?;
     let (config, nobody, mut bytes) = (ConfigRecord::default(), Caller::default(), 0);
     for (index, name) in (0..).zip(&found.keys) {
         let row = format!("{}/{name}", kv1::SECRETS);

@@ -124,10 +124,14 @@ impl Handlers {
         ask: Ask,
     ) -> Result<(core::Request, Arc<Permit>), Refusal> {
         let mut standing = None;
-        let (service, namespace) = (&*self.caller.service, &context.namespace);
-        let token = || context.token.as_ref().map(|token| Token::new(token.expose().to_owned()));
-        let paced =
-            pace::check(service, namespace, &ask.path, context.client, &token, &mut standing);
+        let asked = pace::Asked {
+            namespace: &context.namespace,
+            path: &ask.path,
+            lists: ask.operation.lists(),
+            client: context.client,
+            token: &|| context.token.as_ref().map(|token| Token::new(token.expose().to_owned())),
+        };
+        let paced = pace::check(&*self.caller.service, &asked, &mut standing);
         if let Some(standing) = standing {
             // One call is one request, so nothing stands here yet.
             let _ = context.standing.set(standing);

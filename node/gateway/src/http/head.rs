@@ -37,6 +37,11 @@ pub(super) fn operation(method: &Method, query: &mut Query) -> Result<Operation,
     }
 }
 
+/// Whether it is a LIST or a SCAN, in any spelling.
+pub(super) fn lists(method: &Method, uri: &Uri) -> bool {
+    query(uri).and_then(|mut query| operation(method, &mut query)).is_ok_and(Operation::lists)
+}
+
 fn list_or_read(query: &mut Query) -> Result<Operation, Refusal> {
     match (flag(query, "list")?, flag(query, "scan")?) {
         (false, false) => Ok(Operation::Read),

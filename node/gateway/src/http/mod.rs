@@ -124,9 +124,11 @@ impl HttpDoor {
         *route = telemetry::route_template(path);
         if !DIRECT_ROUTES.contains(&path) || path == "sys/metrics" {
             let namespace = head::namespace(request.headers())?;
-            let (service, client) = (&*self.caller.service, Some(peer.address));
-            let token = || head::token(request.headers()).ok().flatten();
-            pace::check(service, namespace, path, client, &token, standing)?;
+            let (lists, client) =
+                (head::lists(request.method(), request.uri()), Some(peer.address));
+            let token = &|| head::token(request.headers()).ok().flatten();
+            let asked = pace::Asked { namespace, path, lists, client, token };
+            pace::check(&*self.caller.service, &asked, standing)?;
         }
         if let Some(answer) = origin.admit(&*self.caller.service, &request)? {
             return Ok(answer.map(whole));

@@ -38,6 +38,18 @@ async fn row_050_a_quota_is_asked_before_the_body_is_read() {
     assert_eq!(bench.status_of("GET /v1/sys/health", "", "").await, 200);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_list_in_any_spelling_and_nothing_else_counts_for_the_directory() {
+    let bench = Bench::new();
+    bench.status_of("GET /v1/paced/a", "", "").await;
+    for line in ["LIST /v1/paced", "SCAN /v1/paced/", "GET /v1/paced?%6cist=1"] {
+        assert_eq!(bench.status_of(line, "", "").await, 429, "{line}");
+    }
+    for line in ["GET /v1/paced/", "GET /v1/paced?list=false", "PUT /v1/paced?list=true"] {
+        assert_ne!(bench.status_of(line, "", "").await, 429, "{line}");
+    }
+}
+
 /// To decrypt what is dropped costs several times what the refusal does.
 #[tokio::test(start_paused = true)]
 async fn row_050_nor_is_the_body_read_afterwards() {

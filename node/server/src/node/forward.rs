@@ -325,6 +325,8 @@ fn into_wire_reply(served: Result<Response, Error>) -> v1::ForwardedReply {
 fn from_wire_reply(reply: v1::ForwardedReply) -> Result<Response, Error> {
     if reply.error_code == 0 {
         return Ok(Response {
+            // By now a warning says so.
+            has_more: false,
             data: reply.data,
             warnings: reply.warnings,
             auth: reply.auth,

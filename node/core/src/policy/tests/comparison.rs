@@ -10,7 +10,7 @@ use crate::policy::acl::{MergedRule, RuleId};
 use crate::policy::grant::Grant;
 use crate::policy::parameters::ParameterRules;
 use crate::policy::pattern::{Pattern, Precedence};
-use crate::policy::{Acl, Capabilities, Capability, Decision, Page, PageLimit, Policy, Question};
+use crate::policy::{Acl, Capabilities, Capability, Decision, PageLimit, Policy, Question};
 
 /// The cases of one run, and how many of them one set of policies serves.
 const CASES: u64 = 1_000_000;
@@ -55,12 +55,7 @@ impl From<&Ruling> for Outcome {
 
 impl From<Decision<'_>> for Outcome {
     fn from(decision: Decision<'_>) -> Self {
-        let page = match decision.page {
-            Page::AsAsked => None,
-            Page::Unlimited => Some(0),
-            Page::AtMost(count) => Some(count),
-        };
-        Self { allowed: decision.allowed, sudo: decision.sudo, page }
+        Self { allowed: decision.allowed, sudo: decision.sudo, page: decision.names_max }
     }
 }
 

@@ -89,7 +89,6 @@ fn conditions(stanzas: &[&Stanza], ask: &Ask, lists: bool) -> (bool, &'static st
     if lists {
         let most = least(|s| s.page_max);
         return match (most, &ask.limit) {
-            (None, Some(limit)) if limit == "max" => (true, "given", Some(0)),
             (None, _) => (true, "given", None),
             (Some(_), None) if required.contains("limit") => (false, "required", None),
             (Some(most), None) => (true, "paging", Some(most)),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use crate::policy::{
-    Acl, AliasView, Capability, GroupView, IdentityView, Page, PageLimit, Policy, Question,
+    Acl, AliasView, Capability, GroupView, IdentityView, PageLimit, Policy, Question,
 };
 
 fn acl(text: &str, caller: Option<&IdentityView>) -> Acl {
@@ -67,7 +67,7 @@ fn row_004_page_limits_hold() {
         assert!(!ask(PageLimit::of(Some(&bad))).allowed, "{bad}");
     }
     for (open, page) in [(PageLimit::Absent, 10), (PageLimit::Max, 10)] {
-        assert_eq!(ask(open).page, Page::AtMost(page));
+        assert_eq!(ask(open).names_max, Some(page));
     }
     assert!(ask(PageLimit::Count(10)).allowed);
 }

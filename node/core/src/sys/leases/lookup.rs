@@ -1,7 +1,5 @@
 //! Showing leases.
 
-use conclave_mount::MORE_NAMES;
-use conclave_mount::fields::query_whole;
 use conclave_mount::format_time;
 use serde::Serialize;
 use serde_json::json;
@@ -64,27 +62,21 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let path = if ask.route.pattern.contains('*') { ask.name().to_owned() } else { String::new() };
     let place = leases::place_in(ask.tx.namespace(), &path);
     let directory = if place.is_empty() { rows::leases() } else { rows::lease(&place) };
-    let limit = query_whole(ask.request, "limit")?.and_then(|limit| usize::try_from(limit).ok());
-    let limit = limit.unwrap_or(NAMES_MAX).clamp(1, NAMES_MAX);
-    let after =
-        ask.request.query.get("after").map(String::as_str).filter(|after| !after.is_empty());
-    let page = ask.tx.list(&directory, after, limit).map_err(errors::from_barrier)?;
-    let (mut keys, mut more, mut warnings) = (page.names, page.more, Vec::new());
+    let page = &ask.request.page;
+    let limit = page.names(NAMES_MAX);
+    let found =
+        ask.tx.list(&directory, page.after.as_deref(), limit).map_err(errors::from_barrier)?;
+    let (mut keys, mut has_more, mut warnings) = (found.names, found.more, Vec::new());
     if path.is_empty() || leases::is_below(&path, "auth") {
         let (tokens, warning) = token::list_leases(ask.core, ask.tx, &path, ask.call.now_ms)?;
-        keys.extend(
-            tokens.into_iter().filter(|name| after.is_none_or(|after| name.as_str() > after)),
-        );
+        keys.extend(tokens.into_iter().filter(|name| page.reaches(name)));
         keys.sort_unstable();
-        more |= keys.len() > limit;
+        has_more |= keys.len() > limit;
         keys.truncate(limit);
         warnings.extend(warning);
     }
     if keys.is_empty() {
         return Err(Error::not_found());
     }
-    if more {
-        warnings.push(MORE_NAMES.to_owned());
-    }
-    Ok(Response { warnings, ..Response::json(&json!({"keys": keys}))? })
+    Ok(Response { warnings, has_more, ..Response::json(&json!({"keys": keys}))? })
 }

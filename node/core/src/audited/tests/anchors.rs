@@ -1,0 +1,84 @@
+//! The heads of chains that the cluster keeps.
+
+use super::*;
+
+/// Says what the cluster committed of a node's devices.
+fn anchors(node: &Node, bench: &Bench) -> Vec<Value> {
+    let read = node.read(bench, "sys/audit-anchors").unwrap();
+    read["anchors"].as_array().unwrap().clone()
+}
+
+/// Commits where the node's devices are, once they are on its disk.
+fn anchor(node: &Node) {
+    node.world.sleep(std::time::Duration::from_secs(1));
+    let heads = node.core.audit_heads();
+    node.world.run(node.core.anchor_audit("node-1", &heads)).unwrap();
+}
+
+fn verified(text: &str, anchors: &[Value]) -> Option<FaultKind> {
+    let heads = anchors.iter().map(|head| head.as_str().unwrap().parse().unwrap());
+    let expectation = Expectation { anchors: heads.collect(), ..Expectation::default() };
+    verify(&mut text.as_bytes(), expectation).unwrap().fault.map(|fault| fault.kind)
+}
+
+#[test]
+fn anchors_tell_a_log_that_was_cut_replaced_or_rolled_back() {
+    let (bench, node) = node();
+    for _ in 0..3 {
+        node.read(&bench, "secret/config").unwrap();
+    }
+    let before = node.places.sink("file/").text();
+    anchor(&node);
+    let revision = bench.ledger.revision();
+    anchor(&node);
+    assert_eq!(bench.ledger.revision(), revision, "what did not change is not committed again");
+    node.read(&bench, "secret/config").unwrap();
+    anchor(&node);
+
+    let [log] = &anchors(&node, &bench)[..] else { panic!("one log has anchors") };
+    assert_eq!((&log["node"], &log["device"]), (&json!("node-1"), &json!("file/")));
+    assert!(log["time"].as_str().unwrap().starts_with("2018-03-22T"));
+    let heads = log["anchors"].as_array().unwrap();
+    assert_eq!(heads.len(), 2);
+    let text = node.places.sink("file/").text();
+    assert_eq!(verified(&text, heads), None);
+    // Cut at its end, or an older copy put back.
+    assert_eq!(verified(&before, heads), Some(FaultKind::Missing { from: 8, to: 9 }));
+    assert_eq!(verified("", heads), Some(FaultKind::Missing { from: 1, to: 9 }));
+    // Written anew, with a chain that is whole by itself.
+    let (other_bench, other) = self::node();
+    for _ in 0..6 {
+        other.read(&other_bench, "sys/mounts").unwrap();
+    }
+    let forged = other.places.sink("file/").text();
+    assert_eq!(verified(&forged, &[]), None);
+    assert_eq!(verified(&forged, heads), Some(FaultKind::Rewritten { seq: 7 }));
+}
+
+/// A node that starts over an older copy of its log goes on after its anchor, so that the gap shows,
+/// and its leader takes no head that is behind.
+#[test]
+fn a_log_that_was_rolled_back_goes_on_after_its_anchor() {
+    let (bench, node) = node();
+    node.read(&bench, "secret/config").unwrap();
+    let old = node.core.audit_heads();
+    node.read(&bench, "secret/config").unwrap();
+    anchor(&node);
+    if !old.is_empty() {
+        let refused = node.world.run(node.core.anchor_audit("node-1", &old)).unwrap_err();
+        assert_eq!(refused.code, ErrorCode::InvalidRequest);
+    }
+    let again = Node::with(&bench, &[("file/", None)]);
+    again.read(&bench, "secret/config").unwrap();
+    let records = again.places.sink("file/").text();
+    let first: Value = serde_json::from_str(records.lines().next().unwrap()).unwrap();
+    assert_eq!(first["seq"], 6, "a marker, two requests with two records each, then this one");
+    let [log] = &anchors(&again, &bench)[..] else { panic!("one log has anchors") };
+    let heads = log["anchors"].as_array().unwrap();
+    assert_eq!(verified(&records, heads), None, "what is there follows the anchor");
+    let other = Node::with(&bench, &[("other/", None)]);
+    other.read(&bench, "secret/config").unwrap();
+    let records = other.places.sink("other/").text();
+    let first: Value = serde_json::from_str(records.lines().next().unwrap()).unwrap();
+    assert_eq!(first["seq"], 1, "another device has another chain");
+}

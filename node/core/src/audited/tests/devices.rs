@@ -1,0 +1,155 @@
+//! Devices and headers, as the API sets them.
+
+use super::*;
+
+#[test]
+fn devices_enabled_by_api_log_on_every_node_from_the_next_request_on() {
+    let bench = Bench::new();
+    let (leader, follower) = (Node::with(&bench, &[]), Node::with(&bench, &[]));
+    follower.read(&bench, "secret/config").unwrap();
+    let device = json!({"type": "file", "description": "d", "options": {"file_path": "/x"}});
+    leader.write(&bench, "sys/audit/file", &device).unwrap();
+    follower.read(&bench, "secret/config").unwrap();
+    assert_eq!(follower.records("file/").len(), 2);
+    leader.read(&bench, "secret/config").unwrap();
+    let listed = leader.read(&bench, "sys/audit").unwrap();
+    let shown = json!({"type": "file", "description": "d", "options": {"file_path": "/x"}, "path": "file/", "local": false});
+    assert_eq!(listed, json!({"file/": shown}));
+    let again = leader.write(&bench, "sys/audit/file", &device).unwrap_err();
+    assert!(again.message.contains("path already in use"));
+    let pipe = leader.write(&bench, "sys/audit/pipe", &json!({"type": "pipe"}));
+    assert_eq!(code(pipe), ErrorCode::InvalidRequest);
+
+    leader.call(&bench, Operation::Delete, "sys/audit/file", &Value::Null).unwrap();
+    follower.read(&bench, "secret/config").unwrap();
+    assert!(follower.places.sinks.lock().unwrap().is_empty(), "the device has ended");
+    assert_eq!(leader.read(&bench, "sys/audit").unwrap(), json!({}));
+    let none = leader.call(&bench, Operation::Delete, "sys/audit/none", &Value::Null);
+    assert_eq!(none.unwrap(), Value::Null, "no error where there is none");
+}
+
+/// All devices share a row, which every node reads.
+#[test]
+fn no_text_of_a_device_is_without_a_bound() {
+    let bench = Bench::new();
+    let node = Node::with(&bench, &[]);
+    let settings = |bytes: usize| {
+        let text = "x".repeat(bytes);
+        [("description", json!(text)), ("options", json!({ "x": text }))]
+    };
+    for (field, value) in settings(8193) {
+        let device = json!({"type": "file", field: value});
+        let refused = node.write(&bench, "sys/audit/file", &device).unwrap_err();
+        assert_eq!(refused.code, ErrorCode::InvalidRequest);
+        let said = refused.message;
+        assert!(said.contains(&format!("'{field}'")) && said.contains("8192"), "{said}");
+    }
+    for (field, value) in settings(8191) {
+        let device = json!({"type": "file", field: value});
+        node.write(&bench, &format!("sys/audit/{field}"), &device).unwrap();
+    }
+}
+
+/// A value that somebody holds can be found in every node's log, and a token that was handed out.
+#[test]
+fn audit_hash_says_what_values_look_like_in_the_log() {
+    let bench = Bench::new();
+    let (leader, follower) = (Node::with(&bench, &[]), Node::with(&bench, &[]));
+    let device = json!({"type": "file"});
+    leader.write(&bench, "sys/audit/file", &device).unwrap();
+    let made = leader.write(&bench, "auth/token/create", &json!({})).unwrap();
+    let hash_of = |node: &Node, input: &Value| {
+        let hash = node.write(&bench, "sys/audit-hash/file", &json!({"input": input})).unwrap();
+        hash["hash"].clone()
+    };
+    let response = &leader.records("file/")[1];
+    for field in ["client_token", "accessor"] {
+        let hash = hash_of(&follower, &made[field]);
+        assert_eq!(response["response"]["auth"][field], hash);
+        assert_eq!(hash_of(&leader, &made[field]), hash);
+    }
+    let root = hash_of(&leader, &json!(bench.root_token));
+    assert_eq!(response["auth"]["client_token"], root);
+    let unknown = leader.write(&bench, "sys/audit-hash/none", &json!({"input": "a"}));
+    assert_eq!(code(unknown), ErrorCode::InvalidRequest);
+    assert_eq!(
+        code(leader.write(&bench, "sys/audit-hash/file", &json!({}))),
+        ErrorCode::InvalidRequest
+    );
+
+    leader.call(&bench, Operation::Delete, "sys/audit/file", &Value::Null).unwrap();
+    leader.write(&bench, "sys/audit/file", &device).unwrap();
+    assert_ne!(hash_of(&leader, &json!(bench.root_token)), root, "another salt");
+}
+
+#[test]
+fn filters_choose_the_device_and_what_none_wants_is_served() {
+    let bench = Bench::new();
+    let devices = [("kv/", Some("mount_type == kv")), ("sys/", Some("mount_type == system"))];
+    let node = Node::with(&bench, &devices);
+    node.read(&bench, "secret/config").unwrap();
+    node.read(&bench, "sys/mounts").unwrap();
+    node.write(&bench, "auth/token/lookup-self", &json!({})).unwrap();
+    assert_eq!(node.records("kv/").len(), 2);
+    assert_eq!(node.records("sys/").len(), 2);
+    node.places.sink("kv/").change(|memory| memory.space = 0);
+    assert_eq!(code(node.read(&bench, "secret/config")), ErrorCode::Unavailable);
+    node.read(&bench, "sys/mounts").unwrap();
+}
+
+#[test]
+fn a_device_of_the_configuration_is_no_apis_to_change() {
+    let (bench, node) = node();
+    let enable = node.write(&bench, "sys/audit/file", &json!({"type": "file"}));
+    assert_eq!(code(enable), ErrorCode::InvalidRequest);
+    let disable = node.call(&bench, Operation::Delete, "sys/audit/file", &Value::Null);
+    assert_eq!(code(disable), ErrorCode::InvalidRequest);
+    let listed = node.read(&bench, "sys/audit").unwrap();
+    assert_eq!(listed["file/"]["local"], true);
+    node.write(&bench, "sys/audit-hash/file", &json!({"input": "a"})).unwrap();
+}
+
+#[test]
+fn headers_are_named_one_by_one() {
+    let (bench, node) = node();
+    let at = |name: &str| ["sys/config/auditing/request-headers", name].concat();
+    assert_eq!(node.read(&bench, &at("")).unwrap(), json!({"headers": {}}));
+    node.write(&bench, &at("/X-Team"), &json!({"hmac": "true"})).unwrap();
+    node.write(&bench, &at("/x-build"), &json!({})).unwrap();
+    assert_eq!(node.read(&bench, &at("/x-TEAM")).unwrap(), json!({"x-team": {"hmac": true}}));
+    let all = json!({"headers": {"x-team": {"hmac": true}, "x-build": {"hmac": false}}});
+    assert_eq!(node.read(&bench, &at("")).unwrap(), all);
+    node.call(&bench, Operation::Delete, &at("/x-team"), &Value::Null).unwrap();
+    assert_eq!(code(node.read(&bench, &at("/x-team"))), ErrorCode::InvalidRequest);
+    for name in ["/X-Vault-Token", "/authorization", "/a b"] {
+        assert_eq!(
+            code(node.write(&bench, &at(name), &json!({}))),
+            ErrorCode::InvalidRequest,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn headers_are_logged_as_their_rules_say_and_a_forwarded_request_says_whence() {
+    let (bench, node) = node();
+    let at = |name: &str| ["sys/config/auditing/request-headers/", name].concat();
+    node.write(&bench, &at("x-team"), &json!({})).unwrap();
+    node.write(&bench, &at("x-secret"), &json!({"hmac": true})).unwrap();
+    node.read(&bench, "secret/config").unwrap();
+    assert_eq!(node.core.audited_headers(), ["x-secret", "x-team"]);
+    let mut request = bench.request(Operation::Read, "secret/config", b"");
+    request.forwarded_from = "node-2".into();
+    for (name, value) in [("x-team", "blue"), ("x-secret", "canary-1"), ("x-other", "canary-1")] {
+        request.headers.insert(name.into(), vec![value.into()]);
+    }
+    node.send(&request).unwrap();
+    for record in node.records("file/").iter().rev().take(2) {
+        let headers = &record["request"]["headers"];
+        assert_eq!(headers["x-team"], json!(["blue"]));
+        assert!(headers["x-secret"][0].as_str().unwrap().starts_with("hmac-sha256:"));
+        assert_eq!(headers["x-other"], Value::Null);
+        assert_eq!(record["forwarded_from"], "node-2");
+    }
+    assert!(!node.places.sink("file/").text().contains("canary-1"));
+}

@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -37,6 +37,8 @@ pub struct UnknownDevice;
 /// unsealed, dropped with the keys; the devices themselves live on.
 pub struct Audit {
     devices: Vec<(Arc<Device>, HashKey)>,
+    /// Those that could have taken the record that was refused last; before the first, all.
+    refusers: Mutex<Vec<Arc<Device>>>,
     ports: Ports,
     /// Counts what was taken. It is looked up once.
     records: Counter,
@@ -45,7 +47,9 @@ pub struct Audit {
 impl Audit {
     /// Takes every enabled device. Without one, nothing is logged and nothing is refused.
     pub fn new(devices: Vec<(Arc<Device>, HashKey)>, ports: Ports) -> Self {
-        Self { devices, ports, records: metrics::counter!("conclave_audit_records_total") }
+        let refusers = Mutex::new(devices.iter().map(|(device, _)| device.clone()).collect());
+        let records = metrics::counter!("conclave_audit_records_total");
+        Self { devices, refusers, ports, records }
     }
 
     /// Whether there is no device, so that nothing is logged and nothing refused.
@@ -96,16 +100,13 @@ impl Audit {
     }
 
     /// For how long requests have been refused, or would have been: a leader hands over after 2 s.
-    /// `None` while records are taken.
+    /// `None` while any device takes records that could have taken the last refused one.
     #[must_use]
     pub fn blocked_for(&self) -> Option<Duration> {
-        let troubles: Vec<_> = self.devices.iter().map(|(device, _)| device.trouble()).collect();
-        let all_since = match troubles.iter().all(Option::is_some) {
-            true => troubles.iter().flatten().map(|(since, _)| *since).max(),
-            false => None,
-        };
-        let refused = troubles.iter().flatten().filter(|(_, refused)| *refused);
-        let since = refused.map(|(since, _)| *since).chain(all_since).min()?;
+        let refusers = self.refusers.lock().unwrap_or_else(PoisonError::into_inner);
+        let troubles: Option<Vec<_>> =
+            refusers.iter().map(|device| device.trouble_since()).collect();
+        let since = troubles?.into_iter().max()?;
         Some(self.ports.clock.monotonic().saturating_sub(since))
     }
 
@@ -163,9 +164,7 @@ impl Audit {
             return Ok(());
         }
         metrics::counter!("conclave_audit_refusals_total").increment(1);
-        for device in accepting {
-            device.refused();
-        }
+        *self.refusers.lock().unwrap_or_else(PoisonError::into_inner) = accepting;
         Err(Blocked)
     }
 

@@ -1,7 +1,7 @@
 //! One device as the broker sees it: what it wants, a bounded queue, and how it fares.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -85,7 +85,7 @@ pub struct Device {
 
 impl Device {
     /// Starts the writer. `tail` is what the sink found; `known` is the newest head that the
-    /// cluster has of this device, for a log whose file is gone: numbers never start over.
+    /// cluster has of this device, for a log whose file is gone or that is no file: numbers go on from there.
     pub fn start(
         options: DeviceOptions,
         sink: Box<dyn Sink>,
@@ -193,15 +193,9 @@ impl Device {
         self.shared.miss(1);
     }
 
-    /// Notes that a request was refused that this device could have let pass.
-    pub(super) fn refused(&self) {
-        self.shared.refused.store(true, Ordering::Release);
-    }
-
-    /// Since when it has taken nothing, and whether a request was refused for that.
-    pub(super) fn trouble(&self) -> Option<(Duration, bool)> {
-        let since = self.shared.trouble_since()?;
-        Some((since, self.shared.refused.load(Ordering::Acquire)))
+    /// Since when it has taken nothing.
+    pub(super) fn trouble_since(&self) -> Option<Duration> {
+        self.shared.trouble_since()
     }
 }
 
@@ -209,7 +203,6 @@ impl Device {
 pub(super) struct Shared {
     /// Monotonic milliseconds plus one; 0 while nothing is wrong.
     trouble_since_ms: AtomicU64,
-    refused: AtomicBool,
     missed: AtomicU64,
     waiting_bytes: AtomicUsize,
     heads: Mutex<Heads>,
@@ -227,7 +220,6 @@ impl Shared {
     fn new(head: Head) -> Self {
         Self {
             trouble_since_ms: AtomicU64::new(0),
-            refused: AtomicBool::new(false),
             missed: AtomicU64::new(0),
             waiting_bytes: AtomicUsize::new(0),
             heads: Mutex::new(Heads { written: head, durable: head }),
@@ -243,7 +235,6 @@ impl Shared {
 
     pub(super) fn succeed(&self) {
         self.trouble_since_ms.store(0, Ordering::Release);
-        self.refused.store(false, Ordering::Release);
     }
 
     fn trouble_since(&self) -> Option<Duration> {

@@ -13,10 +13,13 @@ use super::values::{Form, Rules, write_body, write_whole};
 /// The longest error, warning and header that a line holds whole.
 const TEXT_BYTES_MAX: usize = 4096;
 
+/// The same of a brief line.
+const BRIEF_TEXT_BYTES_MAX: usize = 256;
+
 /// The most warnings, and values of headers, in one line.
 const TEXTS_MAX: usize = 64;
 
-/// Even with one hash for each body the line is longer than the device takes.
+/// Even at its briefest the line is longer than the device takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct TooLong;
 
@@ -36,8 +39,8 @@ impl Format<'_> {
         response: Option<&ResponsePart<'_>>,
     ) -> Result<OpenLine, TooLong> {
         let bytes_max = self.line_bytes_max.saturating_sub(CLOSING_BYTES_MAX);
-        for by_value in [true, false] {
-            let (text, hashing) = Line { format: self, by_value }.write(record, response);
+        for detail in [Detail::Values, Detail::Bodies, Detail::Brief] {
+            let (text, hashing) = Line { format: self, detail }.write(record, response);
             if text.len() <= bytes_max {
                 return Ok(OpenLine::new(text, self.options.prefix.len(), hashing));
             }
@@ -61,8 +64,19 @@ pub(super) fn subject<'a>(record: &Record<'a>) -> filter::Subject<'a> {
 #[derive(Clone, Copy)]
 struct Line<'a> {
     format: Format<'a>,
-    /// Whether bodies are written value by value; otherwise as one hash.
-    by_value: bool,
+    detail: Detail,
+}
+
+/// How much a line tells: as much as its device takes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    /// Bodies value by value.
+    Values,
+    /// One hash for each body.
+    Bodies,
+    /// Nor anything else that a caller can make long, so that nobody keeps itself out of a log: no metadata,
+    /// policies, query, headers or warnings. Who asked, for what, and how it ended is still there.
+    Brief,
 }
 
 impl Line<'_> {
@@ -81,7 +95,7 @@ impl Line<'_> {
             }
             line.object("request", |object| self.request(request, object));
         };
-        let hashing = match record.told.filter(|_| self.by_value) {
+        let hashing = match record.told.filter(|_| self.detail == Detail::Values) {
             Some(told) => told.repeat(&self.format.options.path, &mut line, asked),
             None => {
                 asked(&mut line);
@@ -94,17 +108,20 @@ impl Line<'_> {
         line.text("error", &self.message(record.error));
         line.text("alarm", record.alarm);
         line.text("forwarded_from", record.forwarded_from);
+        line.flag("brief", self.detail == Detail::Brief);
         (out, hashing)
     }
 
     fn auth(self, auth: &AuthPart<'_>, object: &mut Object<'_>) {
         self.token(["client_token", "accessor"], &auth.token, object);
-        object.text("display_name", auth.display_name);
-        object.texts("policies", texts(auth.policies));
-        object.texts("token_policies", texts(auth.token_policies));
-        object.texts("identity_policies", texts(auth.identity_policies));
+        object.text("display_name", self.cut(auth.display_name));
+        object.texts("policies", texts(self.unless_brief(auth.policies)));
+        object.texts("token_policies", texts(self.unless_brief(auth.token_policies)));
+        object.texts("identity_policies", texts(self.unless_brief(auth.identity_policies)));
         object.flag("no_default_policy", auth.no_default_policy);
-        if let Some(metadata) = auth.metadata.filter(|metadata| !metadata.is_empty()) {
+        if let Some(metadata) =
+            self.unless_brief(auth.metadata).filter(|metadata| !metadata.is_empty())
+        {
             object.object("metadata", |object| {
                 for (name, value) in metadata {
                     write_text(value, object.chosen_field(name));
@@ -122,7 +139,7 @@ impl Line<'_> {
         object.object("policy_results", |object| {
             let allowed: &[u8] = if results.allowed { b"true" } else { b"false" };
             object.field("allowed").extend_from_slice(allowed);
-            if results.granting_policies.is_empty() {
+            if self.unless_brief(results.granting_policies).is_empty() {
                 return;
             }
             let out = object.field("granting_policies");
@@ -156,7 +173,7 @@ impl Line<'_> {
         self.headers(request, object);
         object.text(
             "client_certificate_serial_number",
-            cut(request.client_certificate_serial_number, TEXT_BYTES_MAX),
+            self.cut(request.client_certificate_serial_number),
         );
     }
 
@@ -170,7 +187,8 @@ impl Line<'_> {
     fn request_data(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
         let rules = self.rules(request.mount.readable_request_keys, false);
         self.body(request.body, rules, object);
-        let Some(query) = request.query.filter(|query| !query.is_empty()) else { return };
+        let query = self.unless_brief(request.query);
+        let Some(query) = query.filter(|query| !query.is_empty()) else { return };
         let out = object.field(if request.body.is_empty() { "data" } else { "query" });
         for (number, (name, value)) in query.iter().enumerate() {
             out.push(if number == 0 { b'{' } else { b',' });
@@ -200,7 +218,7 @@ impl Line<'_> {
         let count_lists = lists && self.format.options.elide_list_responses;
         let rules = self.rules(request.mount.readable_response_keys, count_lists);
         self.body(response.data, rules, object);
-        let warnings = response.warnings.iter().take(TEXTS_MAX);
+        let warnings = self.unless_brief(response.warnings).iter().take(TEXTS_MAX);
         let warnings: Vec<_> = warnings.map(|warning| self.message(warning)).collect();
         object.texts("warnings", texts(&warnings));
         self.path("redirect", response.redirect, object);
@@ -216,6 +234,14 @@ impl Line<'_> {
         object.text("creation_time", wrap.creation_time);
         self.path("creation_path", wrap.creation_path, object);
         self.accessor("wrapped_accessor", wrap.wrapped_accessor, object);
+    }
+
+    fn unless_brief<T: Default>(self, part: T) -> T {
+        if self.detail == Detail::Brief { T::default() } else { part }
+    }
+
+    fn cut(self, text: &str) -> &str {
+        cut(text, if self.detail == Detail::Brief { BRIEF_TEXT_BYTES_MAX } else { TEXT_BYTES_MAX })
     }
 
     fn rules<'r>(&'r self, readable: &'r [String], count_lists: bool) -> Rules<'r> {
@@ -240,7 +266,7 @@ impl Line<'_> {
             message.extend([said, &self.format.key.hash(hidden.as_bytes()), closing]);
             rest = after;
         }
-        cut(&(message + rest), TEXT_BYTES_MAX).to_owned()
+        self.cut(&(message + rest)).to_owned()
     }
 
     /// `data`, and `data_form` where it is one hash.
@@ -249,9 +275,9 @@ impl Line<'_> {
             return;
         }
         let out = object.field("data");
-        let form = match self.by_value {
-            true => write_body(body, rules, out),
-            false => {
+        let form = match self.detail {
+            Detail::Values => write_body(body, rules, out),
+            Detail::Bodies | Detail::Brief => {
                 write_whole(body, rules.key, out);
                 Form::Whole("too long for one line")
             }
@@ -263,7 +289,9 @@ impl Line<'_> {
 
     fn headers(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
         let rules = request.header_rules.filter(|rules| rules.iter().next().is_some());
-        let (Some(headers), Some(rules)) = (request.headers, rules) else { return };
+        let (Some(headers), Some(rules)) = (self.unless_brief(request.headers), rules) else {
+            return;
+        };
         let allowed: BTreeMap<_, _> = headers
             .iter()
             .filter_map(|(name, values)| {

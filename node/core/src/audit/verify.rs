@@ -110,6 +110,11 @@ pub enum FaultKind {
         /// The number.
         seq: u64,
     },
+    /// A record of the device itself goes on at a number that stands before it.
+    Restarted {
+        /// The number.
+        seq: u64,
+    },
     /// The log was written anew up to here: the anchor of this number knows another line.
     Rewritten {
         /// The number.
@@ -132,6 +137,12 @@ impl fmt::Display for FaultKind {
             Self::Missing { from, to } => write!(f, "missing before it: records {from} to {to}"),
             Self::Reordered { seq } => write!(f, "reordered: record {seq} belongs before it"),
             Self::Duplicated { seq } => write!(f, "duplicated: record {seq} stands before it, too"),
+            Self::Restarted { seq } => write!(
+                f,
+                "begun again at record {seq}: after a crash, a device that cannot read its log goes on \
+                 at its last anchor; leave out the earlier lines from that number on, for which \
+                 nothing vouches, and verify again"
+            ),
             Self::Rewritten { seq } => {
                 write!(f, "rewritten: the anchor of record {seq} knows another line")
             }
@@ -297,6 +308,9 @@ impl Verifier {
             (garbage, _) => self.report.torn += u64::from(garbage.is_some()),
         }
         match self.head {
+            Some(head) if self.is_restart(json, link, head) => {
+                self.fault(self.at.clone(), FaultKind::Restarted { seq: link.head.seq });
+            }
             Some(head) if !link.follows(&head) => self.stray(link, head),
             None if self
                 .anchors
@@ -307,6 +321,10 @@ impl Verifier {
             }
             _ => self.accept(link),
         }
+    }
+
+    fn is_restart(&self, json: &[u8], link: &Link, head: Head) -> bool {
+        (self.report.begins..=head.seq).contains(&link.head.seq) && is_of_device(json)
     }
 
     fn accept(&mut self, link: &Link) {

@@ -332,6 +332,8 @@ impl Writer {
             self.go_on_after(tail.head.unwrap_or(Head::START));
         }
         let partial = self.partial.take().map(|partial| Torn::of(&partial.line[..partial.written]));
+        // One that is still to be named may lie where the sink cannot look.
+        let partial = partial.or(self.owed.and_then(|owed| owed.torn));
         let (torn, newline) = match tail.ending {
             Ending::Whole => (partial, false),
             Ending::Unterminated => (partial, true),

@@ -9,7 +9,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_core::audit::{AppendError, LINE_BYTES_MAX, Sink, SinkError, Tail};
+use conclave_core::audit::{AppendError, Ending, LINE_BYTES_MAX, Sink, SinkError, Tail};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
@@ -23,6 +23,8 @@ pub(super) struct SocketSink {
     address: SocketAddress,
     write_timeout: Duration,
     connection: Option<Connection>,
+    /// What the receiver got last is a part of a line.
+    is_torn: bool,
 }
 
 enum Connection {
@@ -34,16 +36,35 @@ enum Connection {
 impl SocketSink {
     /// The first line connects.
     pub(super) fn new(address: SocketAddress, write_timeout: Duration) -> Self {
-        Self { address, write_timeout, connection: None }
+        Self { address, write_timeout, connection: None, is_torn: false }
+    }
+
+    /// Sends a line, and leaves in `rest` what was not sent. Where the connection has ended it is sent whole
+    /// over a new one; a receiver that is alive and takes nothing is not hurried by that.
+    fn send<'l>(&mut self, line: &'l [u8], rest: &mut &'l [u8]) -> io::Result<()> {
+        if let Some(kept) = &mut self.connection {
+            match kept.send(rest) {
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => *rest = line,
+                outcome => return outcome,
+            }
+        }
+        self.connection = None;
+        self.connection.insert(Connection::open(&self.address, self.write_timeout)?).send(rest)
     }
 }
 
 impl Sink for SocketSink {
     fn append(&mut self, lines: Vec<Bytes>) -> BoxFuture<'_, Result<(), AppendError>> {
-        let kept = self.connection.take();
-        let (sent, outcome) = send_all(&self.address, self.write_timeout, kept, &lines);
-        let outcome = outcome.map(|open| self.connection = Some(open));
-        let outcome = outcome.map_err(|error| AppendError { lines: sent, bytes: 0, error });
+        self.connection.take_if(|connection| !connection.is_open());
+        let outcome = lines.iter().enumerate().try_for_each(|(sent, line)| {
+            let mut rest = &line[..];
+            let outcome = self.send(line, &mut rest);
+            let bytes = line.len() - rest.len();
+            if bytes > 0 {
+                self.is_torn = !rest.is_empty();
+            }
+            outcome.map_err(|error| AppendError { lines: sent, bytes, error: error.into() })
+        });
         futures::future::ready(outcome).boxed()
     }
 
@@ -55,7 +76,8 @@ impl Sink for SocketSink {
     /// The next line connects.
     fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>> {
         self.connection = None;
-        futures::future::ready(Ok(Tail::EMPTY)).boxed()
+        let ending = if self.is_torn { Ending::Unterminated } else { Ending::Whole };
+        futures::future::ready(Ok(Tail { head: None, ending })).boxed()
     }
 
     fn line_bytes_max(&self) -> usize {
@@ -64,53 +86,6 @@ impl Sink for SocketSink {
             SocketAddress::Tcp(_) | SocketAddress::Unix(_) => LINE_BYTES_MAX,
         }
     }
-}
-
-/// Sends each line, over a new connection where the old one has ended; a line of which a part was
-/// sent over the old one is sent whole again.
-fn send_all(
-    address: &SocketAddress,
-    timeout: Duration,
-    connection: Option<Connection>,
-    lines: &[Bytes],
-) -> (usize, Result<Connection, SinkError>) {
-    let mut connection = connection.filter(Connection::is_open);
-    for (sent, line) in lines.iter().enumerate() {
-        let outcome = match connection.take() {
-            Some(kept) => send_or_connect(kept, address, timeout, line),
-            None => connect_and_send(address, timeout, line),
-        };
-        match outcome {
-            Ok(open) => connection = Some(open),
-            Err(error) => return (sent, Err(error.into())),
-        }
-    }
-    let connection = connection.map_or_else(|| Connection::open(address, timeout), Ok);
-    (lines.len(), connection.map_err(SinkError::from))
-}
-
-/// A receiver that is alive and takes nothing is not hurried by another connection.
-fn send_or_connect(
-    mut kept: Connection,
-    address: &SocketAddress,
-    timeout: Duration,
-    line: &[u8],
-) -> io::Result<Connection> {
-    match kept.send(line) {
-        Ok(()) => Ok(kept),
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
-        Err(_) => connect_and_send(address, timeout, line),
-    }
-}
-
-fn connect_and_send(
-    address: &SocketAddress,
-    timeout: Duration,
-    line: &[u8],
-) -> io::Result<Connection> {
-    let mut connection = Connection::open(address, timeout)?;
-    connection.send(line)?;
-    Ok(connection)
 }
 
 impl Connection {
@@ -138,12 +113,22 @@ impl Connection {
         })
     }
 
-    fn send(&mut self, line: &[u8]) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.write_all(line),
-            Self::Unix(stream) => stream.write_all(line),
-            Self::Udp(socket) => socket.send(line).map(drop),
+    /// Takes from `rest` what it has sent.
+    fn send(&mut self, rest: &mut &[u8]) -> io::Result<()> {
+        while !rest.is_empty() {
+            let sent = match self {
+                Self::Tcp(stream) => stream.write(rest),
+                Self::Unix(stream) => stream.write(rest),
+                Self::Udp(socket) => socket.send(rest),
+            };
+            match sent {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(bytes) => *rest = &rest[bytes..],
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
         }
+        Ok(())
     }
 
     /// Whether the receiver has not ended the connection. Over TCP a write would not notice at

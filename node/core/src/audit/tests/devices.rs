@@ -198,6 +198,9 @@ fn one_device_that_takes_the_record_is_enough() {
     assert_eq!(world.run(audit.request(&record("2"))), Err(Blocked));
     world.sleep(Duration::from_secs(1));
     assert!(audit.blocked_for().is_some());
+    good.change(|memory| memory.space = usize::MAX);
+    world.sleep(Duration::from_secs(2));
+    assert_eq!(audit.blocked_for(), None, "nor must both come back");
 }
 
 #[test]
@@ -298,6 +301,21 @@ fn a_log_whose_file_is_gone_goes_on_at_the_known_head() {
     let cut = sink.text().lines().next().unwrap().to_owned() + "\n" + &fresh.text();
     let fault = checked(&cut, true).fault.unwrap();
     assert_eq!(fault.kind, FaultKind::Missing { from: 2, to: 2 });
+}
+
+#[test]
+fn a_receivers_log_tells_where_a_crashed_node_began_again() {
+    let (world, sink, audit) = begun();
+    world.run(audit.request(&record("1"))).unwrap();
+    let (known, anchored) = (Some(device(&audit).head()), sink.text());
+    world.run(audit.request(&record("2"))).unwrap();
+    let fresh = MemorySink::default();
+    let (options, ports) = (options("file/"), world.ports());
+    let device = Device::start(options, Box::new(fresh.clone()), Tail::EMPTY, known, &ports);
+    world.run(Audit::new(vec![(device, key())], ports).request(&record("3"))).unwrap();
+    let fault = checked(&(sink.text() + &fresh.text()), true).fault.unwrap();
+    assert_eq!((fault.line, fault.kind), (4, FaultKind::Restarted { seq: 3 }));
+    assert_eq!(checked(&(anchored + &fresh.text()), true).fault, None, "as it advises");
 }
 
 #[test]

@@ -308,6 +308,28 @@ fn a_line_that_would_be_too_long_has_one_hash_for_each_body() {
 }
 
 #[test]
+fn nobody_makes_a_line_too_long_for_a_datagram() {
+    let (long, path) = ("\u{1}".repeat(20_000), "\"".repeat(conclave_mount::path::PATH_BYTES_MAX));
+    let mut full = Full::new("!");
+    full.metadata.insert("k".into(), long.clone());
+    full.query = (0..2000).map(|name| (name.to_string(), String::new())).collect();
+    full.headers.insert("x-team".into(), vec![long.clone(); 64]);
+    (full.policies, full.warnings) = (vec![long.clone()], vec![long.clone(); 64]);
+    full.granting[0].name.clone_from(&long);
+    let (mut record, mut response) = (Record { error: &long, ..full.record() }, full.response());
+    record.auth = record.auth.map(|auth| AuthPart { display_name: &long, ..auth });
+    (record.request.path, response.lease_id, response.auth) = (&path, &path, record.auth);
+    response.wrap = response.wrap.map(|wrap| WrapPart { creation_path: &path, ..wrap });
+    let (world, sink) = (Arc::new(World::default()), MemorySink::default());
+    sink.change(|memory| memory.line_bytes_max = 60 << 10);
+    let audit = audit(&world, &sink, options("file/"));
+    world.run(audit.response(&record, &response)).unwrap();
+    let line = &records(&sink.text())[0];
+    assert!(line["brief"] == true && line["request"]["path"] == path);
+    assert_eq!(line["auth"]["accessor"], key().hash(b"!accessor"));
+}
+
+#[test]
 fn an_error_is_told_and_bounded() {
     let (world, sink) = (Arc::new(World::default()), MemorySink::default());
     let audit = audit(&world, &sink, options("file/"));

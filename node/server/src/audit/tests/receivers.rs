@@ -44,7 +44,7 @@ async fn lines_arrive_over_tcp_and_again_after_the_receiver_was_restarted() {
 }
 
 #[tokio::test]
-async fn a_receiver_that_reads_nothing_is_given_up_in_time() {
+async fn a_receiver_that_reads_nothing_is_given_up_in_time_and_told_what_was_torn() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let audit = audit_of(&socket_config("tcp", &address)).await;
@@ -57,11 +57,18 @@ async fn a_receiver_that_reads_nothing_is_given_up_in_time() {
         let outcome = audit.request(&big).await;
         assert!(clock.monotonic() - before < Duration::from_secs(4));
         if outcome.is_err() {
-            assert!(audit.blocked_for().is_some());
-            return;
+            break;
         }
     }
-    panic!("somebody has read it: {listener:?}");
+    assert!(audit.blocked_for().is_some());
+    let mut log = String::new();
+    listener.accept().unwrap().0.read_to_string(&mut log).unwrap();
+    let torn = u64::from(!log.ends_with('\n'));
+    until_taken(&audit, "2").await;
+    log += &lines(listener.accept().unwrap().0, 2 + torn as usize);
+    let expectation = Expectation { from_start: true, ..Expectation::default() };
+    let report = conclave_core::audit::verify(&mut log.as_bytes(), expectation).unwrap();
+    assert_eq!((report.fault, report.torn), (None, torn));
 }
 
 #[tokio::test]

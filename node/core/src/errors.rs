@@ -84,7 +84,8 @@ pub(crate) fn from_ledger(error: LedgerError) -> Error {
         LedgerError::Busy => (ErrorCode::Busy, "too many requests are waiting; try again later"),
         LedgerError::DiskFull => (
             ErrorCode::DiskFull,
-            "the disks of the nodes that could lead are full; reads go on, free space there to write",
+            "the nodes that could lead have full disks, or audit devices that take nothing; mend \
+             that to write",
         ),
         LedgerError::Unavailable => (
             ErrorCode::Unavailable,

@@ -116,7 +116,7 @@ impl PasswordPolicy {
                 "hardly any password keeps all rules; lower 'min-chars' or raise 'length'",
             ));
         }
-        let bits = self.entropy_bits(f64::from(kept) / f64::from(TRIALS));
+        let bits = self.entropy_bits(f64::from(kept) / f64::from(TRIALS)).floor();
         if bits < ENTROPY_BITS_MIN {
             return Err(bad(format!(
                 "there are only 2^{bits:.0} such passwords, and 2^{ENTROPY_BITS_MIN:.0} are the \

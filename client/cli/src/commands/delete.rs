@@ -29,7 +29,7 @@ impl Delete {
         let doing = format!("deleting {path}");
         let api = context.wrapping_api().await?;
         let answer = api.call(&doing, Operation::Delete, &path, &query, None).await?;
-        if answer.is_empty() && self.field.is_none() {
+        if answer.is_empty() {
             return Ok(deleted(format, &path));
         }
         answer.show(format, self.field.as_deref())

@@ -93,7 +93,7 @@ impl Login {
             let secret_id = context.ask("Secret ID (will be hidden): ")?;
             data.insert("secret_id".into(), secret_id.into());
         }
-        let login = format!("auth/{}/login", self.mount("approle")?);
+        let login = format!("auth/{}/login", self.mount("approle", &mut data)?);
         self.send(context, &login, data).await
     }
 
@@ -112,9 +112,11 @@ impl Login {
         second_factor::complete(context, &api, answer).await
     }
 
-    /// Where the method is, without `auth/`.
-    fn mount(&self, method: &str) -> Result<String, Failure> {
-        let mount = path::clean(self.path.as_deref().unwrap_or(method))?;
+    /// Where the method is, without `auth/`. `mount=…` among the data says so, too.
+    fn mount(&self, method: &str, data: &mut Map<String, Value>) -> Result<String, Failure> {
+        let named = data.remove("mount");
+        let named = named.as_ref().and_then(Value::as_str).or(self.path.as_deref());
+        let mount = path::clean(named.unwrap_or(method))?;
         Ok(mount.strip_prefix("auth/").unwrap_or(&mount).to_owned())
     }
 
@@ -124,7 +126,7 @@ impl Login {
         method: &str,
         mut data: Map<String, Value>,
     ) -> Result<Answer, Failure> {
-        let mount = self.mount(method)?;
+        let mount = self.mount(method, &mut data)?;
         let own_name = || context.environment().plain("USER").map(Value::from);
         let name = data.remove("username").or_else(own_name);
         let name = name.as_ref().and_then(Value::as_str).ok_or_else(|| {

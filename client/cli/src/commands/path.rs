@@ -7,13 +7,18 @@ use serde_json::Value;
 use super::Failure;
 use crate::output;
 
-/// Without blanks and slashes at either end.
+/// [`tidy`], without blanks at either end, and not empty.
 pub(crate) fn clean(path: &str) -> Result<String, Failure> {
-    let path = path.trim().trim_matches('/');
+    let path = tidy(path.trim());
     if path.is_empty() {
         return Err(Failure::local("the path is empty; write for example secret/data/app".into()));
     }
-    Ok(path.to_owned())
+    Ok(path)
+}
+
+/// Without slashes at either end, and with one where a script has joined two.
+pub(crate) fn tidy(path: &str) -> String {
+    path.split('/').filter(|segment| !segment.is_empty()).collect::<Vec<_>>().join("/")
 }
 
 /// What stands behind the path of an operation without a body.
@@ -32,7 +37,7 @@ mod tests {
 
     #[test]
     fn slashes_at_the_ends_mean_nothing() {
-        assert_eq!(clean(" /secret/a/ ").ok().as_deref(), Some("secret/a"));
+        assert_eq!(clean(" /secret//a/ ").ok().as_deref(), Some("secret/a"));
         assert!(clean("/").is_err());
     }
 

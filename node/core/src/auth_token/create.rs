@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_mount::fields::{DurationMs, Flag, Object, TextList, TextMap, Whole};
+use conclave_mount::fields::{DurationMs, Flag, Object, Pairs, TextList, Whole};
 use conclave_mount::{BodyFields, Login, Networks, check_policy_name, word};
 use serde::Deserialize;
 use zeroize::Zeroizing;
@@ -181,7 +181,7 @@ pub(super) const CREATE: BodyFields = BodyFields::of::<Body>(&[
 struct Body {
     id: Option<String>,
     policies: Option<TextList>,
-    meta: Option<TextMap>,
+    meta: Option<Pairs>,
     no_parent: Option<Flag>,
     no_default_policy: Option<Flag>,
     renewable: Option<Flag>,

@@ -12,20 +12,28 @@ use crate::routes::Ask;
 use crate::token::{self, TokenRecord};
 use crate::{Error, ErrorCode, Response, identity};
 
-/// The token in the body, or the caller's own where the body names none. An empty one and `null` are
+/// The token in the body or the query, or the caller's own where none is named. An empty one and `null` are
 /// refused: who checks what somebody else has handed in must not be shown its own for it.
 pub(super) fn any(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(TokenBody { token }) = ask.request.parse()?;
+    let token = token.or_else(|| ask.request.query.get("token").cloned());
     let Some(text) = token else { return own(ask) };
     let (_, record) = find(ask, &text)?.ok_or_else(bad_token)?;
     show(ask, &text, &record)
 }
 
-/// The caller's own.
+/// The caller's own, as it is after this use of it.
 pub(super) fn own(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (text, record) = (ask.token.expose(), &ask.caller.record);
     let holder = ask.call.permit.holder().map(Arc::as_ref);
-    view(ask, text, record, holder)
+    let mut view = view(ask, text, record, holder)?;
+    view.num_uses = match view.num_uses {
+        0 => 0,
+        // 0 would say that there is no end to them.
+        1 => -1,
+        uses => uses - 1,
+    };
+    Response::json(&view)
 }
 
 /// The token of the accessor in the body.
@@ -36,20 +44,21 @@ pub(super) fn by_accessor(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 fn show(ask: &mut Ask<'_>, text: &str, record: &TokenRecord) -> Result<Response, Error> {
     let holder = identity::holder(ask.tx, &record.entity_id)?;
-    view(ask, text, record, holder.as_ref())
+    Response::json(&view(ask, text, record, holder.as_ref())?)
 }
 
 /// With the namespace that it was made in, unless that is the root: clients go on there.
-fn view(
+fn view<'a>(
     ask: &mut Ask<'_>,
-    text: &str,
-    record: &TokenRecord,
-    holder: Option<&Holder>,
-) -> Result<Response, Error> {
+    text: &'a str,
+    record: &'a TokenRecord,
+    holder: Option<&'a Holder>,
+) -> Result<LookupView<'a>, Error> {
     let namespaces = ask.core.namespaces.at(ask.tx)?;
     let mut view = LookupView::new(text, record, holder, ask.call.now_ms);
-    view.namespace_path = namespaces.path_of(record.namespace()?);
-    Response::json(&view)
+    view.namespace_path = namespaces.path_of(record.namespace()?).map(str::to_owned);
+    view.orphan |= token::has_lost_parent(ask.tx, record)?;
+    Ok(view)
 }
 
 /// The `token` of the body, which must be there.

@@ -58,7 +58,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
     .takes(&[create::CREATE]),
     route("auth/token/lookup", Write, Reads, Now(lookup::any), "Shows a token.")
         .takes(&[lookup::TOKEN_OR_OWN]),
-    route("auth/token/lookup", Read, Reads, Now(lookup::own), "Shows the caller's token."),
+    route("auth/token/lookup", Read, Reads, Now(lookup::any), "Shows a token."),
     route("auth/token/lookup-self", Read, Reads, Now(lookup::own), "Shows the caller's token."),
     route("auth/token/lookup-self", Write, Reads, Now(lookup::own), "Shows the caller's token."),
     route(

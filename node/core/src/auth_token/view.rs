@@ -37,9 +37,9 @@ pub(super) struct LookupView<'a> {
     meta: Option<&'a BTreeMap<String, String>>,
     /// Where it was made, if not in the root.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) namespace_path: Option<&'a str>,
-    num_uses: u64,
-    orphan: bool,
+    pub(super) namespace_path: Option<String>,
+    pub(super) num_uses: i128,
+    pub(super) orphan: bool,
     path: &'a str,
     #[serde(skip_serializing_if = "is_zero")]
     period: u64,
@@ -78,7 +78,7 @@ impl<'a> LookupView<'a> {
             last_renewal_time: renewed.then_some(record.renewed_ms / 1000),
             meta: (!record.metadata.is_empty()).then_some(&record.metadata),
             namespace_path: None,
-            num_uses: record.uses_left,
+            num_uses: record.uses_left.into(),
             orphan: record.is_orphan(),
             path: &record.path,
             period: record.period_ms / 1000,

@@ -49,7 +49,8 @@ pub(super) fn cancel<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Err
             && !ask.core.operator.are_open()
         {
             return Err(Error::invalid(
-                "'nonce' is missing; give that of the attempt to be cancelled",
+                "'nonce' is missing; give that of the attempt to be cancelled, as \
+                 `conclave operator rekey -cancel` does",
             ));
         }
         charge(&ask)?;

@@ -217,5 +217,5 @@ fn a_type_means_what_it_says_and_there_is_one_cubbyhole() {
     assert_eq!(bench.read("sys/mounts/two").unwrap()["options"]["version"], "2");
     let second = bench.write("sys/mounts/more", &json!({"type": "cubbyhole"}));
     assert_eq!(code(second), ErrorCode::InvalidRequest);
-    assert_eq!(bench.read("sys/internal/ui/mounts/auth/token/x").unwrap()["path"], "auth/token/");
+    assert_eq!(bench.read("sys/internal/ui/mounts/auth/token/x").unwrap()["path"], "token/");
 }

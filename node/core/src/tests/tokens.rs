@@ -247,6 +247,25 @@ fn a_token_with_a_count_of_uses_does_not_outlive_a_restore() {
 }
 
 #[test]
+fn a_lookup_tells_of_the_token_that_is_named_as_it_is_now() {
+    let bench = Bench::new();
+    let parent = text(&bench.make(&bench.root(), &json!({})));
+    let child = text(&bench.make(&parent, &json!({"num_uses": 2, "meta": ["a=b"]})));
+    bench.write("auth/token/revoke-orphan", &json!({"token": parent})).unwrap();
+    let told = |answer: Result<Response, Error>| {
+        let data: Value = serde_json::from_slice(&answer.unwrap().data.unwrap()).unwrap();
+        json!([data["num_uses"], data["orphan"], data["meta"]])
+    };
+    let mut by_query = bench.request(Operation::Read, "auth/token/lookup", b"");
+    by_query.query.insert("token".into(), child.clone());
+    assert_eq!(told(bench.send(&by_query)), json!([2, true, {"a": "b"}]));
+    for left in [1, -1] {
+        let own = bench.as_token(&child, Operation::Read, "auth/token/lookup-self", &json!({}));
+        assert_eq!(told(own)[0], left);
+    }
+}
+
+#[test]
 fn what_needs_sudo_is_refused_without_it() {
     let bench = Bench::new();
     let rules = "path \"auth/token/create\" { capabilities = [\"update\"] }";

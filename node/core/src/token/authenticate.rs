@@ -88,6 +88,12 @@ pub(super) fn depth(
     Err(Error::internal("a token has more ancestors than can be made"))
 }
 
+/// Whether its parent was revoked alone. Its own row says so only after the next sweep.
+pub(crate) fn has_lost_parent(tx: &mut Transaction, record: &TokenRecord) -> Result<bool, Error> {
+    let Ok(hash) = record.parent.as_slice().try_into() else { return Ok(false) };
+    Ok(store::load(tx, hash)?.is_some_and(|parent| parent.revoked_alone))
+}
+
 /// Takes one use of a token with a count of them; the last one ends it.
 pub(crate) fn charge_use(
     barrier: &Barrier,

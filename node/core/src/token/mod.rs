@@ -28,7 +28,9 @@ mod terms;
 mod text;
 mod wrapping_jwt;
 
-pub(crate) use authenticate::{Caller, authenticate, charge_use, lives, mark_opened};
+pub(crate) use authenticate::{
+    Caller, authenticate, charge_use, has_lost_parent, lives, mark_opened,
+};
 pub(crate) use known::KnownTokens;
 pub(crate) use lease::{find_by_lease, list_leases, visit};
 pub(crate) use make::{

@@ -46,7 +46,7 @@ impl Get {
         if let Some(field) = &self.field {
             let found = if target.has_versions() { field_of(&answer.data, field) } else { None };
             let found = found.or_else(|| answer.data.get(field).cloned());
-            return answer::one_field(format, found, field);
+            return answer::one_field(format, found.filter(|value| !value.is_null()), field);
         }
         if !format.is_table() {
             return Ok(Output::document(format, &answer.envelope()));

@@ -7,6 +7,7 @@ use conclave_sdk::{ErrorCode, Operation};
 
 use crate::commands::Failure;
 use crate::commands::context::{Api, MOUNT_OF};
+use crate::commands::path::tidy;
 
 /// Which secret.
 #[derive(Debug, Args)]
@@ -41,10 +42,7 @@ impl Place {
 
     /// The same where the mount itself will do, too.
     pub(super) async fn directory(&self, api: &Api) -> Result<Target, Failure> {
-        let asked = match &self.mount {
-            Some(mount) => mount.trim_matches('/'),
-            None => self.path.trim_matches('/'),
-        };
+        let asked = tidy(self.mount.as_ref().unwrap_or(&self.path));
         let path = format!("{MOUNT_OF}{asked}");
         let doing = format!("asking what is mounted at {asked}");
         match api.call(&doing, Operation::Read, &path, &BTreeMap::new(), None).await {
@@ -75,7 +73,7 @@ impl Place {
     /// The name of another secret in the same mount, typed as this one is: with the mount before
     /// it, unless `-mount` says it.
     pub(super) fn beside(&self, target: &Target, typed: &str) -> Result<String, Failure> {
-        let typed = typed.trim_matches('/');
+        let typed = &*tidy(typed);
         let name =
             if self.mount.is_some() { Some(typed) } else { typed.strip_prefix(&target.mount) };
         let name = name.filter(|name| !name.is_empty()).ok_or_else(|| {
@@ -86,14 +84,10 @@ impl Place {
     }
 
     fn target(&self, mount: &str, has_versions: bool) -> Target {
-        let path = self.path.trim_matches('/');
-        let mount = match &self.mount {
-            Some(mount) => mount.trim_matches('/'),
-            None => mount.trim_matches('/'),
-        };
+        let (path, mount) = (tidy(&self.path), tidy(self.mount.as_deref().unwrap_or(mount)));
         let name = match &self.mount {
-            Some(_) => path,
-            None => path.strip_prefix(mount).unwrap_or_default().trim_start_matches('/'),
+            Some(_) => &path,
+            None => path.strip_prefix(&mount).unwrap_or_default().trim_start_matches('/'),
         };
         Target { mount: format!("{mount}/"), has_versions, name: name.to_owned() }
     }

@@ -67,11 +67,11 @@ pub(super) fn show_written(
     field: Option<&str>,
 ) -> Result<Output, Failure> {
     let path = target.path("data");
-    if let Some(field) = field {
-        return answer::one_field(format, answer.data.get(field).cloned(), field);
-    }
     if answer.is_empty() {
         return Ok(written(format, &path));
+    }
+    if let Some(field) = field {
+        return answer::one_field(format, answer.data.get(field).cloned(), field);
     }
     Ok(match format.is_table() {
         true => Output::good(render(&path, answer.object())).with_notes(&answer.warning_text()),

@@ -70,18 +70,21 @@ impl GenerateRoot {
             let doing = "initializing root generation";
             return Ok(render(&api.write(doing, ATTEMPT, &body).await?, format));
         }
-        let now = status(&api).await?;
         if self.status {
-            return Ok(render(&now, format));
+            return Ok(render(&status(&api).await?, format));
         }
-        let nonce_now = now.data.get("nonce").map(output::plain).unwrap_or_default();
+        // Who names the attempt need not be allowed to look at it.
+        let (nonce_now, is_started) = match self.nonce.clone().filter(|nonce| !nonce.is_empty()) {
+            Some(named) => (named, true),
+            None => attempt(&status(&api).await?),
+        };
         if self.cancel {
             cancel(&api, ATTEMPT, "canceling root token generation", &nonce_now).await?;
             let done = "Success! Root token generation canceled (if it was started)";
             return Ok(Output::done(format, done));
         }
         let program = context.style.program();
-        if now.data.get("started").is_none_or(|started| *started != true) {
+        if !is_started {
             return Err(Failure::local(format!(
                 "No root generation is in progress. Start a root generation by running \
                  \"{program} operator generate-root -init\"."
@@ -109,6 +112,12 @@ fn typed(word: &str) -> Result<String, Failure> {
 async fn status(api: &Api) -> Result<Answer, Failure> {
     let doing = "getting root generation status";
     api.call(doing, Operation::Read, ATTEMPT, &BTreeMap::new(), None).await
+}
+
+/// The nonce of the attempt that a status tells of, and whether there is one.
+pub(super) fn attempt(status: &Answer) -> (String, bool) {
+    let nonce = status.data.get("nonce").map(output::plain).unwrap_or_default();
+    (nonce, status.data.get("started").is_some_and(|started| *started == true))
 }
 
 /// Gives an attempt up; the nonce says which one.

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use conclave_sdk::Operation;
 use serde_json::{Value, json};
 
-use super::generate_root::cancel;
+use super::generate_root::{attempt, cancel};
 use super::share::Given;
 use super::{Context, Failure};
 use crate::answer::Answer;
@@ -85,17 +85,20 @@ impl Rekey {
             let begun = api.write("initializing rekey", &self.path("init"), &body).await?;
             return Ok(render_status(&begun, format));
         }
-        let now = self.look(&api).await?;
         if self.status {
-            return Ok(render_status(&now, format));
+            return Ok(render_status(&self.look(&api).await?, format));
         }
-        let nonce_now = text(&now, "nonce");
+        // Who names the attempt need not be allowed to look at it.
+        let (nonce_now, is_started) = match self.nonce.clone().filter(|nonce| !nonce.is_empty()) {
+            Some(named) => (named, true),
+            None => attempt(&self.look(&api).await?),
+        };
         if self.cancel {
             let path = self.path(if self.verify { "verify" } else { "init" });
             cancel(&api, &path, "canceling rekey", &nonce_now).await?;
             return Ok(Output::done(format, "Success! Canceled rekeying (if it was started)"));
         }
-        if text(&now, "started") != "true" {
+        if !is_started {
             let program = context.style.program();
             return Err(Failure::local(format!(
                 "No rekey is in progress. Start a rekey process by running \

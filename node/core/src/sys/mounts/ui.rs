@@ -39,7 +39,8 @@ pub(in crate::sys) fn one(mut ask: Anybody<'_>) -> Result<Response, Error> {
             ),
         )
     })?;
-    Response::json(&Mount { path: &mount.path, mount: MountView::new(mount) })
+    let path = mount.path.strip_prefix(AUTH_PREFIX).unwrap_or(&mount.path);
+    Response::json(&Mount { path, mount: MountView::new(mount) })
 }
 
 #[derive(Serialize)]

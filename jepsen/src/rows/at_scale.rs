@@ -149,15 +149,16 @@ async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
     let (mut cpu, mut refused, begun) = (Duration::ZERO, 0, pace::now());
     for _ in 0..REFUSAL_ROUNDS {
         let sessions = open_sessions(&cell.node).await?;
-        let idle = cpu_until_closed(&cell.node, async { Ok(()) }).await?.1;
+        let ((), idle, rest) = cpu_until_closed(&cell.node, async { Ok(()) }).await?;
         let ask = async |mut session: Session| {
             let reply = session.ask(&request).await?.is(&[403, 429], "1 MiB of a stranger")?;
             session.reset().map(|()| reply.status)
         };
         let flood = stream::iter(sessions).map(ask).buffer_unordered(CLIENTS).try_collect();
-        let (statuses, used): (Vec<u16>, _) = cpu_until_closed(&cell.node, flood).await?;
+        let (statuses, used, span): (Vec<u16>, _, _) = cpu_until_closed(&cell.node, flood).await?;
         refused += statuses.iter().map(|status| u32::from(*status == 429)).sum::<u32>();
-        cpu += used.saturating_sub(idle);
+        // Heartbeats go on during the flood as well.
+        cpu += used.saturating_sub(idle.mul_f64(span.div_duration_f64(rest)));
     }
     let passed = REFUSAL_ROUNDS * OPEN_SESSIONS - refused;
     let seconds = begun.elapsed().as_secs();
@@ -170,15 +171,15 @@ async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
     Ok((each < REFUSAL_CPU_MAX, figures))
 }
 
-/// What comes of `work`, and the node's CPU time for it and for closing its connections.
+/// What comes of `work`, the node's CPU time for it and for closing its connections, and how long both took.
 async fn cpu_until_closed<T>(
     door: &Door,
     work: impl Future<Output = anyhow::Result<T>>,
-) -> anyhow::Result<(T, Duration)> {
-    let before = door.cpu()?;
+) -> anyhow::Result<(T, Duration, Duration)> {
+    let (before, begun) = (door.cpu()?, pace::now());
     let outcome = work.await?;
     pace::pause(CLOSING).await;
-    Ok((outcome, door.cpu()? - before))
+    Ok((outcome, door.cpu()? - before, begun.elapsed()))
 }
 
 /// Each has had an answer, so the node too is done with its handshake.
@@ -294,7 +295,7 @@ const BODIES: usize = 100;
 const REFUSAL_ROUNDS: u32 = 20;
 /// In each round: they take many ticks of the clock, and fewer descriptors than any process may have.
 const OPEN_SESSIONS: u32 = 500;
-/// A node holds such a connection for a second.
+/// A node holds such a connection for a second at most.
 const CLOSING: Duration = Duration::from_millis(1100);
 const REFUSAL_CPU_MAX: Duration = Duration::from_micros(200);
 const DECISIONS: usize = 1_000_000;

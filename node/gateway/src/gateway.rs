@@ -8,7 +8,6 @@ use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use conclave_ports::Ports;
@@ -49,6 +48,9 @@ pub enum Ending {
     Used,
     /// Nothing was, or its peer broke the protocol.
     Wasted,
+    /// Its peer was told that it asks too much, and may still be sending. The socket must stay open for a while:
+    /// closed with unread bytes, it would take the answer back.
+    Unread,
 }
 
 /// Both doors of a node. Clones share everything.
@@ -116,14 +118,13 @@ impl Gateway {
         I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     {
         let peer = Peer { address, tls: self.inner.tls };
-        let asked = Arc::new(AtomicBool::new(false));
         let inner = Arc::clone(&self.inner);
         let signals = Signals::new();
         let io = Wire::new(io, signals.clone(), inner.ports.clone(), inner.limits.head_time);
         let service = service_fn({
-            let asked = Arc::clone(&asked);
+            let signals = Arc::clone(&signals);
             move |request: Request<Incoming>| {
-                asked.store(true, Ordering::Relaxed);
+                signals.hear_request();
                 let is_http_2 = request.version() == Version::HTTP_2;
                 let length = request.body().size_hint().exact();
                 let is_long = length.is_none_or(|bytes| bytes > SHORT_BODY_BYTES_MAX);
@@ -164,14 +165,14 @@ impl Gateway {
                             return Ending::Wasted;
                         }
                     }
-                    return if asked.load(Ordering::Relaxed) { Ending::Used } else { Ending::Wasted };
+                    return signals.ending();
                 }
                 _ = shutdown.wait_for(|stop| *stop), if !stopping => {
                     stopping = true;
                     connection.as_mut().graceful_shutdown();
                 }
                 () = &mut first_head => {
-                    if !asked.load(Ordering::Relaxed) {
+                    if signals.ending() == Ending::Wasted {
                         tracing::debug!("a connection sent no request in time");
                         return Ending::Wasted;
                     }

@@ -2,7 +2,7 @@
 //!
 //! HTTP/2 resets a stream whose body is dropped half read, and many clients then forget the answer
 //! that came before the reset. So the rest is read and thrown away, in a task of its own and within
-//! bounds. HTTP/1 has no such reset: what is left of it there is the wire's to linger over.
+//! bounds. HTTP/1 has no such reset: what is left of it there is lingered over by the wire or the listener.
 
 use std::pin::Pin;
 use std::sync::Arc;

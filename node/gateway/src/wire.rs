@@ -15,11 +15,14 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 
+use crate::Ending;
 use crate::chatter::Chatter;
 use crate::config::HEAD_BYTES_MAX;
 
 /// What the wire and the requests on it tell each other.
 pub(crate) struct Signals {
+    /// A request has come.
+    asked: AtomicBool,
     /// The next bytes begin an HTTP/1 head.
     expects_head: AtomicBool,
     /// A head was seen that must not be served.
@@ -33,11 +36,25 @@ pub(crate) struct Signals {
 impl Signals {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
+            asked: AtomicBool::new(false),
             expects_head: AtomicBool::new(true),
             ambiguous: AtomicBool::new(false),
             answered: AtomicU32::new(0),
             unwanted: AtomicBool::new(false),
         })
+    }
+
+    pub(crate) fn hear_request(&self) {
+        self.asked.store(true, Ordering::Relaxed);
+    }
+
+    /// What the connection has come to, unless its peer broke the protocol.
+    pub(crate) fn ending(&self) -> Ending {
+        match (self.asked.load(Ordering::Relaxed), self.unwanted.load(Ordering::Relaxed)) {
+            (false, _) => Ending::Wasted,
+            (true, false) => Ending::Used,
+            (true, true) => Ending::Unread,
+        }
     }
 
     /// A request was told that its peer asks too much, and the rest of its long body stays unread.
@@ -55,9 +72,9 @@ impl Signals {
         self.answered.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The wire holds these, the connection's service, and every request until it is answered.
+    /// The wire holds these, the connection, its service, and every request until it is answered.
     fn is_any_under_way(self: &Arc<Self>) -> bool {
-        Arc::strong_count(self) > 2
+        Arc::strong_count(self) > 3
     }
 
     /// Whether the request at hand must be refused and its connection closed.
@@ -88,8 +105,8 @@ pub(crate) struct Wire<I> {
 }
 
 /// After the last answer the peer may still be sending, and a socket that is closed with unread
-/// bytes takes the answer back. So the rest is read and dropped, for a while. Who was told that it asks too much
-/// has the while, but not the work: its rest is not read.
+/// bytes takes the answer back. So the rest is read and dropped, for a while. Not so of who was told that it
+/// asks too much: see [`Ending::Unread`].
 struct Linger {
     limit: BoxFuture<'static, ()>,
     bytes_left: usize,
@@ -221,6 +238,9 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
+        if this.signals.unwanted.load(Ordering::Relaxed) {
+            return Pin::new(&mut this.inner).poll_shutdown(context);
+        }
         let linger = match &mut this.linger {
             Some(linger) => linger,
             none => {
@@ -231,9 +251,6 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
                 none.insert(Linger { limit, bytes_left })
             }
         };
-        if this.signals.unwanted.load(Ordering::Relaxed) {
-            return linger.limit.poll_unpin(context).map(Ok);
-        }
         while linger.bytes_left > 0 && linger.limit.poll_unpin(context).is_pending() {
             let mut buffer = ReadBuf::new(&mut this.scratch);
             let read = Pin::new(&mut this.inner).poll_read(context, buffer.unfilled());

@@ -11,6 +11,7 @@ pub mod config;
 pub mod dev;
 pub mod files;
 pub mod ledger;
+mod lingering;
 pub mod listener;
 pub mod logging;
 pub mod metrics;

@@ -11,12 +11,13 @@ use anyhow::Context;
 use conclave_gateway::{Ending, Gateway, GatewayConfig};
 use conclave_ports::Ports;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::{Address, Listener};
+use crate::lingering::{Lent, Lingering};
 use crate::node::Node;
 use crate::strikes::Strikes;
 use crate::system;
@@ -57,6 +58,7 @@ pub struct PublicListener {
     connections: Arc<Semaphore>,
     strikes: Strikes,
     waiting: Semaphore,
+    lingering: Lingering,
 }
 
 impl PublicListener {
@@ -91,7 +93,8 @@ impl PublicListener {
         };
         let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let (strikes, waiting) = (Strikes::new(), Semaphore::new(WAITING_MAX));
-        Ok(Self { gateway, acceptor, ports, connections, strikes, waiting })
+        let lingering = Lingering::start(&ports);
+        Ok(Self { gateway, acceptor, ports, connections, strikes, waiting, lingering })
     }
 
     /// Accepts until `stop` turns true, then waits until every connection has ended. A connection
@@ -158,23 +161,36 @@ impl PublicListener {
     ) -> Ending {
         let _ = stream.set_nodelay(true);
         let Some(acceptor) = &self.acceptor else {
-            return self.gateway.serve_connection(TokioIo::new(stream), peer.ip(), stop).await;
+            let (stream, back) = Lent::new(stream);
+            return self.hand_over(stream, back, peer, stop).await;
         };
         let handshake = async {
-            match refuse_plain(stream).await? {
-                Some(stream) => acceptor.accept(stream).await.map(Some),
-                None => Ok(None),
-            }
+            let Some(stream) = refuse_plain(stream).await? else { return Ok(None) };
+            let (stream, back) = Lent::new(stream);
+            acceptor.accept(stream).await.map(|stream| Some((stream, back)))
         };
         match self.ports.within(HANDSHAKE_MAX, handshake).await {
-            Ok(Ok(Some(stream))) => {
-                return self.gateway.serve_connection(TokioIo::new(stream), peer.ip(), stop).await;
-            }
+            Ok(Ok(Some((stream, back)))) => return self.hand_over(stream, back, peer, stop).await,
             Ok(Ok(None)) => tracing::debug!(%peer, "a client spoke without TLS and was told"),
             Ok(Err(error)) => tracing::debug!(%peer, %error, "no TLS with this client"),
             Err(_) => tracing::debug!(%peer, "a client did not finish its TLS handshake in time"),
         }
         Ending::Wasted
+    }
+
+    /// Has the gateway serve `stream`, whose socket comes `back` at its end.
+    async fn hand_over(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        mut back: oneshot::Receiver<TcpStream>,
+        peer: SocketAddr,
+        stop: watch::Receiver<bool>,
+    ) -> Ending {
+        let ending = self.gateway.serve_connection(TokioIo::new(stream), peer.ip(), stop).await;
+        if let (Ending::Unread, Ok(socket)) = (ending, back.try_recv()) {
+            self.lingering.hold(socket);
+        }
+        ending
     }
 }
 

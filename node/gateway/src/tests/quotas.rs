@@ -55,15 +55,15 @@ async fn a_list_in_any_spelling_and_nothing_else_counts_for_the_directory() {
 async fn row_050_nor_is_the_body_read_afterwards() {
     let bench = Bench::new();
     bench.status_of("POST /v1/paced/a", "", "{}").await;
-    let (mut stream, began) = (bench.connect(), tokio::time::Instant::now());
+    let mut stream = bench.connect();
     let head = "POST /v1/paced/a HTTP/1.1\r\nhost: c\r\ncontent-length: 8388608\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(&vec![b' '; 8 << 20]).await.unwrap_err();
-    assert_eq!(began.elapsed().as_secs(), 1, "its answer has time to arrive");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
     assert_eq!(status(&answer), 429);
     assert!(answer.contains("\r\nconnection: close\r\n"), "{answer}");
+    assert_eq!(bench.ending(head.as_bytes()).await, crate::Ending::Unread);
 }
 
 #[tokio::test(start_paused = true)]

@@ -148,10 +148,6 @@ impl Node {
                 Err(error @ JoinError::NotAccepted { .. }) => {
                     last = Error::new(ErrorCode::PermissionDenied, error.to_string());
                 }
-                Err(error @ JoinError::Refused { .. }) => {
-                    tracing::warn!(%error, "the cluster does not let this node join");
-                    return Err(Error::invalid(error.to_string()));
-                }
                 Err(error) => last = Error::new(ErrorCode::Unavailable, error.to_string()),
             }
         }

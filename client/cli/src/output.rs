@@ -71,6 +71,11 @@ impl Output {
         Self { code, ..self }
     }
 
+    /// Nothing where a field was asked for: a script would take a sentence for its value.
+    pub(crate) fn unless_for(self, field: Option<&str>) -> Self {
+        if field.is_some() { Self::silent() } else { self }
+    }
+
     /// The same with words on standard error.
     pub(crate) fn with_notes(self, notes: &str) -> Self {
         Self { notes: self.notes + notes, ..self }

@@ -30,7 +30,7 @@ impl Delete {
         let api = context.wrapping_api().await?;
         let answer = api.call(&doing, Operation::Delete, &path, &query, None).await?;
         if answer.is_empty() {
-            return Ok(deleted(format, &path));
+            return Ok(deleted(format, &path).unless_for(self.field.as_deref()));
         }
         answer.show(format, self.field.as_deref())
     }

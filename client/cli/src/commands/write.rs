@@ -68,7 +68,7 @@ impl Change<'_> {
 
     fn show(&self, format: Format, answer: &Answer, path: &str) -> Result<Output, Failure> {
         if answer.is_empty() {
-            return Ok(written(format, path));
+            return Ok(written(format, path).unless_for(self.field));
         }
         answer.show(format, self.field)
     }
@@ -91,7 +91,7 @@ mod tests {
         let text = |format| change(None).show(format, &empty, "a/b").expect("shown").text;
         assert_eq!(text(Format::Table), "Success! Data written to: a/b\n");
         assert_eq!(text(Format::Json), "");
-        assert!(change(Some("x")).show(Format::Table, &empty, "a/b").is_ok(), "it was written");
+        assert_eq!(change(Some("x")).show(Format::Table, &empty, "a/b").expect("written").text, "");
         let answer = Answer { data: json!({"x": 1}), ..Answer::default() };
         let field = change(Some("x")).show(Format::Table, &answer, "a/b").expect("shown").text;
         assert_eq!(field.trim(), "1");

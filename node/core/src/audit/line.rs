@@ -72,10 +72,10 @@ struct Line<'a> {
 enum Detail {
     /// Bodies value by value.
     Values,
-    /// One hash for each body.
+    /// One hash for each body, and one for the query.
     Bodies,
     /// Nor anything else that a caller can make long, so that nobody keeps itself out of a log: no metadata,
-    /// policies, query, headers or warnings. Who asked, for what, and how it ended is still there.
+    /// policies, headers or warnings. Who asked, for what, and how it ended is still there.
     Brief,
 }
 
@@ -187,9 +187,12 @@ impl Line<'_> {
     fn request_data(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
         let rules = self.rules(request.mount.readable_request_keys, false);
         self.body(request.body, rules, object);
-        let query = self.unless_brief(request.query);
-        let Some(query) = query.filter(|query| !query.is_empty()) else { return };
+        let Some(query) = request.query.filter(|query| !query.is_empty()) else { return };
         let out = object.field(if request.body.is_empty() { "data" } else { "query" });
+        if self.detail != Detail::Values {
+            let text = serde_json::to_vec(query).expect("texts by name can be written");
+            return write_whole(&text, rules.key, out);
+        }
         for (number, (name, value)) in query.iter().enumerate() {
             out.push(if number == 0 { b'{' } else { b',' });
             rules.write_name(name, out);

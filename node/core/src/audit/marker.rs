@@ -60,6 +60,12 @@ impl Marker {
     }
 }
 
+/// Whether a device's own record says that its log was opened.
+pub(super) fn is_opened(line: &[u8]) -> bool {
+    let line = serde_json::from_slice::<serde_json::Value>(line);
+    line.is_ok_and(|line| line["device"]["event"] == Event::Opened.name())
+}
+
 /// What a device's own record says was torn before it.
 pub(super) fn torn_before(line: &[u8]) -> Option<Torn> {
     #[derive(Deserialize)]

@@ -12,7 +12,7 @@ use std::io::{self, BufRead, Read as _};
 use ring::digest::{Context, SHA256};
 
 use super::chain::Link;
-use super::marker::torn_before;
+use super::marker::{is_opened, torn_before};
 use super::{Head, LINE_BYTES_MAX, Torn};
 
 /// The longest piece that is looked at as a line, prefix included.
@@ -110,7 +110,7 @@ pub enum FaultKind {
         /// The number.
         seq: u64,
     },
-    /// A record of the device itself goes on at a number that stands before it.
+    /// The device was opened here, and went on at a number that stands before it.
     Restarted {
         /// The number.
         seq: u64,
@@ -139,9 +139,9 @@ impl fmt::Display for FaultKind {
             Self::Duplicated { seq } => write!(f, "duplicated: record {seq} stands before it, too"),
             Self::Restarted { seq } => write!(
                 f,
-                "begun again at record {seq}: after a crash, a device that cannot read its log goes on \
-                 at its last anchor; leave out the earlier lines from that number on, for which \
-                 nothing vouches, and verify again"
+                "begun again at record {seq}, as a socket or syslog device does after a crash; if there \
+                 was one, set aside the earlier lines from that number on, which no anchor covers, \
+                 and verify again"
             ),
             Self::Rewritten { seq } => {
                 write!(f, "rewritten: the anchor of record {seq} knows another line")
@@ -323,8 +323,13 @@ impl Verifier {
         }
     }
 
+    /// Whether the device was opened here and took up numbers again of which no anchor knows the old lines.
     fn is_restart(&self, json: &[u8], link: &Link, head: Head) -> bool {
-        (self.report.begins..=head.seq).contains(&link.head.seq) && is_of_device(json)
+        let seq = link.head.seq;
+        (self.report.begins + 1..=head.seq).contains(&seq)
+            && self.anchors.range(seq..=head.seq).next().is_none()
+            && is_of_device(json)
+            && is_opened(json)
     }
 
     fn accept(&mut self, link: &Link) {

@@ -12,12 +12,13 @@ use crate::routes::Ask;
 use crate::token::{self, TokenRecord};
 use crate::{Error, ErrorCode, Response, identity};
 
-/// The token in the body or the query, or the caller's own where none is named. An empty one and `null` are
+/// The token in the body or in a read's query, or the caller's own where none is named. An empty one and `null` are
 /// refused: who checks what somebody else has handed in must not be shown its own for it.
 pub(super) fn any(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(TokenBody { token }) = ask.request.parse()?;
-    let token = token.or_else(|| ask.request.query.get("token").cloned());
-    let Some(text) = token else { return own(ask) };
+    // Policies judge the query only of what has no body.
+    let asked = ask.request.query.get("token").filter(|_| ask.request.body.is_empty());
+    let Some(text) = token.or_else(|| asked.cloned()) else { return own(ask) };
     let (_, record) = find(ask, &text)?.ok_or_else(bad_token)?;
     show(ask, &text, &record)
 }

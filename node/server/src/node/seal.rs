@@ -165,7 +165,7 @@ impl Node {
         running.raft.set_readiness(readiness);
     }
 
-    /// Whether the disk of the data or, for a while, every audit log takes nothing: then another node
+    /// Whether the disk of the data takes nothing, or for a while no audit log that must: then another node
     /// had better lead.
     pub(super) fn has_no_space(&self) -> bool {
         let audit_blocks = |core: &Core| {

@@ -47,9 +47,11 @@ impl Place {
         let doing = format!("asking what is mounted at {asked}");
         match api.call(&doing, Operation::Read, &path, &BTreeMap::new(), None).await {
             Ok(answer) => {
-                let mount = answer.data["path"].as_str().unwrap_or_default();
+                // An auth method is told of without what stands before all of them.
+                let above = if asked.starts_with("auth/") { "auth/" } else { "" };
+                let mount = [above, answer.data["path"].as_str().unwrap_or_default()].concat();
                 let has_versions = answer.data["options"]["version"] == "2";
-                Ok(self.target(mount, has_versions))
+                Ok(self.target(&mount, has_versions))
             }
             // An old server, or nothing is mounted: the operation itself will tell.
             Err(failure) if failure.code() == Some(ErrorCode::NotFound) => {

@@ -68,7 +68,7 @@ pub(super) fn show_written(
 ) -> Result<Output, Failure> {
     let path = target.path("data");
     if answer.is_empty() {
-        return Ok(written(format, &path));
+        return Ok(written(format, &path).unless_for(field));
     }
     if let Some(field) = field {
         return answer::one_field(format, answer.data.get(field).cloned(), field);

@@ -301,6 +301,7 @@ fn a_line_that_would_be_too_long_has_one_hash_for_each_body() {
     let record = &records(&sink.text())[0];
     assert_eq!(record["request"]["data"]["body"], key().hash(&full.body));
     assert_eq!(record["request"]["data_form"], "too long for one line");
+    assert_eq!(record["request"]["query"]["body"], key().hash(br#"{"version":"!query"}"#));
     let path = "x".repeat(5000);
     let mut long = full.record();
     long.request.path = &path;

@@ -66,6 +66,10 @@ fn each_change_has_its_name() {
         changed(&|lines| lines.insert(4, lines[1].clone())),
         (5, FaultKind::Duplicated { seq: 2 })
     );
+    assert_eq!(
+        changed(&|lines| lines.extend(lines.clone())),
+        (7, FaultKind::Duplicated { seq: 1 })
+    );
     assert_eq!(changed(&|lines| lines.clear()), (1, FaultKind::Missing { from: 1, to: 6 }));
 }
 

@@ -84,8 +84,8 @@ pub(crate) fn from_ledger(error: LedgerError) -> Error {
         LedgerError::Busy => (ErrorCode::Busy, "too many requests are waiting; try again later"),
         LedgerError::DiskFull => (
             ErrorCode::DiskFull,
-            "the nodes that could lead have full disks, or audit devices that take nothing; mend \
-             that to write",
+            "the disks of the nodes that could lead are full, or their audit devices take nothing; \
+             free space there or mend the devices to write",
         ),
         LedgerError::Unavailable => (
             ErrorCode::Unavailable,

@@ -19,7 +19,8 @@ use crate::token::{self, Caller, TokenRecord};
 use crate::{Core, Error, ErrorCode, Operation, Request, Response, call, errors, storage};
 
 /// Proof that a request was authorised: its token lives and its policies allow the request, or its
-/// route asks for no token. Nothing outside this module can make one.
+/// route asks for no token. One for a replay runs no handler: see `may_run`. Nothing outside this
+/// module can make one.
 pub(crate) struct Permit {
     /// Absent where the route asks for no token.
     pub(crate) caller: Option<Caller>,

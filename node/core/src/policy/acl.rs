@@ -9,7 +9,7 @@ use super::grant::Grant;
 use super::identity::IdentityView;
 use super::pattern::Pattern;
 use super::question::{Decision, Denial, Question, TemplateFault};
-use super::trie::{Entry, Rank, Slot, Trie};
+use super::trie::{Rank, Trie};
 use super::written::{Policy, Position, Rule, RulePath};
 use crate::canonical;
 
@@ -26,11 +26,13 @@ pub(crate) struct Acl {
     pub(super) root: bool,
     /// The merged rules, sorted by pattern.
     pub(super) rules: Vec<MergedRule>,
-    /// The rules with wildcards from the least to the most specific: rank 1 comes first.
+    /// The rules from the least to the most specific; a rank in `trie` is a place here.
     by_rank: Vec<RuleId>,
     trie: Trie,
     /// Rules that could not be rendered.
     pub(super) unrendered: Vec<UnrenderedRule>,
+    /// What those withhold; a rank here is a place in `unrendered`.
+    withheld: Trie,
     valid_until_ms: Option<u64>,
     reads_parameters: bool,
     /// What stands before each path that is asked about: see [`Acl::seen_from`].
@@ -140,24 +142,21 @@ impl Acl {
     /// Builds the matcher. `by_rank` has every rule that is not exact, the least specific first.
     pub(super) fn ranked(
         rules: Vec<MergedRule>,
-        by_rank: Vec<RuleId>,
+        mut by_rank: Vec<RuleId>,
         unrendered: Vec<UnrenderedRule>,
     ) -> Self {
         let reads_parameters = rules.iter().any(|rule| rule.grant.reads_parameters());
+        by_rank.extend(rule_ids(&rules).filter(|id| exact(&rules, *id)));
         let mut trie = Trie::new();
-        for id in rule_ids(&rules).filter(|id| exact(&rules, *id)) {
+        for (rank, id) in (0..).map(Rank).zip(&by_rank) {
             let rule = &rules[id.0 as usize];
-            trie.insert(&rule.pattern, Slot::Exact(id), rule.grant.capabilities.gives());
+            trie.insert(&rule.pattern, rank, rule.grant.capabilities.gives());
         }
-        for (rank, id) in (1..).map(Rank).zip(&by_rank) {
-            let rule = &rules[id.0 as usize];
-            let slot = if rule.pattern.is_glob() { Slot::Prefix(rank) } else { Slot::Whole(rank) };
-            trie.insert(&rule.pattern, slot, rule.grant.capabilities.gives());
-        }
-        for (number, rule) in (0..).zip(&unrendered) {
+        let mut withheld = Trie::new();
+        for (rank, rule) in (0..).map(Rank).zip(&unrendered) {
             if let Some(prefix) = &rule.withholds {
                 let prefix = Pattern::new(prefix).expect("a part of a pattern is one");
-                trie.insert(&prefix, Slot::Withheld(number), false);
+                withheld.insert(&prefix.into_glob(), rank, false);
             }
         }
         let (valid_until_ms, base) = (None, Box::default());
@@ -167,6 +166,7 @@ impl Acl {
             by_rank,
             trie,
             unrendered,
+            withheld,
             valid_until_ms,
             reads_parameters,
             base,
@@ -287,24 +287,24 @@ impl Acl {
     /// everything below.
     pub(super) fn find(&self, path: &str, lists: bool) -> Found {
         let path = &*self.whole(path);
-        let here = self.trie.look_up(path);
-        let Some(bare) = path.strip_suffix('/').filter(|_| lists) else {
-            let found = here.exact.or_else(|| self.ranked_rule(here.best));
-            return self.withheld(here).or(found.map(Found::Rule)).unwrap_or(Found::Nothing);
-        };
-        let there = self.trie.look_up(bare);
-        if let Some(found) = self.withheld(here).or_else(|| self.withheld(there)) {
-            return found;
+        // What is withheld without the slash is withheld with it.
+        if let Some(rank) = self.withheld.best(path) {
+            return Found::Withheld(self.unrendered[rank.0 as usize].fault);
         }
-        let ranked = |entry: Entry| self.ranked_rule(entry.best);
-        self.stricter(here.exact, there.exact)
-            .or_else(|| self.stricter(ranked(there), ranked(here)))
+        let here = self.best(path);
+        let Some(bare) = path.strip_suffix('/').filter(|_| lists) else {
+            return here.map_or(Found::Nothing, Found::Rule);
+        };
+        let there = self.best(bare);
+        let if_exact = |rule: Option<RuleId>| rule.filter(|id| exact(&self.rules, *id));
+        self.stricter(if_exact(here), if_exact(there))
+            .or_else(|| self.stricter(there, here))
             .map_or(Found::Nothing, Found::Rule)
     }
 
-    fn ranked_rule(&self, rank: Rank) -> Option<RuleId> {
-        let at = (rank.0 as usize).checked_sub(1)?;
-        Some(self.by_rank[at])
+    /// The most specific rule that matches `path`.
+    fn best(&self, path: &str) -> Option<RuleId> {
+        self.trie.best(path).map(|rank| self.by_rank[rank.0 as usize])
     }
 
     /// The first of two rules, or the second if it denies or there is no first.
@@ -312,11 +312,6 @@ impl Acl {
         let denying =
             [first, second].into_iter().flatten().find(|id| self.rule(*id).grant.denies());
         denying.or(first).or(second)
-    }
-
-    fn withheld(&self, entry: Entry) -> Option<Found> {
-        let number = entry.withheld?;
-        Some(Found::Withheld(self.unrendered[number as usize].fault))
     }
 }
 

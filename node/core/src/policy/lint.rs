@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::capability::Capability;
 use super::pattern::Pattern;
 use super::template;
-use super::trie::{Rank, Slot, Trie};
+use super::trie::{Rank, Trie};
 use super::written::{Policy, Position, Rule, RulePath};
 
 /// What a KV v2 engine reads beside the secret itself.
@@ -93,14 +93,10 @@ impl Policy {
             self.plain().filter(|(pattern, _)| !pattern.is_exact()).collect();
         ranked.sort_by_key(|(pattern, _)| pattern.precedence());
         let mut trie = Trie::new();
-        for (rank, (pattern, _)) in (1..).map(Rank).zip(&ranked) {
-            let slot = if pattern.is_glob() { Slot::Prefix(rank) } else { Slot::Whole(rank) };
-            trie.insert(pattern, slot, false);
+        for (rank, (pattern, _)) in (0..).map(Rank).zip(&ranked) {
+            trie.insert(pattern, rank, false);
         }
-        let first = |pattern: &Pattern| {
-            let rank = trie.look_up(pattern.literal()).best.0 as usize;
-            rank.checked_sub(1).map(|at| ranked[at].0)
-        };
+        let first = |pattern: &Pattern| Some(ranked[trie.best(pattern.literal())?.0 as usize].0);
         ranked
             .iter()
             .filter(|(pattern, _)| pattern.has_wildcard())

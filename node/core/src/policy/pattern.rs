@@ -4,6 +4,9 @@ use std::cmp::Reverse;
 
 use crate::canonical::{self, PATH_BYTES_MAX};
 
+/// The segment of a pattern that stands for any one segment of a path.
+pub(super) const ANY_SEGMENT: &str = "+";
+
 /// Which paths a rule is about.
 ///
 /// `*` counts only as the last character and stands for any rest. `+` counts only as a whole segment
@@ -29,15 +32,6 @@ pub(crate) enum PatternError {
     /// No request has a path this long.
     #[error("the path is longer than {PATH_BYTES_MAX} bytes; shorten it")]
     TooLong,
-}
-
-/// A piece of a pattern as the matcher sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Piece<'a> {
-    /// These bytes.
-    Literal(&'a str),
-    /// Any one segment.
-    Segment,
 }
 
 /// How specific a pattern with a wildcard is; the greater one decides. The fields are the five
@@ -78,6 +72,11 @@ impl Pattern {
         Ok(Self { literal: literal.into(), glob, wildcard })
     }
 
+    /// The same with a `*` at its end.
+    pub(super) fn into_glob(self) -> Self {
+        Self { glob: true, ..self }
+    }
+
     /// As a policy writes it.
     pub(crate) fn text(&self) -> String {
         [&*self.literal, if self.glob { "*" } else { "" }].concat()
@@ -109,34 +108,10 @@ impl Pattern {
         Precedence {
             first_wildcard: first_wildcard.unwrap_or(self.literal.len()),
             whole: !self.glob,
-            segments: Reverse(self.pieces().filter(|piece| *piece == Piece::Segment).count()),
+            segments: Reverse(self.literal.split('/').filter(|part| *part == ANY_SEGMENT).count()),
             length: self.literal.len(),
             text: &self.literal,
         }
-    }
-
-    /// The pieces in order. Literal ones are as long as can be, so that a slash never stands alone
-    /// between two of them.
-    pub(super) fn pieces(&self) -> impl Iterator<Item = Piece<'_>> {
-        let mut rest = Some(&*self.literal);
-        std::iter::from_fn(move || {
-            let text = rest?;
-            let at = if self.wildcard { plus_segment(text) } else { None };
-            match at {
-                Some(0) => {
-                    rest = (text.len() > 1).then(|| &text[1..]);
-                    Some(Piece::Segment)
-                }
-                Some(at) => {
-                    rest = Some(&text[at..]);
-                    Some(Piece::Literal(&text[..at]))
-                }
-                None => {
-                    rest = None;
-                    Some(Piece::Literal(text))
-                }
-            }
-        })
     }
 
     /// Whether `path` is one of its paths. The compiled matcher does not use this; explanations and
@@ -160,7 +135,7 @@ impl Pattern {
                 Some((segment, after)) => (segment, Some(after)),
                 None => (text, None),
             };
-            if part != "+" && part != segment {
+            if part != ANY_SEGMENT && part != segment {
                 return false;
             }
             rest = after;
@@ -172,19 +147,6 @@ impl Pattern {
     pub(crate) fn covers(&self, other: &Self) -> bool {
         (self.glob || !other.glob) && self.matches(&other.literal)
     }
-}
-
-/// Where the first segment that is nothing but `+` begins. `text` begins at a segment's start or at
-/// the slash after one.
-fn plus_segment(text: &str) -> Option<usize> {
-    let mut start = 0;
-    for segment in text.split('/') {
-        if segment == "+" {
-            return Some(start);
-        }
-        start += segment.len() + 1;
-    }
-    None
 }
 
 #[cfg(test)]
@@ -225,19 +187,6 @@ mod tests {
         for (text, path, expected) in cases {
             assert_eq!(pattern(text).matches(path), expected, "{text} {path}");
         }
-    }
-
-    #[test]
-    fn pieces_split_at_whole_plus_segments() {
-        use Piece::{Literal, Segment};
-        let pieces = |text| pattern(text).pieces().map(|p| format!("{p:?}")).collect::<Vec<_>>();
-        let expect = |list: &[Piece<'_>]| list.iter().map(|p| format!("{p:?}")).collect::<Vec<_>>();
-        assert_eq!(pieces("a/+/b*"), expect(&[Literal("a/"), Segment, Literal("/b")]));
-        assert_eq!(pieces("+/+"), expect(&[Segment, Literal("/"), Segment]));
-        assert_eq!(pieces("+/*"), expect(&[Segment, Literal("/")]));
-        assert_eq!(pieces("a/+b/+"), expect(&[Literal("a/+b/"), Segment]));
-        assert_eq!(pieces("*"), expect(&[Literal("")]));
-        assert_eq!(pieces("a+"), expect(&[Literal("a+")]));
     }
 
     #[test]

@@ -6,6 +6,9 @@ use std::time::Instant;
 
 use crate::policy::{Acl, Capability, Policy, Question};
 
+const SHAPES: [&str; 5] =
+    ["team/data/app-N", "team/data/app-N/*", "team/data/app-N*", "team/+/app-N", "team/+/app-N/*"];
+
 /// Policies of one caller, and ten paths that they allow.
 struct Subject {
     acl: Acl,
@@ -21,7 +24,8 @@ impl Subject {
             writeln!(text, "path {path:?} {{ capabilities = [\"read\"] }}").unwrap();
         }
         let acl = Acl::compile(&[Arc::new(Policy::parse("p", &text).unwrap())], None, 0);
-        let asked = (0..rules).step_by(rules / 10);
+        // Of 10,000 rules 0, 1111, 2222 and so on: no digit is favoured.
+        let asked = (0..rules).step_by((rules - 1) / 9);
         let path = |number: usize| shape.replace('N', &number.to_string());
         let paths = asked.map(|number| path(number).replace('+', "x").replace('*', "y")).collect();
         Self { acl, paths }
@@ -51,7 +55,7 @@ fn medians_ns(subjects: &[Subject; 2]) -> [u128; 2] {
 /// wrong is taken again.
 #[test]
 fn ten_thousand_rules_cost_little_more_than_ten() {
-    for shape in ["team/data/app-N", "team/data/app-N/*", "team/+/app-N", "team/+/app-N/*"] {
+    for shape in SHAPES {
         let subjects = [10, 10_000].map(|rules| Subject::new(shape, rules));
         let mut measured = Vec::new();
         let holds = (0..5).any(|_| {

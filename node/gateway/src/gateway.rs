@@ -124,11 +124,10 @@ impl Gateway {
         let service = service_fn({
             let signals = Arc::clone(&signals);
             move |request: Request<Incoming>| {
-                signals.hear_request();
                 let is_http_2 = request.version() == Version::HTTP_2;
                 let length = request.body().size_hint().exact();
                 let is_long = length.is_none_or(|bytes| bytes > SHORT_BODY_BYTES_MAX);
-                let (inner, signals) = (Arc::clone(&inner), Arc::clone(&signals));
+                let (inner, signals) = (Arc::clone(&inner), signals.hear_request());
                 let request = inner.discarder.watch(request);
                 async move {
                     let mut answer = if signals.is_ambiguous() {

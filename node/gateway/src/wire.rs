@@ -4,6 +4,7 @@
 //! it together.
 
 use std::io;
+use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -27,6 +28,8 @@ pub(crate) struct Signals {
     expects_head: AtomicBool,
     /// A head was seen that must not be served.
     ambiguous: AtomicBool,
+    /// Requests that have come, and are neither answered nor given up.
+    under_way: AtomicU32,
     /// Requests of HTTP/2 that were answered since the wire last looked.
     answered: AtomicU32,
     /// What the peer still sends is not worth reading.
@@ -39,13 +42,17 @@ impl Signals {
             asked: AtomicBool::new(false),
             expects_head: AtomicBool::new(true),
             ambiguous: AtomicBool::new(false),
+            under_way: AtomicU32::new(0),
             answered: AtomicU32::new(0),
             unwanted: AtomicBool::new(false),
         })
     }
 
-    pub(crate) fn hear_request(&self) {
+    /// A request has come.
+    pub(crate) fn hear_request(self: &Arc<Self>) -> UnderWay {
         self.asked.store(true, Ordering::Relaxed);
+        self.under_way.fetch_add(1, Ordering::Relaxed);
+        UnderWay(Arc::clone(self))
     }
 
     /// What the connection has come to, unless its peer broke the protocol.
@@ -72,14 +79,30 @@ impl Signals {
         self.answered.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The wire holds these, the connection, its service, and every request until it is answered.
-    fn is_any_under_way(self: &Arc<Self>) -> bool {
-        Arc::strong_count(self) > 3
+    fn is_any_under_way(&self) -> bool {
+        self.under_way.load(Ordering::Relaxed) > 0
     }
 
     /// Whether the request at hand must be refused and its connection closed.
     pub(crate) fn is_ambiguous(&self) -> bool {
         self.ambiguous.load(Ordering::Acquire)
+    }
+}
+
+/// The signals in the hands of one request, which is under way until it drops them.
+pub(crate) struct UnderWay(Arc<Signals>);
+
+impl Deref for UnderWay {
+    type Target = Signals;
+
+    fn deref(&self) -> &Signals {
+        &self.0
+    }
+}
+
+impl Drop for UnderWay {
+    fn drop(&mut self) {
+        self.under_way.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

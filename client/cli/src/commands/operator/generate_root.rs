@@ -8,7 +8,7 @@ use clap::Args;
 use conclave_sdk::Operation;
 use serde_json::{Value, json};
 
-use super::share::Given;
+use super::attempt::Attempt;
 use super::{Context, Failure};
 use crate::answer::Answer;
 use crate::commands::Api;
@@ -73,26 +73,19 @@ impl GenerateRoot {
         if self.status {
             return Ok(render(&status(&api).await?, format));
         }
-        // Who names the attempt need not be allowed to look at it.
-        let (nonce_now, is_started) = match self.nonce.clone().filter(|nonce| !nonce.is_empty()) {
-            Some(named) => (named, true),
-            None => attempt(&status(&api).await?),
-        };
+        let attempt = Attempt::choose(self.nonce.as_deref(), status(&api)).await?;
         if self.cancel {
-            cancel(&api, ATTEMPT, "canceling root token generation", &nonce_now).await?;
+            attempt.cancel(&api, ATTEMPT, "canceling root token generation").await?;
             let done = "Success! Root token generation canceled (if it was started)";
             return Ok(Output::done(format, done));
         }
-        let program = context.style.program();
-        if !is_started {
+        let Some(body) = attempt.share(context, self.key.as_deref())? else {
+            let program = context.style.program();
             return Err(Failure::local(format!(
                 "No root generation is in progress. Start a root generation by running \
                  \"{program} operator generate-root -init\"."
             )));
-        }
-        let given = Given { key: self.key.as_deref(), nonce: self.nonce.as_deref() };
-        let (key, nonce) = given.read(context, &nonce_now)?;
-        let body = json!({ "key": key, "nonce": nonce });
+        };
         Ok(render(&api.write("posting unseal key", UPDATE, &body).await?, format))
     }
 
@@ -112,18 +105,6 @@ fn typed(word: &str) -> Result<String, Failure> {
 async fn status(api: &Api) -> Result<Answer, Failure> {
     let doing = "getting root generation status";
     api.call(doing, Operation::Read, ATTEMPT, &BTreeMap::new(), None).await
-}
-
-/// The nonce of the attempt that a status tells of, and whether there is one.
-pub(super) fn attempt(status: &Answer) -> (String, bool) {
-    let nonce = status.data.get("nonce").map(output::plain).unwrap_or_default();
-    (nonce, status.data.get("started").is_some_and(|started| *started == true))
-}
-
-/// Gives an attempt up; the nonce says which one.
-pub(super) async fn cancel(api: &Api, path: &str, doing: &str, nonce: &str) -> Result<(), Failure> {
-    let body = (!nonce.is_empty()).then(|| json!({ "nonce": nonce }));
-    api.call(doing, Operation::Delete, path, &BTreeMap::new(), body.as_ref()).await.map(drop)
 }
 
 /// Characters that are drawn alike: 62 × 4 = 248 values of a byte, the others are thrown away.

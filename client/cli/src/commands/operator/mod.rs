@@ -1,5 +1,6 @@
 //! `conclave operator`: the cluster's and its nodes' own affairs.
 
+mod attempt;
 mod generate_root;
 mod init;
 mod join_token;
@@ -11,7 +12,6 @@ mod raft;
 mod rekey;
 mod rotate;
 mod seal;
-mod share;
 mod snapshot;
 mod step_down;
 mod unseal;

@@ -6,8 +6,7 @@ use clap::{Args, ValueEnum};
 use conclave_sdk::Operation;
 use serde_json::{Value, json};
 
-use super::generate_root::{attempt, cancel};
-use super::share::Given;
+use super::attempt::Attempt;
 use super::{Context, Failure};
 use crate::answer::Answer;
 use crate::commands::Api;
@@ -88,38 +87,25 @@ impl Rekey {
         if self.status {
             return Ok(render_status(&self.look(&api).await?, format));
         }
-        // Who names the attempt need not be allowed to look at it.
-        let (nonce_now, is_started) = match self.nonce.clone().filter(|nonce| !nonce.is_empty()) {
-            Some(named) => (named, true),
-            None => attempt(&self.look(&api).await?),
-        };
+        let attempt = Attempt::choose(self.nonce.as_deref(), self.look(&api)).await?;
         if self.cancel {
             let path = self.path(if self.verify { "verify" } else { "init" });
-            cancel(&api, &path, "canceling rekey", &nonce_now).await?;
+            attempt.cancel(&api, &path, "canceling rekey").await?;
             return Ok(Output::done(format, "Success! Canceled rekeying (if it was started)"));
         }
-        if !is_started {
+        let Some(share) = attempt.share(context, self.key.as_deref())? else {
             let program = context.style.program();
             return Err(Failure::local(format!(
                 "No rekey is in progress. Start a rekey process by running \
                  \"{program} operator rekey -init\"."
             )));
-        }
-        self.give(context, &api, &nonce_now, format).await
+        };
+        self.give(&api, &share, format).await
     }
 
-    async fn give(
-        &self,
-        context: &Context,
-        api: &Api,
-        nonce_now: &str,
-        format: Format,
-    ) -> Result<Output, Failure> {
-        let given = Given { key: self.key.as_deref(), nonce: self.nonce.as_deref() };
-        let (key, nonce) = given.read(context, nonce_now)?;
+    async fn give(&self, api: &Api, share: &Value, format: Format) -> Result<Output, Failure> {
         let path = self.path(if self.verify { "verify" } else { "update" });
-        let body = json!({ "key": key, "nonce": nonce });
-        let answer = api.write("posting unseal key", &path, &body).await?;
+        let answer = api.write("posting unseal key", &path, share).await?;
         if text(&answer, "complete") != "true" {
             return Ok(render_status(&answer, format));
         }

@@ -1,0 +1,109 @@
+//! An attempt at a key ceremony, and the share that a person gives to it.
+
+use std::collections::BTreeMap;
+
+use conclave_sdk::Operation;
+use serde_json::{Value, json};
+
+use super::{Context, Failure};
+use crate::answer::Answer;
+use crate::commands::Api;
+use crate::{output, terminal};
+
+/// The attempt that a command is about.
+pub(super) enum Attempt {
+    /// The command line has its nonce.
+    Named(String),
+    /// The cluster says that the one with this nonce is under way.
+    Current(String),
+    /// None was named, and none is under way.
+    Absent,
+}
+
+impl Attempt {
+    /// The one that is `named`, else the one that `status` tells of. Who names it need not be allowed to
+    /// look at it.
+    pub(super) async fn choose(
+        named: Option<&str>,
+        status: impl Future<Output = Result<Answer, Failure>>,
+    ) -> Result<Self, Failure> {
+        if let Some(nonce) = named.filter(|nonce| !nonce.is_empty()) {
+            return Ok(Self::Named(nonce.to_owned()));
+        }
+        let status = status.await?.data;
+        Ok(match status.get("nonce") {
+            Some(nonce) if status["started"] == true => Self::Current(output::plain(nonce)),
+            _ => Self::Absent,
+        })
+    }
+
+    /// Gives it up.
+    pub(super) async fn cancel(&self, api: &Api, path: &str, doing: &str) -> Result<(), Failure> {
+        let body = match self {
+            Self::Named(nonce) | Self::Current(nonce) => Some(json!({ "nonce": nonce })),
+            Self::Absent => None,
+        };
+        api.call(doing, Operation::Delete, path, &BTreeMap::new(), body.as_ref()).await.map(drop)
+    }
+
+    /// The body that gives it the share `key`: `-` for standard input, nothing for a question at the terminal.
+    /// `None` where there is no attempt.
+    ///
+    /// A share that comes from a script must say which attempt it is for: another one may have been
+    /// started meanwhile. A person at a terminal is shown it.
+    pub(super) fn share(
+        &self,
+        context: &Context,
+        key: Option<&str>,
+    ) -> Result<Option<Value>, Failure> {
+        let (nonce, key) = match (self, key) {
+            (Self::Absent, _) => return Ok(None),
+            (Self::Named(nonce) | Self::Current(nonce), None) => {
+                (nonce, context.ask(&format!("Operation nonce: {nonce}\n{PROMPT}"))?)
+            }
+            (Self::Named(nonce), Some("-")) => (nonce, terminal::read_secret(PROMPT)?),
+            (Self::Named(nonce), Some(key)) => (nonce, key.trim().to_owned()),
+            (Self::Current(_), Some(_)) => {
+                let message = "Missing nonce value: specify it via the -nonce flag";
+                return Err(Failure::local(message.into()));
+            }
+        };
+        Ok(Some(json!({ "key": key, "nonce": nonce })))
+    }
+}
+
+const PROMPT: &str = "Unseal Key (will be hidden): ";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::environment::Environment;
+    use crate::flags::Global;
+    use crate::style::Style;
+
+    /// What the share `ab` on the command line comes to, where the cluster shows `status` or refuses to.
+    async fn given(named: Option<&str>, status: Option<Value>) -> Result<Option<Value>, Failure> {
+        let status = status.map(|data| Answer { data, ..Answer::default() });
+        let status = async { status.ok_or_else(|| Failure::local("permission denied".into())) };
+        let attempt = Attempt::choose(named, status).await?;
+        let context = Context::new(Global::default(), Environment::of([]), Style::Conclave);
+        attempt.share(&context, Some(" ab "))
+    }
+
+    #[tokio::test]
+    async fn who_names_the_attempt_need_not_see_it() {
+        let body = given(Some("n"), None).await.ok().flatten();
+        assert_eq!(body, Some(json!({"key": "ab", "nonce": "n"})));
+        assert!(given(None, None).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_share_on_the_command_line_names_its_attempt() {
+        for named in [None, Some("")] {
+            let refusal = given(named, Some(json!({"started": true, "nonce": "now"}))).await;
+            assert!(refusal.is_err_and(|failure| failure.to_string().contains("-nonce")));
+            let idle = given(named, Some(json!({"started": false, "nonce": ""}))).await;
+            assert_eq!(idle.ok(), Some(None));
+        }
+    }
+}

@@ -112,7 +112,7 @@ pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
     let begun = pace::now();
     for token in [cell.site.root_token.as_str(), "hvs.wrong", ""] {
         for _ in 0..QUOTA_TRIES {
-            let mut session = cell.node.session().await?;
+            let (mut session, asked) = (cell.node.session().await?, pace::now());
             let head = format!(
                 "POST /v1/{path} HTTP/1.1\r\nHost: node\r\nX-Vault-Token: {token}\r\n\
                  Content-Length: {}\r\n\r\n{{\"data\":",
@@ -121,11 +121,29 @@ pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
             session.send(head.as_bytes()).await;
             let refused = session.reply().await?.is(&[429], "a body that is never sent")?;
             ensure!(refused.header("retry-after").is_some(), "it does not say when: {refused}");
+            // A reset would take the answer back from a client that reads only once it has sent all.
+            let stays_open = takes_bytes_for(&mut session, GOES_ON_SENDING).await;
+            ensure!(
+                stays_open || asked.elapsed() > LINGERS_MIN,
+                "the connection was reset at once"
+            );
         }
     }
     ensure!(begun.elapsed() < Duration::from_secs(15), "it waited: {:?}", begun.elapsed());
     cell.root().delete(&quota).await?.done("the quota is gone")?;
     Ok(())
+}
+
+/// Whether the node's end of a connection stays open for this long, be it read or not.
+async fn takes_bytes_for(session: &mut Session, span: Duration) -> bool {
+    let begun = pace::now();
+    while session.send(b" ").await {
+        if begun.elapsed() > span {
+            return true;
+        }
+        pace::pause(span / 4).await;
+    }
+    false
 }
 
 /// CVE-2023-5954: each decision left something behind.
@@ -303,5 +321,8 @@ const ENDLESS_BODIES: usize = 2;
 /// Beyond what a body may have.
 const ENDLESS_MIB: usize = 40;
 const QUOTA_TRIES: usize = 5;
+const GOES_ON_SENDING: Duration = Duration::from_millis(40);
+/// The node closes such sockets together, and none that it has held for less.
+const LINGERS_MIN: Duration = Duration::from_millis(500);
 const POLICIES: usize = 20;
 const DECISIONS: usize = 900;

@@ -222,6 +222,16 @@ fn a_lookup_that_names_no_token_is_of_the_callers() {
     assert_eq!(code(null), ErrorCode::InvalidRequest);
 }
 
+/// Policies judge the body then, so the query could name what they forbid.
+#[test]
+fn a_lookup_with_a_body_takes_no_token_from_the_query() {
+    let bench = Bench::new();
+    let mut request = bench.request(Operation::Write, "auth/token/lookup", b"{}");
+    request.query.insert("token".into(), text(&bench.make(&bench.root(), &json!({}))));
+    let told: Value = serde_json::from_slice(&bench.send(&request).unwrap().data.unwrap()).unwrap();
+    assert_eq!(told["id"], bench.root());
+}
+
 #[test]
 fn a_token_of_three_uses_has_three() {
     let bench = Bench::new();

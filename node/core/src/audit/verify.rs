@@ -169,6 +169,8 @@ pub struct Verifier {
     last_line_at: Position,
     /// Where the chain is; before the first line `None`, unless the log begins with it.
     head: Option<Head>,
+    /// The number of the last line that is the one its anchor knows; 0 where there is none.
+    confirmed: u64,
     garbage: Option<Garbage>,
     gap: Option<Gap>,
     report: Report,
@@ -206,20 +208,21 @@ impl Verifier {
             at: Position::default(),
             last_line_at: Position::default(),
             head: expectation.from_start.then_some(Head::START),
+            confirmed: 0,
             garbage: None,
             gap: None,
             report: Report::default(),
         }
     }
 
-    /// Reads the next file; from the first fault on nothing more is looked at.
+    /// Reads the next file; after the first fault no other is looked for.
     ///
     /// # Errors
     /// It cannot be read.
     pub fn read(&mut self, name: &str, file: &mut dyn BufRead) -> io::Result<()> {
         self.at = Position { file: name.to_owned(), line: 0 };
         let mut piece = Vec::new();
-        while self.report.fault.is_none() {
+        while self.reads_on() {
             piece.clear();
             if (&mut *file).take(PIECE_BYTES_MAX).read_until(b'\n', &mut piece)? == 0 {
                 break;
@@ -239,6 +242,12 @@ impl Verifier {
         self.report.unanchored_from = head.map(|_| (anchored + 1).max(self.report.begins));
         self.report.head = self.head.filter(|_| self.report.lines > 0);
         self.report
+    }
+
+    /// An anchor may know another line because the device took that number again, which shows further on.
+    fn reads_on(&self) -> bool {
+        let fault = self.report.fault.as_ref();
+        fault.is_none_or(|fault| matches!(fault.kind, FaultKind::Rewritten { .. }))
     }
 
     fn end(&mut self) {
@@ -266,9 +275,12 @@ impl Verifier {
         let line = piece.strip_suffix(b"\n").unwrap_or(piece);
         let json = self.prefix.strip(line);
         match json.and_then(|json| Some((json, Link::of(json)?))) {
-            Some((json, link)) => self.line(json, &link),
+            Some((json, link)) if self.report.fault.is_none() => self.line(json, &link),
+            Some((json, link)) if self.is_restart(json, &link) => {
+                self.fault(self.at.clone(), FaultKind::Restarted { seq: link.head.seq });
+            }
             None if self.gap.is_none() => self.garbage(line, line.len() < piece.len()),
-            None => {}
+            _ => {}
         }
     }
 
@@ -308,7 +320,7 @@ impl Verifier {
             (garbage, _) => self.report.torn += u64::from(garbage.is_some()),
         }
         match self.head {
-            Some(head) if self.is_restart(json, link, head) => {
+            _ if self.is_restart(json, link) => {
                 self.fault(self.at.clone(), FaultKind::Restarted { seq: link.head.seq });
             }
             Some(head) if !link.follows(&head) => self.stray(link, head),
@@ -324,10 +336,9 @@ impl Verifier {
     }
 
     /// Whether the device was opened here and took up numbers again of which no anchor knows the old lines.
-    fn is_restart(&self, json: &[u8], link: &Link, head: Head) -> bool {
-        let seq = link.head.seq;
-        (self.report.begins + 1..=head.seq).contains(&seq)
-            && self.anchors.range(seq..=head.seq).next().is_none()
+    fn is_restart(&self, json: &[u8], link: &Link) -> bool {
+        let certain = self.report.begins.max(self.confirmed);
+        self.head.is_some_and(|head| (certain + 1..=head.seq).contains(&link.head.seq))
             && is_of_device(json)
             && is_opened(json)
     }
@@ -339,8 +350,10 @@ impl Verifier {
         self.report.lines += 1;
         self.head = Some(link.head);
         self.last_line_at = self.at.clone();
-        if self.anchors.get(&link.head.seq).is_some_and(|hash| *hash != link.head.hash) {
-            self.fault(self.at.clone(), FaultKind::Rewritten { seq: link.head.seq });
+        match self.anchors.get(&link.head.seq) {
+            Some(hash) if *hash == link.head.hash => self.confirmed = link.head.seq,
+            Some(_) => self.fault(self.at.clone(), FaultKind::Rewritten { seq: link.head.seq }),
+            None => {}
         }
     }
 

@@ -3,6 +3,7 @@
 //! What the kernel has taken may still be lost with the connection; the numbers of the chain show
 //! that at the receiver.
 
+use std::io::ErrorKind::{ConnectionRefused, WouldBlock};
 use std::io::{self, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::os::unix::net::UnixStream;
@@ -40,11 +41,14 @@ impl SocketSink {
     }
 
     /// Sends a line, and leaves in `rest` what was not sent. Where the connection has ended it is sent whole
-    /// over a new one; a receiver that is alive and takes nothing is not hurried by that.
+    /// over a new one; a receiver that is alive and takes nothing is not hurried by that, and a new socket would
+    /// only forget that datagrams are refused.
     fn send<'l>(&mut self, line: &'l [u8], rest: &mut &'l [u8]) -> io::Result<()> {
         if let Some(kept) = &mut self.connection {
             match kept.send(rest) {
-                Err(error) if error.kind() != io::ErrorKind::WouldBlock => *rest = line,
+                Err(error) if !matches!(error.kind(), WouldBlock | ConnectionRefused) => {
+                    *rest = line
+                }
                 outcome => return outcome,
             }
         }
@@ -119,7 +123,7 @@ impl Connection {
             let sent = match self {
                 Self::Tcp(stream) => stream.write(rest),
                 Self::Unix(stream) => stream.write(rest),
-                Self::Udp(socket) => socket.send(rest),
+                Self::Udp(socket) => send_datagram(socket, rest),
             };
             match sent {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
@@ -143,9 +147,15 @@ impl Connection {
         };
         match look() {
             Ok(received) => received > 0,
-            Err(error) => error.kind() == io::ErrorKind::WouldBlock,
+            Err(error) => error.kind() == WouldBlock,
         }
     }
+}
+
+/// That nobody listens is known at once where the receiver is on this machine; else a later line hears of it.
+fn send_datagram(socket: &UdpSocket, line: &[u8]) -> io::Result<usize> {
+    let sent = socket.send(line)?;
+    socket.take_error()?.map_or(Ok(sent), Err)
 }
 
 fn connect_tcp(address: &str, timeout: Duration) -> io::Result<TcpStream> {

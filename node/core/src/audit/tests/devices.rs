@@ -307,15 +307,29 @@ fn a_log_whose_file_is_gone_goes_on_at_the_known_head() {
 fn a_receivers_log_tells_where_a_crashed_node_began_again() {
     let (world, sink, audit) = begun();
     world.run(audit.request(&record("1"))).unwrap();
-    let (known, anchored) = (Some(device(&audit).head()), sink.text());
-    world.run(audit.request(&record("2"))).unwrap();
+    let (known, anchored) = (device(&audit).head(), sink.text());
+    for id in ["2", "3", "4"] {
+        world.run(audit.request(&record(id))).unwrap();
+    }
     let fresh = MemorySink::default();
     let (options, ports) = (options("file/"), world.ports());
-    let device = Device::start(options, Box::new(fresh.clone()), Tail::EMPTY, known, &ports);
-    world.run(Audit::new(vec![(device, key())], ports).request(&record("3"))).unwrap();
-    let fault = checked(&(sink.text() + &fresh.text()), true).fault.unwrap();
-    assert_eq!((fault.line, fault.kind), (4, FaultKind::Restarted { seq: 3 }));
-    assert_eq!(checked(&(anchored + &fresh.text()), true).fault, None, "as it advises");
+    let again = Device::start(options, Box::new(fresh.clone()), Tail::EMPTY, Some(known), &ports);
+    let again = Audit::new(vec![(again, key())], ports);
+    world.run(again.request(&record("5"))).unwrap();
+    let (lost, newest) = (device(&audit).head(), device(&again).head());
+    let fault = |log: &str, anchors: &[Head]| {
+        let expectation = Expectation { anchors: anchors.to_vec(), ..Expectation::default() };
+        let fault = verify(&mut log.as_bytes(), expectation).unwrap().fault;
+        fault.map(|fault| (fault.line, fault.kind))
+    };
+    let both = sink.text() + &fresh.text();
+    for anchors in [&[][..], &[known], &[known, newest]] {
+        assert_eq!(fault(&both, anchors), Some((6, FaultKind::Restarted { seq: 3 })));
+        assert_eq!(fault(&(anchored.clone() + &fresh.text()), anchors), None, "as it advises");
+    }
+    // No crash explains these.
+    assert_eq!(fault(&both, &[lost]), Some((6, FaultKind::Duplicated { seq: 3 })));
+    assert_eq!(fault(&sink.text(), &[newest]), Some((4, FaultKind::Rewritten { seq: 4 })));
 }
 
 #[test]

@@ -48,6 +48,23 @@ async fn a_receiver_that_reads_nothing_is_given_up_in_time_and_told_what_was_tor
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let audit = audit_of(&socket_config("tcp", &address)).await;
+    let mut log = String::new();
+    // The kernel's buffers may happen to be full at the very end of a line.
+    for _ in 0..3 {
+        write_until_refused(&audit).await;
+        listener.accept().unwrap().0.read_to_string(&mut log).unwrap();
+        until_taken(&audit, "2").await;
+        if !log.ends_with('\n') {
+            break;
+        }
+    }
+    log += &lines(listener.accept().unwrap().0, 3);
+    let expectation = Expectation { from_start: true, ..Expectation::default() };
+    let report = conclave_core::audit::verify(&mut log.as_bytes(), expectation).unwrap();
+    assert_eq!((report.fault, report.torn), (None, 1));
+}
+
+async fn write_until_refused(audit: &Audit) {
     let clock = system::ports().clock;
     let body = format!("{{\"a\":[{}1]}}", "1,".repeat(15_000)).into_bytes();
     let request = RequestPart { body: &body, ..record("1").request };
@@ -61,14 +78,6 @@ async fn a_receiver_that_reads_nothing_is_given_up_in_time_and_told_what_was_tor
         }
     }
     assert!(audit.blocked_for().is_some());
-    let mut log = String::new();
-    listener.accept().unwrap().0.read_to_string(&mut log).unwrap();
-    let torn = u64::from(!log.ends_with('\n'));
-    until_taken(&audit, "2").await;
-    log += &lines(listener.accept().unwrap().0, 2 + torn as usize);
-    let expectation = Expectation { from_start: true, ..Expectation::default() };
-    let report = conclave_core::audit::verify(&mut log.as_bytes(), expectation).unwrap();
-    assert_eq!((report.fault, report.torn), (None, torn));
 }
 
 #[tokio::test]
@@ -108,6 +117,18 @@ async fn lines_arrive_in_datagrams() {
     let count = receiver.recv(&mut bytes).unwrap();
     let line: Value = serde_json::from_slice(&bytes[..count]).unwrap();
     assert_eq!(line["request"]["data_form"], "too long for one line");
+}
+
+#[tokio::test]
+async fn a_datagram_that_is_refused_is_no_record() {
+    let receiver = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let audit = audit_of(&socket_config("udp", &receiver.local_addr().unwrap().to_string())).await;
+    audit.request(&record("1")).await.unwrap();
+    // It keeps its port, and is there for itself alone.
+    receiver.connect(receiver.local_addr().unwrap()).unwrap();
+    for _ in 0..3 {
+        assert!(audit.request(&record("2")).await.is_err());
+    }
 }
 
 #[tokio::test]

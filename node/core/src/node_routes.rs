@@ -44,6 +44,7 @@ const INIT: BodyFields = BodyFields::elsewhere(&[
     .holds(Kind::Whole),
     word("recovery_threshold", "How many of them are the recovery key.").holds(Kind::Whole),
     word("pgp_keys", "Not supported: must be empty.").holds(Kind::Texts),
+    word("recovery_pgp_keys", "Not supported: must be empty.").holds(Kind::Texts),
     word("root_token_pgp_key", "Not supported: must be empty.").holds(Kind::Text),
 ]);
 

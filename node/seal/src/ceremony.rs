@@ -6,6 +6,7 @@ use conclave_barrier::{NewRecipient, RootKey, SealKey, SealRecord};
 use conclave_memory::SecretKey;
 use conclave_ports::Rng;
 
+use crate::config::unseal_by_hand;
 use crate::error::SealError;
 use crate::given::{Given, KEY_BYTES, KIND, shamir_recipient};
 use crate::shamir::{self, Share};
@@ -62,10 +63,11 @@ impl Ceremony {
     /// Takes one share; the root key once enough are there and they are right.
     ///
     /// The first share starts an attempt with a nonce of its own. A share given before does not
-    /// count again and is no error: two people may paste the same one.
+    /// count again and is no error: two people may paste the same one. Where the cluster has no shares,
+    /// its static key stands for all of them: else nothing would open a node that was sealed on purpose.
     ///
     /// # Errors
-    /// `Invalid` for a malformed share or a record without a Shamir recipient, the attempt stays as
+    /// `Invalid` for a malformed share or a wrong static key, the attempt stays as
     /// it is; `WrongShares` where the threshold is reached and the root key does not open, without a
     /// word on which share was wrong, and the attempt starts over.
     pub fn give(
@@ -73,7 +75,9 @@ impl Ceremony {
         record: &SealRecord,
         share: Share,
     ) -> Result<Option<RootKey>, SealError> {
-        let (index, recipient) = shamir_recipient(record)?;
+        let Ok((index, recipient)) = shamir_recipient(record) else {
+            return unseal_by_hand(record, &share).map(Some);
+        };
         let begins = self.given.is_empty();
         if self.given.add(share)? && begins {
             self.nonce = make_nonce(&*self.rng);

@@ -9,7 +9,7 @@ use conclave_barrier::{BarrierError, NewRecipient, RootKey, SealKey, SealRecord,
 use conclave_memory::SecretKey;
 use zeroize::Zeroizing;
 
-use crate::error::SealError;
+use crate::error::{SealError, invalid};
 
 /// How the seal record names this kind of recipient.
 const KIND: &str = "static";
@@ -71,20 +71,36 @@ pub fn auto_unseal(config: &SealConfig, record: &SealRecord) -> Result<Option<Ro
     let SealConfig::Static { key_file, key_env } = config else {
         return Ok(None);
     };
-    let recipients = record.recipients.iter().enumerate();
-    let mut recipients = recipients.filter(|(_, recipient)| recipient.kind == KIND).peekable();
-    if recipients.peek().is_none() {
+    if !record.recipients.iter().any(|recipient| recipient.kind == KIND) {
         return Ok(None);
     }
     let key = read_key(key_file.as_deref(), key_env.as_deref())?;
-    for (index, _) in recipients {
-        match unwrap_root_key(record, index, &key) {
+    open(record, &key)?.map_or_else(|| provider(ANOTHER_KEY), |root_key| Ok(Some(root_key)))
+}
+
+/// The root key, by a static key that a person gives in the place of shares.
+///
+/// # Errors
+/// `Invalid` where it is not the cluster's.
+pub(crate) fn unseal_by_hand(record: &SealRecord, given: &[u8]) -> Result<RootKey, SealError> {
+    let opened = secret_key(given).map(|key| open(record, &SealKey::new(key))).transpose()?;
+    opened.flatten().map_or_else(
+        || invalid("this cluster has no shares; give its static key, in hex or base64"),
+        Ok,
+    )
+}
+
+/// The root key, if `key` is one of the record's static keys.
+fn open(record: &SealRecord, key: &SealKey) -> Result<Option<RootKey>, SealError> {
+    let recipients = record.recipients.iter().enumerate();
+    for (index, _) in recipients.filter(|(_, recipient)| recipient.kind == KIND) {
+        match unwrap_root_key(record, index, key) {
             Ok(root_key) => return Ok(Some(root_key)),
             Err(BarrierError::WrongKey) => {}
             Err(other) => return provider(&other.to_string()),
         }
     }
-    provider(ANOTHER_KEY)
+    Ok(None)
 }
 
 fn read_key(key_file: Option<&Path>, key_env: Option<&str>) -> Result<SealKey, SealError> {

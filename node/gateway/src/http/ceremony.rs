@@ -24,12 +24,12 @@ impl HttpDoor {
         }
         require_method(request.method(), &WRITES)?;
         let (body, permit) = self.read_object(request).await?;
-        let shares = parse::<InitBody>(&body)?.shares()?;
+        let are_recovery_keys = opens_by_itself(&self.caller.service.status());
+        let shares = parse::<InitBody>(&body)?.shares(are_recovery_keys)?;
         let response = self
             .caller
             .detached(permit, move |service| Box::pin(async move { service.init(shares).await }))
             .await?;
-        let are_recovery_keys = opens_by_itself(&self.caller.service.status());
         Ok(json_answer(StatusCode::OK, init_json(&response, are_recovery_keys)?))
     }
 
@@ -157,21 +157,28 @@ struct InitBody {
     #[serde(default)]
     pgp_keys: Option<Vec<serde::de::IgnoredAny>>,
     #[serde(default)]
+    recovery_pgp_keys: Option<Vec<serde::de::IgnoredAny>>,
+    #[serde(default)]
     root_token_pgp_key: Option<Box<str>>,
 }
 
 impl InitBody {
-    fn shares(self) -> Result<InitRequest, Refusal> {
-        let wants_pgp = self.pgp_keys.is_some_and(|keys| !keys.is_empty())
-            || self.root_token_pgp_key.is_some_and(|key| !key.is_empty());
+    /// The pair that is about this cluster's shares; the other only where that one asks for none, for
+    /// clients send both.
+    fn shares(self, are_recovery_keys: bool) -> Result<InitRequest, Refusal> {
+        let wants_pgp =
+            self.pgp_keys.iter().chain(&self.recovery_pgp_keys).any(|keys| !keys.is_empty())
+                || self.root_token_pgp_key.is_some_and(|key| !key.is_empty());
         if wants_pgp {
             // Answering with plain shares would break what the operator relies on.
             return Err(Refusal::invalid("PGP keys are not supported; leave them out"));
         }
-        Ok(InitRequest {
-            shares: self.secret_shares.or(self.recovery_shares).unwrap_or_default(),
-            threshold: self.secret_threshold.or(self.recovery_threshold).unwrap_or_default(),
-        })
+        let secret = [self.secret_shares, self.secret_threshold].map(Option::unwrap_or_default);
+        let recovery =
+            [self.recovery_shares, self.recovery_threshold].map(Option::unwrap_or_default);
+        let (own, other) = if are_recovery_keys { (recovery, secret) } else { (secret, recovery) };
+        let [shares, threshold] = if own == [0, 0] { other } else { own };
+        Ok(InitRequest { shares, threshold })
     }
 }
 
@@ -236,4 +243,41 @@ struct Initialization<'a> {
 #[derive(Serialize)]
 struct Joined {
     joined: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn split(body: &Value, are_recovery_keys: bool) -> Option<[u8; 2]> {
+        let asked = InitBody::deserialize(body).unwrap().shares(are_recovery_keys).ok()?;
+        Some([asked.shares, asked.threshold])
+    }
+
+    #[test]
+    fn the_seal_says_which_pair_of_numbers_counts() {
+        for (secret, recovery, are_recovery_keys, expected) in [
+            ([0, 0], [3, 2], true, [3, 2]),
+            ([1, 1], [5, 3], true, [5, 3]),
+            ([1, 1], [5, 3], false, [1, 1]),
+            ([4, 2], [0, 0], true, [4, 2]),
+            ([0, 0], [0, 0], true, [0, 0]),
+        ] {
+            let body = json!({
+                "secret_shares": secret[0], "secret_threshold": secret[1],
+                "recovery_shares": recovery[0], "recovery_threshold": recovery[1],
+            });
+            assert_eq!(split(&body, are_recovery_keys), Some(expected), "{body}");
+        }
+    }
+
+    #[test]
+    fn who_asks_for_encrypted_shares_gets_no_plain_ones() {
+        for field in ["pgp_keys", "recovery_pgp_keys"] {
+            assert_eq!(split(&json!({"recovery_shares": 1, field: ["a key"]}), true), None);
+            assert!(split(&json!({"recovery_shares": 1, field: null}), true).is_some());
+        }
+    }
 }

@@ -102,6 +102,7 @@ async fn row_055_wrong_types_never_make_a_server_error() {
         ("sys/init", "secret_shares"),
         ("sys/init", "secret_threshold"),
         ("sys/init", "pgp_keys"),
+        ("sys/init", "recovery_pgp_keys"),
         ("sys/init", "root_token_pgp_key"),
         ("sys/unseal", "key"),
         ("sys/unseal", "reset"),

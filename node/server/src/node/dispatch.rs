@@ -10,6 +10,7 @@ use conclave_raft::Target;
 use futures::future::{BoxFuture, Either, select};
 
 use super::forward::{check_wrapping, open_reply, outcome_unknown, seal_request};
+use super::key_ceremonies::warn_of_lost_shares;
 use super::phase::{Phase, sealed};
 use super::{Node, Running};
 use crate::peer::ForwardError;
@@ -108,7 +109,7 @@ impl Node {
             let deadline = attempt.as_ref().err().and_then(waits_until);
             let now = self.ports.clock.monotonic();
             if deadline.is_none_or(|deadline| now >= deadline) {
-                return attempt;
+                return attempt.map_err(|error| warn_of_lost_shares(&request.path, error));
             }
             request.time_limit = limit.saturating_sub(now - began).max(LEADER_POLL);
             let _ = self.ports.within(LEADER_POLL, running.raft.changed()).await;

@@ -205,6 +205,25 @@ impl Node {
     }
 }
 
+/// Where the answer to a share of a rekey is lost, the new shares may be, and no read shows that.
+pub(super) fn warn_of_lost_shares(path: &str, error: Error) -> Error {
+    const SHARES_OF_REKEYS: [&str; 4] = [
+        "sys/rekey/update",
+        "sys/rekey-recovery-key/update",
+        "sys/rotate/root/update",
+        "sys/rotate/recovery/update",
+    ];
+    if error.code != ErrorCode::OutcomeUnknown || !SHARES_OF_REKEYS.contains(&path) {
+        return error;
+    }
+    Error::new(
+        error.code,
+        "the answer was lost: if this was the last share of a rekey without verification, new shares \
+         may be in force that nobody has; stop no node, send it again, and if that is refused see \
+         \"A rekey whose answer is lost\" in OPERATING.md",
+    )
+}
+
 fn from_rekey_error(error: BarrierError) -> Error {
     match error {
         BarrierError::Ledger(LedgerError::OutcomeUnknown) => outcome_unknown(),
@@ -262,3 +281,16 @@ fn progress(
 const SHAMIR: &str = "shamir";
 /// A node that has a leader hears from it well within this.
 const CATCH_UP_MAX: std::time::Duration = std::time::Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_lost_answer_to_a_share_of_a_rekey_warns_of_lost_shares() {
+        let warns = |path, error| warn_of_lost_shares(path, error).message.contains("nobody has");
+        assert!(warns("sys/rekey/update", outcome_unknown()));
+        assert!(!warns("sys/rekey/update", no_leader()));
+        assert!(!warns("sys/rekey/verify", outcome_unknown()));
+    }
+}

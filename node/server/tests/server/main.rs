@@ -19,6 +19,7 @@ mod outside;
 mod plain_http;
 mod recoveries;
 mod restores;
+mod static_seal;
 
 // What they stand on.
 mod cluster;

@@ -11,7 +11,7 @@ use crate::output::{Format, Output};
 use crate::style::Style;
 
 /// Initialise a new cluster.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Init {
     /// Into how many shares the unseal key is split [default: 5]
     #[arg(long, value_name = "NUMBER")]
@@ -19,6 +19,13 @@ pub(crate) struct Init {
     /// How many of them unseal a node [default: 3]
     #[arg(long, value_name = "NUMBER")]
     key_threshold: Option<u32>,
+    /// Into how many shares the recovery key is split, where the nodes unseal by themselves. With 0
+    /// nobody can make another root token [default: as -key-shares]
+    #[arg(long, value_name = "NUMBER")]
+    recovery_shares: Option<u32>,
+    /// How many of them are the recovery key [default: as -key-threshold]
+    #[arg(long, value_name = "NUMBER")]
+    recovery_threshold: Option<u32>,
     /// Only tell whether it is done; the exit code is 0 if so, 1 for an error, 2 if not
     #[arg(long)]
     status: bool,
@@ -36,7 +43,7 @@ impl Init {
         }
         let operator = context.client().await?.operator();
         let status = operator.status(Some(&address)).await?;
-        let (shares, threshold) = self.split(&status.seal_type);
+        let (shares, threshold) = self.split(&status.seal_type)?;
         let made = operator.init(&address, shares, threshold).await;
         let made = made.map_err(|error| next_step(error.into(), status.initialized))?;
         if format.is_table() {
@@ -46,10 +53,15 @@ impl Init {
         Ok(Output::document(format, &document))
     }
 
-    /// A seal that opens by itself needs no shares.
-    fn split(&self, seal_type: &str) -> (u32, u32) {
-        let (shares, threshold) = if seal_type == SHAMIR { (5, 3) } else { (0, 0) };
-        (self.key_shares.unwrap_or(shares), self.key_threshold.unwrap_or(threshold))
+    /// How many shares there are to be, and how many of them are enough.
+    fn split(&self, seal_type: &str) -> Result<(u32, u32), Failure> {
+        if seal_type == SHAMIR && self.recovery_shares.or(self.recovery_threshold).is_some() {
+            let message = "this seal has no recovery key; use -key-shares and -key-threshold";
+            return Err(Failure::local(message.into()));
+        }
+        let shares = self.recovery_shares.or(self.key_shares).unwrap_or(5);
+        let threshold = self.recovery_threshold.or(self.key_threshold);
+        Ok((shares, threshold.unwrap_or(if shares == 0 { 0 } else { 3 })))
     }
 }
 
@@ -163,11 +175,13 @@ mod tests {
     }
 
     #[test]
-    fn the_split_follows_the_seal_unless_it_is_given() {
-        let default = Init { key_shares: None, key_threshold: None, status: false };
-        assert_eq!(default.split("shamir"), (5, 3));
-        assert_eq!(default.split("static"), (0, 0));
-        let given = Init { key_shares: Some(1), key_threshold: Some(1), status: false };
-        assert_eq!(given.split("static"), (1, 1));
+    fn there_are_five_shares_of_either_key_unless_it_is_said() {
+        let split = |init: Init| ["shamir", "static"].map(|seal| init.split(seal).ok());
+        assert_eq!(split(Init::default()), [Some((5, 3)); 2]);
+        let one = || Init { key_shares: Some(1), key_threshold: Some(1), ..Init::default() };
+        assert_eq!(split(one()), [Some((1, 1)); 2]);
+        let recovery = Init { recovery_shares: Some(3), recovery_threshold: Some(2), ..one() };
+        assert_eq!(split(recovery), [None, Some((3, 2))]);
+        assert_eq!(split(Init { recovery_shares: Some(0), ..Init::default() })[1], Some((0, 0)));
     }
 }

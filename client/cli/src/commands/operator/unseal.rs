@@ -11,8 +11,9 @@ use crate::output::Output;
 /// Give a node one unseal key.
 #[derive(Args)]
 pub(crate) struct Unseal {
-    /// The key, base64 or hexadecimal. Better leave it out, for other users see a command line:
-    /// it is then asked for, or read as one line from standard input
+    /// The key, base64 or hexadecimal; of a cluster without shares, its static key. Better leave it
+    /// out, for other users see a command line: it is then asked for, or read as one line from
+    /// standard input
     #[arg(value_name = "KEY")]
     key: Option<String>,
     /// Make the node forget the keys given so far

@@ -1,10 +1,11 @@
 //! The compiled matcher: a tree over the segments of patterns, in which `+` is a branch of its own.
 //!
-//! A walk takes one step for each segment of the path, and a step is one look into a hash table,
-//! however many patterns part there. It remembers the `+` branches that it passes, and searches them
-//! afterwards, deepest first. Every node knows the best rank below it, so a branch that cannot win is
-//! not entered; that makes the search about as short, and never longer than looking at every rule with
-//! a `+` that begins like the path.
+//! There is a node where patterns part or one ends, and so at most two for each pattern. A walk takes at
+//! most one step for each segment of the path, and a step is one look into a hash table, however many
+//! patterns part there. It remembers the `+` branches that it passes, and searches them afterwards,
+//! deepest first. Every node knows the best rank below it, so a branch that cannot win is not entered;
+//! that makes the search about as short, and never longer than looking at every rule with a `+` that
+//! begins like the path.
 
 use std::cmp::Reverse;
 
@@ -30,6 +31,8 @@ const ROOT: NodeId = 0;
 /// The patterns that begin with the same segments.
 #[derive(Debug, Default)]
 struct Node {
+    /// The segments between the one that leads from the parent and this node, each with a slash behind it.
+    run: Box<str>,
     /// What follows a segment of this text.
     children: HashMap<Box<str>, NodeId>,
     /// What follows one segment, whichever it is.
@@ -42,7 +45,9 @@ struct Node {
     globs: Globs,
     /// The best rank here and below.
     best: Option<Rank>,
-    /// Whether the rule of a pattern that goes on from here gives anything.
+    /// Whether the rule of a pattern that ends here or below gives anything.
+    gives: bool,
+    /// The same without the one that ends here.
     gives_below: bool,
 }
 
@@ -54,6 +59,17 @@ struct Globs {
     lengths: Vec<(usize, Rank)>,
 }
 
+/// How a path stands to a node.
+#[derive(Clone, Copy)]
+enum Reach<'p> {
+    /// It ends within the node's run.
+    Short,
+    /// It ends at the node.
+    End,
+    /// It goes on with this segment, and what follows that one's slash, if it has one.
+    Beyond(&'p str, Option<&'p str>),
+}
+
 impl Trie {
     pub(super) fn new() -> Self {
         Self { nodes: vec![Node::default()] }
@@ -63,13 +79,15 @@ impl Trie {
     pub(super) fn insert(&mut self, pattern: &Pattern, rank: Rank, gives: bool) {
         let mut segments = pattern.literal().split('/');
         let stem = if pattern.is_glob() { segments.next_back() } else { None };
-        let mut at = ROOT;
-        for segment in segments {
-            self.nodes[at].pass(rank, gives);
-            at = self.descend(at, segment);
+        let whole: String = segments.flat_map(|segment| [segment, "/"]).collect();
+        let (mut at, mut rest) = (ROOT, whole.as_str());
+        while let Some((segment, after)) = rest.split_once('/') {
+            self.nodes[at].pass(rank, gives, true);
+            at = self.descend(at, segment, after);
+            rest = &after[self.nodes[at].run.len()..];
         }
         let end = &mut self.nodes[at];
-        end.pass(rank, gives && stem.is_some());
+        end.pass(rank, gives, stem.is_some());
         match stem {
             None => end.whole = end.whole.max(Some(rank)),
             Some("") => end.any_rest = end.any_rest.max(Some(rank)),
@@ -80,15 +98,13 @@ impl Trie {
     /// The best rank among the patterns that match `path`.
     pub(super) fn best(&self, path: &str) -> Option<Rank> {
         let mut best = None;
-        self.search(path, |node, segment| {
-            if node.best <= best {
-                return false;
-            }
-            best = match segment {
-                None => best.max(node.whole),
-                Some(segment) => node.globs.best(segment, best.max(node.any_rest)),
+        self.search(path, |node, reach| {
+            best = match reach {
+                Reach::Short => best,
+                Reach::End => best.max(node.whole),
+                Reach::Beyond(segment, _) => node.globs.best(segment, best.max(node.any_rest)),
             };
-            true
+            node.best > best
         });
         best
     }
@@ -98,23 +114,27 @@ impl Trie {
     pub(super) fn gives_below(&self, directory: &str) -> bool {
         let Some(path) = directory.strip_suffix('/') else { return self.nodes[ROOT].gives_below };
         let mut gives = false;
-        self.search(path, |node, segment| {
-            gives |= segment.is_none() && node.gives_below;
+        self.search(path, |node, reach| {
+            gives |= match reach {
+                Reach::Short => node.gives,
+                Reach::End => node.gives_below,
+                Reach::Beyond(..) => false,
+            };
             !gives && node.gives_below
         });
         gives
     }
 
-    /// Shows `visit` each node that a beginning of `path` leads to, with the segment that comes next,
-    /// if one does. What lies below a node is left out unless `visit` answers `true`.
-    fn search(&self, path: &str, mut visit: impl FnMut(&Node, Option<&str>) -> bool) {
+    /// Shows `visit` each node that `path` leads to or towards. What lies below a node is left out unless
+    /// `visit` answers `true`.
+    fn search(&self, path: &str, mut visit: impl FnMut(&Node, Reach<'_>) -> bool) {
         let mut open = Vec::new();
         let mut next = Some((ROOT, Some(path)));
         while let Some((at, rest)) = next.take().or_else(|| open.pop()) {
             let node = &self.nodes[at];
-            let step = rest.map(first_segment);
-            if visit(node, step.map(|(segment, _)| segment))
-                && let Some((segment, rest)) = step
+            if let Some(reach) = node.reach(rest)
+                && visit(node, reach)
+                && let Reach::Beyond(segment, rest) = reach
             {
                 open.extend(node.plus.map(|plus| (plus, rest)));
                 next = node.children.get(segment).map(|child| (*child, rest));
@@ -122,26 +142,60 @@ impl Trie {
         }
     }
 
-    /// The node that `segment` of a pattern leads to from `at`, made where it is missing.
-    fn descend(&mut self, at: NodeId, segment: &str) -> NodeId {
+    /// The node that `segment` of a pattern leads to from `at`, made so that the segments `after` that one
+    /// begin with its run.
+    fn descend(&mut self, at: NodeId, segment: &str, after: &str) -> NodeId {
         let unused = self.nodes.len();
-        let node = &mut self.nodes[at];
-        let child = match segment {
-            ANY_SEGMENT => *node.plus.get_or_insert(unused),
-            _ => *node.children.entry(segment.into()).or_insert(unused),
-        };
+        let child = self.nodes[at].branch(segment, unused);
         if child == unused {
-            self.nodes.push(Node::default());
+            self.nodes.push(Node { run: after.into(), ..Node::default() });
         }
+        let both = self.nodes[child].run.split_inclusive('/').zip(after.split_inclusive('/'));
+        let shared = both.take_while(|(own, other)| own == other).map(|(own, _)| own.len()).sum();
+        self.split(child, shared);
         child
+    }
+
+    /// Cuts a node's run after `bytes`, if it is longer; what stood at the node goes to a new one below.
+    fn split(&mut self, at: NodeId, bytes: usize) {
+        let Node { run, best, gives, .. } = &self.nodes[at];
+        let Some((segment, lower_run)) = run[bytes..].split_once('/') else { return };
+        let (best, gives, run, lower_run) = (*best, *gives, run[..bytes].into(), lower_run.into());
+        let mut upper = Node { run, best, gives, gives_below: gives, ..Node::default() };
+        upper.branch(segment, self.nodes.len());
+        let lower = std::mem::replace(&mut self.nodes[at], upper);
+        self.nodes.push(Node { run: lower_run, ..lower });
     }
 }
 
 impl Node {
-    /// Notes that a pattern ends here or below.
-    fn pass(&mut self, rank: Rank, gives_below: bool) {
+    /// How `rest` stands to it, which is what follows the segment that leads from the parent; `None` where
+    /// it parts from the run.
+    fn reach<'p>(&self, mut rest: Option<&'p str>) -> Option<Reach<'p>> {
+        let mut run = &*self.run;
+        while let (part, Some(later)) = first_segment(run) {
+            let Some((segment, after)) = rest.map(first_segment) else { return Some(Reach::Short) };
+            if part != segment && part != ANY_SEGMENT {
+                return None;
+            }
+            (run, rest) = (later, after);
+        }
+        Some(rest.map(first_segment).map_or(Reach::End, |(next, after)| Reach::Beyond(next, after)))
+    }
+
+    /// The child that `segment` of a pattern leads to, which is `new` where there was none.
+    fn branch(&mut self, segment: &str, new: NodeId) -> NodeId {
+        match segment {
+            ANY_SEGMENT => *self.plus.get_or_insert(new),
+            _ => *self.children.entry(segment.into()).or_insert(new),
+        }
+    }
+
+    /// Notes that a pattern ends here, or `goes_on`.
+    fn pass(&mut self, rank: Rank, gives: bool, goes_on: bool) {
         self.best = self.best.max(Some(rank));
-        self.gives_below |= gives_below;
+        self.gives |= gives;
+        self.gives_below |= gives && goes_on;
     }
 }
 
@@ -239,6 +293,38 @@ mod tests {
             ("bare/", false),
         ] {
             assert_eq!(trie.gives_below(directory), expected, "{directory}");
+        }
+    }
+
+    /// Else whoever may write a policy could fill a node's memory with slashes.
+    #[test]
+    fn a_pattern_takes_two_nodes_at_most_however_long_it_is() {
+        for segment in ["/", "/a", "/+"] {
+            let text = |number| format!("{}/{number}{}", number / 2, segment.repeat(1000));
+            let texts: Vec<_> = (0..100).map(text).collect();
+            let trie = trie(&texts.iter().map(String::as_str).collect::<Vec<_>>());
+            assert!(trie.nodes.len() <= 1 + 2 * texts.len(), "{}", trie.nodes.len());
+            assert_eq!(trie.best(&texts[99]), Some(Rank(100)));
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn it_agrees_with_looking_at_every_pattern(
+            texts in proptest::collection::vec(r"(a|ab|\+)(/(a|ab|\+|)){0,4}(/\*|/a\*)?", 1..8),
+            path in "(a|ab|x)(/(a|ab|x|)){0,5}",
+        ) {
+            let trie = trie(&texts.iter().map(String::as_str).collect::<Vec<_>>());
+            let ranked = || (1..).map(Rank).zip(texts.iter().map(|t| Pattern::new(t).unwrap()));
+            let best = ranked().filter(|(_, pattern)| pattern.matches(&path)).last();
+            assert_eq!(trie.best(&path), best.map(|(rank, _)| rank));
+            let lies_below = |pattern: &Pattern| {
+                let mut parts = pattern.literal().split('/');
+                let fits = |own| parts.next().is_some_and(|part| part == own || part == "+");
+                path.split('/').all(fits) && parts.next().is_some()
+            };
+            let gives = ranked().skip(1).any(|(_, pattern)| lies_below(&pattern));
+            assert_eq!(trie.gives_below(&format!("{path}/")), gives);
         }
     }
 

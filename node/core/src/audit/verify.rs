@@ -171,6 +171,8 @@ pub struct Verifier {
     head: Option<Head>,
     /// The number of the last line that is the one its anchor knows; 0 where there is none.
     confirmed: u64,
+    /// Where the device began again after a line that its anchor does not know, and at which number.
+    restart: Option<(Position, u64)>,
     garbage: Option<Garbage>,
     gap: Option<Gap>,
     report: Report,
@@ -209,6 +211,7 @@ impl Verifier {
             last_line_at: Position::default(),
             head: expectation.from_start.then_some(Head::START),
             confirmed: 0,
+            restart: None,
             garbage: None,
             gap: None,
             report: Report::default(),
@@ -276,11 +279,23 @@ impl Verifier {
         let json = self.prefix.strip(line);
         match json.and_then(|json| Some((json, Link::of(json)?))) {
             Some((json, link)) if self.report.fault.is_none() => self.line(json, &link),
-            Some((json, link)) if self.is_restart(json, &link) => {
-                self.fault(self.at.clone(), FaultKind::Restarted { seq: link.head.seq });
-            }
+            Some((json, link)) => self.line_after_rewritten(json, &link),
             None if self.gap.is_none() => self.garbage(line, line.len() < piece.len()),
-            _ => {}
+            None => {}
+        }
+    }
+
+    /// It was a crash where the device began again, and the line that the anchor knows comes after that.
+    fn line_after_rewritten(&mut self, json: &[u8], link: &Link) {
+        let Head { seq, hash } = link.head;
+        if self.restart.is_none() && self.is_restart(json, link) {
+            self.restart = Some((self.at.clone(), seq));
+        }
+        if self.head.is_some_and(|doubted| doubted.seq == seq)
+            && self.anchors.get(&seq) == Some(&hash)
+            && let Some((at, seq)) = self.restart.take()
+        {
+            self.fault(at, FaultKind::Restarted { seq });
         }
     }
 

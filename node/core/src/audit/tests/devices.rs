@@ -329,7 +329,10 @@ fn a_receivers_log_tells_where_a_crashed_node_began_again() {
     }
     // No crash explains these.
     assert_eq!(fault(&both, &[lost]), Some((6, FaultKind::Duplicated { seq: 3 })));
-    assert_eq!(fault(&sink.text(), &[newest]), Some((4, FaultKind::Rewritten { seq: 4 })));
+    let with_a_marker = sink.text() + fresh.text().split_inclusive('\n').next().unwrap();
+    for log in [sink.text(), with_a_marker] {
+        assert_eq!(fault(&log, &[newest]), Some((4, FaultKind::Rewritten { seq: 4 })));
+    }
 }
 
 #[test]

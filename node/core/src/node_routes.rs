@@ -51,6 +51,7 @@ const INIT: BodyFields = BodyFields::elsewhere(&[
 const UNSEAL: BodyFields = BodyFields::elsewhere(&[
     word("key", "A share, in hex or base64.").holds(Kind::Text),
     word("reset", "Whether the shares given so far are to be forgotten.").holds(Kind::Flag),
+    word("migrate", "Not supported: must be false.").holds(Kind::Flag),
 ]);
 
 const JOIN: BodyFields = BodyFields::elsewhere(&[

@@ -265,7 +265,8 @@ impl Body {
     }
 
     fn ttl_ms(&self) -> u64 {
-        self.ttl.or(self.lease).map_or(0, |DurationMs(ms)| ms)
+        let both = self.ttl.into_iter().chain(self.lease);
+        both.map(|DurationMs(ms)| ms).find(|ms| *ms > 0).unwrap_or(0)
     }
 
     fn explicit_max_ttl_ms(&self) -> u64 {
@@ -281,6 +282,11 @@ impl Body {
         let kind = self.kind(role.map(|(_, role)| role))?;
         let (ttl_ms, explicit, period) =
             (self.ttl_ms(), self.explicit_max_ttl_ms(), self.period_ms());
+        if kind == Kind::Batch && explicit > 0 {
+            return Err(Error::invalid(
+                "batch tokens cannot have an explicit max TTL; give a 'ttl'",
+            ));
+        }
         let num_uses = self.num_uses.map_or(0, |Whole(uses)| uses);
         let mut new = NewToken {
             text: self.id.filter(|id| !id.is_empty()).map(Zeroizing::new),

@@ -36,6 +36,12 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = ask.request.parse()?;
     let mut role = token::load_role(ask.tx, &name)?.unwrap_or_default();
     body.apply(&mut role)?;
+    if role.kind == "batch" && (role.period_ms > 0 || role.num_uses > 0) {
+        return Err(Error::invalid(
+            "'token_type' cannot be 'batch' when role is set to generate periodic tokens or tokens \
+             with limited use count",
+        ));
+    }
     token::put_role(ask.tx, &name, &role)?;
     Ok(Response::empty())
 }

@@ -224,7 +224,7 @@ impl Body {
     }
 
     fn text(&self) -> Result<String, Error> {
-        text(self.policy.as_ref().or(self.rules.as_ref()))
+        text(self.policy.iter().chain(&self.rules).find(|text| !text.is_empty()))
     }
 
     /// Whether the policy is still the one that the caller has seen, where one of them asks for that.

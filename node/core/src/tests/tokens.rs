@@ -233,6 +233,31 @@ fn a_lookup_with_a_body_takes_no_token_from_the_query() {
 }
 
 #[test]
+fn an_empty_field_does_not_hide_its_older_name() {
+    let bench = Bench::new();
+    let made = bench.make(&bench.root(), &json!({"ttl": "", "lease": "1m"}));
+    assert_eq!(made["lease_duration"], 60);
+    let rules = "path \"a\" { capabilities = [\"read\"] }";
+    bench.write("sys/policy/old", &json!({"policy": "", "rules": rules})).unwrap();
+}
+
+#[test]
+fn a_role_of_batch_tokens_is_one_that_can_make_them() {
+    let bench = Bench::new();
+    let role = |field: &str| {
+        bench.write("auth/token/roles/batch", &json!({"token_type": "batch", field: 60}))
+    };
+    for field in ["token_period", "token_num_uses"] {
+        assert_eq!(code(role(field)), ErrorCode::InvalidRequest, "{field}");
+    }
+    role("token_explicit_max_ttl").unwrap();
+    let body = json!({"policies": ["default"]});
+    let made = bench.as_token(&bench.root(), Operation::Write, "auth/token/create/batch", &body);
+    let auth: Value = serde_json::from_slice(&made.unwrap().auth.unwrap()).unwrap();
+    assert_eq!(json!([auth["token_type"], auth["lease_duration"]]), json!(["batch", 60]));
+}
+
+#[test]
 fn a_token_of_three_uses_has_three() {
     let bench = Bench::new();
     let few = text(&bench.make(&bench.root(), &json!({"num_uses": 3, "policies": ["default"]})));

@@ -226,8 +226,6 @@ fn check_batch(new: &NewToken, is_root: bool) -> Result<(), Error> {
         "be periodic"
     } else if new.num_uses > 0 {
         "have a use limit"
-    } else if new.explicit_max_ttl_ms > 0 {
-        "have an explicit max TTL"
     } else if new.text.is_some() {
         "have a chosen id"
     } else {

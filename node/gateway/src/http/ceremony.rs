@@ -38,6 +38,9 @@ impl HttpDoor {
         require_method(request.method(), &WRITES)?;
         let (body, permit) = self.read_object(request).await?;
         let body: UnsealBody<'_> = parse(&body)?;
+        if body.migrate {
+            return Err(Refusal::invalid("seal migration is not supported; leave out 'migrate'"));
+        }
         let reset = body.reset;
         let share = if reset { Zeroizing::default() } else { decode_key(body.key.as_deref())? };
         let status = self
@@ -188,6 +191,8 @@ struct UnsealBody<'a> {
     key: Option<std::borrow::Cow<'a, str>>,
     #[serde(default, deserialize_with = "lenient::boolean")]
     reset: bool,
+    #[serde(default, deserialize_with = "lenient::boolean")]
+    migrate: bool,
 }
 
 #[derive(Deserialize)]

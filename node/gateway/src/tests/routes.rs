@@ -127,6 +127,7 @@ async fn the_node_speaks_for_itself_outside_the_envelope() {
     script.ask(&bench, "PUT /v1/sys/init", "", r#"{"pgp_keys":["canary"]}"#).await;
     script.ask(&bench, "PUT /v1/sys/unseal", "", r#"{"key":"0102FF"}"#).await;
     script.ask(&bench, "POST /v1/sys/unseal", "", r#"{"key":"AQL/","migrate":false}"#).await;
+    script.ask(&bench, "POST /v1/sys/unseal", "", r#"{"key":"AQL/","migrate":true}"#).await;
     script.ask(&bench, "PUT /v1/sys/unseal", "", r#"{"reset":"true"}"#).await;
     script.ask(&bench, "PUT /v1/sys/unseal", "", r#"{"key":"canary!"}"#).await;
     script.ask(&bench, "PUT /v1/sys/unseal", "", "").await;

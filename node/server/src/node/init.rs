@@ -89,7 +89,7 @@ impl Node {
         if matches!(self.seal, SealConfig::Static { .. }) {
             recipients.push(static_recipient(&self.seal).map_err(invalid)?);
         }
-        if request.shares > 0 || recipients.is_empty() {
+        if request.shares > 0 || request.threshold > 0 || recipients.is_empty() {
             let (recipient, made) =
                 make_shamir(self.ports.rng.as_ref(), request.shares, request.threshold)
                     .map_err(invalid)?;

@@ -11,6 +11,8 @@ async fn sealed_on_purpose_it_opens_to_who_gives_that_key() -> anyhow::Result<()
     let extra = json!({"seal": {"static": {"key_env": "SEAL_KEY"}}});
     let node = Process::start(directory.path(), "one", &extra, &[("SEAL_KEY", &key)])?;
     node.wait("sys/seal-status", |_| true).await?;
+    let (status, _) = node.ask("PUT", "sys/init", "", r#"{"recovery_threshold": 3}"#).await?;
+    ensure!(status == 400, "three of no shares: {status}");
     let made: Value = serde_json::from_str(&node.ask("PUT", "sys/init", "", "{}").await?.1)?;
     let root = format!("x-vault-token: {}\r\n", made["root_token"].as_str().context("a token")?);
     node.wait("sys/health", |health| health["standby"] == false).await?;

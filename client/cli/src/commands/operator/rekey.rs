@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
-use conclave_sdk::Operation;
+use conclave_sdk::{ErrorCode, Operation};
 use serde_json::{Value, json};
 
 use super::attempt::Attempt;
@@ -105,7 +105,11 @@ impl Rekey {
 
     async fn give(&self, api: &Api, share: &Value, format: Format) -> Result<Output, Failure> {
         let path = self.path(if self.verify { "verify" } else { "update" });
-        let answer = api.write("posting unseal key", &path, share).await?;
+        let answer = api.write("posting unseal key", &path, share).await;
+        let answer = answer.map_err(|failure| match failure.code() {
+            Some(ErrorCode::OutcomeUnknown) if !self.verify => Failure::Server(ANSWER_LOST.into()),
+            _ => failure,
+        })?;
         if text(&answer, "complete") != "true" {
             return Ok(render_status(&answer, format));
         }
@@ -190,6 +194,11 @@ fn render_keys(answer: &Answer, plan: &Answer, format: Format) -> Output {
     };
     Output::good(shown)
 }
+
+/// A leader that dies cannot say so itself.
+const ANSWER_LOST: &str = "the answer was lost: if this was the last share of a rekey without -verify, \
+    new shares may be in force that nobody has; stop no node, give it again, and if that is refused \
+    see \"A rekey whose answer is lost\" in OPERATING.md";
 
 #[cfg(test)]
 mod tests {

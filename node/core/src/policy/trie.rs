@@ -1,11 +1,11 @@
 //! The compiled matcher: a tree over the segments of patterns, in which `+` is a branch of its own.
 //!
 //! There is a node where patterns part or one ends, and so at most two for each pattern. A walk takes at
-//! most one step for each segment of the path, and a step is one look into a hash table, however many
-//! patterns part there. It remembers the `+` branches that it passes, and searches them afterwards,
-//! deepest first. Every node knows the best rank below it, so a branch that cannot win is not entered;
-//! that makes the search about as short, and never longer than looking at every rule with a `+` that
-//! begins like the path.
+//! most one step for each segment of the path. A step is one look into a hash table, however many patterns
+//! part there, and one more for each length of a stem (`app-*`) that could win. The walk remembers the `+`
+//! branches that it passes, and searches them afterwards, deepest first. Every node knows the best rank
+//! below it, so a branch that cannot win is left at its first node; that makes the search about as short,
+//! and never longer than looking at every rule with a `+` that begins like the path.
 
 use std::cmp::Reverse;
 

@@ -20,7 +20,7 @@ pub(crate) struct Init {
     #[arg(long, value_name = "NUMBER")]
     key_threshold: Option<u32>,
     /// Into how many shares the recovery key is split, where the nodes unseal by themselves. With 0
-    /// nobody can make another root token [default: as -key-shares]
+    /// a lost root token cannot be replaced [default: as -key-shares]
     #[arg(long, value_name = "NUMBER")]
     recovery_shares: Option<u32>,
     /// How many of them are the recovery key [default: as -key-threshold]

@@ -104,24 +104,28 @@ impl Cluster {
         self.ready.nodes.iter().map(|node| node.pid).collect()
     }
 
-    /// A client that uses only the node at `address`.
-    pub(crate) async fn client(&self, address: &str, connections: usize) -> anyhow::Result<Client> {
-        let mut config = self.config(address);
-        config.connections_per_node = connections;
-        Ok(Client::connect(config).await?)
+    /// Where the nodes are asked.
+    pub(crate) fn addresses(&self) -> Vec<&str> {
+        self.ready.nodes.iter().map(|node| node.api_addr.as_str()).collect()
     }
 
-    fn config(&self, address: &str) -> Config {
-        let mut config = Config::new([address])
-            .with_ca_file(&self.ready.ca_file)
-            .with_token(self.ready.root_token.clone());
+    /// A client with the root token and one connection, to the node at `address`.
+    async fn client(&self, address: &str) -> anyhow::Result<Client> {
+        self.client_with(address, &self.ready.root_token).await
+    }
+
+    /// The same with another token.
+    pub(crate) async fn client_with(&self, address: &str, token: &str) -> anyhow::Result<Client> {
+        let mut config =
+            Config::new([address]).with_ca_file(&self.ready.ca_file).with_token(token.to_owned());
         config.discover = false;
-        config
+        config.connections_per_node = 1;
+        Ok(Client::connect(config).await?)
     }
 
     /// The leader's address, or one of a follower.
     pub(crate) async fn address_of(&self, wants_leader: bool) -> anyhow::Result<String> {
-        let any = self.client(&self.ready.nodes[0].api_addr, 1).await?;
+        let any = self.client(&self.ready.nodes[0].api_addr).await?;
         let leader = any.operator().status(Some(&self.ready.nodes[0].api_addr)).await?.leader_id;
         let node = self.ready.nodes.iter().find(|node| (node.id == leader) == wants_leader);
         Ok(node.context("no such node")?.api_addr.clone())
@@ -135,7 +139,7 @@ impl Cluster {
     /// Mean times inside the leader, from its metrics.
     pub(crate) async fn write_parts(&self) -> anyhow::Result<String> {
         let leader = self.address_of(true).await?;
-        let client = self.client(&leader, 1).await?;
+        let client = self.client(&leader).await?;
         let metrics = Metrics::of(&client).await?;
         let mean = |name: &str| {
             let value = |suffix: &str| metrics.sum(&format!("{name}_{suffix}")).unwrap_or(0.0);
@@ -186,7 +190,7 @@ impl Mortal for Cluster {
         node.pid = child.id().context("the node ended at once")?;
         self.restarted.push(child);
         let address = node.api_addr.clone();
-        let client = self.client(&address, 1).await?;
+        let client = self.client(&address).await?;
         until(START_MAX, "the restart of a node", async || {
             let status = client.operator().status(Some(&address)).await;
             let caught_up = |status: NodeStatus| {

@@ -1,8 +1,8 @@
 //! KV version 2 as applications use it: over HTTP with TLS on connections that are kept, with a
 //! service token whose policy has 20 rules, and with an audit log of every node in a file.
 
+use std::slice;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -13,7 +13,9 @@ use crate::cluster::Cluster;
 use crate::http::{Connection, Door, Http};
 use crate::load::{self, FILLERS, Figures, Pace, Work};
 use crate::openbao::OpenBao;
+use crate::token;
 use crate::turns::{Goal, Schedule, Turns};
+use crate::versions::Versions;
 
 /// `conclave-benches kv`
 #[derive(clap::Args)]
@@ -138,13 +140,6 @@ enum Kind {
     Count,
 }
 
-/// Versions of all secrets together.
-#[derive(Default)]
-struct Versions {
-    acknowledged: AtomicU64,
-    found: AtomicU64,
-}
-
 /// A cluster with secrets and a token for them.
 struct Bench {
     /// Before the names of its points.
@@ -163,7 +158,7 @@ impl Bench {
         mut door: Door,
         arguments: &Arguments,
     ) -> anyhow::Result<Self> {
-        let token = make_token(&door.nodes[0]).await?;
+        let token = token::make(&door.nodes[0], "secret/data/apps/+/settings").await?;
         for node in &mut door.nodes {
             *node = node.with_token(&token);
         }
@@ -189,14 +184,11 @@ impl Bench {
 
     /// An error unless every node has a version for every write that was acknowledged.
     async fn check_versions(&self) -> anyhow::Result<()> {
-        let acknowledged = self.versions.acknowledged.load(Ordering::Relaxed);
-        for node in self.door.nodes.chunks(1) {
-            load::each(self.works(Kind::Count, FILLERS, node).await?, self.secrets).await?;
-            let found = self.versions.found.swap(0, Ordering::Relaxed);
-            anyhow::ensure!(found == acknowledged, "a node has {found} of {acknowledged} writes");
-        }
-        println!("\nevery node has all {acknowledged} writes that were acknowledged");
-        Ok(())
+        let count = async |node: &Http| {
+            let counters = self.works(Kind::Count, FILLERS, slice::from_ref(node)).await?;
+            load::each(counters, self.secrets).await
+        };
+        self.versions.check(&self.door.nodes, count).await
     }
 
     async fn measure(
@@ -213,10 +205,9 @@ impl Bench {
             let works = self.works(kind, clients, &door.nodes[..nodes]).await?;
             load::run(&name, works, pace, span, &door.pids).await
         };
-        let warm_up = run(self.span.mul_f64(WARM_UP_SHARE)).await?;
-        let figures = run(self.span).await?;
+        let figures = load::warmed_up(self.span, run).await?;
         door.check_leader().await.context(name)?;
-        Ok(Figures { errors: warm_up.errors + figures.errors, ..figures })
+        Ok(figures)
     }
 }
 
@@ -239,42 +230,16 @@ impl Work for One {
         anyhow::ensure!(status == 200, "{path}: {status}");
         match self.kind {
             Kind::Read => {}
-            Kind::Write => {
-                self.versions.acknowledged.fetch_add(1, Ordering::Relaxed);
-            }
+            Kind::Write => self.versions.acknowledge(),
             Kind::Count => {
                 let answer: Value = serde_json::from_slice(&body)?;
                 let version = answer["data"]["metadata"]["version"].as_u64();
-                self.versions.found.fetch_add(version.context("no version")?, Ordering::Relaxed);
+                self.versions.find(version.context("no version")?);
             }
         }
         Ok(())
     }
 }
 
-/// A policy of 20 rules, and a service token with it and `default`.
-async fn make_token(root: &Http) -> anyhow::Result<String> {
-    let mut rules = vec![
-        r#"path "secret/data/apps/+/settings" { capabilities = ["create", "read", "update"] }"#
-            .to_owned(),
-    ];
-    for number in 1..20 {
-        rules.push(format!(
-            r#"path "secret/data/team-{number}/*" {{ capabilities = ["read", "list"] }}"#
-        ));
-    }
-    let policy = json!({"policy": rules.join("\n")});
-    let (status, body) = root.put("sys/policies/acl/bench", &policy).await?;
-    anyhow::ensure!(status == 204 || status == 200, "policy: {status} {body:?}");
-    let wanted = json!({"policies": ["bench"], "ttl": "1h"});
-    let (status, body) = root.put("auth/token/create", &wanted).await?;
-    anyhow::ensure!(status == 200, "token: {status}");
-    let answer: Value = serde_json::from_slice(&body)?;
-    Ok(answer["auth"]["client_token"].as_str().context("no token")?.to_owned())
-}
-
-/// Of a turn, before it: three seconds for ten. A node that rested while others were measured has to fetch its
-/// pages from the disk again, and followers rest longest.
-const WARM_UP_SHARE: f64 = 0.3;
 /// Connections of the point at a fixed rate.
 const RATE_CLIENTS: usize = 64;

@@ -111,6 +111,17 @@ pub(crate) async fn run<W: Work>(
     })
 }
 
+/// The figures of `run` for `span`, after it ran for a share of that. A node that rested while others were measured
+/// has to fetch its pages from the disk again, and followers rest longest.
+pub(crate) async fn warmed_up(
+    span: Duration,
+    run: impl AsyncFn(Duration) -> anyhow::Result<Figures>,
+) -> anyhow::Result<Figures> {
+    let warm_up = run(span.mul_f64(WARM_UP_SHARE)).await?;
+    let figures = run(span).await?;
+    Ok(Figures { errors: warm_up.errors + figures.errors, ..figures })
+}
+
 /// The machine's time, where what these nodes and this process have used does not count as busy.
 fn time_of_others(pids: &[u32]) -> anyhow::Result<MachineTime> {
     let ours = cpu_seconds(pids)? + cpu_seconds(&[std::process::id()])?;
@@ -187,5 +198,7 @@ impl Loop {
 static TURN: AtomicUsize = AtomicUsize::new(0);
 /// A prime, so that the walk meets every key, and no two neighbours in a row.
 const TURN_STEP: usize = 7_919;
+/// Three seconds for ten.
+const WARM_UP_SHARE: f64 = 0.3;
 const SETTLE_LOOK: Duration = Duration::from_millis(150);
 const SETTLE_MAX: Duration = Duration::from_secs(120);

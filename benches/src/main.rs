@@ -24,7 +24,9 @@ mod plot;
 mod process;
 mod programs;
 mod sdk;
+mod token;
 mod turns;
+mod versions;
 
 use clap::{Parser, Subcommand};
 
@@ -36,7 +38,8 @@ use turns::{Goal, Schedule, Turns};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Measures durable writes and linearizable reads.
+/// Measures linearizable reads and durable writes over gRPC, with a service token, a policy of 20 rules and an
+/// audit log in a file.
 #[derive(Parser)]
 #[command(name = "conclave-benches", version, args_conflicts_with_subcommands = true)]
 struct Arguments {
@@ -80,6 +83,9 @@ struct LoadArguments {
     /// Takes turns with three members of etcd (Debian's package `etcd-server`).
     #[arg(long)]
     etcd: bool,
+    /// Leaves the reads out.
+    #[arg(long)]
+    only_writes: bool,
 }
 
 /// One thread asks, whoever answers: it has the same cores as the nodes, and two spend more on the same load.
@@ -112,20 +118,25 @@ async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
     if let Some(etcd) = &etcd {
         etcd.fill(secrets, value_bytes).await?;
     }
-    let cluster = Cluster::start().await?;
+    let cluster = Cluster::start_audited().await?;
     let bench = sdk::Bench::new(&cluster, secrets, value_bytes).await?;
     let mut turns = Turns::begin(&arguments.schedule);
-    for (operation, of_etcd) in [
+    let operations = [
         (Operation::GetLeader, Some(etcd::Operation::Get)),
         (Operation::GetFollower, None),
         (Operation::Put, Some(etcd::Operation::Put)),
-    ] {
+    ];
+    let is_wanted = |operation| operation == Operation::Put || !arguments.only_writes;
+    for (operation, of_etcd) in operations.into_iter().filter(|(ours, _)| is_wanted(*ours)) {
         let mut sides = vec![None];
         sides.extend(etcd.as_ref().zip(of_etcd).map(Some));
         for &clients in &arguments.clients {
-            let taken = turns.take(&sides, async |side| match *side {
+            let run = async |side, span| match side {
                 None => bench.run(operation, clients, span).await,
-                Some((etcd, does)) => etcd.run(does, clients, span, secrets, value_bytes).await,
+                Some((etcd, does)) => Etcd::run(etcd, does, clients, span, secrets, value_bytes).await,
+            };
+            let taken = turns.take(&sides, async |&side| {
+                load::warmed_up(span, async |span| run(side, span).await).await
             });
             let [ours, theirs] = &Box::pin(taken).await?[..] else { continue };
             let (p50, rate) = (ours.p50_ms / theirs.p50_ms, ours.per_second / theirs.per_second);
@@ -146,6 +157,7 @@ async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
     if let Some(etcd) = etcd {
         etcd.stop().await?;
     }
-    cluster.stop().await?;
-    turns.end()
+    turns.end()?;
+    bench.check_versions().await?;
+    cluster.stop().await
 }

@@ -22,10 +22,10 @@ const LOG_BYTES_MIN: u64 = 64 * 1024 * 1024;
 /// As far as a log of [`LOG_BYTES_CHEAP`] allows, it waits for so many times as much: the expansion factor of
 /// D. Ongaro, *Consensus: Bridging Theory and Practice*, §5.1.2.
 const EXPANSION_FACTOR: u64 = 4;
-const LOG_BYTES_CHEAP: u64 = 256 * 1024 * 1024;
+const LOG_BYTES_CHEAP: u64 = 1024 * 1024 * 1024;
 /// The log may hold this many times the configured entries since the last snapshot, where they are
 /// small beside a large one. More would make it long to rebuild the state.
-const ENTRIES_FACTOR_MAX: u64 = 16;
+const ENTRIES_FACTOR_MAX: u64 = 64;
 /// Or an entry for so much of the snapshot: it takes about as long to import as the entry to apply.
 const BYTES_PER_ENTRY: u64 = 4 * 1024;
 /// A large snapshot that is put off waits for this many times as much log, and no longer.
@@ -183,8 +183,8 @@ mod tests {
         assert!(pace.is_due(100 + LARGE_ENTRIES, 0, Usual), "a rebuild must not take long");
         assert!(!pace.is_due(199, 9 * LARGE_BYTES, Usual), "few entries are few, however large");
         pace.every = LARGE_ENTRIES;
-        assert!(!pace.is_due(99 + 16 * LARGE_ENTRIES, 0, Usual));
-        assert!(pace.is_due(100 + 16 * LARGE_ENTRIES, 0, Usual));
+        assert!(!pace.is_due(99 + 64 * LARGE_ENTRIES, 0, Usual));
+        assert!(pace.is_due(100 + 64 * LARGE_ENTRIES, 0, Usual));
     }
 
     #[test]
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn the_log_grows_to_four_snapshots_where_that_is_little() {
-        for (snapshot_mib, log_mib) in [(32, 128), (128, 256)] {
+        for (snapshot_mib, log_mib) in [(32, 128), (128, 512), (512, 1024)] {
             let pace = after(snapshot_mib << 20);
             assert!(!pace.is_due(200, (log_mib << 20) - 1, Usual));
             assert!(pace.is_due(200, log_mib << 20, Usual));

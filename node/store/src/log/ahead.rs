@@ -3,15 +3,19 @@
 //! Zeroing a segment while writers wait stalls them for as long as the disk needs for all of it.
 //! So while a thread runs the writer, a second one prepares the next file and removes old ones.
 //! Drivers without threads get the same work done on the spot.
+//!
+//! That thread also lets go of the pages of segments that hardly anybody reads any more. The next file takes
+//! their place, and not that of what the state reads.
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::DIRECTORY;
+use super::segment::Segment;
 use crate::disk::{Disk, File, Open};
 
 /// The prepared file, until it becomes a segment.
@@ -42,7 +46,8 @@ struct Second {
 }
 
 enum Job {
-    Prepare,
+    /// With the segment that was closed a moment ago.
+    Prepare(Weak<Segment>),
     Remove(Vec<String>),
 }
 
@@ -58,7 +63,7 @@ impl Ahead {
         let (disk, segment_bytes) = (Arc::clone(&self.disk), self.segment_bytes);
         let work = move || work(disk.as_ref(), segment_bytes, &queue, &results);
         let thread = std::thread::Builder::new().name("log-ahead".to_owned()).spawn(work)?;
-        jobs.send(Job::Prepare).map_err(|_| gone())?;
+        jobs.send(Job::Prepare(Weak::new())).map_err(|_| gone())?;
         self.second = Some(Second { jobs, under_way: true, prepared, thread });
         Ok(())
     }
@@ -89,10 +94,10 @@ impl Ahead {
         prepare(self.disk.as_ref(), bytes.max(self.segment_bytes))
     }
 
-    /// Begins to prepare the next file, after the last one was renamed.
-    pub(super) fn begin_next(&mut self) -> io::Result<()> {
+    /// Begins to prepare the next file, after the last one was renamed and took the place of `closed`.
+    pub(super) fn begin_next(&mut self, closed: Weak<Segment>) -> io::Result<()> {
         let Some(second) = &mut self.second else { return Ok(()) };
-        second.jobs.send(Job::Prepare).map_err(|_| gone())?;
+        second.jobs.send(Job::Prepare(closed)).map_err(|_| gone())?;
         second.under_way = true;
         Ok(())
     }
@@ -114,11 +119,18 @@ fn work(
     prepared: &SyncSender<io::Result<Arc<dyn File>>>,
 ) {
     let mut old = VecDeque::new();
+    // A follower that is a little behind is still sent what stands in it.
+    let mut last_closed = Weak::<Segment>::new();
     loop {
         match jobs.recv_timeout(if old.is_empty() { Duration::MAX } else { REMOVAL_PAUSE }) {
             Ok(Job::Remove(paths)) => old.extend(paths),
-            // Nobody takes it where the writer has ended, and then the jobs end, too.
-            Ok(Job::Prepare) => drop(prepared.send(prepare(disk, segment_bytes))),
+            Ok(Job::Prepare(closed)) => {
+                if let Some(before) = std::mem::replace(&mut last_closed, closed).upgrade() {
+                    before.file.drop_cache();
+                }
+                // Nobody takes it where the writer has ended, and then the jobs end, too.
+                drop(prepared.send(prepare(disk, segment_bytes)));
+            }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return remove_all(disk, old.make_contiguous()),
         }

@@ -200,7 +200,7 @@ impl Journal {
         self.write_mark()?;
         self.mark.sync()?;
         observer(LogEvent::SegmentBegan { sequence: header.sequence });
-        Ok(self.ahead.begin_next()?)
+        Ok(self.ahead.begin_next(Arc::downgrade(&old))?)
     }
 
     /// Whether so many bytes more fit in the segment.

@@ -17,12 +17,15 @@ use conclave_barrier::{NamespaceId, Path, Transaction};
 use prost::Message;
 
 use crate::identity::{self, Holder};
-use crate::policy::{Acl, Policy};
+use crate::policy::{Acl, Policy, weight};
 use crate::token::{DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY};
 use crate::{Error, ErrorCode, errors, rows};
 
 /// Standings of a namespace that are kept; at the bound all are dropped.
 const COMPILED_MAX: usize = 4096;
+
+/// What is kept may weigh so much in all namespaces; above it the heaviest loses all that it has.
+const WEIGHT_MAX: usize = 128 << 20;
 
 /// Namespaces of which any are kept; at the bound all are dropped.
 const NAMESPACES_MAX: usize = 1024;
@@ -87,6 +90,8 @@ pub(crate) struct Below<'a> {
 struct Compiled {
     revision: u64,
     count: usize,
+    /// Of all that was put in, in bytes.
+    weight: usize,
     /// By the namespace where a token is used.
     places: BTreeMap<NamespaceId, Places>,
 }
@@ -102,7 +107,7 @@ struct Places {
 /// Compiled policies by what stands in a token.
 #[derive(Default)]
 pub(crate) struct PolicyCache {
-    /// By the namespace whose policies they are. Bounded by [`NAMESPACES_MAX`].
+    /// By the namespace whose policies they are. Bounded by [`NAMESPACES_MAX`] and [`WEIGHT_MAX`].
     newest: Mutex<BTreeMap<NamespaceId, Compiled>>,
 }
 
@@ -147,6 +152,9 @@ impl PolicyCache {
         self.keep(place, revision, |kept| {
             let of_entity = kept.rights.entry(entity_id.to_owned()).or_default();
             of_entity.insert(names.to_vec(), rights.clone());
+            let is_shared = kept.acls.get(&*all).is_some_and(|acl| Arc::ptr_eq(acl, &rights.acl));
+            let acl = if is_shared { 0 } else { rights.acl.weight() };
+            acl + weight::of_texts(names) + rights.holder.as_deref().map_or(0, Holder::weight)
         });
         Ok(rights)
     }
@@ -186,7 +194,10 @@ impl PolicyCache {
         let acl = Arc::new(acl.seen_from(below.map_or("", |below| below.path)));
         if !policies.iter().any(|policy| policy.is_personal()) {
             let place = (tx.namespace(), below.map_or(tx.namespace(), |below| below.id));
-            self.keep(place, revision, |kept| drop(kept.acls.insert(names.to_vec(), acl.clone())));
+            self.keep(place, revision, |kept| {
+                kept.acls.insert(names.to_vec(), acl.clone());
+                acl.weight() + weight::of_texts(names)
+            });
         }
         Ok(acl)
     }
@@ -228,16 +239,19 @@ impl PolicyCache {
         holds(acl, now_ms).then(|| acl.clone())
     }
 
+    /// `put` answers with the weight that it added. Room is made before, so that what is heavier than the bound
+    /// by itself is kept until the next comes.
     fn keep(
         &self,
         (of, used_in): (NamespaceId, NamespaceId),
         revision: u64,
-        put: impl FnOnce(&mut Places),
+        put: impl FnOnce(&mut Places) -> usize,
     ) {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         if newest.len() >= NAMESPACES_MAX && !newest.contains_key(&of) {
             newest.clear();
         }
+        make_room(&mut newest);
         let compiled = newest.entry(of).or_default();
         if revision < compiled.revision {
             return;
@@ -246,7 +260,16 @@ impl PolicyCache {
             *compiled = Compiled { revision, ..Compiled::default() };
         }
         compiled.count += 1;
-        put(compiled.places.entry(used_in).or_default());
+        compiled.weight += put(compiled.places.entry(used_in).or_default());
+    }
+}
+
+/// Who fills the cache does not make other namespaces compile anew.
+fn make_room(newest: &mut BTreeMap<NamespaceId, Compiled>) {
+    while newest.values().map(|compiled| compiled.weight).sum::<usize>() > WEIGHT_MAX
+        && let Some(heaviest) = newest.values_mut().max_by_key(|compiled| compiled.weight)
+    {
+        *heaviest = Compiled { revision: heaviest.revision, ..Compiled::default() };
     }
 }
 
@@ -467,7 +490,10 @@ path "sys/wrapping/rewrap" {
 
 #[cfg(test)]
 mod tests {
+    use conclave_barrier::ledger::Ledger;
+
     use super::*;
+    use crate::testing::Bench;
 
     /// The layout on disk.
     #[test]
@@ -480,6 +506,39 @@ mod tests {
             expires_ms: 3,
         };
         assert_eq!(hex::encode(record.encode_to_vec()), "0a01741001180220012803");
+    }
+
+    /// Every set of names is compiled by itself, and names without a policy cost nothing to make up.
+    #[test]
+    fn heavy_policies_do_not_pile_up() {
+        let bench = Bench::new();
+        let rule = |number| format!("path \"{number}\" {{ capabilities = [\"read\"] }}\n");
+        let text: String = (0..10_000).map(rule).collect();
+        bench.write("sys/policies/acl/heavy", &serde_json::json!({"policy": text})).unwrap();
+
+        let cache = PolicyCache::default();
+        let compile = |number: usize| {
+            let mut tx = bench.barrier.transaction(bench.ledger.view());
+            let names = ["heavy".to_owned(), number.to_string()];
+            Arc::downgrade(&cache.rights(&mut tx, &names, "", 0).unwrap().acl)
+        };
+        let first = compile(0);
+        let fitting = WEIGHT_MAX / first.upgrade().unwrap().weight();
+        let others: Vec<_> = (1..fitting).map(compile).collect();
+        assert!(first.upgrade().is_some(), "there is room so far");
+        let last = compile(fitting);
+        assert!(others.iter().chain([&first]).all(|acl| acl.upgrade().is_none()));
+        assert!(last.upgrade().is_some(), "what is in use is not compiled for each request");
+    }
+
+    #[test]
+    fn the_heaviest_namespace_makes_room() {
+        let compiled = |weight| Compiled { revision: 7, weight, ..Compiled::default() };
+        let [light, heavy] = [1, 2].map(|number| NamespaceId([number; 16]));
+        let mut newest = BTreeMap::from([(light, compiled(1)), (heavy, compiled(WEIGHT_MAX))]);
+        make_room(&mut newest);
+        assert_eq!((newest[&light].weight, newest[&heavy].weight), (1, 0));
+        assert_eq!(newest[&heavy].revision, 7, "an older view must not fill it again");
     }
 
     #[test]

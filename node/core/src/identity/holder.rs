@@ -9,7 +9,7 @@ use super::membership::{self, Above};
 use super::record::{AliasRecord, EntityRecord, GroupRecord};
 use super::shelf::{ENTITIES, ENTITY_ALIASES};
 use super::told;
-use crate::policy::{AliasView, GroupView, IdentityView};
+use crate::policy::{AliasView, GroupView, IdentityView, weight};
 use crate::token::ROOT_POLICY;
 use crate::uuid::is_uuid;
 use crate::{Error, errors, rows};
@@ -28,6 +28,11 @@ impl Holder {
     /// The entity's id: of the one that is there now, where it was merged.
     pub(crate) fn id(&self) -> &str {
         &self.view.id
+    }
+
+    /// About how much memory it takes, in bytes.
+    pub(crate) fn weight(&self) -> usize {
+        self.view.weight() + weight::of_texts(&self.policies)
     }
 
     /// The policies of a token of this holder with those that it has by itself.

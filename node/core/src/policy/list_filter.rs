@@ -29,6 +29,14 @@ pub(crate) enum ListFilterError {
 }
 
 impl ListFilter {
+    /// The text of each part; empty where it is filled in.
+    pub(super) fn parts(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().map(|part| match part {
+            Part::Text(text) => &**text,
+            Part::Path | Part::Key => "",
+        })
+    }
+
     /// Takes the text of a policy.
     ///
     /// # Errors

@@ -33,6 +33,7 @@ mod parameters;
 mod pattern;
 mod template;
 mod trie;
+pub(crate) mod weight;
 
 #[cfg(test)]
 mod tests;

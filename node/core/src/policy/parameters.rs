@@ -43,6 +43,11 @@ impl ParameterRules {
         self.0.keys().map(String::as_str)
     }
 
+    /// The names with their values.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &[Value])> {
+        self.0.iter().map(|(name, values)| (name.as_str(), values.as_slice()))
+    }
+
     /// Read as `denied_parameters`: the name whose rule forbids `name` to be `value`.
     pub(super) fn forbids(&self, name: &str, value: &Value) -> Option<&str> {
         if let Some((any, _)) = self.0.get_key_value(ANY) {

@@ -131,10 +131,7 @@ impl Pattern {
             if self.glob && parts.peek().is_none() {
                 return text.starts_with(part);
             }
-            let (segment, after) = match text.split_once('/') {
-                Some((segment, after)) => (segment, Some(after)),
-                None => (text, None),
-            };
+            let (segment, after) = first_segment(text);
             if part != ANY_SEGMENT && part != segment {
                 return false;
             }
@@ -146,6 +143,14 @@ impl Pattern {
     /// Whether every path of `other` is one of its own, too.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         (self.glob || !other.glob) && self.matches(&other.literal)
+    }
+}
+
+/// The segment that `path` begins with, and what follows its slash, if it has one.
+pub(super) fn first_segment(path: &str) -> (&str, Option<&str>) {
+    match path.bytes().position(|byte| byte == b'/') {
+        Some(end) => (&path[..end], Some(&path[end + 1..])),
+        None => (path, None),
     }
 }
 

@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 
 use foldhash::HashMap;
 
-use super::pattern::{ANY_SEGMENT, Pattern};
+use super::pattern::{ANY_SEGMENT, Pattern, first_segment};
 
 /// How a pattern compares to all others of its [`Trie`]: the greater wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -220,14 +220,6 @@ impl Globs {
             }
         }
         best
-    }
-}
-
-/// The segment that `path` begins with, and what follows its slash, if it has one.
-fn first_segment(path: &str) -> (&str, Option<&str>) {
-    match path.bytes().position(|byte| byte == b'/') {
-        Some(end) => (&path[..end], Some(&path[end + 1..])),
-        None => (path, None),
     }
 }
 

@@ -1,0 +1,83 @@
+//! About how much memory compiled policies take, for whoever keeps them: rather too much than too little.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::acl::{Acl, Source};
+use super::grant::Grant;
+use super::identity::IdentityView;
+
+impl Acl {
+    /// Its weight in bytes.
+    pub(crate) fn weight(&self) -> usize {
+        // A pattern stands in its rule, and again in the matcher.
+        let rule = |pattern: &str| RULE_BYTES + 2 * pattern.len();
+        let merged = self.rules.iter().map(|merged| {
+            let sources = merged.sources.len() * size_of::<Source>();
+            rule(merged.pattern.literal()) + merged.grant.weight() + sources
+        });
+        let unrendered = self.unrendered.iter().map(|unrendered| rule(&unrendered.template));
+        merged.chain(unrendered).sum()
+    }
+}
+
+impl Grant {
+    fn weight(&self) -> usize {
+        let parameters = self.allowed.iter().chain(self.denied.iter());
+        let parameters = parameters.map(|(name, values)| of_text(name) + of_values(values));
+        let filter = self.list_filter.iter().flat_map(|filter| filter.parts()).map(of_text);
+        parameters.chain(filter).sum::<usize>() + of_texts(&self.required)
+    }
+}
+
+impl IdentityView {
+    /// Its weight in bytes.
+    pub(crate) fn weight(&self) -> usize {
+        let aliases = self.aliases.iter().map(|(accessor, alias)| {
+            of_texts(&[accessor, &alias.id, &alias.name])
+                + of_metadata(&alias.metadata)
+                + of_metadata(&alias.custom_metadata)
+        });
+        let groups = self.groups.iter();
+        let groups =
+            groups.map(|group| of_texts(&[&group.id, &group.name]) + of_metadata(&group.metadata));
+        let own = of_texts(&[&self.id, &self.name]) + of_metadata(&self.metadata);
+        own + aliases.chain(groups).sum::<usize>()
+    }
+}
+
+/// The weight of these texts in bytes, each in a place of its own.
+pub(crate) fn of_texts(texts: &[impl AsRef<str>]) -> usize {
+    texts.iter().map(|text| of_text(text.as_ref())).sum()
+}
+
+fn of_text(text: &str) -> usize {
+    PLACE_BYTES + text.len()
+}
+
+fn of_metadata(metadata: &BTreeMap<String, String>) -> usize {
+    metadata.iter().map(|(key, value)| of_texts(&[key, value])).sum()
+}
+
+fn of_values(values: &[Value]) -> usize {
+    values.iter().map(of_value).sum()
+}
+
+/// The parser bounds the depth.
+fn of_value(value: &Value) -> usize {
+    match value {
+        Value::Null | Value::Bool(_) | Value::Number(_) => PLACE_BYTES,
+        Value::String(text) => of_text(text),
+        Value::Array(values) => PLACE_BYTES + of_values(values),
+        Value::Object(fields) => {
+            let fields = fields.iter().map(|(name, value)| of_text(name) + of_value(value));
+            PLACE_BYTES + fields.sum::<usize>()
+        }
+    }
+}
+
+/// A rule, and the two nodes of the matcher that it may need.
+const RULE_BYTES: usize = 768;
+/// What points to a text, with its share of the map or list that it stands in.
+const PLACE_BYTES: usize = 96;

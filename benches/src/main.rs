@@ -133,7 +133,9 @@ async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
         for &clients in &arguments.clients {
             let run = async |side, span| match side {
                 None => bench.run(operation, clients, span).await,
-                Some((etcd, does)) => Etcd::run(etcd, does, clients, span, secrets, value_bytes).await,
+                Some((etcd, does)) => {
+                    Etcd::run(etcd, does, clients, span, secrets, value_bytes).await
+                }
             };
             let taken = turns.take(&sides, async |&side| {
                 load::warmed_up(span, async |span| run(side, span).await).await

@@ -91,9 +91,20 @@ pub(crate) struct MountRecord {
     /// Kept for clients that ask for it back; no cache here is ever stale.
     #[prost(bool, tag = "20")]
     pub(crate) force_no_cache: bool,
+    /// Whether it was enabled as [`GENERIC`]. A tool that read another type back would mount it anew.
+    #[prost(bool, tag = "21")]
+    pub(crate) is_generic: bool,
 }
 
+/// The old name of `kv`.
+pub(crate) const GENERIC: &str = "generic";
+
 impl MountRecord {
+    /// Its `type` in the table of mounts.
+    pub(crate) fn shown_kind(&self) -> &str {
+        if self.is_generic { GENERIC } else { &self.kind }
+    }
+
     /// Whether it is there in every cluster and cannot be moved or disabled.
     pub(crate) fn is_built_in(&self) -> bool {
         self.id == CUBBYHOLE_ID

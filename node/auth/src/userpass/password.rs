@@ -47,11 +47,14 @@ impl PasswordBody {
         workers: &dyn Workers,
         request: &Request,
     ) -> Result<Option<String>, EngineError> {
-        match (self.password.map(Zeroizing::new), self.password_hash) {
-            (Some(_), Some(_)) => Err(EngineError::invalid(
+        let password = self.password.map(Zeroizing::new);
+        let has_password = password.as_ref().is_some_and(|password| !password.is_empty());
+        // An empty form beside the other is one that a template left unfilled.
+        match (password, self.password_hash.filter(|hash| !(has_password && hash.is_empty()))) {
+            (_, Some(_)) if has_password => Err(EngineError::invalid(
                 "'password' and 'password_hash' exclude each other; give one of them",
             )),
-            (None, Some(hash)) => hash::import(&hash).map(Some),
+            (_, Some(hash)) => hash::import(&hash).map(Some),
             (None, None) => Ok(None),
             (password, None) => {
                 let password = hash::given(password)?;

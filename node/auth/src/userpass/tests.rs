@@ -198,6 +198,18 @@ fn passwords_and_policies_change_apart() {
 }
 
 #[test]
+fn an_empty_form_of_a_password_counts_for_nothing_beside_the_other() {
+    let mut mount = with_anna();
+    let mut set = |password: &str, hash: &str| {
+        mount.write("users/anna", &json!({"password": password, "password_hash": hash}))?;
+        log_in(&mut mount, "anna", &json!(if hash.is_empty() { password } else { "secret" }))
+    };
+    set("other", "").unwrap();
+    set("", SECRET).unwrap();
+    assert!(mount.write("users/anna", &json!({"password": "", "password_hash": ""})).is_err());
+}
+
+#[test]
 fn users_come_and_go() {
     let mut mount = mount();
     let none = mount.names(Operation::List, "users/", &[]).unwrap_err();

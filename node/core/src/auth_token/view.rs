@@ -8,7 +8,7 @@ use conclave_mount::format_time;
 use serde::Serialize;
 
 use crate::identity::Holder;
-use crate::token::TokenRecord;
+use crate::token::{CEREMONY_PATH, TokenRecord};
 use crate::{Error, Response};
 
 /// `data` of a lookup.
@@ -61,6 +61,8 @@ impl<'a> LookupView<'a> {
         now_ms: u64,
     ) -> Self {
         let ends = record.expires_ms > 0;
+        // Vault says nothing of these for the root tokens of its ceremonies, which have no lease there.
+        let is_leased = record.path != CEREMONY_PATH;
         let renewed = record.renewed_ms > 0;
         Self {
             accessor: &record.accessor,
@@ -73,7 +75,7 @@ impl<'a> LookupView<'a> {
             explicit_max_ttl: record.explicit_max_ttl_ms / 1000,
             id,
             identity_policies: identity_policies(holder),
-            issue_time: ends.then(|| format_time(record.created_ms)),
+            issue_time: is_leased.then(|| format_time(record.created_ms)),
             last_renewal: renewed.then(|| format_time(record.renewed_ms)),
             last_renewal_time: renewed.then_some(record.renewed_ms / 1000),
             meta: (!record.metadata.is_empty()).then_some(&record.metadata),
@@ -83,7 +85,7 @@ impl<'a> LookupView<'a> {
             path: &record.path,
             period: record.period_ms / 1000,
             policies: &record.policies,
-            renewable: ends.then_some(record.renewable),
+            renewable: is_leased.then_some(record.renewable),
             role: &record.role,
             ttl: record.ttl_s(now_ms),
             kind: kind(record),

@@ -57,6 +57,23 @@ fn an_empty_lifetime_is_none_and_system_is_the_default() {
 }
 
 /// All mounts share a row: one with a megabyte of description left no room for another.
+/// Templates send every field, and tools compare what they read with what they sent.
+#[test]
+fn an_empty_setting_is_none_and_a_type_reads_back_as_it_was_sent() {
+    let bench = Bench::new();
+    let body = json!({"type": "generic", "config": {"token_type": ""}, "options": {"version": ""}});
+    bench.write("sys/mounts/old", &body).unwrap();
+    let mount = bench.read("sys/mounts/old").unwrap();
+    assert_eq!(json!([mount["type"], mount["options"]]), json!(["generic", null]));
+
+    let tuned = |options| {
+        bench.write("sys/mounts/secret/tune", &json!({"options": options})).unwrap();
+        bench.read("sys/mounts/secret/tune").unwrap()["options"].take()
+    };
+    assert_eq!(tuned(json!({"a": "b"})), json!({"a": "b", "version": "2"}));
+    assert_eq!(tuned(json!({"a": "", "version": ""})), json!({"version": "2"}));
+}
+
 #[test]
 fn no_text_of_a_mount_is_without_a_bound() {
     let bench = Bench::new();

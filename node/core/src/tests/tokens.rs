@@ -258,6 +258,21 @@ fn a_role_of_batch_tokens_is_one_that_can_make_them() {
 }
 
 #[test]
+fn who_asks_for_a_batch_token_names_no_explicit_max_ttl() {
+    let asked = json!({"type": "batch", "policies": ["default"], "explicit_max_ttl": "1m"});
+    assert_eq!(code(Bench::new().write("auth/token/create", &asked)), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn a_token_without_an_end_says_that_it_cannot_be_renewed() {
+    let bench = Bench::new();
+    let token = text(&bench.make(&bench.root(), &json!({"policies": ["root"]})));
+    let told = bench.write("auth/token/lookup", &json!({"token": token})).unwrap();
+    assert_eq!(json!([told["expire_time"], told["renewable"]]), json!([null, false]));
+    assert!(told["issue_time"].is_string());
+}
+
+#[test]
 fn a_token_of_three_uses_has_three() {
     let bench = Bench::new();
     let few = text(&bench.make(&bench.root(), &json!({"num_uses": 3, "policies": ["default"]})));

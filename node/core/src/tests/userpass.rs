@@ -99,6 +99,14 @@ fn a_new_password_is_hashed_once() {
 }
 
 #[test]
+fn an_explicit_max_ttl_bounds_the_batch_token_of_a_login() {
+    let people = People::new();
+    people.write(ANNA, &json!({"token_type": "batch", "token_explicit_max_ttl": "1m"})).unwrap();
+    let auth = people.log_in().unwrap();
+    assert_eq!(json!([auth["token_type"], auth["lease_duration"]]), json!(["batch", 60]));
+}
+
+#[test]
 fn the_lifetimes_of_the_mount_hold_for_logins() {
     let people = People::new();
     let tuning = json!({"default_lease_ttl": "1h", "max_lease_ttl": "2h"});

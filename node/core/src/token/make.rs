@@ -10,7 +10,8 @@ use zeroize::Zeroizing;
 use super::authenticate::depth;
 use super::record::{Kind, TokenRecord, Wrapping};
 use super::{
-    ANCESTORS_MAX, DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY, batch, store, sweep, text,
+    ANCESTORS_MAX, CEREMONY_PATH, DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY, batch, store,
+    sweep, text,
 };
 use crate::mounts::MountRecord;
 use crate::{Error, errors, leases, namespaces};
@@ -179,7 +180,7 @@ pub(crate) fn create_root(
         display_name: ROOT_POLICY.into(),
         policies: vec![ROOT_POLICY.into()],
         accessor: text::make_base62(ports).to_string(),
-        path: "auth/token/root".into(),
+        path: CEREMONY_PATH.into(),
         ..TokenRecord::default()
     };
     write(barrier, tx, &text, &record)?;

@@ -61,6 +61,9 @@ pub(crate) const WRAPPING_POLICY: &str = "response-wrapping";
 /// The longest token or accessor that is looked up.
 pub(crate) const TEXT_BYTES_MAX: usize = 512;
 
+/// Where the root tokens of `init` and `generate-root` are said to be made.
+pub(crate) const CEREMONY_PATH: &str = "auth/token/root";
+
 /// The longest batch token: with other headers it still fits into what proxies let through.
 const BATCH_TEXT_BYTES_MAX: usize = 4096;
 

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::tune::Tuning;
 use super::{check_free, path_to_change};
 use crate::canonical::CanonicalPath;
-use crate::mounts::{AUTH_PREFIX, MountRecord};
+use crate::mounts::{AUTH_PREFIX, GENERIC, MountRecord};
 use crate::routes::Ask;
 use crate::{Error, Operation, Response, token};
 
@@ -16,7 +16,8 @@ pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let path = path_to_change(ask)?;
     CanonicalPath::new(&path, Operation::List)?;
     let Object(body): Object<Body> = ask.request.parse()?;
-    let (kind, implied) = kind(body.kind.as_deref().unwrap_or_default())?;
+    let asked = body.kind.as_deref().unwrap_or_default();
+    let (kind, implied) = kind(asked)?;
     let auth = path.starts_with(AUTH_PREFIX);
     let class = if auth { Class::Auth } else { Class::Secret };
     let engine = ask.core.engines.get(kind).filter(|engine| engine.class() == class);
@@ -33,8 +34,10 @@ pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
         options: body.options.unwrap_or_default().0,
         local: matches!(body.local, Some(Flag(true))),
         seal_wrap: matches!(body.seal_wrap, Some(Flag(true))),
+        is_generic: asked == GENERIC,
         ..MountRecord::make(&ask.core.ports, kind, auth)
     };
+    mount.options.retain(|_, value| !value.is_empty());
     if let Some((name, value)) = implied {
         mount.options.insert(name.into(), value.into());
     }
@@ -74,7 +77,7 @@ fn kind(asked: &str) -> Result<(&str, Implied), Error> {
         }
         "kv-v2" => Ok(("kv", Some(("version", "2")))),
         "kv-v1" => Ok(("kv", Some(("version", "1")))),
-        "generic" => Ok(("kv", None)),
+        GENERIC => Ok(("kv", None)),
         other => Ok((other, None)),
     }
 }

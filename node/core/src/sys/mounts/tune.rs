@@ -175,17 +175,22 @@ fn check_visibility(visibility: String) -> Result<String, Error> {
 }
 
 fn check_token_type(mount: &MountRecord, kind: String) -> Result<String, Error> {
-    if !mount.is_auth() {
+    if !mount.is_auth() && !kind.is_empty() {
         return Err(Error::invalid("'token_type' can only be modified on auth mounts"));
     }
     match kind.as_str() {
-        "default-service" | "default-batch" | "service" | "batch" => Ok(kind),
+        "" | "default-service" | "default-batch" | "service" | "batch" => Ok(kind),
         _ => Err(Error::invalid("invalid value for 'token_type'")),
     }
 }
 
-/// A KV mount can begin to keep versions and never ends to, for nothing would hold them.
-fn set_options(mount: &mut MountRecord, options: BTreeMap<String, String>) -> Result<(), Error> {
+/// An empty value removes an option. A KV mount can begin to keep versions and never ends to, for nothing would
+/// hold them.
+fn set_options(
+    mount: &mut MountRecord,
+    mut options: BTreeMap<String, String>,
+) -> Result<(), Error> {
+    options.retain(|name, value| name != "version" || !value.is_empty());
     let before = mount.options.get("version").map_or("1", String::as_str);
     let wanted = options.get("version").map_or(before, String::as_str);
     if mount.kind == "kv" && wanted != before && wanted != "2" {
@@ -195,6 +200,7 @@ fn set_options(mount: &mut MountRecord, options: BTreeMap<String, String>) -> Re
         ));
     }
     mount.options.extend(options);
+    mount.options.retain(|_, value| !value.is_empty());
     Ok(())
 }
 

@@ -96,7 +96,7 @@ impl<'a> MountView<'a> {
             running_plugin_version: env!("CARGO_PKG_VERSION"),
             running_sha256: "",
             seal_wrap: mount.seal_wrap,
-            kind: &mount.kind,
+            kind: mount.shown_kind(),
             uuid: format_uuid(&mount.id().0),
         }
     }
@@ -114,6 +114,6 @@ pub(super) struct BriefView<'a> {
 impl<'a> BriefView<'a> {
     pub(super) fn new(mount: &'a MountRecord) -> Self {
         let options = (!mount.options.is_empty()).then_some(&mount.options);
-        Self { description: &mount.description, options, kind: &mount.kind }
+        Self { description: &mount.description, options, kind: mount.shown_kind() }
     }
 }

@@ -106,7 +106,11 @@ impl Context {
 
     /// The same, with answers that are wrapped where flags or environment say so.
     pub(crate) async fn wrapping_api(&self) -> Result<Api, Failure> {
-        let api = self.plain_api().await?;
+        self.wrapping(self.plain_api().await?)
+    }
+
+    /// `api` with such answers.
+    pub(crate) fn wrapping(&self, api: Api) -> Result<Api, Failure> {
         let wrap_ttl = self.global.wrap_ttl.as_deref().or(self.environment.get("WRAP_TTL"));
         let Some(wrap_ttl) = wrap_ttl.filter(|ttl| !ttl.is_empty()) else { return Ok(api) };
         let curl = api.curl.map(|curl| Curl { wrap_ttl: wrap_ttl.to_owned(), ..curl });
@@ -119,7 +123,7 @@ impl Context {
         if !["", "0", "0s"].contains(&wrap_ttl) {
             return Err(Failure::local(
                 "this command shows its answer; leave -wrap-ttl out, or use read, write, list, \
-                 kv get or token create, which wrap theirs"
+                 kv get, token create or a method's login -no-store, which wrap theirs"
                     .into(),
             ));
         }
@@ -129,6 +133,11 @@ impl Context {
     /// For what a command asks on its own behalf, whatever is to become of its answer.
     pub(crate) async fn plain_api(&self) -> Result<Api, Failure> {
         self.connect(self.token()?).await
+    }
+
+    /// The same without a token.
+    pub(crate) async fn tokenless_api(&self) -> Result<Api, Failure> {
+        self.connect(None).await
     }
 
     async fn connect(&self, token: Option<String>) -> Result<Api, Failure> {

@@ -60,6 +60,9 @@ impl Login {
             }
             _ => return Err(unknown(&method, context.style)),
         };
+        if answer.wrap_info.is_some() {
+            return self.show(&answer, format, "");
+        }
         let token = answer.auth.as_ref().and_then(|auth| auth.get("client_token")?.as_str());
         let token = token.ok_or_else(|| {
             Failure::Server("the cluster answered without a token; look at the method".into())
@@ -107,7 +110,9 @@ impl Login {
     ) -> Result<Answer, Failure> {
         let known = || context.environment().get("MFA").map(str::to_owned).into_iter().collect();
         let codes = if self.mfa.is_empty() { known() } else { self.mfa.clone() };
-        let api = context.api_as(None).await?.with_pass_codes(codes)?;
+        let api = context.tokenless_api().await?.with_pass_codes(codes)?;
+        // A token that is to be kept would have to be unwrapped at once.
+        let api = if self.no_store || self.token_only { context.wrapping(api)? } else { api };
         let answer = api.write("authenticating", login, &Value::Object(data)).await?;
         second_factor::complete(context, &api, answer).await
     }
@@ -178,12 +183,13 @@ impl Login {
     /// Who asks for a field gets nothing else on standard output.
     fn show(&self, answer: &Answer, format: Format, notes: &str) -> Result<Output, Failure> {
         if self.token_only {
-            return answer.show(format, Some("token"));
+            let field = if answer.wrap_info.is_some() { "wrapping_token" } else { "token" };
+            return answer.show(format, Some(field));
         }
         if self.no_print {
             return Ok(Output::silent());
         }
-        if self.field.is_some() || !format.is_table() {
+        if self.field.is_some() || !format.is_table() || notes.is_empty() {
             return answer.show(format, self.field.as_deref());
         }
         let shown = answer.show(format, None)?;

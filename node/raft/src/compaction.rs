@@ -49,8 +49,11 @@ async fn build_where_due<R: AsyncRuntime>(node: &Node<R>, pace: &mut Pace) {
     }
     let applied = node.applied.get();
     let log_bytes = node.log.bytes_of(snapshot.map_or(0, |last| last + 1)..applied + 1);
+    let is_due = |urgency| pace.is_due(applied, log_bytes, urgency);
+    let is_due = is_due(urgency(node))
+        || is_due(Urgency::Full) && free_bytes(node).await < pace.space_needed(log_bytes);
     // While a restore is staged none can be built.
-    if pace.is_due(applied, log_bytes, urgency(node)) && !node.state.is_restoring() {
+    if is_due && !node.state.is_restoring() {
         // Without effect while one is being built. A Raft that has ended is noticed elsewhere.
         drop(node.raft.trigger().snapshot().await);
     }
@@ -78,6 +81,13 @@ async fn newest_bytes<R: AsyncRuntime>(node: &Node<R>) -> u64 {
     // Whoever reads it reports what is wrong with it.
     let reader = newest.ok().and_then(Result::ok).flatten();
     reader.and_then(|reader| reader.file_bytes().ok()).unwrap_or(0)
+}
+
+async fn free_bytes<R: AsyncRuntime>(node: &Node<R>) -> u64 {
+    let snapshots = node.snapshots.clone();
+    let free = blocking::run::<R, _>(move || snapshots.free_bytes()).await;
+    // A disk that cannot even be asked tells its other users more.
+    free.ok().and_then(Result::ok).unwrap_or(u64::MAX)
 }
 
 /// `asked`: the last entry that openraft was asked to cut; it may do so later.
@@ -112,7 +122,7 @@ fn cut_through<R: AsyncRuntime>(node: &Node<R>) -> Option<u64> {
 /// How much log a large snapshot waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Urgency {
-    /// The disk has no space. A snapshot takes the place of an older one, so it gives back the log.
+    /// The disk has no space, or soon none for a snapshot. That takes the place of an older one, so it gives back the log.
     Full,
     Usual,
     /// This node has more urgent work, or its log is held all the same.
@@ -130,6 +140,12 @@ struct Pace {
 }
 
 impl Pace {
+    /// With less the next snapshot must not wait: once it does not fit, nothing can cut the log. It may take as much as
+    /// the last one and the log together, and writes go on meanwhile.
+    fn space_needed(&self, log_bytes: u64) -> u64 {
+        self.last_bytes.saturating_mul(2).saturating_add(log_bytes)
+    }
+
     /// `log_bytes`: what the entries from the last snapshot to `applied` take. A counter of what was
     /// written would begin anew with each start, and a node whose disk is full is often started anew.
     fn is_due(&self, applied: u64, log_bytes: u64, urgency: Urgency) -> bool {

@@ -141,6 +141,25 @@ fn a_full_disk_gives_back_what_an_earlier_start_wrote() {
     });
 }
 
+#[test]
+fn a_snapshot_is_built_while_there_is_space_for_it() {
+    simulate(1_015, async |mut cluster| {
+        (cluster.snapshot_entries, cluster.keep_entries) = (40, 10);
+        cluster.form(1).await;
+        write_large(&cluster, 40).await;
+        cluster.sleep(Duration::from_secs(2)).await;
+        let before = newest_snapshot(&mut cluster, 1);
+        write_large(&cluster, 50).await;
+        cluster.sleep(Duration::from_secs(2)).await;
+        assert_eq!(newest_snapshot(&mut cluster, 1), before, "it waits for more log");
+
+        let disk = cluster.disk(1);
+        disk.set_space_bytes_max(Some(disk.used_bytes() + (16 << 20)));
+        cluster.sleep(Duration::from_secs(2)).await;
+        assert!(newest_snapshot(&mut cluster, 1) > before);
+    });
+}
+
 /// A node that was asked for a snapshot and has no space for it.
 async fn build_without_space(cluster: &mut Cluster) -> Arc<MemoryDisk> {
     cluster.form(1).await;

@@ -84,7 +84,9 @@ fn resume(
         let segment = Arc::new(Segment { sequence: *sequence, path: path.clone(), file });
         read_segment(&segment, &mut bytes)?;
         let last = replay.read(&segment, &bytes)?;
-        newest = Some((segment, last));
+        if let Some((closed, _)) = newest.replace((segment, last)) {
+            closed.file.drop_cache();
+        }
     }
     let (active, last) = newest.expect("there is a segment");
     replay.check_complete(&active)?;

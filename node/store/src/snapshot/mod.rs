@@ -222,6 +222,14 @@ impl SnapshotStore {
         self.catalogue().damaged.clone()
     }
 
+    /// The space that is left for another.
+    ///
+    /// # Errors
+    /// The operating system's.
+    pub fn free_bytes(&self) -> std::io::Result<u64> {
+        self.disk.free_bytes()
+    }
+
     fn open_verified(&self, name: Name) -> Result<SnapshotReader, SnapshotError> {
         let path = name.path();
         self.read_verified(name, &path).map_err(|error| match error {

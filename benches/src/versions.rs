@@ -20,7 +20,8 @@ impl Versions {
         self.found.fetch_add(newest, Ordering::Relaxed);
     }
 
-    /// An error unless each of `nodes` has a version for every write. `count` has one [`Self::find`] all secrets.
+    /// An error unless each of `nodes` has a version for every write. `count` calls [`Self::find`] for every
+    /// secret of a node.
     pub(crate) async fn check<N>(
         &self,
         nodes: &[N],

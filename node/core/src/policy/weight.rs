@@ -1,4 +1,4 @@
-//! About how much memory compiled policies take, for whoever keeps them: rather too much than too little.
+//! About how much memory compiled policies take, for whoever keeps them.
 
 use std::collections::BTreeMap;
 
@@ -18,14 +18,15 @@ impl Acl {
             rule(merged.pattern.literal()) + merged.grant.weight() + sources
         });
         let unrendered = self.unrendered.iter().map(|unrendered| rule(&unrendered.template));
-        merged.chain(unrendered).sum()
+        RULE_BYTES + merged.chain(unrendered).sum::<usize>()
     }
 }
 
 impl Grant {
     fn weight(&self) -> usize {
-        let parameters = self.allowed.iter().chain(self.denied.iter());
-        let parameters = parameters.map(|(name, values)| of_text(name) + of_values(values));
+        let parameters = [&self.allowed, &self.denied].into_iter().map(|rules| {
+            of_map(rules.iter().map(|(name, values)| of_text(name) + of_values(values)))
+        });
         let filter = self.list_filter.iter().flat_map(|filter| filter.parts()).map(of_text);
         parameters.chain(filter).sum::<usize>() + of_texts(&self.required)
     }
@@ -57,7 +58,12 @@ fn of_text(text: &str) -> usize {
 }
 
 fn of_metadata(metadata: &BTreeMap<String, String>) -> usize {
-    metadata.iter().map(|(key, value)| of_texts(&[key, value])).sum()
+    of_map(metadata.iter().map(|(key, value)| of_texts(&[key, value])))
+}
+
+/// Of a map whose entries have these weights.
+fn of_map(entries: impl Iterator<Item = usize>) -> usize {
+    entries.reduce(|sum, entry| sum + entry).map_or(0, |sum| MAP_BYTES + sum)
 }
 
 fn of_values(values: &[Value]) -> usize {
@@ -72,12 +78,14 @@ fn of_value(value: &Value) -> usize {
         Value::Array(values) => PLACE_BYTES + of_values(values),
         Value::Object(fields) => {
             let fields = fields.iter().map(|(name, value)| of_text(name) + of_value(value));
-            PLACE_BYTES + fields.sum::<usize>()
+            PLACE_BYTES + of_map(fields)
         }
     }
 }
 
 /// A rule, and the two nodes of the matcher that it may need.
 const RULE_BYTES: usize = 768;
+/// The first node of a map, however little is in it.
+const MAP_BYTES: usize = 640;
 /// What points to a text, with its share of the map or list that it stands in.
 const PLACE_BYTES: usize = 96;

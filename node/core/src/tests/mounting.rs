@@ -56,7 +56,6 @@ fn an_empty_lifetime_is_none_and_system_is_the_default() {
     }
 }
 
-/// All mounts share a row: one with a megabyte of description left no room for another.
 /// Templates send every field, and tools compare what they read with what they sent.
 #[test]
 fn an_empty_setting_is_none_and_a_type_reads_back_as_it_was_sent() {
@@ -74,6 +73,7 @@ fn an_empty_setting_is_none_and_a_type_reads_back_as_it_was_sent() {
     assert_eq!(tuned(json!({"a": "", "version": ""})), json!({"version": "2"}));
 }
 
+/// All mounts share a row: one with a megabyte of description left no room for another.
 #[test]
 fn no_text_of_a_mount_is_without_a_bound() {
     let bench = Bench::new();

@@ -1,5 +1,7 @@
 //! Seconds as people read them: `768h`, `1h30m`, `45s`.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 /// Hours, minutes and seconds; parts that are nought are left out behind the first.
@@ -18,14 +20,19 @@ pub(crate) fn in_words(seconds: u64) -> String {
     text
 }
 
-/// Seconds from such words, or from a number alone.
-pub(crate) fn parse(text: &str) -> Option<u64> {
-    let part = |sum: u64, part: &str| {
-        let unit = |(unit, seconds)| Some((part.strip_suffix(unit)?, seconds));
-        let (count, seconds) = UNITS.into_iter().find_map(unit)?;
-        sum.checked_add(count.parse::<u64>().ok()?.checked_mul(seconds)?)
-    };
-    text.parse().ok().or_else(|| text.split_inclusive(char::is_alphabetic).try_fold(0, part))
+/// A time from such words, also `1.5m` and `500ms`, or from a number of seconds alone.
+pub(crate) fn parse(text: &str) -> Option<Duration> {
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let (mut rest, mut sum) = (text, 0.0);
+    while !rest.is_empty() {
+        let (count, behind) = rest.split_at(rest.find(char::is_alphabetic)?);
+        let (unit, seconds) = UNITS.into_iter().find(|(unit, _)| behind.starts_with(unit))?;
+        sum += count.parse::<f64>().ok()? * seconds;
+        rest = &behind[unit.len()..];
+    }
+    Duration::try_from_secs_f64(sum).ok()
 }
 
 /// Whether the field's name says that its number is a time in seconds.
@@ -42,7 +49,8 @@ pub(crate) fn of_field(field: &str, value: &Value) -> Option<String> {
     value.as_u64().filter(|_| is_named_so(field)).map(in_words)
 }
 
-const UNITS: [(char, u64); 3] = [('h', 3600), ('m', 60), ('s', 1)];
+/// With their seconds. `ms` stands before `m`, with which it begins.
+const UNITS: [(&str, f64); 4] = [("ms", 0.001), ("h", 3600.0), ("m", 60.0), ("s", 1.0)];
 
 #[cfg(test)]
 mod tests {
@@ -62,9 +70,11 @@ mod tests {
             (2_764_800, "768h"),
         ] {
             assert_eq!(in_words(seconds), text);
-            assert_eq!(parse(text), Some(seconds));
+            assert_eq!(parse(text), Some(Duration::from_secs(seconds)));
         }
-        assert_eq!(["90", "1m30", "5ms", "s"].map(parse), [Some(90), None, None, None]);
+        let ms = |text| parse(text).map(|time| time.as_millis());
+        assert_eq!(["90", "1.5m", "1s500ms"].map(ms), [Some(90_000), Some(90_000), Some(1500)]);
+        assert_eq!(["1m30", "s", "-1s", "5x"].map(ms), [None; 4]);
     }
 
     #[test]

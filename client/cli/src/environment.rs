@@ -29,8 +29,12 @@ impl Environment {
 
     /// The full name of the variable that [`get`](Self::get) reads.
     pub(crate) fn name_of(&self, name: &str) -> Option<String> {
-        let full = |family: &str| format!("{family}_{name}");
-        FAMILIES.into_iter().map(full).find(|name| self.plain(name).is_some())
+        Self::names(name).into_iter().find(|name| self.plain(name).is_some())
+    }
+
+    /// The variable's full name in each family.
+    pub(crate) fn names(name: &str) -> [String; 3] {
+        FAMILIES.map(|family| format!("{family}_{name}"))
     }
 
     /// A variable of no family.

@@ -1,13 +1,12 @@
 //! The command line: its tree, what every command takes, and one dash for two.
 
-use std::collections::BTreeSet;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::num::ParseIntError;
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::builder::BoolishValueParser;
-use clap::{ArgAction, Args, Command as Tree, CommandFactory, Parser};
+use clap::{Arg, ArgAction, Args, CommandFactory, Parser};
 
 use crate::commands::Command;
 use crate::output::Format;
@@ -28,7 +27,7 @@ pub(crate) struct Cli {
 #[command(next_help_heading = "Connection and output")]
 pub(crate) struct Global {
     /// URL of a node; several with commas, or by repeating the flag [env: CONCLAVE_ADDR]
-    #[arg(long, global = true, value_name = "URL", value_delimiter = ',')]
+    #[arg(long, global = true, value_name = "URL")]
     pub(crate) address: Vec<String>,
     /// PEM file with the cluster's certificate authority [env: CONCLAVE_CACERT]
     #[arg(long, global = true, value_name = "FILE")]
@@ -86,7 +85,8 @@ Seldom needed, with every command:
       --output-policy         Print the policy that the request needs instead of sending it
 
 Alone:
-      --autocomplete-install  Have your shells complete the words of this program";
+      --autocomplete-install    Have your shells complete the words of this program
+      --autocomplete-uninstall  Take that back";
 
 impl std::fmt::Debug for Global {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -117,55 +117,109 @@ impl FromStr for Count {
     }
 }
 
-/// Makes `-name` and `-name=value` into `--name` and `--name=value`, which is all clap takes.
-/// Single letters (`-f`, `-n=5`), `-` alone and everything behind `--` stay. A flag that is only there or not may
-/// say so: `-orphan=true`, `-orphan=false`.
+/// Makes `-name`, `-name=value` and `-name value` into `--name` and `--name=value`, which is all
+/// clap takes. Values, `-` alone and everything behind `--` stay as they are. A flag that is only
+/// there or not may say so: `-orphan=true`, `-orphan=false`.
 pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
-    let switches = switches(&Cli::command());
-    let mut ended = false;
-    let rewrite_one = |(place, argument): (usize, OsString)| {
-        let bytes = argument.as_encoded_bytes();
-        ended |= bytes == b"--";
-        if place == 0 || ended {
-            return Some(argument);
+    let root = Cli::command();
+    // One name may be a switch here and take a value there: `-prefix`.
+    let mut command = &root;
+    let mut rest = arguments.into_iter();
+    let mut words = Vec::from_iter(rest.next());
+    while let Some(word) = rest.next() {
+        if word == "--" {
+            words.push(word);
+            break;
         }
-        let long = matches!(bytes, [b'-', first, second, ..] if first.is_ascii_alphabetic() && *second != b'=');
-        let mut longer = OsString::from(if long { "-" } else { "" });
-        longer.push(argument);
-        resolve_switch(longer, &switches)
+        command = command.find_subcommand(&word).unwrap_or(command);
+        let word = with_two_dashes(word);
+        let mut flags = command.get_arguments().chain(root.get_arguments());
+        match flags.find(|flag| is_named(flag, &word)) {
+            Some(flag) if matches!(flag.get_action(), ArgAction::SetTrue) => {
+                add_switch(&mut words, flag, word);
+            }
+            Some(flag) if !flag.is_require_equals_set() => {
+                words.extend(with_value(word, &mut rest));
+            }
+            _ => words.push(word),
+        }
+    }
+    words.extend(rest);
+    words
+}
+
+/// Single letters (`-f`, `-n=5`) keep their one.
+fn with_two_dashes(word: OsString) -> OsString {
+    let is_long = match word.as_encoded_bytes() {
+        [b'-', first, second, ..] => first.is_ascii_alphabetic() && *second != b'=',
+        _ => false,
     };
-    arguments.into_iter().enumerate().filter_map(rewrite_one).collect()
+    let mut longer = OsString::from(if is_long { "-" } else { "" });
+    longer.push(word);
+    longer
 }
 
-/// `--name=true` as `--name`, `--name=false` as nothing, where that is a switch.
-fn resolve_switch(argument: OsString, switches: &BTreeSet<String>) -> Option<OsString> {
-    let parts = argument.to_str().and_then(|text| text.split_once('='));
-    match parts.filter(|(name, _)| switches.contains(*name)) {
-        Some((name, "true" | "True" | "TRUE" | "t" | "T" | "1")) => Some(name.into()),
-        Some((_, "false" | "False" | "FALSE" | "f" | "F" | "0")) => None,
-        _ => Some(argument),
-    }
+/// Whether `word` is this flag by any of its names, with a value or without.
+fn is_named(flag: &Arg, word: &OsStr) -> bool {
+    let word = word.to_string_lossy();
+    let name = word.split('=').next().unwrap_or_default();
+    let mut long = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
+    long.any(|long| name == format!("--{long}"))
+        || flag.get_short().is_some_and(|letter| name == format!("-{letter}"))
 }
 
-/// The flags that take no value wherever they occur, with their dashes.
-fn switches(root: &Tree) -> BTreeSet<String> {
-    let (mut with_value, mut without) = (BTreeSet::new(), BTreeSet::new());
-    let mut todo = vec![root];
-    while let Some(command) = todo.pop() {
-        for argument in command.get_arguments() {
-            let is_switch = matches!(argument.get_action(), ArgAction::SetTrue);
-            let names = argument.get_long_and_visible_aliases().unwrap_or_default();
-            let kind = if is_switch { &mut without } else { &mut with_value };
-            kind.extend(names.into_iter().map(|name| format!("--{name}")));
-            kind.extend(argument.get_short().map(|letter| format!("-{letter}")));
+/// `--name=true` is `--name`; `--name=false` takes back what stands before it.
+fn add_switch(words: &mut Vec<OsString>, flag: &Arg, word: OsString) {
+    match word.to_str().and_then(|text| text.split_once('=')) {
+        Some((name, "true" | "True" | "TRUE" | "t" | "T" | "1")) => words.push(name.into()),
+        Some((_, "false" | "False" | "FALSE" | "f" | "F" | "0")) => {
+            words.retain(|earlier| !is_named(flag, earlier));
         }
-        todo.extend(command.get_subcommands());
+        _ => words.push(word),
     }
-    &without - &with_value
 }
+
+/// The flag and its value as one word, so that a value with a dash is not taken for a flag.
+/// `None` where the flag is to count as left out.
+fn with_value(mut word: OsString, rest: &mut impl Iterator<Item = OsString>) -> Option<OsString> {
+    if !word.as_encoded_bytes().contains(&b'=')
+        && let Some(value) = rest.next()
+    {
+        word.push("=");
+        word.push(value);
+    }
+    let is_absent = ABSENT_IF_EMPTY.iter().any(|name| word == *format!("--{name}="));
+    (!is_absent).then_some(word)
+}
+
+/// Flags that scripts fill from variables that may be unset. To the others empty means something
+/// (`-description`, `-namespace`, `-wrap-ttl`), or leaving them out would do more than was asked:
+/// a token without `-policy` gets all of its parent's, a write without `-cas` is not checked.
+const ABSENT_IF_EMPTY: [&str; 18] = [
+    "address",
+    "after",
+    "ca-cert",
+    "ca-path",
+    "client-cert",
+    "client-key",
+    "display-name",
+    "entity-alias",
+    "field",
+    "format",
+    "id",
+    "method",
+    "mode",
+    "mount",
+    "path",
+    "role",
+    "tls-server-name",
+    "type",
+];
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn rewritten(line: &str) -> String {
@@ -177,7 +231,7 @@ mod tests {
     fn one_dash_becomes_two_where_it_begins_a_name() {
         assert_eq!(
             rewritten("conclave kv get -field=a -format json --mount=s -h x"),
-            "conclave kv get --field=a --format json --mount=s -h x"
+            "conclave kv get --field=a --format=json --mount=s -h x"
         );
         assert_eq!(rewritten("conclave kv put a -"), "conclave kv put a -");
         assert_eq!(rewritten("conclave kv put -cas=1 a k=-v"), "conclave kv put --cas=1 a k=-v");
@@ -192,13 +246,34 @@ mod tests {
             "vault token create --orphan --renewable=false"
         );
         assert_eq!(rewritten("vault kv get -field=true a"), "vault kv get --field=true a");
-        assert_eq!(rewritten("vault write -force=1 a --force=f"), "vault write --force a");
+        assert_eq!(rewritten("vault write -force=1 a --force=f"), "vault write a");
+        assert_eq!(rewritten("vault token create -orphan -orphan=false"), "vault token create");
+        assert_eq!(rewritten("vault write -force=f -force a"), "vault write --force a");
+        assert_eq!(rewritten("vault lease revoke -prefix=1 a"), "vault lease revoke --prefix a");
+    }
+
+    #[test]
+    fn a_value_stays_as_it_is() {
+        assert_eq!(
+            rewritten("vault secrets enable -description -xy -ns -- -local kv"),
+            "vault secrets enable --description=-xy --ns=-- --local kv"
+        );
+        assert_eq!(rewritten("vault kv get -field"), "vault kv get --field");
+    }
+
+    #[test]
+    fn an_empty_value_is_none_unless_it_means_something() {
+        assert_eq!(rewritten("vault kv get -field= -mount  -format= a"), "vault kv get a");
+        assert_eq!(
+            rewritten("vault token create -role= -policy= -namespace="),
+            "vault token create --policy= --namespace="
+        );
     }
 
     #[test]
     fn a_single_letter_may_have_its_value_behind_an_equals_sign() {
         assert_eq!(rewritten("vault operator init -n=1 -t=1"), "vault operator init -n=1 -t=1");
-        assert_eq!(rewritten("vault write -f=True a -f=FALSE"), "vault write -f a");
+        assert_eq!(rewritten("vault write -f=FALSE a -f=True"), "vault write a -f");
     }
 
     #[test]
@@ -220,7 +295,7 @@ mod tests {
         ] {
             let words = rewrite(line.split(' ').map(OsString::from).collect());
             let cli = Cli::try_parse_from(words).expect("a valid line");
-            assert_eq!(cli.global.address, ["https://a:1", "https://b:2"], "{line}");
+            assert_eq!(cli.global.address.join(","), "https://a:1,https://b:2", "{line}");
             assert_eq!(cli.global.format, Some(Format::Json), "{line}");
         }
     }

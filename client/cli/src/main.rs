@@ -36,6 +36,10 @@ use crate::style::Style;
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().collect();
     let style = Style::of_program(arguments.first().map(OsString::as_os_str));
+    let environment = Environment::of_process();
+    if let Some(words) = commands::completion::answer(&environment) {
+        return finish(Ok(Output::good(words)), style);
+    }
     let arguments = flags::rewrite(arguments);
     match arguments.get(1).and_then(|word| word.to_str()) {
         Some("server") => {
@@ -45,8 +49,10 @@ fn main() -> ExitCode {
             return finish(Ok(Output::good(commands::version::line(style))), style);
         }
         Some("--autocomplete-install") => {
-            let environment = Environment::of_process();
             return finish(commands::completion::install(style, &environment), style);
+        }
+        Some("--autocomplete-uninstall") => {
+            return finish(commands::completion::uninstall(style, &environment), style);
         }
         _ => {}
     }
@@ -59,11 +65,11 @@ fn main() -> ExitCode {
             return ExitCode::from(if printed.is_ok() { code } else { EXIT_LOCAL });
         }
     };
-    finish(execute(cli, style), style)
+    finish(execute(cli, environment, style), style)
 }
 
-fn execute(cli: flags::Cli, style: Style) -> Result<Output, Failure> {
-    let context = Context::new(cli.global, Environment::of_process(), style);
+fn execute(cli: flags::Cli, environment: Environment, style: Style) -> Result<Output, Failure> {
+    let context = Context::new(cli.global, environment, style);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

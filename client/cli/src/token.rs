@@ -12,15 +12,16 @@ use conclave_hcl::Value;
 use crate::commands::Failure;
 use crate::environment::Environment;
 
-/// The token to act with, if there is any.
+/// The token to act with at `address`, if there is any.
 pub(crate) fn find(
     flag: Option<&str>,
     environment: &Environment,
+    address: &str,
 ) -> Result<Option<String>, Failure> {
     let given = flag.filter(|token| !token.is_empty()).or_else(|| environment.get("TOKEN"));
     match given {
         Some(token) => Ok(Some(token.to_owned())),
-        None => Store::of(environment)?.map_or(Ok(None), |store| store.get()),
+        None => Store::of(environment)?.map_or(Ok(None), |store| store.get(address)),
     }
 }
 
@@ -45,25 +46,25 @@ impl Store {
         })
     }
 
-    /// What is kept.
-    fn get(&self) -> Result<Option<String>, Failure> {
+    /// What is kept for the cluster at `address`.
+    fn get(&self, address: &str) -> Result<Option<String>, Failure> {
         let text = match self {
             // Most users have no such file; who needs a token then is told so by the cluster.
             Self::File(path) => fs::read_to_string(path).unwrap_or_default(),
-            Self::Helper(program) => ask(program, "get", None)?,
+            Self::Helper(program) => ask(program, "get", address, None)?,
         };
         let token = text.trim();
         Ok((!token.is_empty()).then(|| token.to_owned()))
     }
 
-    /// Keeps `token`.
-    pub(crate) fn put(&self, token: &str) -> Result<(), Failure> {
+    /// Keeps `token`, which is of the cluster at `address`.
+    pub(crate) fn put(&self, address: &str, token: &str) -> Result<(), Failure> {
         match self {
             Self::File(path) => replace(path, token).map_err(|error| {
                 let path = path.display();
                 Failure::local(format!("the token cannot be kept in {path}: {error}; correct it"))
             }),
-            Self::Helper(program) => ask(program, "store", Some(token)).map(drop),
+            Self::Helper(program) => ask(program, "store", address, Some(token)).map(drop),
         }
     }
 }
@@ -85,14 +86,16 @@ fn replace(path: &Path, token: &str) -> io::Result<()> {
     })
 }
 
-fn ask(program: &Path, word: &str, token: Option<&str>) -> Result<String, Failure> {
+/// A helper may keep a token for each cluster; which one is meant it reads from the variables.
+fn ask(program: &Path, word: &str, address: &str, token: Option<&str>) -> Result<String, Failure> {
     let failed = |why: String| {
         let program = program.display();
         Failure::local(format!("the token helper {program} cannot {word}: {why}; check it"))
     };
     let asked = || -> io::Result<_> {
-        let mut child =
-            Command::new(program).arg(word).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut command = Command::new(program);
+        command.arg(word).envs(Environment::names("ADDR").map(|name| (name, address)));
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let mut stdin = child.stdin.take().expect("it is piped");
         stdin.write_all(token.unwrap_or_default().as_bytes())?;
         drop(stdin);
@@ -131,8 +134,10 @@ mod tests {
 
     use super::*;
 
+    const ADDRESS: &str = "https://a:1";
+
     fn found(flag: Option<&str>, environment: &Environment) -> Option<String> {
-        find(flag, environment).expect("a readable configuration")
+        find(flag, environment, ADDRESS).expect("a readable configuration")
     }
 
     #[test]
@@ -157,12 +162,12 @@ mod tests {
         let home = home.path().to_str().expect("text");
         let environment = Environment::of([("HOME", home)]);
         let store = Store::of(&environment).expect("readable").expect("there is a home");
-        store.put("hvs.new").expect("kept");
+        store.put(ADDRESS, "hvs.new").expect("kept");
         assert_eq!(found(None, &environment).as_deref(), Some("hvs.new"));
         let mode = fs::metadata(&path).expect("it is there").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         assert_eq!(fs::read_dir(home).expect("listed").count(), 1);
-        let nowhere = Store::File("/nowhere/token".into()).put("hvs.canary");
+        let nowhere = Store::File("/nowhere/token".into()).put(ADDRESS, "hvs.canary");
         let failure = nowhere.expect_err("no such folder").to_string();
         assert!(failure.contains("/nowhere/token") && !failure.contains("canary"), "{failure}");
     }
@@ -172,7 +177,8 @@ mod tests {
         let home = tempfile::tempdir().expect("a folder");
         let (program, kept) = (home.path().join("helper"), home.path().join("kept"));
         let script = format!(
-            "#!/bin/sh\ncase $1 in store) cat > {0};; get) cat {0};; *) exit 3;; esac\n",
+            "#!/bin/sh\necho $VAULT_ADDR $BAO_ADDR $CONCLAVE_ADDR > {0}.$1\n\
+             case $1 in store) cat > {0};; get) cat {0};; *) exit 3;; esac\n",
             kept.display()
         );
         fs::write(&program, script).expect("written");
@@ -182,11 +188,18 @@ mod tests {
         let environment = Environment::of([("HOME", home.path().to_str().expect("text"))]);
         let store = Store::of(&environment).expect("readable").expect("there is one");
         assert_eq!(store, Store::Helper(program));
-        assert_eq!(find(None, &environment).map_err(|failure| failure.exit_code()), Err(1));
-        store.put("hvs.kept").expect("kept");
+        assert_eq!(
+            find(None, &environment, ADDRESS).map_err(|failure| failure.exit_code()),
+            Err(1)
+        );
+        store.put(ADDRESS, "hvs.kept").expect("kept");
         assert_eq!(found(None, &environment).as_deref(), Some("hvs.kept"));
+        for word in ["store", "get"] {
+            let told = fs::read_to_string(kept.with_extension(word)).expect("it was asked");
+            assert_eq!(told.trim_end(), [ADDRESS; 3].join(" "), "{word}");
+        }
         fs::write(home.path().join(".vault"), "token_helper = ").expect("written");
-        let broken = find(None, &environment).expect_err("not HCL").to_string();
+        let broken = find(None, &environment, ADDRESS).expect_err("not HCL").to_string();
         assert!(broken.contains(".vault:1:"), "{broken}");
     }
 }

@@ -1,8 +1,8 @@
-//! `conclave completion`, and `-autocomplete-install`, which has it done.
+//! `conclave completion`, `-autocomplete-install`, which has it done, and `-uninstall`.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, CommandFactory, ValueEnum};
 use clap_complete::aot::{Bash, Fish, Zsh, generate};
@@ -49,23 +49,38 @@ fn script(shell: Shell, program: &str) -> String {
     String::from_utf8(script).expect("the command tree is text")
 }
 
+/// The words that may end the line, where a shell asks for them: `complete -C vault vault`, which
+/// the other suites have left in people's files, has it call this program with `COMP_LINE`.
+pub(crate) fn answer(environment: &Environment) -> Option<String> {
+    let line = environment.plain("COMP_LINE")?;
+    let cursor = environment.plain("COMP_POINT").and_then(|place| place.parse().ok());
+    let line: String = line.chars().take(cursor.unwrap_or(usize::MAX)).collect();
+    let (before, begun) = line.rsplit_once(' ').unwrap_or_default();
+    let words = words_behind(before).into_iter();
+    // Flags are offered to who has typed a dash.
+    let fits =
+        |word: &String| word.starts_with(begun) && word.starts_with('-') == begun.starts_with('-');
+    Some(words.filter(fits).map(|word| word + "\n").collect())
+}
+
+/// The commands below the one that `line` names, and its flags.
+fn words_behind(line: &str) -> Vec<String> {
+    let root = Cli::command();
+    let mut command = &root;
+    for word in line.split_whitespace().skip(1) {
+        command = command.find_subcommand(word).unwrap_or(command);
+    }
+    let below = command.get_subcommands().map(|below| below.get_name().to_owned());
+    let flags = command.get_arguments().chain(root.get_arguments());
+    let flags = flags.filter_map(|flag| Some(format!("-{}", flag.get_long()?)));
+    below.chain(flags).collect()
+}
+
 /// Adds a line to what each shell of this user reads at its start.
 pub(crate) fn install(style: Style, environment: &Environment) -> Result<Output, Failure> {
-    let home = environment.home().ok_or_else(|| Failure::local("set HOME to your home".into()))?;
-    let program = style.program();
-    let fish = format!(".config/fish/completions/{program}.fish");
-    // What shows that a shell is used, the file, and the line.
-    let shells = [
-        (".bashrc", ".bashrc", format!("source <({program} completion bash)")),
-        (
-            ".zshrc",
-            ".zshrc",
-            format!("autoload -U compinit && compinit && source <({program} completion zsh)"),
-        ),
-        (".config/fish", fish.as_str(), format!("{program} completion fish | source")),
-    ];
+    let home = home(environment)?;
     let mut text = String::new();
-    for (_, file, line) in shells.iter().filter(|(sign, ..)| home.join(sign).exists()) {
+    for (_, file, line) in shells(style).iter().filter(|(sign, ..)| home.join(sign).exists()) {
         add_line(&home.join(file), line).map_err(|error| {
             Failure::local(format!("~/{file} cannot be changed: {error}; add this to it: {line}"))
         })?;
@@ -79,6 +94,38 @@ pub(crate) fn install(style: Style, environment: &Environment) -> Result<Output,
     Ok(Output::good(text))
 }
 
+/// Takes those lines away again.
+pub(crate) fn uninstall(style: Style, environment: &Environment) -> Result<Output, Failure> {
+    let home = home(environment)?;
+    let mut text = String::new();
+    for (_, file, line) in shells(style).iter().filter(|(_, file, _)| home.join(file).exists()) {
+        remove_line(&home.join(file), line).map_err(|error| {
+            Failure::local(format!("~/{file} cannot be changed: {error}; take this out: {line}"))
+        })?;
+        text += &format!("Success! ~/{file} is without the line: {line}\n");
+    }
+    Ok(Output::good(text))
+}
+
+fn home(environment: &Environment) -> Result<PathBuf, Failure> {
+    environment.home().ok_or_else(|| Failure::local("set HOME to your home".into()))
+}
+
+/// What shows that a shell is used, the file, and the line.
+fn shells(style: Style) -> [(&'static str, String, String); 3] {
+    let program = style.program();
+    let fish = format!(".config/fish/completions/{program}.fish");
+    [
+        (".bashrc", ".bashrc".into(), format!("source <({program} completion bash)")),
+        (
+            ".zshrc",
+            ".zshrc".into(),
+            format!("autoload -U compinit && compinit && source <({program} completion zsh)"),
+        ),
+        (".config/fish", fish, format!("{program} completion fish | source")),
+    ]
+}
+
 /// At the end, unless it is there.
 fn add_line(file: &Path, line: &str) -> io::Result<()> {
     let text = if file.exists() { fs::read_to_string(file)? } else { String::new() };
@@ -88,6 +135,14 @@ fn add_line(file: &Path, line: &str) -> io::Result<()> {
     fs::create_dir_all(file.parent().unwrap_or(file))?;
     let mut file = File::options().create(true).append(true).open(file)?;
     file.write_all(format!("\n{line}\n").as_bytes())
+}
+
+/// In place, for the file may be a link; one that lacks the line is not touched.
+fn remove_line(file: &Path, line: &str) -> io::Result<()> {
+    let text = fs::read_to_string(file)?;
+    let rest: String =
+        text.split_inclusive('\n').filter(|there| there.trim_end() != line).collect();
+    if rest == text { Ok(()) } else { fs::write(file, rest) }
 }
 
 #[cfg(test)]
@@ -109,6 +164,23 @@ mod tests {
         let fish = read(".config/fish/completions/vault.fish");
         assert_eq!(fish, "\nvault completion fish | source\n");
         assert!(!home.path().join(".zshrc").exists());
+        for _ in 0..2 {
+            uninstall(Style::Vault, &environment).expect("the files can be changed");
+        }
+        assert_eq!(read(".bashrc"), "alias a=b\n");
+        assert_eq!(read(".config/fish/completions/vault.fish"), "\n");
+    }
+
+    #[test]
+    fn a_shell_that_asks_is_told_the_words_that_fit() {
+        let told = |line| answer(&Environment::of([("COMP_LINE", line)])).expect("it asks");
+        assert_eq!(told("bao sec"), "secrets\n");
+        assert_eq!(told("bao print "), "token\n");
+        assert_eq!(told("bao kv get -f"), "-field\n-format\n");
+        assert_eq!(told("bao kv get secret/"), "");
+        let within = Environment::of([("COMP_LINE", "bao sec list"), ("COMP_POINT", "7")]);
+        assert_eq!(answer(&within).as_deref(), Some("secrets\n"));
+        assert_eq!(answer(&Environment::of([])), None);
     }
 
     #[test]

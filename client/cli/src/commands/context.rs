@@ -38,7 +38,7 @@ impl Context {
 
     /// The token to act with.
     pub(crate) fn token(&self) -> Result<Option<String>, Failure> {
-        token::find(self.global.token.as_deref(), &self.environment)
+        token::find(self.global.token.as_deref(), &self.environment, &self.addresses().join(","))
     }
 
     /// How to print.
@@ -54,12 +54,27 @@ impl Context {
         }
     }
 
-    /// The nodes' addresses.
-    pub(crate) fn addresses(&self) -> Vec<String> {
-        if !self.global.address.is_empty() {
-            return self.global.address.clone();
+    /// How to print by the flag alone.
+    pub(crate) fn format_by_flag(&self) -> Format {
+        self.global.format.unwrap_or_default()
+    }
+
+    /// How to print where all there is to say is a sentence. The other suites have no formats for
+    /// those, so their scripts look for the sentence whatever the variable says.
+    pub(crate) fn sentence_format(&self) -> Result<Format, Failure> {
+        match self.style {
+            Style::Conclave => self.format(),
+            Style::Vault | Style::Bao => Ok(self.format_by_flag()),
         }
-        let text = self.environment.get("ADDR").unwrap_or(ADDRESS_DEFAULT);
+    }
+
+    /// The nodes' addresses. Scripts of other suites repeat the flag to overrule an earlier one.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        let text = match self.global.address.last() {
+            None => self.environment.get("ADDR").unwrap_or(ADDRESS_DEFAULT).to_owned(),
+            Some(_) if self.style == Style::Conclave => self.global.address.join(","),
+            Some(last) => last.clone(),
+        };
         text.split(',').map(|address| address.trim().to_owned()).collect()
     }
 
@@ -99,7 +114,9 @@ impl Context {
     }
 
     /// Operations on paths, as flags and environment describe them. Their answers come as they are:
-    /// who asks this command for wrapped ones is told that it has none.
+    /// who asks this command for wrapped ones is told that it has none. The variable is meant for
+    /// many commands and does not count here; one whose answer has secrets must wrap it, or call
+    /// [`refuse_wrapping`](Self::refuse_wrapping).
     pub(crate) async fn api(&self) -> Result<Api, Failure> {
         self.api_as(self.token()?).await
     }
@@ -111,16 +128,31 @@ impl Context {
 
     /// `api` with such answers.
     pub(crate) fn wrapping(&self, api: Api) -> Result<Api, Failure> {
-        let wrap_ttl = self.global.wrap_ttl.as_deref().or(self.environment.get("WRAP_TTL"));
-        let Some(wrap_ttl) = wrap_ttl.filter(|ttl| !ttl.is_empty()) else { return Ok(api) };
+        let Some(wrap_ttl) = self.wrap_ttl() else { return Ok(api) };
         let curl = api.curl.map(|curl| Curl { wrap_ttl: wrap_ttl.to_owned(), ..curl });
         Ok(Api { logical: api.logical.with_wrap_ttl(wrap_ttl)?, curl, ..api })
     }
 
-    /// The same with this token, or with none.
+    /// For a command that prints secrets and cannot have them wrapped.
+    pub(crate) fn refuse_wrapping(&self) -> Result<(), Failure> {
+        if self.wrap_ttl().is_none() {
+            return Ok(());
+        }
+        let name = self.environment.name_of("WRAP_TTL");
+        let unset = name.map(|name| format!(", and unset {name}")).unwrap_or_default();
+        Err(Failure::local(format!(
+            "this command shows secrets that cannot be wrapped; leave -wrap-ttl out{unset}"
+        )))
+    }
+
+    fn wrap_ttl(&self) -> Option<&str> {
+        let wrap_ttl = self.global.wrap_ttl.as_deref().or(self.environment.get("WRAP_TTL"));
+        wrap_ttl.filter(|ttl| !["", "0", "0s"].contains(ttl))
+    }
+
+    /// As [`api`](Self::api), with this token or with none.
     pub(crate) async fn api_as(&self, token: Option<String>) -> Result<Api, Failure> {
-        let wrap_ttl = self.global.wrap_ttl.as_deref().unwrap_or_default();
-        if !["", "0", "0s"].contains(&wrap_ttl) {
+        if self.global.wrap_ttl.is_some() && self.wrap_ttl().is_some() {
             return Err(Failure::local(
                 "this command shows its answer; leave -wrap-ttl out, or use read, write, list, \
                  kv get, token create or a method's login -no-store, which wrap theirs"
@@ -175,17 +207,26 @@ impl Context {
         config.request_ids = false;
         config.retry.pause_min = PAUSE_MIN;
         config.retry.pause_max = PAUSE_MAX;
-        config.retry.attempts_max = match self.environment.get("MAX_RETRIES") {
-            Some(text) => text.parse::<u32>().map_err(|_| not_a("MAX_RETRIES", "number"))? + 1,
-            None => ATTEMPTS_MAX,
-        };
-        if let Some(text) = self.environment.get("CLIENT_TIMEOUT") {
-            let seconds = duration::parse(text)
-                .ok_or_else(|| not_a("CLIENT_TIMEOUT", "time like 90 or 2m"))?;
-            config.timeouts.request = Duration::from_secs(seconds);
-            config.timeouts.attempt = config.timeouts.request;
+        config.retry.attempts_max = self.attempts_max()?;
+        if let Some(timeout) = self.timeout()? {
+            config.timeouts.request = timeout;
+            config.timeouts.attempt = timeout;
         }
         Ok(config)
+    }
+
+    fn attempts_max(&self) -> Result<u32, Failure> {
+        let Some(text) = self.environment.get("MAX_RETRIES") else { return Ok(ATTEMPTS_MAX) };
+        let retries: u32 = text.parse().map_err(|_| not_a("MAX_RETRIES", "number"))?;
+        Ok(retries.saturating_add(1))
+    }
+
+    /// Nought asks for no limit.
+    fn timeout(&self) -> Result<Option<Duration>, Failure> {
+        let Some(text) = self.environment.get("CLIENT_TIMEOUT") else { return Ok(None) };
+        let timeout =
+            duration::parse(text).ok_or_else(|| not_a("CLIENT_TIMEOUT", "time like 90 or 2m"))?;
+        Ok(Some(if timeout.is_zero() { TIMEOUT_MAX } else { timeout.min(TIMEOUT_MAX) }))
     }
 
     fn curl(&self, config: &Config) -> Result<Curl, Failure> {
@@ -351,7 +392,8 @@ impl Api {
     }
 }
 
-fn is_true(text: &str) -> bool {
+/// As the other suites spell it.
+pub(super) fn is_true(text: &str) -> bool {
     matches!(text, "1" | "t" | "T" | "true" | "TRUE" | "True")
 }
 
@@ -367,6 +409,8 @@ const DETOURS: [&str; 4] = ["AGENT_ADDR", "HTTP_PROXY", "PROXY_ADDR", "SRV_LOOKU
 const ADDRESS_DEFAULT: &str = "https://127.0.0.1:8200";
 /// Enough for an election; with the pauses, about five seconds.
 const ATTEMPTS_MAX: u32 = 10;
+/// As good as none, and still a time that a clock can add.
+const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -420,5 +464,25 @@ mod tests {
         let detour = context([("VAULT_PROXY_ADDR", "http://a:1")]).config(None);
         let detour = detour.expect_err("not served");
         assert!(detour.to_string().contains("VAULT_PROXY_ADDR"), "{detour}");
+    }
+
+    #[test]
+    fn limits_may_be_as_good_as_none() {
+        for timeout in ["0", "0s", "18446744073709551615"] {
+            let given = [("BAO_CLIENT_TIMEOUT", timeout), ("BAO_MAX_RETRIES", "4294967295")];
+            let config = context(given).config(None).expect("a valid configuration");
+            assert_eq!(config.timeouts.request, TIMEOUT_MAX);
+            assert_eq!(config.retry.attempts_max, u32::MAX);
+        }
+    }
+
+    #[test]
+    fn a_repeated_address_adds_a_node_but_overrules_for_other_suites() {
+        let addresses = |style| {
+            let global = Global { address: vec!["a".into(), "b,c".into()], ..Global::default() };
+            Context::new(global, Environment::of([]), style).addresses()
+        };
+        assert_eq!(addresses(Style::Conclave), ["a", "b", "c"]);
+        assert_eq!(addresses(Style::Bao), ["b", "c"]);
     }
 }

@@ -63,7 +63,8 @@ impl DevServer {
             words.push("--kv-v1".into());
         }
         let address = self.dev_listen_address.as_deref().or(environment.get("DEV_LISTEN_ADDRESS"));
-        if let Some(port) = port_of(address.unwrap_or(ADDRESS_DEFAULT))? {
+        let address = address.unwrap_or(ADDRESS_DEFAULT);
+        if let Some(port) = port_of(address)? {
             words.push(format!("--listen-base-port={port}").into());
         }
         let token = match self.root_token(environment) {
@@ -73,7 +74,8 @@ impl DevServer {
         if !self.dev_no_store_token
             && let Some(store) = Store::of(environment)?
         {
-            store.put(&token)?;
+            let scheme = if self.dev_tls { "https" } else { "http" };
+            store.put(&format!("{scheme}://{address}"), &token)?;
         }
         words.push(format!("--root-token={token}").into());
         Ok(words)

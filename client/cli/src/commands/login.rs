@@ -27,10 +27,10 @@ pub(crate) struct Login {
     #[arg(long)]
     no_store: bool,
     /// Show nothing of the answer
-    #[arg(long, conflicts_with_all = ["token_only", "field"])]
+    #[arg(long, conflicts_with = "token_only")]
     no_print: bool,
     /// Print the token alone, and do not keep it
-    #[arg(long, conflicts_with = "field")]
+    #[arg(long)]
     token_only: bool,
     /// Print only this field's value
     #[arg(long, value_name = "FIELD")]
@@ -60,21 +60,13 @@ impl Login {
             }
             _ => return Err(unknown(&method, context.style)),
         };
-        if answer.wrap_info.is_some() {
-            return self.show(&answer, format, "");
-        }
-        let token = answer.auth.as_ref().and_then(|auth| auth.get("client_token")?.as_str());
-        let token = token.ok_or_else(|| {
-            Failure::Server("the cluster answered without a token; look at the method".into())
-        })?;
-        let notes = self.keep(token, context)?;
-        self.show(&answer, format, &notes)
+        self.finish(&answer, format, context)
     }
 
     /// A word alone is a token; `-` alone is one on standard input.
     fn parse(&self, method: &str) -> Result<Map<String, Value>, Failure> {
         match self.data.as_slice() {
-            [word] if method == TOKEN && (word == "-" || !word.contains('=')) => {
+            [word] if method == TOKEN && !word.is_empty() && !word.contains('=') => {
                 let token =
                     if word == "-" { terminal::read_secret(TOKEN_PROMPT)? } else { word.clone() };
                 Ok(Map::from_iter([(TOKEN.to_owned(), Value::from(token.trim()))]))
@@ -144,56 +136,47 @@ impl Login {
         self.send(context, &format!("auth/{mount}/login/{name}"), data).await
     }
 
-    /// Keeps the token, and says what became of it.
-    fn keep(&self, token: &str, context: &Context) -> Result<String, Failure> {
-        if self.token_only {
-            return Ok(String::new());
+    /// Keeps the token where that is wanted, and says what became of it.
+    fn finish(
+        &self,
+        answer: &Answer,
+        format: Format,
+        context: &Context,
+    ) -> Result<Output, Failure> {
+        if answer.wrap_info.is_some() {
+            return self.show(answer, format, "wrapping_token");
         }
-        let program = context.style.program();
-        if self.no_store {
-            return Ok(format!(
-                "The token was not stored in token helper. Set the {}_TOKEN environment\n\
-                 variable or pass the token below with each request to {}.\n",
-                variable(context.style),
-                context.style.product()
-            ));
-        }
-        let store = Store::of(context.environment())?.ok_or_else(|| {
-            Failure::local(
-                "there is no home to keep the token in; set HOME or use -no-store".into(),
-            )
+        let token = answer.auth.as_ref().and_then(|auth| auth.get("client_token")?.as_str());
+        let token = token.ok_or_else(|| {
+            Failure::Server("the cluster answered without a token; look at the method".into())
         })?;
-        store.put(token)?;
-        let mut text = format!(
-            "Success! You are now authenticated. The token information displayed below\n\
-             is already stored in the token helper. You do NOT need to run \"{program} login\"\n\
-             again. Future {} requests will automatically use this token.\n",
-            context.style.product()
-        );
-        if let Some(name) = context.environment().name_of("TOKEN") {
-            text = format!(
-                "WARNING! The {name} environment variable is set! The value of this variable\n\
-                 will take precedence; if this is unwanted please unset {name} or update its\n\
-                 value accordingly.\n\n{text}"
-            );
+        if self.no_store || self.token_only {
+            return self.show_below(&not_kept(context.style), answer, format);
         }
-        Ok(text)
+        keep(token, context)?;
+        let shown = self.show_below(&kept(context.style), answer, format)?;
+        Ok(match context.environment().name_of("TOKEN") {
+            Some(name) => shown.with_notes(&overruled_by(&name)),
+            None => shown,
+        })
     }
 
-    /// Who asks for a field gets nothing else on standard output.
-    fn show(&self, answer: &Answer, format: Format, notes: &str) -> Result<Output, Failure> {
-        if self.token_only {
-            let field = if answer.wrap_info.is_some() { "wrapping_token" } else { "token" };
-            return answer.show(format, Some(field));
+    /// Words stand above the whole table only: who asks for less gets nothing else.
+    fn show_below(&self, words: &str, answer: &Answer, format: Format) -> Result<Output, Failure> {
+        let shown = self.show(answer, format, TOKEN)?;
+        if self.no_print || self.token_only || self.field.is_some() || !format.is_table() {
+            return Ok(shown);
         }
+        Ok(Output { text: format!("{words}\n{}", shown.text), ..shown })
+    }
+
+    /// As much of the answer as was asked for; `token_field` is what `-token-only` means.
+    fn show(&self, answer: &Answer, format: Format, token_field: &str) -> Result<Output, Failure> {
         if self.no_print {
             return Ok(Output::silent());
         }
-        if self.field.is_some() || !format.is_table() || notes.is_empty() {
-            return answer.show(format, self.field.as_deref());
-        }
-        let shown = answer.show(format, None)?;
-        Ok(Output { text: format!("{notes}\n{}", shown.text), ..shown })
+        let field = if self.token_only { Some(token_field) } else { self.field.as_deref() };
+        answer.show(format, field)
     }
 }
 
@@ -225,6 +208,38 @@ fn as_login(found: Answer, token: &str) -> Answer {
     });
     let Value::Object(auth) = auth else { unreachable!("it was written as an object") };
     Answer { request_id: found.request_id, auth: Some(auth), ..Answer::default() }
+}
+
+fn keep(token: &str, context: &Context) -> Result<(), Failure> {
+    let store = Store::of(context.environment())?.ok_or_else(|| {
+        Failure::local("there is no home to keep the token in; set HOME or use -no-store".into())
+    })?;
+    store.put(&context.addresses().join(","), token)
+}
+
+fn kept(style: Style) -> String {
+    let (program, product) = (style.program(), style.product());
+    format!(
+        "Success! You are now authenticated. The token information displayed below\n\
+         is already stored in the token helper. You do NOT need to run \"{program} login\"\n\
+         again. Future {product} requests will automatically use this token.\n"
+    )
+}
+
+fn not_kept(style: Style) -> String {
+    let (family, product) = (variable(style), style.product());
+    format!(
+        "The token was not stored in token helper. Set the {family}_TOKEN environment\n\
+         variable or pass the token below with each request to {product}.\n"
+    )
+}
+
+fn overruled_by(name: &str) -> String {
+    format!(
+        "WARNING! The {name} environment variable is set! The value of this variable\n\
+         will take precedence; if this is unwanted please unset {name} or update its\n\
+         value accordingly.\n\n"
+    )
 }
 
 fn unknown(method: &str, style: Style) -> Failure {
@@ -282,6 +297,7 @@ mod tests {
         assert_eq!(parsed(&["hvs.abc"]), json!({"token": "hvs.abc"}));
         assert_eq!(parsed(&["token=hvs.abc"]), json!({"token": "hvs.abc"}));
         assert_eq!(parsed(&[]), json!({}));
+        assert_eq!(parsed(&[""]), json!({}));
         let given = login(&["-method=userpass", "username=bob", "password=a=b"]);
         let parsed = Value::Object(given.parse("userpass").expect("valid"));
         assert_eq!(parsed, json!({"username": "bob", "password": "a=b"}));
@@ -291,8 +307,7 @@ mod tests {
     fn a_token_is_kept_and_told_as_agreed() {
         let home = tempfile::tempdir().expect("a folder");
         let context = context(home.path().to_str().expect("text"), "");
-        let notes = login(&[]).keep("hvs.0", &context).expect("kept");
-        let shown = login(&[]).show(&answer(), Format::Table, &notes).expect("shown");
+        let shown = login(&[]).finish(&answer(), Format::Table, &context).expect("kept");
         crate::golden::check("output/login-vault.txt", &shown.text);
         let kept = std::fs::read_to_string(home.path().join(".vault-token")).expect("kept");
         assert_eq!(kept, "hvs.0");
@@ -302,17 +317,25 @@ mod tests {
     fn what_must_not_be_printed_or_kept_is_not() {
         let home = tempfile::tempdir().expect("a folder");
         let context = context(home.path().to_str().expect("text"), "other");
-        let only = login(&["-token-only"]);
-        let notes = only.keep("hvs.0", &context).expect("nothing to do");
-        let shown = only.show(&answer(), Format::Table, &notes).expect("shown");
-        assert_eq!(shown.text.trim(), "hvs.0");
-        let quiet = login(&["-no-print", "-no-store"]);
-        let notes = quiet.keep("hvs.0", &context).expect("nothing to do");
-        assert!(notes.contains("VAULT_TOKEN") && !notes.contains("hvs.0"), "{notes}");
-        assert_eq!(quiet.show(&answer(), Format::Json, &notes).expect("shown"), Output::silent());
+        let shown = |words: &[&str]| {
+            login(words).finish(&answer(), Format::Table, &context).expect("shown")
+        };
+        assert_eq!(shown(&["-token-only"]).text.trim(), "hvs.0");
+        assert_eq!(shown(&["-token-only", "-field=token_accessor"]).text.trim(), "hvs.0");
+        assert_eq!(shown(&["-no-print", "-no-store", "-field=token"]), Output::silent());
+        assert!(shown(&["-no-store"]).text.contains("Set the VAULT_TOKEN "));
         assert_eq!(std::fs::read_dir(home.path()).expect("listed").count(), 0);
-        let notes = login(&[]).keep("hvs.0", &context).expect("kept");
-        assert!(notes.starts_with("WARNING! The VAULT_TOKEN "), "{notes}");
+    }
+
+    #[test]
+    fn a_variable_that_overrules_the_kept_token_is_told_on_standard_error() {
+        let home = tempfile::tempdir().expect("a folder");
+        let context = context(home.path().to_str().expect("text"), "other");
+        for words in [&[][..], &["-field=token"], &["-no-print"]] {
+            let shown = login(words).finish(&answer(), Format::Table, &context).expect("kept");
+            assert!(shown.notes.starts_with("WARNING! The VAULT_TOKEN "), "{words:?}");
+            assert!(!shown.text.contains("WARNING"), "{words:?}");
+        }
     }
 
     #[test]

@@ -14,6 +14,8 @@ pub(super) async fn policy(
     operation: Operation,
     path: &str,
 ) -> Result<String, Failure> {
+    // A list is asked for with a slash at the end, which neither help nor a rule needs.
+    let path = path.trim_end_matches('/');
     let query = BTreeMap::from([("help".to_owned(), "1".to_owned())]);
     let asked = logical.call_with_query(Operation::Read, path, &query, None).await;
     let about = match asked.and_then(Answer::new) {

@@ -16,7 +16,8 @@ pub(crate) enum Print {
 impl Print {
     pub(crate) fn run(&self, context: &Context) -> Result<Output, Failure> {
         let Self::Token = self;
-        let format = context.format()?;
+        // The lines of -output-curl-string call this, whatever variables are set.
+        let format = context.format_by_flag();
         let token = context.token()?.unwrap_or_default();
         Ok(if format.is_table() {
             Output::good(format!("{token}\n"))

@@ -1,7 +1,9 @@
 //! `conclave read`.
 
 use clap::Args;
+use conclave_sdk::Operation;
 
+use super::context::is_true;
 use super::{Context, Failure, path};
 use crate::output::Output;
 use crate::values;
@@ -24,8 +26,13 @@ impl Read {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let path = path::clean(&self.path)?;
-        let query = path::query(&values::parse(&self.data, std::io::stdin())?);
-        let answer = context.wrapping_api().await?.read(&path, &query).await?;
+        let mut query = path::query(&values::parse(&self.data, std::io::stdin())?);
+        let api = context.wrapping_api().await?;
+        // Over HTTP this parameter makes a read a list.
+        let answer = match query.remove("list").is_some_and(|list| is_true(&list)) {
+            true => api.names(Operation::List, &path, &query).await?,
+            false => api.read(&path, &query).await?,
+        };
         let answer = answer.ok_or_else(|| nothing_at(&path))?;
         answer.show(format, self.field.as_deref())
     }

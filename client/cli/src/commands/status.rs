@@ -5,11 +5,16 @@ use conclave_sdk::NodeStatus;
 use serde_json::{Value, json};
 
 use super::{Context, Failure};
+use crate::answer;
 use crate::output::{self, Format, Output};
 
 /// Show the state of the node at the first address.
 #[derive(Debug, Args)]
-pub(crate) struct Status {}
+pub(crate) struct Status {
+    /// Print only this field's value: `sealed`
+    #[arg(long, value_name = "FIELD")]
+    field: Option<String>,
+}
 
 impl Status {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
@@ -20,7 +25,9 @@ impl Status {
         let mut status =
             asked.await.map_err(|failure: Failure| Failure::local(failure.to_string()))?;
         status.version = context.style.version_of_node(status.version);
-        Ok(render(&status, format))
+        let Some(field) = &self.field else { return Ok(render(&status, format)) };
+        let shown = answer::one_field(format, document(&status).get(field).cloned(), field)?;
+        Ok(shown.with_code(exit_code(&status)))
     }
 }
 
@@ -31,7 +38,11 @@ pub(crate) fn render(status: &NodeStatus, format: Format) -> Output {
     } else {
         Output::document(format, &document(status))
     };
-    shown.with_code(if status.sealed { EXIT_SEALED } else { crate::EXIT_GOOD })
+    shown.with_code(exit_code(status))
+}
+
+fn exit_code(status: &NodeStatus) -> u8 {
+    if status.sealed { EXIT_SEALED } else { crate::EXIT_GOOD }
 }
 
 fn rows(status: &NodeStatus) -> Vec<Vec<String>> {

@@ -13,7 +13,7 @@ pub(crate) struct Version {}
 
 impl Version {
     pub(crate) fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         Ok(if format.is_table() {
             Output::good(line(context.style))
         } else {

@@ -15,7 +15,7 @@ pub(crate) struct Disable {
 
 impl Disable {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let name = path::clean(&self.path)?;
         let api = context.api().await?;
         api.delete("disabling audit device", &format!("sys/audit/{name}")).await?;

@@ -29,7 +29,7 @@ pub(crate) struct Enable {
 
 impl Enable {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let name = path::clean(self.path.as_deref().unwrap_or(&self.kind))?;
         let body = self.body(values::parse(&self.data, std::io::stdin())?);
         let api = context.api().await?;

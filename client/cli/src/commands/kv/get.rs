@@ -44,9 +44,15 @@ impl Get {
             return answer.show(format, self.field.as_deref());
         }
         if let Some(field) = &self.field {
-            let found = if target.has_versions() { field_of(&answer.data, field) } else { None };
-            let found = found.or_else(|| answer.data.get(field).cloned());
-            return answer::one_field(format, found.filter(|value| !value.is_null()), field);
+            let found = match target.has_versions() {
+                true => field_of_version(&answer.data, field, context.style),
+                false => field_of(&answer.data, field),
+            };
+            return answer::one_field(
+                format,
+                found.filter(|value| !value.is_null()).cloned(),
+                field,
+            );
         }
         if !format.is_table() {
             return Ok(Output::document(format, &answer.envelope()));
@@ -124,9 +130,18 @@ fn deleted(metadata: &Value, version: Option<u64>) -> Option<Deleted> {
     Some(Deleted { version, at: Some(at.to_owned()) })
 }
 
-/// One field, of the data if it has it, else of the metadata.
-fn field_of(answer: &Value, field: &str) -> Option<Value> {
-    ["data", "metadata"].into_iter().find_map(|part| answer.get(part)?.get(field)).cloned()
+/// One field of a secret; `data` is all of them, unless one has that name.
+fn field_of<'a>(secret: &'a Value, field: &str) -> Option<&'a Value> {
+    secret.get(field).or((field == "data").then_some(secret))
+}
+
+/// The same, else of the metadata. Scripts of other suites would take that for the secret's own.
+fn field_of_version<'a>(answer: &'a Value, field: &str, style: Style) -> Option<&'a Value> {
+    let own = field_of(&answer["data"], field);
+    match style {
+        Style::Conclave => own.or(answer["metadata"].get(field)).or(answer.get(field)),
+        Style::Vault | Style::Bao => own,
+    }
 }
 
 fn render(path: &str, answer: &Value) -> String {
@@ -177,9 +192,19 @@ mod tests {
 
     #[test]
     fn a_field_is_taken_from_data_first() {
-        assert_eq!(field_of(&answer(), "password"), Some(json!("s3cr3t")));
-        assert_eq!(field_of(&answer(), "version"), Some(json!(3)));
-        assert_eq!(field_of(&answer(), "nothing"), None);
+        let found = |field| field_of_version(&answer(), field, Style::Conclave).cloned();
+        assert_eq!(found("password"), Some(json!("s3cr3t")));
+        assert_eq!(found("version"), Some(json!(3)));
+        assert_eq!(found("nothing"), None);
+    }
+
+    #[test]
+    fn a_field_is_the_secrets_own_to_other_suites() {
+        let found = |field| field_of_version(&answer(), field, Style::Bao).cloned();
+        assert_eq!(["version", "metadata"].map(found), [None, None]);
+        assert_eq!(found("data").as_ref(), answer().get("data"));
+        assert_eq!(field_of(&json!({"a": 1}), "data"), Some(&json!({"a": 1})));
+        assert_eq!(field_of(&json!({"data": 1}), "data"), Some(&json!(1)));
     }
 
     #[test]

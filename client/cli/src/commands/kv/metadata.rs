@@ -178,7 +178,7 @@ pub(crate) struct Delete {
 
 impl Delete {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         self.place.check_name()?;
         let api = context.api().await?;
         let path = self.place.secret(&api).await?.versioned("metadata")?;

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::place::Place;
+use super::place::{Place, Target};
 use super::put::{options, show_written};
 use super::{Context, Failure};
+use crate::commands::context::Api;
 use crate::commands::read::nothing_at;
 use crate::output::Output;
 
@@ -28,11 +29,8 @@ impl Rollback {
         self.place.check_name()?;
         let api = context.api().await?;
         let target = self.place.secret(&api).await?;
-        let metadata_path = target.versioned("metadata")?;
-        let metadata = api.read(&metadata_path, &BTreeMap::new()).await?;
-        let metadata = metadata.ok_or_else(|| nothing_at(&metadata_path))?;
-        let current = metadata.data["current_version"].as_u64().unwrap_or(0);
-        let path = target.path("data");
+        let path = target.versioned("data")?;
+        let current = current_version(&api, &target).await?;
         let query = BTreeMap::from([("version".to_owned(), self.version.to_string())]);
         let old = api.read(&path, &query).await?;
         let data = old.map(|mut old| old.data["data"].take()).filter(Value::is_object);
@@ -44,4 +42,15 @@ impl Rollback {
         let answer = api.write(&format!("writing data to {path}"), &path, &body).await?;
         show_written(format, &target, &answer, None)
     }
+}
+
+/// The newest version tells its number, which takes no right to read the metadata. One that is
+/// deleted tells nothing.
+async fn current_version(api: &Api, target: &Target) -> Result<u64, Failure> {
+    if let Some(newest) = api.read(&target.path("data"), &BTreeMap::new()).await? {
+        return Ok(newest.data["metadata"]["version"].as_u64().unwrap_or(0));
+    }
+    let path = target.path("metadata");
+    let metadata = api.read(&path, &BTreeMap::new()).await?.ok_or_else(|| nothing_at(&path))?;
+    Ok(metadata.data["current_version"].as_u64().unwrap_or(0))
 }

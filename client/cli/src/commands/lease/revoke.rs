@@ -26,7 +26,7 @@ pub(crate) struct Revoke {
 
 impl Revoke {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let request = self.request()?;
         let api = context.api().await?;
         api.write(&request.doing, &request.path, &request.body).await?;

@@ -15,7 +15,7 @@ pub(crate) struct Disable {
 
 impl Disable {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let mount = kind.mount(&self.path)?;
         let doing = format!("disabling {} at {mount}/", kind.words());
         let path = format!("{}/{mount}", kind.table());

@@ -31,7 +31,7 @@ pub(crate) struct Enable {
 
 impl Enable {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let mount = kind.mount(self.path.as_deref().unwrap_or(&self.kind))?;
         let body = self.body()?;
         let doing = format!("enabling {} at {mount}/", self.kind);

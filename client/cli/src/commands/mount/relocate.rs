@@ -23,7 +23,7 @@ pub(crate) struct Relocate {
 
 impl Relocate {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let full = |typed: &str| -> Result<String, Failure> {
             let mount = kind.mount(typed)?;
             Ok(if kind == Kind::Auth { format!("auth/{mount}/") } else { format!("{mount}/") })

@@ -39,7 +39,7 @@ struct LockOut {
 
 impl Tune {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let mount = kind.mount(&self.path)?;
         let doing = format!("tuning {} {mount}/", kind.words());
         let path = format!("{}/{mount}/tune", kind.table());

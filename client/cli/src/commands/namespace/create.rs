@@ -32,7 +32,7 @@ impl Create {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let place = place(&self.path)?;
-        let api = context.api().await?;
+        let api = context.wrapping_api().await?;
         let mut answer = api.write("creating namespace", &place, &self.body()?).await?;
         let is_read = format.is_table() && self.field.is_none();
         let shares = if is_read { take_shares(&mut answer) } else { String::new() };

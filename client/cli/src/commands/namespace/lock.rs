@@ -18,7 +18,8 @@ impl Lock {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let place = lock_place("lock", self.path.as_deref())?;
-        let answer = context.api().await?.write("locking namespace", &place, &json!({})).await?;
+        let answer =
+            context.wrapping_api().await?.write("locking namespace", &place, &json!({})).await?;
         answer.show(format, None)
     }
 }

@@ -61,6 +61,7 @@ impl GenerateRoot {
             let token = decode(&typed(encoded)?, &self.otp()?)?;
             return Ok(show_word(format, "token", &token));
         }
+        context.refuse_wrapping()?;
         let api = context.api().await?;
         if self.init {
             let body = match &self.otp {

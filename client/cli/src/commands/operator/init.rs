@@ -41,6 +41,7 @@ impl Init {
             let asked = asked.await.map_err(|failure: Failure| Failure::local(failure.to_string()));
             return asked.map(|status| tell(status.initialized, format, context.style));
         }
+        context.refuse_wrapping()?;
         let operator = context.client().await?.operator();
         let status = operator.status(Some(&address)).await?;
         let (shares, threshold) = self.split(&status.seal_type)?;
@@ -70,7 +71,8 @@ fn tell(initialized: bool, format: Format, style: Style) -> Output {
     let told = if format.is_table() {
         Output::good(format!("{} is {word}initialized\n", style.product()))
     } else {
-        Output::document(format, &json!({ "initialized": initialized }))
+        let key = if style == Style::Conclave { "initialized" } else { "Initialized" };
+        Output::document(format, &json!({ key: initialized }))
     };
     told.with_code(code)
 }
@@ -164,6 +166,7 @@ mod tests {
         assert_eq!((told.text.as_str(), told.code), ("Vault is initialized\n", 0));
         let told = tell(false, Format::Json, Style::Conclave);
         assert_eq!((told.text.as_str(), told.code), ("{\n  \"initialized\": false\n}\n", 2));
+        assert_eq!(tell(true, Format::Raw, Style::Bao).text, "{\"Initialized\":true}\n");
     }
 
     #[test]

@@ -17,6 +17,7 @@ pub(crate) struct JoinToken {
 impl JoinToken {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
+        context.refuse_wrapping()?;
         let ttl_ms = self.ttl.saturating_mul(1000);
         let made = context.client().await?.operator().create_join_token(ttl_ms).await?;
         Ok(match format {

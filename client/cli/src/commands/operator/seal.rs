@@ -16,7 +16,7 @@ pub(crate) struct Seal {
 
 impl Seal {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let operator = context.client().await?.operator();
         if !self.all {
             operator.seal(&context.node_address()?).await?;

@@ -11,7 +11,7 @@ pub(crate) struct StepDown {}
 
 impl StepDown {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         context.client().await?.operator().step_down().await?;
         Ok(success(format, "The leader has stepped down."))
     }

@@ -15,7 +15,7 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let name = clean_name(&self.name)?;
         let path = format!("sys/policies/acl/{name}");
         context.api().await?.delete(&format!("deleting {name}"), &path).await?;

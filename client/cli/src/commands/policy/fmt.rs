@@ -17,7 +17,7 @@ pub(crate) struct Fmt {
 
 impl Fmt {
     pub(crate) fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let text = read_text(&self.file)?;
         let name = self.file.display();
         let laid_out = layout::lay_out(&text)

@@ -21,7 +21,7 @@ pub(crate) struct Write {
 
 impl Write {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let name = clean_name(&self.name)?;
         let body = json!({ "policy": read_text(&self.file)? });
         let path = format!("sys/policies/acl/{name}");

@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(body("create"), Ok(json!({})));
         let line = "create -policy=a -policy b -ttl=1h -period=2h -explicit-max-ttl=3h \
                     -use-limit=2 -display-name=ci -metadata=k=v=w -metadata=x=y -orphan \
-                    -no-default-policy=true -renewable=false -type=batch -id=me -entity-alias=e";
+                    -no-default-policy -renewable=false -type=batch -id=me -entity-alias=e";
         let expected = json!({
             "policies": ["a", "b"], "ttl": "1h", "period": "2h", "explicit_max_ttl": "3h",
             "num_uses": 2, "display_name": "ci", "meta": {"k": "v=w", "x": "y"},

@@ -30,7 +30,7 @@ impl Lookup {
         let format = context.format()?;
         let subject = Subject::new(self.subject.as_deref(), self.accessor)?;
         let (path, body) = subject.request("lookup");
-        let answer = context.api().await?.write("looking up token", &path, &body).await?;
+        let answer = context.wrapping_api().await?.write("looking up token", &path, &body).await?;
         answer.show(format, self.field.as_deref())
     }
 }

@@ -36,7 +36,7 @@ impl Renew {
         if let Some(increment) = &self.increment {
             body["increment"] = increment.as_str().into();
         }
-        let answer = context.api().await?.write("renewing token", &path, &body).await?;
+        let answer = context.wrapping_api().await?.write("renewing token", &path, &body).await?;
         answer.show(format, self.field.as_deref())
     }
 }

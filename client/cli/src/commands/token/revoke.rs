@@ -38,7 +38,7 @@ impl std::fmt::Debug for Revoke {
 
 impl Revoke {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
+        let format = context.sentence_format()?;
         let (path, body) = self.request()?;
         context.api().await?.write("revoking token", &path, &body).await?;
         Ok(Output::done(format, "Success! Revoked token (if it existed)"))

@@ -2,7 +2,7 @@
 
 /// What went wrong, in the terms that servers, SDK and CLI share.
 ///
-/// The discriminants travel between nodes and in the gRPC metadata `conclave-error`; they are
+/// The discriminants travel between nodes and under [`Self::METADATA_KEY`]; they are
 /// never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u32)]
@@ -61,6 +61,9 @@ pub enum Retry {
 }
 
 impl ErrorCode {
+    /// Where in a gRPC status a code's number travels.
+    pub const METADATA_KEY: &str = "conclave-error";
+
     /// Every code, in the order of the discriminants.
     pub const ALL: [Self; 19] = [
         Self::InvalidRequest,
@@ -87,6 +90,11 @@ impl ErrorCode {
     /// The code with this number, as it stood on the wire.
     pub fn from_wire(number: u32) -> Option<Self> {
         Self::ALL.into_iter().find(|code| *code as u32 == number)
+    }
+
+    /// The code of a refusal by a node; none where somebody else made the status.
+    pub fn of(status: &tonic::Status) -> Option<Self> {
+        Self::from_wire(status.metadata().get(Self::METADATA_KEY)?.to_str().ok()?.parse().ok()?)
     }
 
     /// HTTP status, gRPC status and retry rule.

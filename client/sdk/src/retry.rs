@@ -69,9 +69,7 @@ impl Failure {
 
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
-        let text = |key: &str| status.metadata().get(key).and_then(|value| value.to_str().ok());
-        let code = text(ERROR_METADATA).and_then(|number| number.parse().ok());
-        if let Some(code) = code.and_then(ErrorCode::from_wire) {
+        if let Some(code) = ErrorCode::of(&status) {
             return Self::Refused { code, message: status.message().to_owned() };
         }
         let message = describe(&status);
@@ -307,8 +305,6 @@ pub(crate) fn xorshift(mut state: u64) -> u64 {
     state
 }
 
-/// The number of an `ErrorCode`, on every refusal by a node.
-const ERROR_METADATA: &str = "conclave-error";
 /// Each node may say twice that it is sealed; then somebody has to act.
 const SEALED_ROUNDS_MAX: usize = 2;
 /// Faults of the cluster that one request may meet: more are not a passing trouble.

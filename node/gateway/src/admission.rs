@@ -91,7 +91,8 @@ impl Admission {
                 json::check_beginning(&pieces.join(), &self.json)?;
                 return Err(too_large(HELD_BYTES_MAX));
             }
-            self.reserve(chunk.len(), permit)?;
+            let counted = |bytes: usize| bytes.saturating_sub(UNCOUNTED_BYTES);
+            self.reserve(counted(pieces.bytes + chunk.len()) - counted(pieces.bytes), permit)?;
             pieces.push(chunk);
         }
         Ok(pieces.join())
@@ -110,7 +111,7 @@ impl Admission {
     }
 }
 
-fn too_large(bytes_max: usize) -> Refusal {
+pub(crate) fn too_large(bytes_max: usize) -> Refusal {
     Refusal::new(
         ErrorCode::TooLarge,
         format!("the body is above {bytes_max} bytes; send less at once"),
@@ -155,6 +156,10 @@ impl Pieces {
 }
 
 const PIECE_BYTES: usize = 8 << 10;
+
+/// So much of each body is bounded by the number of requests alone: whoever holds the budget with a few long
+/// bodies that never end keeps nobody from logging in, unsealing or revoking.
+pub(crate) const UNCOUNTED_BYTES: usize = 16 << 10;
 
 #[cfg(test)]
 mod tests {

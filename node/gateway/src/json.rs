@@ -179,6 +179,9 @@ impl<'de> Visitor<'de> for ValueSeed<'_, '_> {
             if keys.len() >= scan.limits.object_entries_max {
                 return Err(scan.fail("an object has too many keys; send fewer at once"));
             }
+            if key.starts_with(RESERVED_KEYS) {
+                return Err(scan.fail("a key begins with '$serde_json::'; call it something else"));
+            }
             if !keys.insert(key) {
                 return Err(scan.fail("a key stands twice in one object; send it once"));
             }
@@ -193,6 +196,9 @@ impl<'de> Visitor<'de> for ValueSeed<'_, '_> {
 #[serde(transparent)]
 struct Key<'a>(#[serde(borrow)] std::borrow::Cow<'a, str>);
 
+/// Who parses a [`serde_json::Value`] takes an object with such a key for something else, so that a policy would
+/// judge another value than the handler reads.
+const RESERVED_KEYS: &str = "$serde_json::";
 /// What a key or value takes in memory beside its text.
 const VALUE_BYTES: usize = 24;
 
@@ -316,6 +322,16 @@ mod tests {
         assert!(refused(br#"{"d":{"a":1,"a":2}}"#).contains("twice"));
         let number = format!("{{\"a\":{}}}", "9".repeat(10 << 20));
         assert!(refused(number.as_bytes()).contains("column"));
+    }
+
+    #[test]
+    fn row_105_what_two_parsers_read_differently_is_refused() {
+        for key in ["$serde_json::private::RawValue", r"\u0024serde_json::private::RawValue"] {
+            let body = format!(r#"{{"a":{{"{key}":"1"}}}}"#);
+            let parsed: serde_json::Value = serde_json::from_str(&body).unwrap();
+            assert_eq!(parsed["a"], 1, "the parser takes it for a number");
+            assert!(refused(body.as_bytes()).contains("call it something else"));
+        }
     }
 
     /// What this thread has run so far, whatever else the machine does meanwhile.

@@ -170,7 +170,7 @@ fn a_status_without_our_number_is_judged_by_what_carried_it() {
         "{foreign:?}"
     );
     let mut numbered = Status::unavailable("no leader");
-    numbered.metadata_mut().insert(ERROR_METADATA, "12".parse().expect("a number"));
+    numbered.metadata_mut().insert(ErrorCode::METADATA_KEY, "12".parse().expect("a number"));
     assert!(matches!(Failure::from(numbered), Failure::Refused { code: ErrorCode::NoLeader, .. }));
 }
 

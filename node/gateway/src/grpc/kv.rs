@@ -81,7 +81,7 @@ impl Kv for Handlers {
         let mut ask = if message.versions.is_empty() {
             Ask::new(Operation::Delete, route(&message.mount, "data", &message.path)?)
         } else {
-            let body = serde_json::json!({ "versions": message.versions }).to_string();
+            let body = format!(r#"{{"versions":{:?}}}"#, message.versions);
             let path = route(&message.mount, "delete", &message.path)?;
             Ask::new(Operation::Write, path).with_body(body)
         };

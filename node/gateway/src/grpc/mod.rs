@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 
 use conclave_core::Standing;
 use conclave_ports::Ports;
+use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_server::{self, KvServer};
 use conclave_proto::v1::logical_server::LogicalServer;
 use conclave_proto::v1::operator_server::{self, OperatorServer};
@@ -23,7 +24,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 use tower_service::Service as _;
 
-use crate::admission::{Admission, Permit};
+use crate::admission::{Admission, Permit, too_large};
 use crate::caller::Caller;
 use crate::gateway::Peer;
 use crate::inbound::Inbound;
@@ -106,9 +107,13 @@ impl GrpcDoor {
         let (parts, body) = request.into_parts();
         let mut permit = self.admission.admit()?;
         let body = if parts.uri.path() == RESTORE {
-            Body::new(body)
+            snapshot::with_short_start(body)
         } else {
-            Body::new(Full::new(self.admission.read_body(body, &mut permit).await?))
+            let message = self.admission.read_body(body, &mut permit).await?;
+            if message.len() > UNARY_BYTES_MAX {
+                return Err(too_large(UNARY_BYTES_MAX));
+            }
+            Body::new(Full::new(message))
         };
         let mut request = Request::from_parts(parts, body);
         let (permit, standing) = (Arc::new(permit), Arc::clone(standing));
@@ -129,7 +134,7 @@ impl GrpcDoor {
 /// data, and when to come back.
 fn status_of(refusal: Refusal) -> Status {
     let mut metadata = MetadataMap::new();
-    metadata.insert(ERROR_CODE_KEY, MetadataValue::from(refusal.code as u32));
+    metadata.insert(ErrorCode::METADATA_KEY, MetadataValue::from(refusal.code as u32));
     if refusal.is_momentary() {
         metadata.insert(RETRY_AFTER_KEY, MetadataValue::from_static("1"));
     }
@@ -192,9 +197,6 @@ const CALLS: [(&str, &str); 20] = [
 /// The one call whose request is many messages.
 const RESTORE: &str = "/conclave.v1.Operator/RestoreSnapshot";
 
-/// The metadata key under which an error's own code travels.
-const ERROR_CODE_KEY: &str = "conclave-error";
-
 /// The metadata key under which the JSON goes that HTTP answers beside an error: of a deleted version
 /// its metadata, of a path that lacks a part the hint.
 const ERROR_DATA_KEY: &str = "conclave-error-data-bin";
@@ -205,5 +207,9 @@ const ERROR_DATA_BYTES_MAX: usize = 8 << 10;
 /// In seconds, as in HTTP.
 const RETRY_AFTER_KEY: &str = "retry-after";
 
-/// The longest message: the longest HTTP body, and room for the fields around it.
+/// The longest request of one message: what the core takes, and room for the fields around it. It is decoded
+/// before anybody is asked for a token, into many times its length.
+const UNARY_BYTES_MAX: usize = 3 << 19;
+
+/// The longest part of a backup.
 const MESSAGE_BYTES_MAX: usize = 33 << 20;

@@ -9,11 +9,14 @@ use conclave_proto::v1::{
 };
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use http_body_util::{BodyStream, StreamBody};
 use serde::Deserialize;
+use tonic::body::Body;
 use tonic::{Response, Status, Streaming};
 
 use super::Handlers;
 use super::context::{Ask, Context, parse_data};
+use crate::inbound::Inbound;
 use crate::refusal::Refusal;
 
 /// What `SaveSnapshot` answers.
@@ -30,6 +33,26 @@ pub(super) async fn save(handlers: &Handlers, context: Context) -> Result<Respon
     Ok(Response::new(messages.boxed()))
 }
 
+/// The messages of a restore, unless the first is announced longer than a start: it is read before the caller is
+/// admitted, and outside the budget of bodies.
+pub(super) fn with_short_start(body: Inbound) -> Body {
+    let mut prefix = Vec::new();
+    let frames = BodyStream::new(body).map(move |frame| {
+        let frame = frame.map_err(|error| Status::from_error(error.into()))?;
+        prefix.extend(frame.data_ref().into_iter().flatten().take(PREFIX_BYTES - prefix.len()));
+        let announced = prefix.last_chunk().filter(|_| prefix.len() == PREFIX_BYTES);
+        match announced.map(|length| u32::from_be_bytes(*length)) {
+            Some(START_BYTES_MAX..) => Err(no_start()),
+            _ => Ok(frame),
+        }
+    });
+    Body::new(StreamBody::new(frames))
+}
+
+fn no_start() -> Status {
+    Refusal::invalid("a restore begins with its start; send it first").into()
+}
+
 pub(super) async fn restore(
     handlers: &Handlers,
     context: Context,
@@ -38,7 +61,7 @@ pub(super) async fn restore(
     let Some(RestoreSnapshotPart { part: Some(Part::Start(RestoreSnapshotStart { force })) }) =
         handlers.caller.patiently(parts.message()).await??
     else {
-        return Err(Refusal::invalid("a restore begins with its start; send it first").into());
+        return Err(no_start());
     };
     let path = if force { "sys/storage/raft/snapshot-force" } else { "sys/storage/raft/snapshot" };
     let (request, permit) =
@@ -57,3 +80,8 @@ pub(super) async fn restore(
 struct Restored {
     epoch: u64,
 }
+
+/// Before each message: a flag, and its length.
+const PREFIX_BYTES: usize = 5;
+/// A start has four.
+const START_BYTES_MAX: u32 = 1 << 10;

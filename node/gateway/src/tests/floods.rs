@@ -39,8 +39,9 @@ async fn row_049_a_body_that_is_too_long_to_hold_is_judged_by_its_beginning() {
 
 #[tokio::test(start_paused = true)]
 async fn row_048_all_bodies_together_have_a_budget_that_is_given_back() {
-    let bench = Bench::with(|_, limits| limits.body_bytes_in_flight_max = 50_000);
-    // Holds 40,000 bytes and never ends.
+    let budget = 40_000 - crate::admission::UNCOUNTED_BYTES;
+    let bench = Bench::with(|_, limits| limits.body_bytes_in_flight_max = budget);
+    // Holds all of it and never ends.
     let mut hog = bench.connect();
     let half = format!(
         "POST /v1/echo/a HTTP/1.1\r\nhost: c\r\ncontent-length: 50000\r\n\r\n{}",

@@ -186,3 +186,21 @@ async fn a_refused_body_is_not_read_beyond_its_bound() {
     let taken = taken.load(Ordering::SeqCst);
     assert!((64..70).contains(&taken), "{taken} MiB were read");
 }
+
+/// Neither is read, or decoded, for a caller that nobody has asked for a token yet.
+#[tokio::test(start_paused = true)]
+async fn long_messages_are_refused_before_they_are_decoded() {
+    let bench = Bench::new();
+    let mut sender = connect(&bench).await;
+    for (call, expected) in
+        [("Operator/RestoreSnapshot", "begins%20with%20its%20start"), ("Kv/Delete", "is%20above")]
+    {
+        let (mut body, _) = Slow::new(0, 1, 0);
+        // Half of what is announced: whoever decodes it finds another fault.
+        body.chunk = [&[0][..], &(4_u32 << 20).to_be_bytes(), &vec![0; 2 << 20]].concat().into();
+        let call = format!("POST /conclave.v1.{call}");
+        let answer = ask(&mut sender, &call, "content-type: application/grpc", body).await;
+        let message = answer.headers()["grpc-message"].to_str().unwrap();
+        assert!(message.contains(expected), "{message}");
+    }
+}

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
-use conclave_proto::v1;
 use conclave_proto::v1::operator_client::OperatorClient;
+use conclave_proto::{ErrorCode, v1};
 use tonic::transport::Channel;
 
 use super::child::NodeProcess;
@@ -80,7 +80,7 @@ impl DevCluster {
         let (mut root_token, unseal_keys) = match saved {
             Some(ready) => {
                 progress.begin("unsealing");
-                self.unseal_first(&ready.unseal_keys).await?;
+                self.unseal(&ready.unseal_keys).await?;
                 (ready.root_token, ready.unseal_keys)
             }
             None => {
@@ -124,11 +124,13 @@ impl DevCluster {
         Ok((answer.root_token, answer.keys.iter().map(hex::encode).collect()))
     }
 
-    async fn unseal_first(&mut self, keys: &[String]) -> anyhow::Result<()> {
-        for key in keys {
-            let key = hex::decode(key).context("the saved unseal key")?;
-            let request = v1::UnsealRequest { key: key.into(), reset: false };
-            self.clients[0].unseal(request).await.context("unsealing node-1")?;
+    /// Every member that is sealed: peers do not unseal one that was sealed on purpose.
+    async fn unseal(&mut self, keys: &[String]) -> anyhow::Result<()> {
+        for (client, node) in self.clients.iter_mut().zip(&self.layout.nodes) {
+            if status(client).await.is_some_and(|status| status.initialized && status.sealed) {
+                let unsealed = give_shares(client, keys).await;
+                unsealed.with_context(|| format!("{} cannot be unsealed", node.name))?;
+            }
         }
         Ok(())
     }
@@ -208,6 +210,27 @@ impl DevCluster {
         let stops = self.processes.drain(..).map(NodeProcess::stop);
         futures::future::join_all(stops).await;
     }
+}
+
+/// Waits for a node that builds its state anew: it has to come to the seal's record first.
+async fn give_shares(client: &mut OperatorClient<Channel>, keys: &[String]) -> anyhow::Result<()> {
+    let (mut polls, mut lacks_shares) = (0..START_POLLS_MAX, false);
+    for key in keys {
+        let key = hex::decode(key).context("the saved unseal key")?;
+        let request = v1::UnsealRequest { key: key.into(), reset: false };
+        lacks_shares = loop {
+            match client.unseal(request.clone()).await {
+                Ok(status) => break status.get_ref().sealed,
+                Err(refusal) => {
+                    let is_early = ErrorCode::of(&refusal) == Some(ErrorCode::Unavailable);
+                    anyhow::ensure!(is_early && polls.next().is_some(), "{}", refusal.message());
+                }
+            }
+            conclave_ports::Clock::sleep(&system::SystemClock, START_POLL).await;
+        };
+    }
+    anyhow::ensure!(!lacks_shares, "after a rekey, write the new shares into ready.json, in hex");
+    Ok(())
 }
 
 /// Whether this node serves, knows a leader and sees all members.

@@ -31,6 +31,8 @@ pub(crate) struct Answer {
 impl Cluster {
     pub(crate) async fn start(directory: &Path) -> anyhow::Result<Self> {
         let file = directory.join("ready-file.json");
+        // An earlier start on this directory has left one.
+        let _ = std::fs::remove_file(&file);
         let process = Command::new(env!("CARGO_BIN_EXE_conclaved"))
             .arg("dev")
             .arg("--data-dir")
@@ -46,6 +48,8 @@ impl Cluster {
                 let process = started.0.take().context("taken once")?;
                 return Ok(Self { process, ready });
             }
+            let process = started.0.as_mut().context("not taken yet")?;
+            ensure!(process.try_wait()?.is_none(), "conclaved dev has ended");
             pause().await;
         }
         anyhow::bail!("the cluster did not come up")

@@ -18,6 +18,7 @@ mod no_space;
 mod outside;
 mod plain_http;
 mod recoveries;
+mod restarts;
 mod restores;
 mod static_seal;
 

@@ -142,7 +142,7 @@ impl Core {
             return Ok(Permit::bare(Standing { acl, holder: None }, Ground::Open));
         }
         let (caller, rights) = self.caller(request, place, now_ms, tx)?;
-        let parameters = rights.acl.reads_parameters().then(|| parameters(request));
+        let parameters = rights.acl.reads_parameters().then(|| parameters(request)).transpose()?;
         let capability = self.capability(request, target, &caller, tx)?;
         let question = |capability| Question {
             needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
@@ -303,14 +303,13 @@ fn limit(request: &Request) -> PageLimit {
     }
 }
 
-/// What the handler will see: the fields of the body, or the query of what has none. A body that is
-/// no object is the handler's to refuse; no rule about parameters lets it through.
-fn parameters(request: &Request) -> Map<String, Value> {
-    if !request.body.is_empty() {
-        return serde_json::from_slice(&request.body).unwrap_or_default();
+/// What the handler will see.
+fn parameters(request: &Request) -> Result<Map<String, Value>, Error> {
+    let (body, query) = request.parameters();
+    if !body.is_empty() {
+        return serde_json::from_slice(&body).map_err(|error| Error::from_json(&error));
     }
-    let fields = request.query.iter();
-    fields.map(|(name, value)| (name.clone(), Value::String(value.clone()))).collect()
+    Ok(query.into_iter().map(|(name, value)| (name, Value::String(value))).collect())
 }
 
 /// What a caller may do below one mount.

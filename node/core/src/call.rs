@@ -78,18 +78,8 @@ pub(crate) fn token_id(caller: &Caller) -> String {
 
 /// The request with nothing said about who asks: enough to ask whether something is there.
 pub(crate) fn unauthorised(request: &Request, path: &str) -> conclave_mount::Request {
-    conclave_mount::Request {
-        operation: request.operation,
-        path: path.to_owned(),
-        body: request.body.clone(),
-        query: request.query.clone(),
-        page: Page::default(),
-        now_ms: 0,
-        unique: [0; 16],
-        computed: Computed::default(),
-        caller: conclave_mount::Caller::default(),
-        mount: Arc::default(),
-    }
+    let (body, query) = request.parameters();
+    conclave_mount::Request { body, query, ..unread(request.operation, path) }
 }
 
 /// A request of which no more is known than its head.

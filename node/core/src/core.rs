@@ -135,7 +135,7 @@ impl Core {
     /// The headers that the audit log may hold, as far as this node has heard: the doors collect no
     /// others.
     pub fn audited_headers(&self) -> Vec<String> {
-        let enabled = self.audits.newest();
+        let enabled = self.audits.applied();
         let names = |enabled: Arc<Enabled>| {
             enabled.headers.iter().map(|(name, _)| name.to_owned()).collect()
         };

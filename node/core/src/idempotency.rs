@@ -26,6 +26,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_barrier::{Barrier, CommitOutcome, HashPurpose, RequestTag};
 
+use crate::authority::Permit;
 use crate::call::Call;
 use crate::mounts::Target;
 use crate::request::RequestNumber;
@@ -78,25 +79,23 @@ pub(crate) fn check(request: &Request) -> Result<(), Error> {
         Some(Idempotency::Numbered(id)) if id.low_water > id.sequence => Err(Error::invalid(
             "the request id's low-water mark is above its number; number requests upwards",
         )),
-        Some(Idempotency::Keyed(_)) if request.token.is_none() && !request.operation.reads() => {
-            Err(Error::invalid(
-                "an Idempotency-Key is kept for a token, and none was sent; leave the key out",
-            ))
-        }
         _ => Ok(()),
     }
 }
 
-/// Refuses a key where nothing remembers it: who sends one relies on running once.
-pub(crate) fn check_target(request: &Request, target: &Target) -> Result<(), Error> {
-    match (&request.idempotency, target) {
-        (Some(Idempotency::Keyed(_)), Target::System { route, .. })
-            if !request.operation.reads() && route.acts_outside() =>
-        {
-            Err(Error::invalid(KEY_NOT_KEPT))
-        }
-        _ => Ok(()),
+/// Refuses a key where nothing remembers it: who sends one relies on running once. Keys are counted by their
+/// token, so one that nobody has checked gets none.
+pub(crate) fn check_target(
+    request: &Request,
+    target: &Target,
+    permit: &Permit,
+) -> Result<(), Error> {
+    let is_keyed = matches!(request.idempotency, Some(Idempotency::Keyed(_)));
+    let acts_outside = matches!(target, Target::System { route, .. } if route.acts_outside());
+    if is_keyed && !request.operation.reads() && (acts_outside || permit.caller.is_none()) {
+        return Err(Error::invalid(KEY_NOT_KEPT));
     }
+    Ok(())
 }
 
 /// What is said where a key would mean nothing.

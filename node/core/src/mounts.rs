@@ -378,6 +378,12 @@ impl Target {
         matches!(self, Self::System { route, .. } if route.is_for_this_node())
     }
 
+    /// Whether a commit that fails behind it cannot be made good by another attempt, here or at the leader.
+    pub(crate) fn cannot_run_again(&self) -> bool {
+        self.is_for_this_node()
+            || matches!(self, Self::System { route, .. } if route.acts_outside())
+    }
+
     /// Whether the operation ends in a log entry of its own.
     pub(crate) fn writes_rows(&self, operation: Operation) -> bool {
         match self {

@@ -121,8 +121,12 @@ impl Core {
             }
         }
         trail.request(&place, &target, &permit, &mut tx).await?;
-        idempotency::check_target(request, &target)?;
+        idempotency::check_target(request, &target, &permit)?;
         wrapping::check_target(request, &target)?;
+        let pays_ahead = target.cannot_run_again();
+        if pays_ahead && !Box::pin(self.pay_ahead(&target, &permit, &tx)).await? {
+            return Ok(None);
+        }
         let call = Call { request, place: &place, permit: &permit, now_ms, unique, computed };
         let mut lent = None;
         let answer = self.dispatch(&target, &call, &mut tx, progress, &mut lent).await;
@@ -133,7 +137,8 @@ impl Core {
         if start.is_unconfirmed() && (answer.is_err() || tx.is_empty()) {
             return Ok(None);
         }
-        if !target.writes_rows(request.operation) && permit.charged().is_none() && !is_wrapped {
+        let pays = permit.charged().is_some() && !pays_ahead;
+        if !target.writes_rows(request.operation) && !pays && !is_wrapped {
             return without_entry(answer, &tx).map(|answer| Some(Done::from(answer).by(&target)));
         }
         let done = self.settle(&call, answer, tx, progress, lent).await?;

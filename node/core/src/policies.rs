@@ -81,7 +81,7 @@ pub(crate) struct Below<'a> {
     pub(crate) id: NamespaceId,
     /// Its path from the token's namespace, with its slash.
     pub(crate) path: &'a str,
-    /// Policies written until then say nothing about it.
+    /// Policies written until then give nothing in it; what they deny holds.
     pub(crate) made_after: u64,
 }
 
@@ -149,12 +149,14 @@ impl PolicyCache {
             None => self.compile(tx, (revision, below), &all, holder.as_ref(), now_ms)?,
         };
         let rights = Standing { acl, holder: holder.map(Arc::new) };
-        self.keep(place, revision, |kept| {
+        // One that says the same to everybody was weighed when it was compiled.
+        let is_shared = self.find_shared(place, revision, &all, now_ms);
+        let is_shared = is_shared.is_some_and(|acl| Arc::ptr_eq(&acl, &rights.acl));
+        let of_acl = if is_shared { 0 } else { rights.acl.weight() };
+        let of_holder = rights.holder.as_deref().map_or(0, Holder::weight);
+        self.keep(place, revision, of_acl + of_holder + weight::of_texts(names), |kept| {
             let of_entity = kept.rights.entry(entity_id.to_owned()).or_default();
             of_entity.insert(names.to_vec(), rights.clone());
-            let is_shared = kept.acls.get(&*all).is_some_and(|acl| Arc::ptr_eq(acl, &rights.acl));
-            let acl = if is_shared { 0 } else { rights.acl.weight() };
-            acl + weight::of_texts(names) + rights.holder.as_deref().map_or(0, Holder::weight)
         });
         Ok(rights)
     }
@@ -186,17 +188,16 @@ impl PolicyCache {
     ) -> Result<Arc<Acl>, Error> {
         let mut policies = Vec::with_capacity(names.len());
         for name in names {
-            if below.is_none_or(|below| name == ROOT_POLICY || reaches(tx, name, below)) {
-                policies.extend(load_parsed(tx, name)?);
-            }
+            let Some(policy) = load_parsed(tx, name)? else { continue };
+            let gives = below.map_or(Ok(true), |below| reaches(tx, name, below))?;
+            policies.push(Arc::new(if gives { policy } else { policy.denying() }));
         }
         let acl = Acl::compile(&policies, holder.map(|holder| &holder.view), now_ms);
         let acl = Arc::new(acl.seen_from(below.map_or("", |below| below.path)));
         if !policies.iter().any(|policy| policy.is_personal()) {
             let place = (tx.namespace(), below.map_or(tx.namespace(), |below| below.id));
-            self.keep(place, revision, |kept| {
+            self.keep(place, revision, acl.weight() + weight::of_texts(names), |kept| {
                 kept.acls.insert(names.to_vec(), acl.clone());
-                acl.weight() + weight::of_texts(names)
             });
         }
         Ok(acl)
@@ -239,13 +240,14 @@ impl PolicyCache {
         holds(acl, now_ms).then(|| acl.clone())
     }
 
-    /// `put` answers with the weight that it added. Room is made before, so that what is heavier than the bound
+    /// `weight`: of what `put` adds. Room is made before, so that what is heavier than the bound
     /// by itself is kept until the next comes.
     fn keep(
         &self,
         (of, used_in): (NamespaceId, NamespaceId),
         revision: u64,
-        put: impl FnOnce(&mut Places) -> usize,
+        weight: usize,
+        put: impl FnOnce(&mut Places),
     ) {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         if newest.len() >= NAMESPACES_MAX && !newest.contains_key(&of) {
@@ -260,7 +262,8 @@ impl PolicyCache {
             *compiled = Compiled { revision, ..Compiled::default() };
         }
         compiled.count += 1;
-        compiled.weight += put(compiled.places.entry(used_in).or_default());
+        compiled.weight += weight;
+        put(compiled.places.entry(used_in).or_default());
     }
 }
 
@@ -273,10 +276,11 @@ fn make_room(newest: &mut BTreeMap<NamespaceId, Compiled>) {
     }
 }
 
-/// Whether a policy was written when that namespace was there already. What is built in never was.
-fn reaches(tx: &mut Transaction, name: &str, below: &Below<'_>) -> bool {
-    let row = if is_name(name) { tx.get(&rows::policy(name)).ok().flatten() } else { None };
-    row.is_some_and(|row| row.revision > below.made_after)
+/// Whether a policy that is there was written when that namespace was there already. Of what is built in, `root`
+/// alone counts as such.
+fn reaches(tx: &mut Transaction, name: &str, below: &Below<'_>) -> Result<bool, Error> {
+    let written = tx.revision_of(&rows::policy(name)).map_err(errors::from_barrier)?;
+    Ok(name == ROOT_POLICY || written > below.made_after)
 }
 
 /// Whether none of its rules has ended since.
@@ -312,15 +316,14 @@ fn load_even_ended(tx: &mut Transaction, name: &str) -> Result<Option<PolicyReco
 }
 
 /// Its rules end with it, so that what is compiled of them knows when it must be compiled anew.
-fn load_parsed(tx: &mut Transaction, name: &str) -> Result<Option<Arc<Policy>>, Error> {
+fn load_parsed(tx: &mut Transaction, name: &str) -> Result<Option<Policy>, Error> {
     if name == ROOT_POLICY {
-        return Ok(Some(Arc::new(Policy::root())));
+        return Ok(Some(Policy::root()));
     }
     let Some(record) = load_even_ended(tx, name)? else { return Ok(None) };
     let parsed = Policy::parse(name, &record.text)
         .map_err(|error| Error::internal(format!("a stored policy does not parse: {error}")))?;
-    let parsed = if record.expires_ms == 0 { parsed } else { parsed.ending(record.expires_ms) };
-    Ok(Some(Arc::new(parsed)))
+    Ok(Some(if record.expires_ms == 0 { parsed } else { parsed.ending(record.expires_ms) }))
 }
 
 /// Whether a policy can have this name.
@@ -476,14 +479,12 @@ path "sys/tools/random/*" {
 }
 "#;
 
-/// What a wrapping token may do, which nobody can change: open what it wraps, or have it wrapped anew.
+/// What a wrapping token may do, which nobody can change: open what it wraps. Who could have it wrapped anew could
+/// keep it for ever.
 const WRAPPING_TEXT: &str = r#"path "cubbyhole/response" {
   capabilities = ["read"]
 }
 path "sys/wrapping/unwrap" {
-  capabilities = ["update"]
-}
-path "sys/wrapping/rewrap" {
   capabilities = ["update"]
 }
 "#;

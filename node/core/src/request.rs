@@ -106,6 +106,23 @@ pub struct Request {
     pub time_limit: Duration,
 }
 
+impl Request {
+    /// Body and query as policies judge them and handlers read them. One of them is empty, whatever a door let through:
+    /// else a rule could be met in the one and the other be used.
+    pub(crate) fn parameters(&self) -> (Bytes, BTreeMap<String, String>) {
+        let are_in_body = match self.operation {
+            Operation::Write | Operation::Patch => true,
+            Operation::Delete => !self.body.is_empty(),
+            Operation::Read | Operation::List | Operation::Scan => false,
+        };
+        if are_in_body {
+            (self.body.clone(), BTreeMap::new())
+        } else {
+            (Bytes::new(), self.query.clone())
+        }
+    }
+}
+
 /// The answer to a request.
 #[derive(Default)]
 pub struct Response {

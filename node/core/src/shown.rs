@@ -81,7 +81,8 @@ impl Shown {
             let path = filter.path_for(path, name);
             let path = fold_path(&path);
             let may = |capability| acl.decide(&Question::new(&path, capability)).allowed;
-            may(Capability::Read) || may(Capability::List)
+            // The rule that lets the caller list matches every name below, too.
+            may(Capability::Read) || path.ends_with('/') && may(Capability::List)
         };
         self.page.reaches(name) && self.filter.as_ref().is_none_or(may_know)
     }

@@ -240,11 +240,16 @@ impl Verifier {
     #[must_use]
     pub fn finish(mut self) -> Report {
         self.end();
-        let anchored = self.anchors.last_key_value().map_or(0, |(seq, _)| *seq);
+        let anchored = self.newest_anchor();
         let head = self.head.filter(|head| head.seq > anchored && self.report.lines > 0);
         self.report.unanchored_from = head.map(|_| (anchored + 1).max(self.report.begins));
         self.report.head = self.head.filter(|_| self.report.lines > 0);
         self.report
+    }
+
+    /// Its number; 0 where there is none.
+    fn newest_anchor(&self) -> u64 {
+        self.anchors.last_key_value().map_or(0, |(seq, _)| *seq)
     }
 
     /// An anchor may know another line because the device took that number again, which shows further on.
@@ -266,7 +271,7 @@ impl Verifier {
             }
             self.report.torn_end = true;
         }
-        let newest = self.anchors.last_key_value().map_or(0, |(seq, _)| *seq);
+        let newest = self.newest_anchor();
         let found = self.head.map_or(0, |head| head.seq);
         if newest > found {
             let at = Position { line: self.at.line + 1, ..self.at.clone() };
@@ -345,6 +350,11 @@ impl Verifier {
                 .is_some_and(|hash| *hash != link.prev) =>
             {
                 self.fault(self.at.clone(), FaultKind::Rewritten { seq: link.head.seq - 1 });
+            }
+            // Numbered anew from beyond every anchor, any log would pass.
+            None if !self.anchors.is_empty() && self.newest_anchor() < link.head.seq - 1 => {
+                let (from, to) = (self.newest_anchor() + 1, link.head.seq - 1);
+                self.fault(self.at.clone(), FaultKind::Missing { from, to });
             }
             _ => self.accept(link),
         }

@@ -19,6 +19,7 @@ mod parts;
 #[cfg(test)]
 mod tests;
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use conclave_barrier::ledger::LedgerView;
@@ -41,6 +42,8 @@ pub(crate) struct Audits {
     ports: Ports,
     pub(crate) places: Arc<dyn AuditPlaces>,
     newest: RwLock<Option<Arc<Enabled>>>,
+    /// The core's revision when [`Self::applied`] looked last.
+    looked_at: AtomicU64,
 }
 
 /// The audit log at one revision of its row.
@@ -57,7 +60,7 @@ type At = (u64, u64);
 
 impl Audits {
     pub(crate) fn new(barrier: Arc<Barrier>, ports: Ports, places: Arc<dyn AuditPlaces>) -> Self {
-        Self { barrier, ports, places, newest: RwLock::default() }
+        Self { barrier, ports, places, newest: RwLock::default(), looked_at: u64::MAX.into() }
     }
 
     /// What is in force in this transaction's view, or newer; the row becomes a condition of the
@@ -84,6 +87,19 @@ impl Audits {
         let enabled = Arc::new(self.open(at, table, view)?);
         *newest = Some(enabled.clone());
         Ok(enabled)
+    }
+
+    /// What is in force by the entries that this node has applied, also where it has only handed requests on.
+    pub(crate) fn applied(&self) -> Option<Arc<Enabled>> {
+        let ledger = self.barrier.ledger();
+        if self.looked_at.load(Ordering::Acquire) != ledger.core_revision() {
+            let mut tx = self.barrier.transaction(ledger.view());
+            // What keeps the row from being read fails the request, too.
+            if self.at(&mut tx).is_ok() {
+                self.looked_at.store(tx.view().core_revision(), Ordering::Release);
+            }
+        }
+        self.newest()
     }
 
     /// The newest that any request has seen.

@@ -50,6 +50,11 @@ fn create(
     }
     body.check(ask.sudo, orphan, role.is_some())?;
     let is_here = parent.is_of(ask.tx);
+    if !is_here && !ask.sudo {
+        return Err(Error::invalid(
+            "root or sudo privileges required to directly generate a token in a child namespace",
+        ));
+    }
     // Names of policies mean others here than where the caller's token is from.
     let foreign = [DEFAULT_POLICY.to_owned()];
     let held = if is_here || parent.is_root() { &parent.policies[..] } else { &foreign };

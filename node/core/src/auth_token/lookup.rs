@@ -16,8 +16,7 @@ use crate::{Error, ErrorCode, Response, identity};
 /// refused: who checks what somebody else has handed in must not be shown its own for it.
 pub(super) fn any(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(TokenBody { token }) = ask.request.parse()?;
-    // Policies judge the query only of what has no body.
-    let asked = ask.request.query.get("token").filter(|_| ask.request.body.is_empty());
+    let asked = ask.request.query.get("token");
     let Some(text) = token.or_else(|| asked.cloned()) else { return own(ask) };
     let (_, record) = find(ask, &text)?.ok_or_else(bad_token)?;
     show(ask, &text, &record)

@@ -30,7 +30,8 @@ pub(super) fn write_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) fn write_by_name(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = ask.request.parse()?;
     let name = Some(ask.name().to_owned());
-    update(ask, Body { name, ..body })
+    // Policies have judged the path: no id in the body leads to another one.
+    update(ask, Body { id: None, name, ..body })
 }
 
 fn update(ask: &mut Ask<'_>, body: Body) -> Result<Response, Error> {

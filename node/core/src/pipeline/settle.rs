@@ -2,11 +2,12 @@
 
 use conclave_barrier::{CommitOutcome, Transaction};
 
+use crate::authority::Permit;
 use crate::built_in::BuiltIn;
 use crate::call::{Call, Progress};
 use crate::leases::{self, Lent};
 use crate::mounts::Target;
-use crate::{Core, Error, Response, errors, idempotency, token};
+use crate::{Core, Error, ErrorCode, Response, errors, idempotency, token};
 
 impl Core {
     /// Commits what the request wrote. `None`: it lost a race and must run again.
@@ -55,6 +56,29 @@ impl Core {
             return Ok(Some(answer.into()));
         }
         Ok(Some(Done { answer, lent }))
+    }
+
+    /// Takes a use off the caller's token, where it counts them, in an entry of its own: before what is no
+    /// row is done. False where that lost a race.
+    pub(super) async fn pay_ahead(
+        &self,
+        target: &Target,
+        permit: &Permit,
+        decided: &Transaction,
+    ) -> Result<bool, Error> {
+        let Some(caller) = permit.charged() else { return Ok(true) };
+        let mut tx = self.barrier.transaction(decided.view().clone());
+        token::charge_use(&self.barrier, &mut tx, caller)?;
+        match tx.commit(None).await.map_err(errors::from_barrier) {
+            Ok(outcome) => Ok(matches!(outcome, CommitOutcome::Applied { .. })),
+            Err(error) if error.code == ErrorCode::NoLeader && target.is_for_this_node() => {
+                Err(Error::invalid(
+                    "only the leader counts a token's uses, and this path is about the node that is \
+                     asked; ask the leader, or take a token without 'num_uses'",
+                ))
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 

@@ -69,11 +69,10 @@ impl Core {
         let now_ms = call::now_ms(&point, &tx);
         let (place, target, permit) = self.decide(request, &path, now_ms, &mut tx)?;
         trail.request(&place, &target, &permit, &mut tx).await?;
-        match target {
-            Target::System { route, serves: true, .. } if route.streams() => {
-                Ok(tx.view().revision())
-            }
-            _ => Err(errors::unsupported_operation()),
+        if !matches!(target, Target::System { route, serves: true, .. } if route.streams()) {
+            return Err(errors::unsupported_operation());
         }
+        let has_paid = self.pay_ahead(&target, &permit, &tx).await?;
+        has_paid.then(|| tx.view().revision()).ok_or_else(errors::lost_too_many_races)
     }
 }

@@ -282,29 +282,24 @@ impl Acl {
     }
 
     /// The rule that decides about `path`. A LIST is looked up with and without its slash, because
-    /// rules are written either way: exact ones first, as always, and of each kind the one for the
-    /// path without the slash, unless the other denies. So nobody can list what a rule denies
-    /// everything below.
+    /// rules are written either way: exact ones first, as always, else the more specific of the two,
+    /// unless the other denies. So nobody can list what a rule denies everything below.
     pub(super) fn find(&self, path: &str, lists: bool) -> Found {
         let path = &*self.whole(path);
         // What is withheld without the slash is withheld with it.
         if let Some(rank) = self.withheld.best(path) {
             return Found::Withheld(self.unrendered[rank.0 as usize].fault);
         }
-        let here = self.best(path);
+        let rule = |rank: Option<Rank>| rank.map(|rank| self.by_rank[rank.0 as usize]);
+        let here = self.trie.best(path);
         let Some(bare) = path.strip_suffix('/').filter(|_| lists) else {
-            return here.map_or(Found::Nothing, Found::Rule);
+            return rule(here).map_or(Found::Nothing, Found::Rule);
         };
-        let there = self.best(bare);
-        let if_exact = |rule: Option<RuleId>| rule.filter(|id| exact(&self.rules, *id));
+        let there = self.trie.best(bare);
+        let if_exact = |rank| rule(rank).filter(|id| exact(&self.rules, *id));
         self.stricter(if_exact(here), if_exact(there))
-            .or_else(|| self.stricter(there, here))
+            .or_else(|| self.stricter(rule(here.max(there)), rule(here.min(there))))
             .map_or(Found::Nothing, Found::Rule)
-    }
-
-    /// The most specific rule that matches `path`.
-    fn best(&self, path: &str) -> Option<RuleId> {
-        self.trie.best(path).map(|rank| self.by_rank[rank.0 as usize])
     }
 
     /// The first of two rules, or the second if it denies or there is no first.

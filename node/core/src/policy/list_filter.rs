@@ -1,5 +1,5 @@
-//! `list_scan_response_keys_filter_path`: which path a caller must be able to read or list for a
-//! name to appear in the answer to a LIST or SCAN.
+//! `list_scan_response_keys_filter_path`: which path a caller must be able to read, or of a directory
+//! to list, for a name to appear in the answer to a LIST or SCAN.
 
 /// A path made of text, `{{ .path }}` (the path that was listed) and `{{ .key }}` (the name).
 #[derive(Debug, Clone, PartialEq, Eq)]

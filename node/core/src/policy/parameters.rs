@@ -1,5 +1,6 @@
 //! `allowed_parameters` and `denied_parameters`: which names, with which values.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::{DurationMs, Flag, Whole};
@@ -13,6 +14,9 @@ pub(crate) struct ParameterRules(BTreeMap<String, Vec<Value>>);
 
 /// The name that stands for every name.
 const ANY: &str = "*";
+
+/// Parts of a value that are compared with what is denied, each with every listed value.
+const PARTS_MAX: usize = 4_096;
 
 impl ParameterRules {
     /// Adds `values` for `name`.
@@ -105,14 +109,14 @@ fn every_part_in(value: &Value, values: &[Value]) -> bool {
         }
 }
 
-/// Whether `value` may mean what is listed, or one of its parts may: nothing forbidden hides in a list.
+/// Whether `value` may mean what is listed, or one of its parts may: nothing forbidden hides in a list. So may one
+/// that is too long to be looked through.
 fn any_part_in(value: &Value, values: &[Value]) -> bool {
     let is_meant = |value: &Value| values.iter().any(|listed| may_mean(listed, value));
-    let hides = |value: &Value| {
-        let mut parts = value.as_str().into_iter().flat_map(|text| text.split(','));
-        is_meant(value) || parts.any(|part| is_meant(&part.trim().into()))
-    };
-    hides(value) || value.as_array().is_some_and(|parts| parts.iter().any(hides))
+    let wholes = std::iter::once(value).chain(value.as_array().into_iter().flatten());
+    let parts = wholes.clone().filter_map(Value::as_str).flat_map(|text| text.split(','));
+    let mut all = wholes.map(Cow::Borrowed).chain(parts.map(|part| Cow::Owned(part.trim().into())));
+    all.by_ref().take(PARTS_MAX).any(|part| is_meant(&part)) || all.next().is_some()
 }
 
 /// Whether a handler may take `value` for `listed`. Handlers fold names, and read `"t"` as `true`, `"07"` as 7
@@ -151,8 +155,11 @@ fn is_in(value: &Value, values: &[Value]) -> bool {
     }
 }
 
+/// No `*` stands for a comma: `dev-*` would let `dev-a,admin` through, which handlers take for two names.
 fn text_is_in(text: &str, values: &[Value]) -> bool {
-    values.iter().any(|listed| matches!(listed, Value::String(glob) if glob_matches(glob, text)))
+    let commas = |text: &str| text.matches(',').count();
+    let mut globs = values.iter().filter_map(Value::as_str);
+    globs.any(|glob| glob_matches(glob, text) && commas(glob) == commas(text))
 }
 
 /// A `*` in front and one at the end stand for anything; a lone `*` is only itself.
@@ -246,6 +253,13 @@ mod tests {
     }
 
     #[test]
+    fn a_list_that_is_too_long_to_look_through_is_forbidden() {
+        let denied = rules(&[("a", &[json!("root")])]);
+        assert_eq!(denied.forbids("a", &json!("b,".repeat(PARTS_MAX - 2))), None);
+        assert_eq!(denied.forbids("a", &json!("b,".repeat(PARTS_MAX - 1))), Some("a"));
+    }
+
+    #[test]
     fn no_forbidden_value_hides_in_another_spelling() {
         for (listed, spellings, others) in [
             (json!("Admin*"), json!(["ADMIN", "admins", ["a", " aDmin"]]), json!(["an-admin"])),
@@ -265,12 +279,13 @@ mod tests {
 
     #[test]
     fn every_part_of_a_list_must_be_allowed() {
-        let allowed = rules(&[("policies", &[json!("a"), json!("b*")])]);
-        for value in [json!("a"), json!("a, bc"), json!(["a", "bc"]), json!("b,c")] {
+        let allowed = rules(&[("policies", &[json!("a"), json!("b*"), json!("x,y*")])]);
+        for value in [json!("a"), json!("a, bc"), json!(["a", "bc"]), json!("x,yz")] {
             assert_eq!(allowed.permits("POLICIES", &value), Permitted::Yes, "{value}");
         }
-        for value in [json!("a,c"), json!(["a", "c"]), json!([]), json!(""), json!(null)] {
-            let verdict = allowed.permits("policies", &value);
+        let others = json!(["a,c", "b,c", ["b,c"], "x,y,c", ["a", "c"], [], "", null]);
+        for value in others.as_array().unwrap() {
+            let verdict = allowed.permits("policies", value);
             assert_eq!(verdict, Permitted::ValueMissing("policies"), "{value}");
         }
         assert_eq!(allowed.permits("other", &json!(1)), Permitted::NameMissing);

@@ -73,6 +73,12 @@ impl Policy {
         self
     }
 
+    /// The same with those rules alone that deny.
+    pub(crate) fn denying(mut self) -> Self {
+        self.rules.retain(|rule| rule.grant.denies());
+        self
+    }
+
     /// Whether a path in it depends on who asks.
     pub(crate) fn is_personal(&self) -> bool {
         self.rules.iter().any(|rule| matches!(rule.path, RulePath::Template(_)))

@@ -7,11 +7,10 @@ use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::auth_token;
 use crate::canonical::CanonicalPath;
 use crate::policy::{Acl, Capability, PageLimit, Question};
 use crate::routes::Ask;
-use crate::{Error, ErrorCode, Operation, Response};
+use crate::{Error, ErrorCode, Operation, Response, auth_token, token};
 
 /// Decides a request that is not made, and names the rule that decided and those that lost.
 pub(super) fn explain(ask: &mut Ask<'_>) -> Result<Response, Error> {
@@ -44,7 +43,9 @@ fn acl(ask: &mut Ask<'_>, body: &Body) -> Result<Arc<Acl>, Error> {
             let (_, record) = auth_token::find_accessor(ask, accessor)?;
             (record.policies, record.entity_id)
         }
-        (None, None, Some(TextList(names))) => (names.clone(), String::new()),
+        (None, None, Some(TextList(names))) => {
+            (token::derive_policies(names, false), String::new())
+        }
         _ => {
             return Err(Error::invalid(
                 "send one of 'token', 'accessor' and 'policies': whose rights are to be explained",

@@ -342,11 +342,6 @@ fn keys_of_a_token_are_bounded() {
 #[test]
 fn keys_that_nothing_would_keep_are_refused_and_reads_have_none() {
     let bench = Bench::new();
-    let request = put(&bench, &json!({"data": {}}), "k");
-    let refusal = bench.send(&Request { token: None, ..request }).unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::InvalidRequest);
-    assert!(refusal.message.contains("kept for a token"), "{}", refusal.message);
-
     let acts = keyed(&bench, Operation::Write, "sys/step-down", &json!({}), "k");
     let refusal = bench.send(&acts).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::InvalidRequest);
@@ -375,4 +370,17 @@ fn a_key_is_a_short_visible_text() {
         assert_eq!(refusal.code, ErrorCode::InvalidRequest);
         assert!(refusal.message.contains("1 to 255 visible"), "{}", refusal.message);
     }
+}
+
+/// Else anybody could fill the state: every text would be an owner of keys.
+#[test]
+fn a_token_that_nobody_checks_has_no_keys() {
+    let bench = Bench::new();
+    let before = bench.ledger.revision();
+    for token in [None, Some(Token::new("made-up".into()))] {
+        let open = keyed(&bench, Operation::Write, "sys/mfa/validate", &json!({}), "k");
+        let refusal = bench.send(&Request { token, ..open }).unwrap_err();
+        assert_eq!(refusal.message, crate::KEY_NOT_KEPT);
+    }
+    assert_eq!(bench.ledger.revision(), before);
 }

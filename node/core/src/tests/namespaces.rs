@@ -140,6 +140,43 @@ fn row_007_a_policy_does_not_reach_into_namespaces_made_later() {
     assert_eq!(code(write), ErrorCode::PermissionDenied);
 }
 
+#[test]
+fn row_007_what_a_policy_denies_holds_in_namespaces_made_later() {
+    let bench = Bench::new();
+    let write = |name: &str, path: &str, capability: &str| {
+        let policy = format!("path {path:?} {{ capabilities = [{capability:?}] }}");
+        bench.write(&format!("sys/policies/acl/{name}"), &json!({"policy": policy})).unwrap();
+    };
+    write("guard", "team/kv/top", "deny");
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
+    write("wide", "team/*", "read");
+    let team = Tenant::root(&bench, "team");
+    team.write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
+    let (token, _) = Tenant::root(&bench, "").make_token(&["guard", "wide"]);
+    assert_eq!(code(team.with("team", &token).read("kv/other")), ErrorCode::NotFound);
+    assert_eq!(code(team.with("team", &token).read("kv/top")), ErrorCode::PermissionDenied);
+}
+
+/// Its `default` is another than the caller's.
+#[test]
+fn row_107_a_token_for_a_namespace_below_takes_sudo() {
+    let bench = Bench::new();
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
+    let root = Tenant::root(&bench, "");
+    for (capabilities, is_made) in [(json!(["update"]), false), (json!(["update", "sudo"]), true)] {
+        let policy = format!("path \"team/auth/token/*\" {{ capabilities = {capabilities} }}");
+        bench.write("sys/policies/acl/p", &json!({"policy": policy})).unwrap();
+        let (token, _) = root.make_token(&["p"]);
+        for path in ["auth/token/create", "auth/token/create-orphan"] {
+            assert_eq!(
+                root.with("team", &token).write(path, &json!({})).is_ok(),
+                is_made,
+                "{path}"
+            );
+        }
+    }
+}
+
 /// THREATS rows 36 and 41: a handle is worth nothing beside the namespace that it is of.
 #[test]
 fn row_036_accessors_and_ids_of_another_namespace_do_nothing() {

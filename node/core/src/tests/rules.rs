@@ -100,6 +100,54 @@ fn row_105_a_copy_goes_round_no_rule_about_parameters() {
 }
 
 #[test]
+fn row_105_the_parameters_that_are_judged_are_those_that_are_used() {
+    let bench = Bench::new();
+    for value in [1, 2] {
+        bench.write("secret/data/a", &json!({"data": {"value": value}})).unwrap();
+    }
+    let token = token_with(
+        &bench,
+        r#"path "secret/data/a" {
+             capabilities = ["read", "update"]
+             denied_parameters = { version = [], options = [] }
+           }
+           path "auth/token/create" {
+             capabilities = ["update"]
+             required_parameters = ["ttl"]
+           }"#,
+    );
+    let send = |operation, path, body: &str, query: &[(&str, &str)]| {
+        let mut request = bench.request(operation, path, body.as_bytes());
+        request.token = Some(Token::new(token.clone()));
+        request.query = query.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        code(bench.send(&request))
+    };
+    let denied = ErrorCode::PermissionDenied;
+    assert_eq!(send(Operation::Read, "secret/data/a", "{}", &[("version", "1")]), denied);
+    assert_eq!(send(Operation::Write, "auth/token/create", "", &[("ttl", "5m")]), denied);
+    let unread = r#"{"data": {}, "options": {}, "x": {"$serde_json::private::RawValue": 1}}"#;
+    assert_eq!(send(Operation::Write, "secret/data/a", unread, &[]), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn who_may_list_everywhere_is_shown_directories_and_what_it_may_read() {
+    let bench = Bench::new();
+    for name in ["below/a", "hidden", "open"] {
+        bench.write(&format!("secret/data/{name}"), &json!({"data": {}})).unwrap();
+    }
+    let token = token_with(
+        &bench,
+        r#"path "secret/metadata/*" {
+             capabilities = ["list"]
+             list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"
+           }
+           path "secret/metadata/open" { capabilities = ["read"] }"#,
+    );
+    let (shown, _) = list(&bench, &token, "secret/metadata", &[]).unwrap();
+    assert_eq!(shown["keys"], json!(["below/", "open"]));
+}
+
+#[test]
 fn capabilities_are_those_of_the_path_that_a_request_would_have() {
     let bench = Bench::new();
     let token = token_with(
@@ -109,6 +157,16 @@ fn capabilities_are_those_of_the_path_that_a_request_would_have() {
     );
     let asked = json!({"token": token, "paths": ["sys/policies/acl/ADMIN"]});
     assert_eq!(bench.write("sys/capabilities", &asked).unwrap()["capabilities"], json!(["deny"]));
+}
+
+#[test]
+fn policies_are_explained_as_a_token_would_hold_them() {
+    let bench = Bench::new();
+    token_with(&bench, r#"path "secret/*" { capabilities = ["read"] }"#);
+    for policies in [json!(["OWN"]), json!(["default", "root"])] {
+        let asked = json!({"policies": policies, "path": "secret/data/a"});
+        assert_eq!(bench.write("sys/policies/explain", &asked).unwrap()["allowed"], true);
+    }
 }
 
 #[test]

@@ -1,7 +1,8 @@
+use conclave_barrier::ledger::LedgerError;
 use serde_json::json;
 
 use crate::testing::{Bench, code, finish};
-use crate::{ErrorCode, Operation, Token};
+use crate::{ErrorCode, Operation, Request, Token};
 
 #[test]
 fn operators_reach_the_node() {
@@ -359,4 +360,37 @@ fn what_asks_for_a_token_is_refused_without_one() {
         request.token = None;
         assert_eq!(code(bench.send(&request)), ErrorCode::PermissionDenied, "{path}");
     }
+}
+
+#[test]
+fn a_use_is_taken_off_before_anything_is_done_that_is_no_row() {
+    let bench = Bench::new();
+    let once = |operation, path| {
+        let token = super::tokens::text(&bench.make(&bench.root(), &json!({"num_uses": 1})));
+        Request { token: Some(Token::new(token)), ..bench.request(operation, path, b"") }
+    };
+    let backup = once(Operation::Read, "sys/storage/raft/snapshot");
+    assert!(finish(bench.core.admit(&backup)).is_ok());
+    assert_eq!(code(finish(bench.core.admit(&backup))), ErrorCode::PermissionDenied);
+
+    for (path, at_follower) in
+        [("sys/seal", ErrorCode::InvalidRequest), ("sys/step-down", ErrorCode::NoLeader)]
+    {
+        let request = once(Operation::Write, path);
+        let done = || bench.node.asked.lock().unwrap().len();
+        let before = done();
+        bench.ledger.faults.lock().unwrap().commit = Some(LedgerError::NotLeader);
+        assert_eq!((code(bench.send(&request)), done()), (at_follower, before), "{path}");
+        bench.send(&request).unwrap();
+        assert_eq!((code(bench.send(&request)), done()), (ErrorCode::PermissionDenied, before + 1));
+    }
+}
+
+#[test]
+fn a_node_that_has_served_nothing_knows_which_headers_are_audited() {
+    let bench = Bench::new();
+    let follower = bench.rival();
+    assert!(follower.audited_headers().is_empty());
+    bench.write("sys/config/auditing/request-headers/x-team", &json!({})).unwrap();
+    assert_eq!(follower.audited_headers(), ["x-team"]);
 }

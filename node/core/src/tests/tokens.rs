@@ -277,7 +277,7 @@ fn a_token_of_three_uses_has_three() {
     let bench = Bench::new();
     let few = text(&bench.make(&bench.root(), &json!({"num_uses": 3, "policies": ["default"]})));
     assert!(bench.lives(&few));
-    // A refusal costs a use as well, if the token was good.
+    // What a handler refuses costs a use as well; what policies refuse does not.
     let missing = bench.as_token(&few, Operation::Read, "cubbyhole/nothing", &json!({}));
     assert_eq!(code(missing), ErrorCode::NotFound);
     assert!(bench.lives(&few));

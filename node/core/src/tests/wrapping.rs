@@ -307,3 +307,21 @@ fn a_jwt_says_where_to_open_it_and_is_opened_like_any() {
 fn the_alarm_keeps_its_name() {
     assert_eq!(SECOND_USE, "wrapping_token_used_twice");
 }
+
+#[test]
+fn who_has_no_token_and_gets_none_has_nothing_kept() {
+    let bench = Bench::new();
+    let mut request = bench.wrapped(Operation::Read, "sys/internal/ui/mounts", &Value::Null, 60);
+    request.token = None;
+    let before = bench.ledger.revision();
+    assert_eq!(code(bench.send(&request)), ErrorCode::InvalidRequest);
+    assert_eq!(bench.ledger.revision(), before);
+}
+
+#[test]
+fn a_wrapping_token_does_not_prolong_itself() {
+    let bench = Bench::with_secret();
+    let info = bench.wrap_read("secret/data/app");
+    refused(bench.as_token(token(&info), Operation::Write, "sys/wrapping/rewrap", &json!({})));
+    bench.unwrap(token(&info)).unwrap();
+}

@@ -91,7 +91,7 @@ pub(crate) fn make(
 ) -> Result<Made, Error> {
     check_sizes(&new)?;
     let mut warnings = Vec::new();
-    let policies = derive_policies(&new);
+    let policies = derive_policies(&new.policies, !new.no_default_policy);
     let is_root = policies.iter().any(|policy| policy == ROOT_POLICY);
     if !new.wraps && policies.iter().any(|policy| policy == WRAPPING_POLICY) {
         return Err(Error::invalid(format!("cannot assign policy {WRAPPING_POLICY:?}")));
@@ -204,14 +204,14 @@ fn write(
 }
 
 /// Sorted, each once; `root` stands alone.
-fn derive_policies(new: &NewToken) -> Vec<String> {
+pub(crate) fn derive_policies(names: &[String], adds_default: bool) -> Vec<String> {
     let mut policies: Vec<String> =
-        new.policies.iter().map(|policy| policy.trim().to_lowercase()).collect();
+        names.iter().map(|policy| policy.trim().to_lowercase()).collect();
     policies.retain(|policy| !policy.is_empty());
     if policies.iter().any(|policy| policy == ROOT_POLICY) {
         return vec![ROOT_POLICY.into()];
     }
-    if !new.no_default_policy {
+    if adds_default {
         policies.push(DEFAULT_POLICY.into());
     }
     policies.sort();
@@ -340,9 +340,9 @@ mod tests {
 
     #[test]
     fn policies_are_sorted_and_root_stands_alone() {
-        let policies = |names: &[&str], no_default_policy| {
-            let policies = names.iter().map(|name| (*name).to_owned()).collect();
-            derive_policies(&NewToken { policies, no_default_policy, ..NewToken::default() })
+        let policies = |names: &[&str], no_default_policy: bool| {
+            let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
+            derive_policies(&names, !no_default_policy)
         };
         assert_eq!(policies(&["b", "A ", "b"], false), ["a", "b", "default"]);
         assert_eq!(policies(&["b", ""], true), ["b"]);

@@ -34,7 +34,8 @@ pub(crate) use authenticate::{
 pub(crate) use known::KnownTokens;
 pub(crate) use lease::{find_by_lease, list_leases, visit};
 pub(crate) use make::{
-    Bounds, DEFAULT_TTL_MS, MAX_TTL_MS, NewToken, create_root, explicit_end, make, tighter,
+    Bounds, DEFAULT_TTL_MS, MAX_TTL_MS, NewToken, create_root, derive_policies, explicit_end, make,
+    tighter,
 };
 pub(crate) use order::revoke_below;
 pub(crate) use record::{Kind, TokenRecord};
@@ -45,7 +46,7 @@ pub(crate) use store::{
 pub(crate) use sweep::{
     TokenSweep, ask as ask_for_sweep, finish as finish_sweep, step as sweep_step,
 };
-pub(crate) use terms::{check_networks, refresh};
+pub(crate) use terms::{check_networks, is_given_now, refresh};
 pub(crate) use text::{make_base62, make_text};
 pub(crate) use wrapping_jwt::{Claims as JwtClaims, seal as seal_jwt};
 

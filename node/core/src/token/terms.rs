@@ -59,11 +59,7 @@ fn refresh_here(
     if let Some(mount) = method_of(&table, token) {
         let fields = fields_of(core, tx, mount, token)?;
         let fields = fields.ok_or_else(|| not_renewed("its user or role is gone"))?;
-        let is_given = |policy: &String| {
-            fields.policies.contains(policy)
-                || (policy == DEFAULT_POLICY && !fields.no_default_policy)
-        };
-        if !token.policies.iter().all(is_given) {
+        if !gives_policies(&fields, token) {
             return Err(not_renewed("policies have changed"));
         }
         token.period_ms = fields.period_ms;
@@ -83,6 +79,23 @@ fn refresh_here(
         token.explicit_max_ttl_ms = tighter(token.explicit_max_ttl_ms, role.explicit_max_ttl_ms);
     }
     Ok(None)
+}
+
+/// Whether the user or role of a login is there, and gives all of its policies.
+pub(crate) fn is_given_now(
+    core: &Core,
+    tx: &mut Transaction,
+    token: &TokenRecord,
+) -> Result<bool, Error> {
+    let table = core.mounts.at(tx)?;
+    let Some(mount) = method_of(&table, token) else { return Ok(false) };
+    Ok(fields_of(core, tx, mount, token)?.is_some_and(|fields| gives_policies(&fields, token)))
+}
+
+fn gives_policies(fields: &TokenFields, token: &TokenRecord) -> bool {
+    token.policies.iter().all(|policy| {
+        fields.policies.contains(policy) || (policy == DEFAULT_POLICY && !fields.no_default_policy)
+    })
 }
 
 /// The auth method at which a login gave the token.

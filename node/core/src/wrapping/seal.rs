@@ -54,10 +54,14 @@ pub(crate) fn check_target(request: &Request, target: &Target) -> Result<(), Err
         Target::System { route, .. }
             if request.wrap.is_some() && (route.acts_outside() || route.is_for_this_node()) =>
         {
-            Err(Error::invalid("the answer of this path cannot be wrapped; leave out the wrap TTL"))
+            Err(cannot_be_wrapped())
         }
         _ => Ok(()),
     }
+}
+
+fn cannot_be_wrapped() -> Error {
+    Error::invalid("the answer of this path cannot be wrapped; leave out the wrap TTL")
 }
 
 /// The answer, or where the caller wants it wrapped, what opens it. An answer without a word has
@@ -72,6 +76,10 @@ pub(crate) async fn conclude(
     let Some(mut wish) = call.request.wrap else { return Ok(answer) };
     if answer.is_empty() || answer.wrap_info.is_some() {
         return Ok(answer);
+    }
+    // It would be kept for as long as the caller likes, and anybody could ask for any number.
+    if call.permit.caller.is_none() && answer.auth.is_none() {
+        return Err(cannot_be_wrapped());
     }
     let path = call.place.path.as_str();
     if path == WRAP_PATH {

@@ -64,6 +64,7 @@ pub(super) fn plan(
         path::check(&format!("{}metadata/{target}", request.mount.path)).map_err(|rule| {
             EngineError::invalid(format!("a name below 'to' could not be asked for: {rule}"))
         })?;
+        check_way(rights, kind, from, &source)?;
         check_rights(rights, kind, &source, &target)?;
         if let Some(record) = NameRecord::load(storage, &source)? {
             // Under its new name the caller may be able to bring back what was deleted.
@@ -142,6 +143,19 @@ fn names_below(
     let below = found.keys.into_iter().map(|key| format!("{from}/{key}"));
     let itself = NameRecord::load(storage, from)?.map(|_| from.to_owned());
     Ok(itself.into_iter().chain(below).collect())
+}
+
+/// Of a name below `from`: listing every directory on the way to it, and asking for it by itself.
+fn check_way(rights: &dyn Rights, kind: Kind, from: &str, source: &str) -> Result<(), EngineError> {
+    let route = match kind {
+        Kind::Move => "move",
+        Kind::Copy => "copy",
+    };
+    let mut ends = source.match_indices('/').map(|(at, _)| at).filter(|at| *at > from.len());
+    let allowed = ends
+        .all(|at| rights.may(Operation::List, &format!("metadata/{}", &source[..=at])))
+        && (source == from || rights.may(Operation::Write, &format!("{route}/{source}")));
+    if allowed { Ok(()) } else { Err(denied()) }
 }
 
 /// Reading all of the source, deleting it where it goes, and making all of the target: every version, and

@@ -42,6 +42,15 @@ fn a_log_that_nobody_touched_is_whole() {
 }
 
 #[test]
+fn a_log_that_begins_beyond_every_anchor_is_not_whole() {
+    let (lines, _) = log(5);
+    let anchors = vec![report(&lines[..2], vec![]).head.unwrap()];
+    let expectation = Expectation { anchors, ..Expectation::default() };
+    let later = verify(&mut lines[4..].concat().as_bytes(), expectation).unwrap();
+    assert_eq!(later.fault.unwrap().kind, FaultKind::Missing { from: 3, to: 4 });
+}
+
+#[test]
 fn each_change_has_its_name() {
     let (lines, head) = log(5);
     let changed = |change: &dyn Fn(&mut Vec<String>)| {

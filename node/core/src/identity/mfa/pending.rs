@@ -10,7 +10,7 @@ use crate::call::Call;
 use crate::identity::oidc;
 use crate::mounts::MountRecord;
 use crate::token::{self, CARRIED_BYTES_MAX, NewToken, TokenRecord, carried};
-use crate::{Core, Error, Response};
+use crate::{Core, Error, Response, errors};
 
 /// For how long a second factor may come.
 const WAITS_MS: u64 = 5 * 60 * 1000;
@@ -33,20 +33,25 @@ struct PendingRecord {
     /// The cluster's epoch: a restore may forget that a token was given for it, so it is good in no other.
     #[prost(uint64, tag = "4")]
     epoch: u64,
+    /// Whether its policies were a user's or role's: then they must be so still.
+    #[prost(bool, tag = "5")]
+    is_of_user: bool,
 }
 
 /// The answer to a login that needs a second factor and brought none.
 pub(crate) fn ask_for_more(
     core: &Core,
     call: &Call<'_>,
-    tx: &Transaction,
+    tx: &mut Transaction,
     mount: &MountRecord,
     demand: &Demand,
     new: NewToken,
 ) -> Result<Response, Error> {
+    let token = into_record(new, &call.place.namespace.id);
     let pending = PendingRecord {
         accessor: mount.accessor.clone(),
-        token: into_record(new, &call.place.namespace.id),
+        is_of_user: token::is_given_now(core, tx, &token)?,
+        token,
         expires_ms: call.now_ms + WAITS_MS,
         epoch: tx.view().epoch(),
     };
@@ -106,7 +111,10 @@ impl Pending {
     }
 
     /// What the token is to be. With the commit no other is given for this login.
-    pub(super) fn redeem(self, tx: &mut Transaction) -> Result<NewToken, Error> {
+    pub(super) fn redeem(self, core: &Core, tx: &mut Transaction) -> Result<NewToken, Error> {
+        if self.record.is_of_user && !token::is_given_now(core, tx, &self.record.token)? {
+            return Err(errors::permission_denied());
+        }
         oidc::spend(tx, &self.salt, self.record.expires_ms)?;
         let record = self.record.token;
         Ok(NewToken {

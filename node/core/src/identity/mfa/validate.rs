@@ -15,7 +15,7 @@ use crate::routes::Anybody;
 use crate::{Error, Response, auth_token, errors, identity, token};
 
 /// Gives the token of a login whose second factor is right. Everything is decided anew: who has lost its
-/// entity or mount since, or is subject to another rule now, is not let in by what was so before.
+/// user, a policy, its entity or its mount since, or is subject to another rule now, is not let in by what was so before.
 pub(super) fn validate(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error>> {
     async move {
         let Anybody { core, call, request, tx, .. } = ask;
@@ -36,7 +36,7 @@ pub(super) fn validate(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error
         if let Some(demand) = demand {
             demand.satisfy(core, tx, &codes, call.now_ms).await?;
         }
-        let new = pending.redeem(tx)?;
+        let new = pending.redeem(core, tx)?;
         let made = token::make(&core.barrier, &core.ports, tx, new, call.now_ms)?;
         auth_token::granted(&made.text, &made.record, holder.as_ref(), made.warnings, call.now_ms)
     }

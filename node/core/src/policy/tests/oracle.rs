@@ -160,7 +160,9 @@ fn hits(value: &Value, listed: &[Value], one: bool) -> bool {
             (Value::String(glob), Value::String(text)) if one => {
                 text_fits(glob, &text.to_lowercase())
             }
-            (Value::String(glob), Value::String(text)) => text_fits(glob, text),
+            (Value::String(glob), Value::String(text)) => {
+                glob.split(',').count() == text.split(',').count() && text_fits(glob, text)
+            }
             (_, Value::String(text)) if one && text == "1" => *known == 1 || *known == true,
             _ => known == value,
         })
@@ -209,8 +211,9 @@ fn deciding_path(stanzas: &[Stanza], path: &str, lists: bool) -> Option<(String,
     if let Some(found) = exact.iter().find(|path| denies(path)).or(exact.first()) {
         return Some(((*found).to_string(), "exact"));
     }
-    let best: Vec<(String, &'static str)> =
+    let mut best: Vec<(String, &'static str)> =
         spellings.iter().filter_map(|spelling| best_wildcard(stanzas, spelling)).collect();
+    best.sort_by(|(a, _), (b, _)| order(b, a).0);
     best.iter().find(|(path, _)| denies(path)).or(best.first()).cloned()
 }
 

@@ -57,6 +57,15 @@ fn row_003_list_does_not_slip_past_a_deny() {
     }
 }
 
+/// Row 3: nor past a narrower rule that gives less.
+#[test]
+fn row_003_list_does_not_slip_past_a_narrower_rule() {
+    let text = "path \"kv/*\" { capabilities = [\"list\"] }\n\
+                path \"kv/p/*\" { capabilities = [\"read\"] }";
+    assert!(!may(&acl(text, None), Capability::List, "kv/p/"));
+    assert!(may(&acl(text, None), Capability::List, "kv/q/"));
+}
+
 /// Row 4: no limit gets around the policy's.
 #[test]
 fn row_004_page_limits_hold() {

@@ -91,17 +91,18 @@ struct LeaseBody {
     lease_id: Option<String>,
 }
 
-/// What the request calls the lease, in its body or its path.
+/// What the request calls the lease, in its path or its body. Policies have judged the path, so the body must not
+/// say otherwise.
 fn lease_id(ask: &Ask<'_>) -> Result<String, Error> {
     let Object(LeaseBody { lease_id }) = ask.request.parse()?;
-    let text = match lease_id.as_deref().unwrap_or_default() {
-        "" if ask.route.pattern.contains('*') => ask.name(),
-        text => text,
-    };
-    if text.is_empty() {
-        return Err(Error::invalid("lease_id must be specified; send it in the body"));
+    let in_body = lease_id.as_deref().unwrap_or_default().trim_matches('/');
+    let in_path = if ask.route.pattern.contains('*') { ask.name().trim_matches('/') } else { "" };
+    match (in_path, in_body) {
+        ("", "") => Err(Error::invalid("lease_id must be specified; send it in the body")),
+        ("", id) | (id, "") => Ok(id.to_owned()),
+        (id, again) if id == again => Ok(id.to_owned()),
+        _ => Err(Error::invalid("path and body name two leases; name the lease once")),
     }
-    Ok(text.trim_matches('/').to_owned())
 }
 
 /// The answer to what goes on behind it.

@@ -180,3 +180,14 @@ fn lists_come_in_pages_with_a_word_about_each() {
     assert_eq!(all["keys"].as_array().unwrap().len(), 4);
     assert_eq!(all["key_info"][entity(&alias)]["aliases"][0]["mount_type"], "gate");
 }
+
+#[test]
+fn row_105_an_id_in_the_body_leads_to_nothing_that_the_path_does_not_name() {
+    let town = Town::new();
+    for kind in ["entity", "group"] {
+        let made = town.write(&format!("identity/{kind}"), &json!({"name": "admins"})).unwrap();
+        let body = json!({"id": made["id"], "policies": "mine"});
+        town.write(&format!("identity/{kind}/name/mine"), &body).unwrap();
+        assert_eq!(town.read(&format!("identity/{kind}/name/admins"))["id"], made["id"]);
+    }
+}

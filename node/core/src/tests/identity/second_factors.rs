@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use conclave_auth::Userpass;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
 use super::{Gate, Town, entity, token};
 use crate::identity::mfa::testing::code_at;
-use crate::testing::{code, finish};
+use crate::testing::{Bench, code, finish};
 use crate::{Core, Error, ErrorCode, Operation, PassCodes, Request, Response, rows};
 
 const MINUTE_MS: u64 = 60_000;
@@ -25,7 +26,10 @@ struct Guarded {
 
 impl Guarded {
     fn new() -> Self {
-        let town = Town::new();
+        Self::in_town(Town::new())
+    }
+
+    fn in_town(town: Town) -> Self {
         let anna = entity(&town.log_in("anna", &json!({})));
         let method = json!({"method_name": "phone", "issuer": "Conclave & Co"});
         let method = town.write("identity/mfa/method/totp", &method).unwrap();
@@ -215,6 +219,31 @@ fn row_024_no_spelling_of_a_name_goes_without_the_code() {
     guarded.town.write("identity/entity/merge", &Value::Object(merge)).unwrap();
     let id = guarded.begin("auth/gate/login/bob").unwrap();
     assert!(guarded.go_on(&guarded.town.gate, &id, &guarded.code(0)).is_ok(), "her key is his");
+}
+
+#[test]
+fn a_login_that_waits_gets_no_policy_that_its_user_has_lost_since() {
+    let bench = Bench::new();
+    let userpass = Arc::new(Userpass::new(bench.workers.clone()));
+    let Guarded { town, method_id, .. } = &Guarded::in_town(Town::on(bench.with_method(userpass)));
+    let (core, user) = (&town.bench.core, "auth/userpass/users/bob");
+    town.write("sys/auth/userpass", &json!({"type": "userpass"})).unwrap();
+    town.write(user, &json!({"password": "p", "policies": "admin"})).unwrap();
+    let log_in = || {
+        let login = br#"{"password": "p"}"#;
+        let login = town.bench.request(Operation::Write, "auth/userpass/login/bob", login);
+        auth(finish(core.handle(&login)).unwrap())
+    };
+    let url = make_key(town, method_id, &entity(&log_in()));
+    let rule = json!({"auth_method_types": "userpass", "mfa_method_ids": [method_id]});
+    town.write("identity/mfa/login-enforcement/all", &rule).unwrap();
+    let code = code_at(&url, town.bench.ledger.now_ms.load(std::sync::atomic::Ordering::Relaxed));
+    let body = json!({"mfa_request_id": waiting(&log_in()), "mfa_payload": {method_id: [code]}});
+
+    town.write(user, &json!({"policies": "reader"})).unwrap();
+    refused(town.write("sys/mfa/validate", &body));
+    town.write(user, &json!({"policies": "admin"})).unwrap();
+    town.write("sys/mfa/validate", &body).unwrap();
 }
 
 fn alias_of(town: &Town, entity_id: &str) -> Value {

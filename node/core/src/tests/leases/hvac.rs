@@ -39,6 +39,15 @@ fn revoke_force() {
     ends_by(|id| (format!("sys/leases/revoke-force/{id}"), json!({"prefix": id})));
 }
 
+#[test]
+fn row_105_the_body_names_no_other_lease_than_the_path() {
+    let (bench, _door) = desk::with_door();
+    let id = bench.borrow(&bench.root(), ISSUE);
+    let asked = bench.write("sys/leases/revoke/mine/x", &json!({"lease_id": id}));
+    assert_eq!((code(asked), bench.is_lent(&id)), (ErrorCode::InvalidRequest, true));
+    ends_by(|id| (format!("sys/leases/revoke/{id}"), json!({"lease_id": id})));
+}
+
 /// Each of two leases goes by the request that names it, and the mount's list with the last.
 fn ends_by(request: impl Fn(&str) -> (String, Value)) {
     let (bench, door) = desk::with_door();

@@ -183,21 +183,22 @@ fn row_001_a_move_needs_what_its_parts_would_need() {
 
 #[test]
 fn below_a_path_every_name_is_asked_about() {
-    let may = |operation: Option<Operation>, path: &str| {
-        !(operation == Some(Operation::Read) && path == "data/a/d/y")
-    };
     let mut mount = filled();
-    mount.caller.rights = Some(Arc::new(May(may)));
     let before = mount.rows.rows.clone();
-    let body = json!({"to": "b", "recursive": true});
     for verb in ["move", "copy"] {
-        let answer = mount.write(&format!("{verb}/a"), &body);
-        assert_eq!(code(answer), ErrorCode::PermissionDenied);
+        for (denied, at) in [
+            (Operation::Read, "data/a/d/y".to_owned()),
+            (Operation::List, "metadata/a/".to_owned()),
+            (Operation::List, "metadata/a/d/".to_owned()),
+            (Operation::Write, format!("{verb}/a/d/y")),
+        ] {
+            let may = move |operation, path: &str| (operation, path) != (Some(denied), &at);
+            mount.caller.rights = Some(Arc::new(May(may)));
+            let answer = mount.write(&format!("{verb}/a"), &json!({"to": "b", "recursive": true}));
+            assert_eq!(code(answer), ErrorCode::PermissionDenied, "{verb} {denied:?}");
+        }
     }
     assert!(mount.rows.rows == before);
-    let list = |operation: Option<Operation>, _: &str| operation != Some(Operation::List);
-    mount.caller.rights = Some(Arc::new(May(list)));
-    assert_eq!(code(mount.write("copy/a", &body)), ErrorCode::PermissionDenied);
 }
 
 #[test]

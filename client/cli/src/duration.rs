@@ -29,7 +29,7 @@ pub(crate) fn parse(text: &str) -> Option<Duration> {
     while !rest.is_empty() {
         let (count, behind) = rest.split_at(rest.find(char::is_alphabetic)?);
         let (unit, seconds) = UNITS.into_iter().find(|(unit, _)| behind.starts_with(unit))?;
-        sum += count.parse::<f64>().ok()? * seconds;
+        sum += count.parse::<f64>().ok().filter(|count| count.is_sign_positive())? * seconds;
         rest = &behind[unit.len()..];
     }
     Duration::try_from_secs_f64(sum).ok()

@@ -124,7 +124,7 @@ pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
     let root = Cli::command();
     // One name may be a switch here and take a value there: `-prefix`.
     let mut command = &root;
-    let mut rest = arguments.into_iter();
+    let mut rest = arguments.into_iter().peekable();
     let mut words = Vec::from_iter(rest.next());
     while let Some(word) = rest.next() {
         if word == "--" {
@@ -133,13 +133,17 @@ pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
         }
         command = command.find_subcommand(&word).unwrap_or(command);
         let word = with_two_dashes(word);
-        let mut flags = command.get_arguments().chain(root.get_arguments());
-        match flags.find(|flag| is_named(flag, &word)) {
+        let find = |word: &OsStr| {
+            command.get_arguments().chain(root.get_arguments()).find(|flag| is_named(flag, word))
+        };
+        match find(&word) {
             Some(flag) if matches!(flag.get_action(), ArgAction::SetTrue) => {
                 add_switch(&mut words, flag, word);
             }
             Some(flag) if !flag.is_require_equals_set() => {
-                words.extend(with_value(word, &mut rest));
+                // Where a variable was not set, the next flag must not become the value.
+                let is_value = |next: &OsString| find(&with_two_dashes(next.clone())).is_none();
+                words.extend(with_value(word, || rest.next_if(is_value)));
             }
             _ => words.push(word),
         }
@@ -181,9 +185,9 @@ fn add_switch(words: &mut Vec<OsString>, flag: &Arg, word: OsString) {
 
 /// The flag and its value as one word, so that a value with a dash is not taken for a flag.
 /// `None` where the flag is to count as left out.
-fn with_value(mut word: OsString, rest: &mut impl Iterator<Item = OsString>) -> Option<OsString> {
+fn with_value(mut word: OsString, next: impl FnOnce() -> Option<OsString>) -> Option<OsString> {
     if !word.as_encoded_bytes().contains(&b'=')
-        && let Some(value) = rest.next()
+        && let Some(value) = next()
     {
         word.push("=");
         word.push(value);
@@ -193,27 +197,17 @@ fn with_value(mut word: OsString, rest: &mut impl Iterator<Item = OsString>) -> 
 }
 
 /// Flags that scripts fill from variables that may be unset. To the others empty means something
-/// (`-description`, `-namespace`, `-wrap-ttl`), or leaving them out would do more than was asked:
-/// a token without `-policy` gets all of its parent's, a write without `-cas` is not checked.
-const ABSENT_IF_EMPTY: [&str; 18] = [
-    "address",
+/// (`-description`, `-namespace`), or leaving them out would do more than was asked, or do it
+/// elsewhere: a token without `-role` gets all of its parent's policies, `-mount` says what is deleted.
+const ABSENT_IF_EMPTY: [&str; 8] = [
     "after",
     "ca-cert",
     "ca-path",
     "client-cert",
     "client-key",
     "display-name",
-    "entity-alias",
-    "field",
     "format",
-    "id",
-    "method",
-    "mode",
-    "mount",
-    "path",
-    "role",
     "tls-server-name",
-    "type",
 ];
 
 #[cfg(test)]
@@ -259,14 +253,18 @@ mod tests {
             "vault secrets enable --description=-xy --ns=-- --local kv"
         );
         assert_eq!(rewritten("vault kv get -field"), "vault kv get --field");
+        assert_eq!(
+            rewritten("vault token create -id -policy=default"),
+            "vault token create --id --policy=default"
+        );
     }
 
     #[test]
     fn an_empty_value_is_none_unless_it_means_something() {
-        assert_eq!(rewritten("vault kv get -field= -mount  -format= a"), "vault kv get a");
+        assert_eq!(rewritten("vault kv get -ca-cert  -format= a"), "vault kv get a");
         assert_eq!(
             rewritten("vault token create -role= -policy= -namespace="),
-            "vault token create --policy= --namespace="
+            "vault token create --role= --policy= --namespace="
         );
     }
 

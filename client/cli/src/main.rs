@@ -37,7 +37,7 @@ fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().collect();
     let style = Style::of_program(arguments.first().map(OsString::as_os_str));
     let environment = Environment::of_process();
-    if let Some(words) = commands::completion::answer(&environment) {
+    if let Some(words) = commands::completion::answer(style, &environment) {
         return finish(Ok(Output::good(words)), style);
     }
     let arguments = flags::rewrite(arguments);

@@ -22,8 +22,7 @@ pub(crate) fn parse(words: &[String], mut stdin: impl Read) -> Result<Map<String
             Err(error) => Err(Failure::local(format!("standard input cannot be read: {error}"))),
         }
     };
-    // An empty word is what a script leaves of a variable that is not set.
-    for word in words.iter().filter(|word| !word.is_empty()) {
+    for word in words {
         match word.split_once('=') {
             _ if word == "-" => object.extend(object_from(&read_stdin()?, "standard input")?),
             _ if word.starts_with('@') => {
@@ -107,7 +106,6 @@ mod tests {
         std::fs::write(&file, r#"{"n": 1, "a": "file"}"#).expect("a file");
         let file = file.to_str().expect("text");
         assert_eq!(read(&["a=b", "c=d=e", "e="], ""), Ok(json!({"a": "b", "c": "d=e", "e": ""})));
-        assert_eq!(read(&["", "a=b"], ""), Ok(json!({"a": "b"})));
         assert_eq!(read(&["a=-"], "typed\n"), Ok(json!({"a": "typed\n"})));
         assert_eq!(read(&["-", "a=b"], r#"{"x": [1]}"#), Ok(json!({"a": "b", "x": [1]})));
         assert_eq!(

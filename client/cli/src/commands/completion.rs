@@ -1,5 +1,6 @@
 //! `conclave completion`, `-autocomplete-install`, which has it done, and `-uninstall`.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -51,8 +52,13 @@ fn script(shell: Shell, program: &str) -> String {
 
 /// The words that may end the line, where a shell asks for them: `complete -C vault vault`, which
 /// the other suites have left in people's files, has it call this program with `COMP_LINE`.
-pub(crate) fn answer(environment: &Environment) -> Option<String> {
+pub(crate) fn answer(style: Style, environment: &Environment) -> Option<String> {
     let line = environment.plain("COMP_LINE")?;
+    // What completes another program's words may call this one to have something done.
+    let called = line.split(' ').next().map(OsStr::new);
+    if style == Style::Conclave || Style::of_program(called) != style {
+        return None;
+    }
     let cursor = environment.plain("COMP_POINT").and_then(|place| place.parse().ok());
     let line: String = line.chars().take(cursor.unwrap_or(usize::MAX)).collect();
     let (before, begun) = line.rsplit_once(' ').unwrap_or_default();
@@ -173,14 +179,16 @@ mod tests {
 
     #[test]
     fn a_shell_that_asks_is_told_the_words_that_fit() {
-        let told = |line| answer(&Environment::of([("COMP_LINE", line)])).expect("it asks");
+        let told =
+            |line| answer(Style::Bao, &Environment::of([("COMP_LINE", line)])).expect("it asks");
         assert_eq!(told("bao sec"), "secrets\n");
         assert_eq!(told("bao print "), "token\n");
         assert_eq!(told("bao kv get -f"), "-field\n-format\n");
         assert_eq!(told("bao kv get secret/"), "");
         let within = Environment::of([("COMP_LINE", "bao sec list"), ("COMP_POINT", "7")]);
-        assert_eq!(answer(&within).as_deref(), Some("secrets\n"));
-        assert_eq!(answer(&Environment::of([])), None);
+        assert_eq!(answer(Style::Bao, &within).as_deref(), Some("secrets\n"));
+        assert_eq!(answer(Style::Bao, &Environment::of([])), None);
+        assert_eq!(answer(Style::Bao, &Environment::of([("COMP_LINE", "deploy ")])), None);
     }
 
     #[test]

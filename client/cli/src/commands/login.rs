@@ -66,7 +66,7 @@ impl Login {
     /// A word alone is a token; `-` alone is one on standard input.
     fn parse(&self, method: &str) -> Result<Map<String, Value>, Failure> {
         match self.data.as_slice() {
-            [word] if method == TOKEN && !word.is_empty() && !word.contains('=') => {
+            [word] if method == TOKEN && !word.contains('=') => {
                 let token =
                     if word == "-" { terminal::read_secret(TOKEN_PROMPT)? } else { word.clone() };
                 Ok(Map::from_iter([(TOKEN.to_owned(), Value::from(token.trim()))]))
@@ -297,7 +297,6 @@ mod tests {
         assert_eq!(parsed(&["hvs.abc"]), json!({"token": "hvs.abc"}));
         assert_eq!(parsed(&["token=hvs.abc"]), json!({"token": "hvs.abc"}));
         assert_eq!(parsed(&[]), json!({}));
-        assert_eq!(parsed(&[""]), json!({}));
         let given = login(&["-method=userpass", "username=bob", "password=a=b"]);
         let parsed = Value::Object(given.parse("userpass").expect("valid"));
         assert_eq!(parsed, json!({"username": "bob", "password": "a=b"}));

@@ -28,7 +28,6 @@ impl std::fmt::Debug for Unwrap {
 impl Unwrap {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        context.refuse_wrapping()?;
         let token = match self.wrapping.as_deref().map(str::trim) {
             Some("-") => Some(terminal::read_secret("Wrapping token (will be hidden): ")?),
             token => token.map(str::to_owned),

@@ -61,7 +61,9 @@ impl GenerateRoot {
             let token = decode(&typed(encoded)?, &self.otp()?)?;
             return Ok(show_word(format, "token", &token));
         }
-        context.refuse_wrapping()?;
+        if !self.status && !self.cancel {
+            context.refuse_wrapping()?;
+        }
         let api = context.api().await?;
         if self.init {
             let body = match &self.otp {

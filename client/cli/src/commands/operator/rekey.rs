@@ -75,7 +75,9 @@ impl std::fmt::Debug for Rekey {
 impl Rekey {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        context.refuse_wrapping()?;
+        if !self.status && !self.cancel {
+            context.refuse_wrapping()?;
+        }
         let api = context.api().await?;
         if self.init {
             let body = json!({

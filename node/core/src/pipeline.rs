@@ -123,7 +123,7 @@ impl Core {
         trail.request(&place, &target, &permit, &mut tx).await?;
         idempotency::check_target(request, &target, &permit)?;
         wrapping::check_target(request, &target)?;
-        let pays_ahead = target.cannot_run_again();
+        let pays_ahead = target.is_paid_ahead();
         if pays_ahead && !Box::pin(self.pay_ahead(&target, &permit, &tx)).await? {
             return Ok(None);
         }

@@ -81,7 +81,7 @@ pub(crate) struct Below<'a> {
     pub(crate) id: NamespaceId,
     /// Its path from the token's namespace, with its slash.
     pub(crate) path: &'a str,
-    /// Policies written until then give nothing in it; what they deny holds.
+    /// Policies written until then give nothing in it; what they keep back holds.
     pub(crate) made_after: u64,
 }
 
@@ -190,7 +190,7 @@ impl PolicyCache {
         for name in names {
             let Some(policy) = load_parsed(tx, name)? else { continue };
             let gives = below.map_or(Ok(true), |below| reaches(tx, name, below))?;
-            policies.push(Arc::new(if gives { policy } else { policy.denying() }));
+            policies.push(Arc::new(if gives { policy } else { policy.giving_nothing() }));
         }
         let acl = Acl::compile(&policies, holder.map(|holder| &holder.view), now_ms);
         let acl = Arc::new(acl.seen_from(below.map_or("", |below| below.path)));
@@ -479,8 +479,8 @@ path "sys/tools/random/*" {
 }
 "#;
 
-/// What a wrapping token may do, which nobody can change: open what it wraps. Who could have it wrapped anew could
-/// keep it for ever.
+/// What a wrapping token may do, which nobody can change: open what it wraps. Who could `rewrap` could keep it
+/// for ever, and it would look untouched.
 const WRAPPING_TEXT: &str = r#"path "cubbyhole/response" {
   capabilities = ["read"]
 }

@@ -15,8 +15,8 @@ impl Core {
     /// A request that carries an id goes through the log even where it fails or writes nothing.
     /// Only apply knows whether the same request ran before; then its first answer stands, not what
     /// the engine made of the state that the first run left behind. So does one that costs its token
-    /// a use. A key's session is opened by an entry of its own before: apply takes ids in open
-    /// sessions alone.
+    /// a use and has not paid ahead. A key's session is opened by an entry of its own before: apply
+    /// takes ids in open sessions alone.
     ///
     /// What an engine lends outside its rows comes to be only behind the entry: [`Done::lent`].
     pub(super) async fn settle(
@@ -58,8 +58,8 @@ impl Core {
         Ok(Some(Done { answer, lent }))
     }
 
-    /// Takes a use off the caller's token, where it counts them, in an entry of its own: before what is no
-    /// row is done. False where that lost a race.
+    /// Takes a use off the caller's token, where it counts them, in an entry of its own before the
+    /// handler runs. False where that lost a race.
     pub(super) async fn pay_ahead(
         &self,
         target: &Target,

@@ -109,8 +109,8 @@ fn every_part_in(value: &Value, values: &[Value]) -> bool {
         }
 }
 
-/// Whether `value` may mean what is listed, or one of its parts may: nothing forbidden hides in a list. So may one
-/// that is too long to be looked through.
+/// Whether `value` may mean what is listed, or one of its parts may: nothing forbidden hides in a list. A list
+/// that is too long to look through counts as forbidden.
 fn any_part_in(value: &Value, values: &[Value]) -> bool {
     let is_meant = |value: &Value| values.iter().any(|listed| may_mean(listed, value));
     let wholes = std::iter::once(value).chain(value.as_array().into_iter().flatten());

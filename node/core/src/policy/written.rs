@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::capability::Capabilities;
 use super::grant::Grant;
 use super::pattern::Pattern;
 use super::template::{self, Template};
@@ -73,9 +74,11 @@ impl Policy {
         self
     }
 
-    /// The same with those rules alone that deny.
-    pub(crate) fn denying(mut self) -> Self {
-        self.rules.retain(|rule| rule.grant.denies());
+    /// The same without capabilities: its rules still deny, bound, and go before wider ones.
+    pub(crate) fn giving_nothing(mut self) -> Self {
+        for rule in self.rules.iter_mut().filter(|rule| !rule.grant.denies()) {
+            rule.grant.capabilities = Capabilities::default();
+        }
         self
     }
 

@@ -141,20 +141,23 @@ fn row_007_a_policy_does_not_reach_into_namespaces_made_later() {
 }
 
 #[test]
-fn row_007_what_a_policy_denies_holds_in_namespaces_made_later() {
+fn row_007_what_a_policy_keeps_back_holds_in_namespaces_made_later() {
     let bench = Bench::new();
     let write = |name: &str, path: &str, capability: &str| {
         let policy = format!("path {path:?} {{ capabilities = [{capability:?}] }}");
         bench.write(&format!("sys/policies/acl/{name}"), &json!({"policy": policy})).unwrap();
     };
     write("guard", "team/kv/top", "deny");
+    write("narrow", "team/kv/drop", "create");
     bench.write("sys/namespaces/team", &json!({})).unwrap();
     write("wide", "team/*", "read");
     let team = Tenant::root(&bench, "team");
     team.write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
-    let (token, _) = Tenant::root(&bench, "").make_token(&["guard", "wide"]);
+    let (token, _) = Tenant::root(&bench, "").make_token(&["guard", "narrow", "wide"]);
     assert_eq!(code(team.with("team", &token).read("kv/other")), ErrorCode::NotFound);
-    assert_eq!(code(team.with("team", &token).read("kv/top")), ErrorCode::PermissionDenied);
+    for path in ["kv/top", "kv/drop"] {
+        assert_eq!(code(team.with("team", &token).read(path)), ErrorCode::PermissionDenied);
+    }
 }
 
 /// Its `default` is another than the caller's.

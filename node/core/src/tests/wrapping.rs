@@ -312,6 +312,7 @@ fn the_alarm_keeps_its_name() {
 fn who_has_no_token_and_gets_none_has_nothing_kept() {
     let bench = Bench::new();
     let mut request = bench.wrapped(Operation::Read, "sys/internal/ui/mounts", &Value::Null, 60);
+    info(&bench.send(&request).unwrap());
     request.token = None;
     let before = bench.ledger.revision();
     assert_eq!(code(bench.send(&request)), ErrorCode::InvalidRequest);
@@ -319,7 +320,7 @@ fn who_has_no_token_and_gets_none_has_nothing_kept() {
 }
 
 #[test]
-fn a_wrapping_token_does_not_prolong_itself() {
+fn a_wrapping_token_does_not_rewrap_itself() {
     let bench = Bench::with_secret();
     let info = bench.wrap_read("secret/data/app");
     refused(bench.as_token(token(&info), Operation::Write, "sys/wrapping/rewrap", &json!({})));

@@ -129,7 +129,7 @@ impl DevCluster {
         for (client, node) in self.clients.iter_mut().zip(&self.layout.nodes) {
             if status(client).await.is_some_and(|status| status.initialized && status.sealed) {
                 let unsealed = give_shares(client, keys).await;
-                unsealed.with_context(|| format!("{} cannot be unsealed", node.name))?;
+                unsealed.with_context(|| format!("{} {STAYS_SEALED}", node.name))?;
             }
         }
         Ok(())
@@ -212,25 +212,32 @@ impl DevCluster {
     }
 }
 
-/// Waits for a node that builds its state anew: it has to come to the seal's record first.
 async fn give_shares(client: &mut OperatorClient<Channel>, keys: &[String]) -> anyhow::Result<()> {
-    let (mut polls, mut lacks_shares) = (0..START_POLLS_MAX, false);
     for key in keys {
         let key = hex::decode(key).context("the saved unseal key")?;
-        let request = v1::UnsealRequest { key: key.into(), reset: false };
-        lacks_shares = loop {
-            match client.unseal(request.clone()).await {
-                Ok(status) => break status.get_ref().sealed,
-                Err(refusal) => {
-                    let is_early = ErrorCode::of(&refusal) == Some(ErrorCode::Unavailable);
-                    anyhow::ensure!(is_early && polls.next().is_some(), "{}", refusal.message());
-                }
-            }
-            conclave_ports::Clock::sleep(&system::SystemClock, START_POLL).await;
-        };
+        if !give_share(client, v1::UnsealRequest { key: key.into(), reset: false }).await?.sealed {
+            return Ok(());
+        }
     }
-    anyhow::ensure!(!lacks_shares, "after a rekey, write the new shares into ready.json, in hex");
+    // Without shares it opens by its static key.
+    anyhow::ensure!(keys.is_empty(), "it needs more shares");
     Ok(())
+}
+
+/// Waits for a node that builds its state anew: it has to come to the seal's record first.
+async fn give_share(
+    client: &mut OperatorClient<Channel>,
+    share: v1::UnsealRequest,
+) -> anyhow::Result<v1::NodeStatusResponse> {
+    for _ in 0..START_POLLS_MAX {
+        match client.unseal(share.clone()).await {
+            Ok(status) => return Ok(status.into_inner()),
+            Err(refusal) if ErrorCode::of(&refusal) == Some(ErrorCode::Unavailable) => {}
+            Err(refusal) => anyhow::bail!("{}", refusal.message()),
+        }
+        conclave_ports::Clock::sleep(&system::SystemClock, START_POLL).await;
+    }
+    anyhow::bail!("it has not caught up in time")
 }
 
 /// Whether this node serves, knows a leader and sees all members.
@@ -241,5 +248,7 @@ fn serves(status: &v1::NodeStatusResponse, nodes: usize) -> bool {
         && status.member_api_addrs.len() == nodes
 }
 
+const STAYS_SEALED: &str =
+    "stays sealed (after a rekey, write the new shares into ready.json, in hex)";
 const START_POLL: Duration = Duration::from_millis(50);
 const START_POLLS_MAX: usize = 1_200;

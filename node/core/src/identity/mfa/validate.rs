@@ -14,8 +14,8 @@ use super::pending::Pending;
 use crate::routes::Anybody;
 use crate::{Error, Response, auth_token, errors, identity, token};
 
-/// Gives the token of a login whose second factor is right. Everything is decided anew: who has lost its
-/// user, a policy, its entity or its mount since, or is subject to another rule now, is not let in by what was so before.
+/// Gives the token of a login whose second factor is right. Who has lost its user, a policy, its entity or its
+/// mount since, or is subject to another rule now, is not let in by what was so before.
 pub(super) fn validate(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error>> {
     async move {
         let Anybody { core, call, request, tx, .. } = ask;

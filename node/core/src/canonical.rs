@@ -60,13 +60,15 @@ fn names_a_mount(path: &str) -> bool {
         .any(|prefix| path.starts_with(prefix))
 }
 
-/// Policies, headers of requests, entities and groups. Their handlers rely on it.
-const FOLDED_BELOW: [&str; 5] = [
+/// Policies, headers of requests, entities and groups. Their handlers rely on it. The last is how a rule
+/// names both of those.
+const FOLDED_BELOW: [&str; 6] = [
     "sys/policy/",
     "sys/policies/acl/",
     "sys/config/auditing/request-headers/",
     "identity/entity/name/",
     "identity/group/name/",
+    "identity/+/name/",
 ];
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use conclave_barrier::{Path, Transaction};
 use prost::Message;
 use ring::digest;
 
+use super::checks;
 use super::record::{AliasRecord, EntityRecord, GroupRecord};
 use crate::canonical::fold_name;
 use crate::routes::Ask;
@@ -113,6 +114,8 @@ impl<T: Kept> Shelf<T> {
 
     /// What the path of a request names by its name.
     pub(super) fn by_name(&self, ask: &mut Ask<'_>) -> Result<Option<T>, Error> {
+        // Keys have no blanks around them, and policies have judged the name with its own.
+        checks::name(ask.name())?;
         let key = name_key(ask.name());
         self.find(ask.tx, &key)
     }

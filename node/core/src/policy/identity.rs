@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::canonical::fold_name;
+
 /// An entity and its groups, as they stand in the namespace whose policies are evaluated.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct IdentityView {
@@ -72,7 +74,7 @@ impl IdentityView {
         let (key, rest) = rest.split_once('.')?;
         let group = match by {
             "ids" => self.groups.iter().find(|group| group.id == key),
-            "names" => self.groups.iter().find(|group| group.name == key),
+            "names" => self.groups.iter().find(|group| fold_name(&group.name) == fold_name(key)),
             _ => None,
         }?;
         match rest {

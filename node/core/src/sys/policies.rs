@@ -104,7 +104,9 @@ fn change(
     base: fn(Option<PolicyRecord>) -> Result<PolicyRecord, Error>,
 ) -> Result<Response, Error> {
     let name = changeable(ask, "update")?;
-    let Object(body) = ask.request.parse::<Object<Body>>()?;
+    let Object(mut body) = ask.request.parse::<Object<Body>>()?;
+    // Who writes a rule about `policy` at the new path does not think of it.
+    body.rules = body.rules.filter(|_| ask.route.pattern.starts_with("sys/policy/"));
     let now_ms = ask.call.now_ms;
     let known = policies::load(ask.tx, &name, now_ms)?;
     body.check_version(known.as_ref())?;
@@ -190,7 +192,7 @@ pub(super) fn decode(text: String) -> String {
 
 pub(super) const POLICY: BodyFields = BodyFields::of::<Body>(&[
     word("policy", "The policy's text, HCL or JSON, plain or in base64."),
-    word("rules", "Old name of `policy`."),
+    word("rules", "Old name of `policy`, at `sys/policy/` alone."),
     word("expiration", "When it ends, as a time: 2030-01-02T15:04:05Z."),
     word("ttl", "In how long it ends, in place of `expiration`."),
     word("cas", "The version that must be there; -1 where there must be none.").holds(Kind::Whole),

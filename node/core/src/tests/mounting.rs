@@ -90,7 +90,8 @@ fn no_text_of_a_mount_is_without_a_bound() {
     };
     for (field, value) in settings(2049) {
         let tuning = json!({ field: value });
-        let new = json!({"type": "kv", "config": tuning});
+        // A field is read in one of the two places.
+        let new = json!({"type": "kv", "config": tuning, field: value});
         for (path, body) in [("secret/tune", &tuning), ("new", &new)] {
             let refused = bench.write(&format!("sys/mounts/{path}"), body).unwrap_err();
             assert_eq!(refused.code, ErrorCode::InvalidRequest);

@@ -160,6 +160,22 @@ fn row_007_what_a_policy_keeps_back_holds_in_namespaces_made_later() {
     }
 }
 
+#[test]
+fn a_namespace_further_below_is_managed_by_who_may_do_so_in_its_parent() {
+    let bench = Bench::new();
+    bench.write("sys/namespaces/a", &json!({})).unwrap();
+    let root = Tenant::root(&bench, "");
+    for (in_parent, is_made) in [("deny", false), ("update", true)] {
+        let policy = format!(
+            "path \"sys/namespaces/*\" {{ capabilities = [\"update\"] }}\n\
+             path \"a/*\" {{ capabilities = [{in_parent:?}] }}"
+        );
+        bench.write("sys/policies/acl/p", &json!({"policy": policy})).unwrap();
+        let (token, _) = root.make_token(&["p"]);
+        assert_eq!(root.with("", &token).write("sys/namespaces/a/b", &json!({})).is_ok(), is_made);
+    }
+}
+
 /// Its `default` is another than the caller's.
 #[test]
 fn row_107_a_token_for_a_namespace_below_takes_sudo() {

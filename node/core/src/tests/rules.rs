@@ -160,6 +160,44 @@ fn capabilities_are_those_of_the_path_that_a_request_would_have() {
 }
 
 #[test]
+fn row_002_no_spelling_of_a_group_goes_past_a_deny() {
+    let bench = Bench::new();
+    bench.write("identity/group", &json!({"name": "Admins"})).unwrap();
+    let token = token_with(
+        &bench,
+        r#"path "identity/*" { capabilities = ["delete"] }
+           path "identity/+/name/Admins" { capabilities = ["deny"] }"#,
+    );
+    for name in ["Admins", "admins ", "\u{a0}admins"] {
+        let path = format!("identity/group/name/{name}");
+        assert!(bench.as_token(&token, Operation::Delete, &path, &json!({})).is_err(), "{name:?}");
+    }
+}
+
+#[test]
+fn row_105_no_second_name_of_a_field_goes_round_a_rule() {
+    let bench = Bench::new();
+    let rules = json!({"rules": r#"path "*" { capabilities = ["read"] }"#});
+    assert_eq!(code(bench.write("sys/policies/acl/all", &rules)), ErrorCode::InvalidRequest);
+    let config = json!({"options": {"version": "2"}, "description": "mine"});
+    bench.write("sys/mounts/plain", &json!({"type": "kv", "config": config})).unwrap();
+    let tuned = bench.read("sys/mounts/plain/tune").unwrap();
+    assert_eq!((&tuned["description"], &tuned["options"]["version"]), (&json!(""), &Value::Null));
+}
+
+#[test]
+fn who_may_only_update_makes_nothing_of_openid_connect() {
+    let bench = Bench::new();
+    let token = token_with(&bench, r#"path "identity/oidc/*" { capabilities = ["update"] }"#);
+    let write = |path: &str| bench.as_token(&token, Operation::Write, path, &json!({}));
+    for kind in ["key", "role", "client", "scope", "provider", "assignment"] {
+        assert_eq!(code(write(&format!("identity/oidc/{kind}/new"))), ErrorCode::PermissionDenied);
+    }
+    bench.write("identity/oidc/scope/new", &json!({})).unwrap();
+    write("identity/oidc/scope/new").unwrap();
+}
+
+#[test]
 fn policies_are_explained_as_a_token_would_hold_them() {
     let bench = Bench::new();
     token_with(&bench, r#"path "secret/*" { capabilities = ["read"] }"#);

@@ -64,6 +64,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
     route("identity/oidc/key", List, Reads, Now(keys::list), "The names of all keys."),
     route("identity/oidc/key/:name", Read, Reads, Now(keys::read), "Shows a key's settings."),
     route("identity/oidc/key/:name", Write, WritesRows, Waits(keys::write), "Writes a key.")
+        .creates(store::exists::<key::KeyRecord>)
         .takes(&[keys::KEY]),
     route("identity/oidc/key/:name", Delete, WritesRows, Now(keys::delete), "Removes a key."),
     route(
@@ -77,6 +78,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
     route("identity/oidc/role", List, Reads, Now(roles::list), "The names of all roles."),
     route("identity/oidc/role/:name", Read, Reads, Now(roles::read), "Shows a role."),
     route("identity/oidc/role/:name", Write, WritesRows, Waits(roles::write), "Writes a role.")
+        .creates(store::exists::<roles::RoleRecord>)
         .takes(&[roles::ROLE]),
     route("identity/oidc/role/:name", Delete, WritesRows, Now(roles::delete), "Removes a role."),
     route(

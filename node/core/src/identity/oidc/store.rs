@@ -32,6 +32,11 @@ pub(super) fn load<T: Named>(tx: &mut Transaction, name: &str) -> Result<Option<
     Ok(record.or_else(built_in))
 }
 
+/// Whether there is a record with this name.
+pub(super) fn exists<T: Named>(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
+    Ok(load::<T>(tx, name)?.is_some())
+}
+
 /// Writes the record with this name.
 pub(super) fn put<T: Named>(tx: &mut Transaction, name: &str, record: &T) -> Result<(), Error> {
     check_name(name)?;

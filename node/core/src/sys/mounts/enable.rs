@@ -45,7 +45,7 @@ pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let mut warnings = Vec::new();
     if let Some(Object(tuning)) = body.config {
         warnings = tuning.warnings();
-        tuning.apply(&mut mount)?;
+        tuning.of_config().apply(&mut mount)?;
     }
     mount.check_sizes()?;
     if auth {

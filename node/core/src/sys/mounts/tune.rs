@@ -57,6 +57,11 @@ pub(super) struct Tuning {
 }
 
 impl Tuning {
+    /// As the `config` of a new mount: without what has a field beside that, which rules of policies can name.
+    pub(super) fn of_config(self) -> Self {
+        Self { description: None, options: None, ..self }
+    }
+
     /// What its writer may wait for in vain.
     pub(super) fn warnings(&self) -> Vec<String> {
         let lists = [

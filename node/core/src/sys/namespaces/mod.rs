@@ -21,6 +21,7 @@ use super::rekey::START_REKEY;
 use super::route;
 use crate::leases::Ending;
 use crate::namespaces::{self, NamespaceRecord, NamespaceTable, UNLOCK_PATH};
+use crate::policy::{Capability, Question};
 use crate::routes::Handler::{AnybodyNow, Now};
 use crate::routes::Kind::{Reads, WritesRows};
 use crate::routes::Tokenless::Always;
@@ -177,7 +178,7 @@ fn names(mut ask: Anybody<'_>) -> Result<Response, Error> {
 }
 
 fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, whole_path(ask));
+    let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
     let namespace = table.get(&path).ok_or_else(Error::not_found)?;
     Response::json(&View::new(namespace))
 }
@@ -188,7 +189,7 @@ fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let metadata = custom_metadata.map(|TextMap(metadata)| metadata);
     metadata.as_ref().map_or(Ok(()), check_metadata)?;
     let plan = shares::parse_plan(seal.as_deref().unwrap_or_default())?;
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, whole_path(ask));
+    let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
     if let Some(known) = table.get(&path) {
         if plan.is_some() {
             return Err(Error::invalid(
@@ -269,7 +270,7 @@ fn check_name(ask: &mut Ask<'_>, name: &str) -> Result<(), Error> {
 
 fn patch(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(Changes { custom_metadata }) = ask.request.parse()?;
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, whole_path(ask));
+    let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
     let mut namespace = NamespaceRecord::clone(table.get(&path).ok_or_else(Error::not_found)?);
     for (key, value) in custom_metadata.unwrap_or_default() {
         match value {
@@ -284,7 +285,7 @@ fn patch(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 /// Nobody reaches it from the commit on; the rest goes on behind the answer.
 fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, whole_path(ask));
+    let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
     // One that is not there is what the caller asked for.
     let Some(namespace) = table.get(&path) else { return Ok(Response::empty()) };
     if let Some(below) = table.below(&path).next() {
@@ -351,6 +352,19 @@ fn unlock_hash(core: &Core, key: &str) -> Vec<u8> {
 /// From the root on, with its slash.
 fn whole_path(ask: &Ask<'_>) -> String {
     ask.call.place.whole(&[ask.name(), "/"].concat())
+}
+
+/// The same of one that is to be shown or changed. One further below, `a/b`, has its own place at `a/sys/namespaces/b`:
+/// the caller must be allowed there too, or a deny of all in `a/` would not hold for it.
+fn managed_path(ask: &Ask<'_>) -> Result<String, Error> {
+    if let Some((above, name)) = ask.name().rsplit_once('/') {
+        let own = format!("{above}/{}", ask.route.pattern.replace("*path", name));
+        let question = Question::new(&own, Capability::of(ask.request.operation, true));
+        if !ask.acl.decide(&Question { needs_sudo: ask.route.sudo, ..question }).allowed {
+            return Err(errors::permission_denied());
+        }
+    }
+    Ok(whole_path(ask))
 }
 
 /// The namespace that the path names, or this one where it names none.

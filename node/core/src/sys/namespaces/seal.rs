@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::super::key_shares::{decode_share, secret_json};
+use super::managed_path;
 use super::shares::{self, Given};
-use super::whole_path;
 use crate::key_ceremonies::Share;
 use crate::namespaces::{self, NamespaceRecord, ShareRecord};
 use crate::routes::Ask;
@@ -100,7 +100,7 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn sealable(ask: &mut Ask<'_>) -> Result<(Arc<NamespaceRecord>, ShareRecord), Error> {
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, whole_path(ask));
+    let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
     let namespace = table.get(&path).ok_or_else(namespaces::not_found)?;
     let seal = namespace.seal.clone().ok_or_else(|| {
         Error::invalid("the namespace was made without a seal of its own; lock it instead")

@@ -191,3 +191,14 @@ fn row_105_an_id_in_the_body_leads_to_nothing_that_the_path_does_not_name() {
         assert_eq!(town.read(&format!("identity/{kind}/name/admins"))["id"], made["id"]);
     }
 }
+
+#[test]
+fn a_write_by_name_leaves_the_name_as_it_was_given() {
+    let town = Town::new();
+    for kind in ["entity", "group"] {
+        town.write(&format!("identity/{kind}"), &json!({"name": "Ext"})).unwrap();
+        let path = format!("identity/{kind}/name/Ext");
+        town.write(&path, &json!({"policies": "z"})).unwrap();
+        assert_eq!(town.read(&path)["name"], "Ext");
+    }
+}

@@ -32,6 +32,7 @@ pub(crate) use grant::{SpentCodes, is_spent, spend, sweep as sweep_codes};
 use conclave_mount::Operation::{Delete, List, Read, Write};
 
 use super::route;
+use super::store::exists;
 use crate::routes::CoreRoute;
 use crate::routes::Handler::{Anybody, AnybodyNow, Now, Waits};
 use crate::routes::Kind::{Reads, WritesRows};
@@ -47,16 +48,19 @@ pub(crate) const PROVIDER_ROUTES: &[CoreRoute] = &[
     route(at!("provider"), List, Reads, Now(providers::list), "Shows all providers."),
     route(at!("provider/:name"), Read, Reads, Now(providers::read), "Shows a provider."),
     route(at!("provider/:name"), Write, WritesRows, Now(providers::write), "Writes a provider.")
+        .creates(exists::<providers::ProviderRecord>)
         .takes(&[providers::PROVIDER]),
     route(at!("provider/:name"), Delete, WritesRows, Now(providers::delete), "Removes a provider."),
     route(at!("client"), List, Reads, Now(clients::list), "Shows all clients, without secrets."),
     route(at!("client/:name"), Read, Reads, Now(clients::read), "Shows a client and its secret."),
     route(at!("client/:name"), Write, WritesRows, Waits(clients::write), "Writes a client.")
+        .creates(exists::<clients::ClientRecord>)
         .takes(&[clients::CLIENT]),
     route(at!("client/:name"), Delete, WritesRows, Now(clients::delete), "Removes a client."),
     route(at!("scope"), List, Reads, Now(scopes::list), "The names of all scopes."),
     route(at!("scope/:name"), Read, Reads, Now(scopes::read), "Shows a scope."),
     route(at!("scope/:name"), Write, WritesRows, Now(scopes::write), "Writes a scope.")
+        .creates(exists::<scopes::ScopeRecord>)
         .takes(&[scopes::SCOPE]),
     route(at!("scope/:name"), Delete, WritesRows, Now(scopes::delete), "Removes a scope."),
     route(at!("assignment"), List, Reads, Now(assignments::list), "The names of all assignments."),
@@ -68,6 +72,7 @@ pub(crate) const PROVIDER_ROUTES: &[CoreRoute] = &[
         Now(assignments::write),
         "Writes an assignment.",
     )
+    .creates(exists::<assignments::AssignmentRecord>)
     .takes(&[assignments::ASSIGNMENT]),
     route(
         at!("assignment/:name"),

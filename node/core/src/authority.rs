@@ -7,6 +7,7 @@ use conclave_mount::{Page, Rights};
 use serde_json::{Map, Value};
 
 use crate::audit::GrantingPolicy;
+use crate::call::Call;
 use crate::canonical::CanonicalPath;
 use crate::identity::Holder;
 use crate::mounts::Target;
@@ -180,6 +181,12 @@ impl Core {
         tx: &mut Transaction,
     ) -> Result<Arc<Acl>, Error> {
         Ok(self.caller(request, place, now_ms, tx)?.1.acl)
+    }
+
+    /// Whether the request has a good token that may be used again and again: none that wraps or counts its uses.
+    pub(crate) fn knows_caller(&self, call: &Call<'_>, tx: &mut Transaction) -> bool {
+        let caller = self.caller(call.request, call.place, call.now_ms, tx);
+        caller.is_ok_and(|(caller, _)| caller.record.uses_left == 0 && !caller.record.wraps())
     }
 
     /// Whose token the request has, and what that may do there.

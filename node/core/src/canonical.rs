@@ -54,21 +54,32 @@ pub(crate) fn fold_path(path: &str) -> Cow<'_, str> {
     path.into()
 }
 
+/// What else a rule is about whose `+` stands for a part of such a path: `identity/+/name/Ops` is also about
+/// `identity/group/name/ops`, which it does not match.
+pub(crate) fn folded_twins(pattern: &str) -> impl Iterator<Item = String> {
+    FOLDED_BELOW.into_iter().filter_map(move |prefix| {
+        let name = prefix.split_terminator('/').try_fold(pattern, |rest, wanted| {
+            let (segment, rest) = rest.split_once('/')?;
+            [wanted, "+"].contains(&segment).then_some(rest)
+        })?;
+        let folded = name.to_lowercase();
+        (folded != name).then(|| [prefix, &folded].concat())
+    })
+}
+
 fn names_a_mount(path: &str) -> bool {
     ["sys/mounts/", "sys/auth/", "sys/internal/ui/mounts/"]
         .iter()
         .any(|prefix| path.starts_with(prefix))
 }
 
-/// Policies, headers of requests, entities and groups. Their handlers rely on it. The last is how a rule
-/// names both of those.
-const FOLDED_BELOW: [&str; 6] = [
+/// Policies, headers of requests, entities and groups. Their handlers rely on it.
+const FOLDED_BELOW: [&str; 5] = [
     "sys/policy/",
     "sys/policies/acl/",
     "sys/config/auditing/request-headers/",
     "identity/entity/name/",
     "identity/group/name/",
-    "identity/+/name/",
 ];
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ use crate::caller::Caller;
 use crate::config::{HEAD_BYTES_MAX, HEADERS_MAX, Limits};
 use crate::grpc::GrpcDoor;
 use crate::http::HttpDoor;
-use crate::inbound::{Discarder, Inbound};
+use crate::inbound::{Discarder, Inbound, is_long};
 use crate::refusal::Refusal;
 use crate::runtime::{PortsExecutor, PortsTimer};
 use crate::wire::{Signals, Wire};
@@ -125,10 +125,9 @@ impl Gateway {
             let signals = Arc::clone(&signals);
             move |request: Request<Incoming>| {
                 let is_http_2 = request.version() == Version::HTTP_2;
-                let length = request.body().size_hint().exact();
-                let is_long = length.is_none_or(|bytes| bytes > SHORT_BODY_BYTES_MAX);
+                let is_long = is_long(request.body());
                 let (inner, signals) = (Arc::clone(&inner), signals.hear_request());
-                let request = inner.discarder.watch(request);
+                let (request, rest) = inner.discarder.watch(request);
                 async move {
                     let mut answer = if signals.is_ambiguous() {
                         inner.refuse_ambiguous(peer)
@@ -138,8 +137,12 @@ impl Gateway {
                     if is_http_2 {
                         signals.count_answer();
                     } else {
-                        if is_long && answer.status() == StatusCode::TOO_MANY_REQUESTS {
+                        let is_shunned =
+                            is_long && answer.status() == StatusCode::TOO_MANY_REQUESTS;
+                        if is_shunned {
                             signals.leave_unread();
+                        }
+                        if is_shunned || !inner.discarder.clear(rest).await {
                             answer
                                 .headers_mut()
                                 .insert(CONNECTION, HeaderValue::from_static("close"));
@@ -284,6 +287,3 @@ const KEEP_ALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(
 
 /// How long the peer may take to say so.
 const KEEP_ALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
-
-/// So much of a body is read away also where its peer asks too much: that is cheaper than to hold the connection.
-const SHORT_BODY_BYTES_MAX: u64 = 64 << 10;

@@ -2,7 +2,8 @@
 //!
 //! HTTP/2 resets a stream whose body is dropped half read, and many clients then forget the answer
 //! that came before the reset. So the rest is read and thrown away, in a task of its own and within
-//! bounds. HTTP/1 has no such reset: what is left of it there is lingered over by the wire or the listener.
+//! bounds. HTTP/1 ends the connection instead, under a client that may have sent its next request: so a short
+//! body is waited for before the answer, and the answer to any other says that the connection ends.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,10 +12,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_ports::Ports;
+use http::header::EXPECT;
 use http::{Request, Version};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 /// Reads and throws away what is left of bodies. Clones share one bound.
 #[derive(Clone)]
@@ -23,11 +25,22 @@ pub(crate) struct Discarder {
     ports: Ports,
 }
 
-/// A body that goes to the discarder when it is dropped before its end.
+/// A body that is handed on when it is dropped before its end.
 pub(crate) struct Inbound {
     /// Taken by the drop only.
     body: Option<Incoming>,
-    discarder: Option<Discarder>,
+    heir: Option<Heir>,
+}
+
+enum Heir {
+    Discarder(Discarder),
+    Connection(oneshot::Sender<Incoming>),
+}
+
+/// Where the body of a request of HTTP/1 comes back if it is not read to its end.
+pub(crate) struct Rest {
+    body: oneshot::Receiver<Incoming>,
+    is_worth_waiting: bool,
 }
 
 impl Discarder {
@@ -36,9 +49,29 @@ impl Discarder {
     }
 
     /// The same request, with the rest of its body in this discarder's care.
-    pub(crate) fn watch(&self, request: Request<Incoming>) -> Request<Inbound> {
-        let discarder = (request.version() == Version::HTTP_2).then(|| self.clone());
-        request.map(|body| Inbound { body: Some(body), discarder })
+    pub(crate) fn watch(&self, request: Request<Incoming>) -> (Request<Inbound>, Option<Rest>) {
+        let (heir, rest) = if request.version() == Version::HTTP_2 {
+            (Some(Heir::Discarder(self.clone())), None)
+        } else if request.body().is_end_stream() {
+            (None, None)
+        } else {
+            let (back, body) = oneshot::channel();
+            // Who expects a 100 sends nothing before it.
+            let is_worth_waiting =
+                !is_long(request.body()) && !request.headers().contains_key(EXPECT);
+            (Some(Heir::Connection(back)), Some(Rest { body, is_worth_waiting }))
+        };
+        (request.map(|body| Inbound { body: Some(body), heir }), rest)
+    }
+
+    /// Reads what an answered request has left, where that is quickly done. False where the connection cannot go on.
+    pub(crate) async fn clear(&self, rest: Option<Rest>) -> bool {
+        let Some(mut rest) = rest else { return true };
+        let Ok(mut body) = rest.body.try_recv() else { return true };
+        if rest.is_worth_waiting {
+            let _ = Box::pin(self.ports.within(REST_TIME, read_away(&mut body))).await;
+        }
+        body.is_end_stream()
     }
 
     /// Takes the rest of a body, or drops it at once where too many are being read already.
@@ -52,6 +85,11 @@ impl Discarder {
         };
         self.ports.spawn.spawn("gateway discard", Box::pin(task));
     }
+}
+
+/// Whether it is more than is read for nothing before an answer, or may be.
+pub(crate) fn is_long(body: &Incoming) -> bool {
+    body.size_hint().exact().is_none_or(|bytes| bytes > SHORT_BODY_BYTES_MAX)
 }
 
 async fn read_away(body: &mut Incoming) {
@@ -74,7 +112,7 @@ impl Body for Inbound {
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
         let frame = Pin::new(body).poll_frame(context);
         if matches!(frame, Poll::Ready(None | Some(Err(_)))) {
-            self.discarder = None;
+            self.heir = None;
         }
         frame
     }
@@ -90,12 +128,20 @@ impl Body for Inbound {
 
 impl Drop for Inbound {
     fn drop(&mut self) {
-        let (Some(body), Some(discarder)) = (self.body.take(), &self.discarder) else { return };
-        if !body.is_end_stream() {
-            discarder.discard(body);
+        let Some(body) = self.body.take().filter(|body| !body.is_end_stream()) else { return };
+        match self.heir.take() {
+            Some(Heir::Discarder(discarder)) => discarder.discard(body),
+            Some(Heir::Connection(back)) => drop(back.send(body)),
+            None => {}
         }
     }
 }
+
+/// So much of a body is read away also where its peer asks too much: that is cheaper than to hold the connection.
+const SHORT_BODY_BYTES_MAX: u64 = 64 << 10;
+
+/// How long an answer waits for the rest of a short body.
+const REST_TIME: Duration = Duration::from_secs(1);
 
 /// How much of one body is read for nothing.
 const DISCARD_BYTES_MAX: usize = 64 << 20;

@@ -11,8 +11,8 @@ use zeroize::Zeroizing;
 
 /// 2^10 rounds.
 pub(super) const COST: u32 = 10;
-/// What a hash that somebody imports may cost: each login with it costs as much.
-const COSTS: std::ops::RangeInclusive<u32> = 4..=14;
+/// What a hash that somebody imports may cost: from then on each login at its mount costs as much.
+const COSTS: std::ops::RangeInclusive<u32> = 4..=12;
 const PASSWORD_BYTES_MAX: usize = 72;
 /// Stands in for the hash of a user who is not there.
 const NOBODYS: &str = "$2b$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
@@ -226,7 +226,7 @@ mod tests {
     /// THREATS row 19: nor does a hash from elsewhere cost another time.
     #[test]
     fn row_019_hashes_of_every_cost_take_as_long() {
-        for highest in [COST, 12, *COSTS.end()] {
+        for highest in [COST, *COSTS.end()] {
             for cost in *COSTS.start()..=highest {
                 let rounds = |cost: u32| 1_u64 << cost;
                 let all = rounds(cost) + missing(cost, highest).map(rounds).sum::<u64>();

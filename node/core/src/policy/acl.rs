@@ -129,6 +129,7 @@ impl Acl {
                 }
             }
         }
+        deny_folded_twins(&mut merged, 0);
         Self { valid_until_ms, ..Self::of(merged, unrendered) }
     }
 
@@ -180,16 +181,17 @@ impl Acl {
             return self;
         }
         // Requests are folded behind their namespace, so these rules are as well.
+        let depth = base.matches('/').count();
         let fold = |text: &str| {
-            let depth = base.matches('/').count();
-            let own = text.splitn(depth + 1, '/').nth(depth).unwrap_or_default();
-            [&text[..text.len() - own.len()], &canonical::fold_path(own)].concat()
+            let (namespace, own) = split_behind(text, depth);
+            [namespace, &canonical::fold_path(own)].concat()
         };
         let mut merged = BTreeMap::new();
         for rule in self.rules {
             let pattern = Pattern::new(&fold(&rule.pattern.text())).unwrap_or(rule.pattern);
             add(&mut merged, pattern, &rule.grant, rule.sources);
         }
+        deny_folded_twins(&mut merged, depth);
         for prefix in self.unrendered.iter_mut().filter_map(|rule| rule.withholds.as_mut()) {
             *prefix = fold(prefix).into();
         }
@@ -327,6 +329,25 @@ fn add(
             merged.insert(pattern, merged_rule);
         }
     }
+}
+
+/// Denies in lower case too what requests have in lower case alone. `depth`: the segments of their namespace.
+fn deny_folded_twins(merged: &mut BTreeMap<Pattern, MergedRule>, depth: usize) {
+    let denying = merged.values().filter(|rule| rule.grant.denies() && rule.pattern.has_wildcard());
+    let denying: Vec<_> = denying.map(|rule| (rule.pattern.text(), rule.sources.clone())).collect();
+    for (text, sources) in denying {
+        let (namespace, own) = split_behind(&text, depth);
+        let twins = canonical::folded_twins(own).map(|twin| [namespace, &twin].concat());
+        for twin in twins.filter_map(|twin| Pattern::new(&twin).ok()) {
+            add(merged, twin, &Grant::deny(), sources.clone());
+        }
+    }
+}
+
+/// So many segments with their slashes, and the rest.
+fn split_behind(text: &str, segments: usize) -> (&str, &str) {
+    let rest = text.splitn(segments + 1, '/').nth(segments).unwrap_or_default();
+    text.split_at(text.len() - rest.len())
 }
 
 fn withholds(rule: &Rule, fault: TemplateFault, certain_prefix: &str) -> Option<Box<str>> {

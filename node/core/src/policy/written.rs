@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::capability::Capabilities;
 use super::grant::Grant;
 use super::pattern::Pattern;
 use super::template::{self, Template};
@@ -74,10 +73,13 @@ impl Policy {
         self
     }
 
-    /// The same without capabilities: its rules still deny, bound, and go before wider ones.
+    /// The same without capabilities: its rules still deny, forbid parameters, and go before wider ones. Nothing
+    /// is left that would widen another policy's rule for the same path.
     pub(crate) fn giving_nothing(mut self) -> Self {
         for rule in self.rules.iter_mut().filter(|rule| !rule.grant.denies()) {
-            rule.grant.capabilities = Capabilities::default();
+            let Grant { denied, required, wrap_ttl_ms_max, page_max, .. } =
+                std::mem::take(&mut rule.grant);
+            rule.grant = Grant { denied, required, wrap_ttl_ms_max, page_max, ..Grant::default() };
         }
         self
     }

@@ -166,7 +166,7 @@ fn row_002_no_spelling_of_a_group_goes_past_a_deny() {
     let token = token_with(
         &bench,
         r#"path "identity/*" { capabilities = ["delete"] }
-           path "identity/+/name/Admins" { capabilities = ["deny"] }"#,
+           path "identity/+/+/Admins" { capabilities = ["deny"] }"#,
     );
     for name in ["Admins", "admins ", "\u{a0}admins"] {
         let path = format!("identity/group/name/{name}");

@@ -312,10 +312,12 @@ fn the_alarm_keeps_its_name() {
 fn who_has_no_token_and_gets_none_has_nothing_kept() {
     let bench = Bench::new();
     let mut request = bench.wrapped(Operation::Read, "sys/internal/ui/mounts", &Value::Null, 60);
-    info(&bench.send(&request).unwrap());
-    request.token = None;
+    let wrapping = token(&info(&bench.send(&request).unwrap())).to_owned();
     let before = bench.ledger.revision();
-    assert_eq!(code(bench.send(&request)), ErrorCode::InvalidRequest);
+    for token in [None, Some(Token::new(wrapping))] {
+        request.token = token;
+        assert_eq!(code(bench.send(&request)), ErrorCode::InvalidRequest);
+    }
     assert_eq!(bench.ledger.revision(), before);
 }
 

@@ -78,8 +78,7 @@ pub(crate) async fn conclude(
         return Ok(answer);
     }
     // It would be kept for as long as the caller likes, and anybody could ask for any number.
-    let is_known = call.permit.caller.is_some() || answer.auth.is_some();
-    if !is_known && core.acl_of(call.request, call.place, call.now_ms, tx).is_err() {
+    if call.permit.caller.is_none() && answer.auth.is_none() && !core.knows_caller(call, tx) {
         return Err(cannot_be_wrapped());
     }
     let path = call.place.path.as_str();

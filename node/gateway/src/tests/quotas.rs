@@ -1,14 +1,16 @@
 //! Rate quotas at both doors.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use conclave_ports::Clock;
 use conclave_proto::v1;
 use conclave_proto::v1::logical_client::LogicalClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::Code;
 
 use super::grpc::wire;
-use super::support::{Bench, body, status};
+use super::support::{Bench, TestClock, body, request, status};
 
 /// THREATS row 50: who asks too often is told before a byte of the body is read.
 #[tokio::test(start_paused = true)]
@@ -64,6 +66,28 @@ async fn row_050_nor_is_the_body_read_afterwards() {
     assert_eq!(status(&answer), 429);
     assert!(answer.contains("\r\nconnection: close\r\n"), "{answer}");
     assert_eq!(bench.ending(head.as_bytes()).await, crate::Ending::Unread);
+}
+
+/// Many clients write head and body apart, and keep their connections.
+#[tokio::test(start_paused = true)]
+async fn a_short_body_that_comes_after_its_refusal_costs_no_connection() {
+    let bench = Bench::new();
+    bench.status_of("POST /v1/paced/a", "", "{}").await;
+    let head = "POST /v1/paced/a HTTP/1.1\r\nhost: c\r\ncontent-length: 3\r\n\r\n";
+    let mut stream = bench.connect();
+    stream.write_all(head.as_bytes()).await.unwrap();
+    TestClock::new().sleep(Duration::from_millis(10)).await;
+    let next = request("GET /v1/sys/health", "", "");
+    stream.write_all(["{\n}", &next].concat().as_bytes()).await.unwrap();
+    let mut answers = String::new();
+    stream.read_to_string(&mut answers).await.unwrap();
+    assert!(status(&answers) == 429 && answers.contains("HTTP/1.1 200"), "{answers}");
+
+    let mut stream = bench.connect();
+    stream.write_all(head.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.contains("\r\nconnection: close\r\n"), "the body never came: {answer}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -179,3 +179,34 @@ fn row_105_parameters_are_judged_in_every_spelling() {
     }
     assert!(ask(json!({"policies": ["dev"], "ttl": "1h"})));
 }
+
+/// Row 7: what is too old to give anything widens no newer rule either.
+#[test]
+fn row_007_a_policy_that_gives_nothing_allows_no_parameter() {
+    let policy = |name: &str| {
+        let allowed = format!("allowed_parameters = {{ {name:?} = [] }}");
+        let text = format!("path \"a\" {{\n capabilities = [\"update\"]\n {allowed}\n}}");
+        Policy::parse("p", &text).unwrap()
+    };
+    let acl = Acl::compile(&[policy("*").giving_nothing().into(), policy("x").into()], None, 0);
+    for (name, is_allowed) in [("x", true), ("y", false)] {
+        let sent = json!({ name: 1 });
+        let question = Question::new("a", Capability::Update);
+        let decision = acl.decide(&Question { parameters: sent.as_object(), ..question });
+        assert_eq!(decision.allowed, is_allowed, "{name}");
+    }
+}
+
+/// Row 2: requests have such names in lower case, in a namespace below too.
+#[test]
+fn row_002_a_deny_with_a_plus_holds_whatever_its_case() {
+    for namespace in ["", "team/"] {
+        let text = format!(
+            "path \"{namespace}identity/*\" {{ policy = \"write\" }}\n\
+             path \"{namespace}identity/+/name/Ops\" {{ policy = \"deny\" }}"
+        );
+        let acl = acl(&text, None).seen_from(namespace);
+        assert!(!may(&acl, Capability::Delete, "identity/group/name/ops"), "{namespace}");
+        assert!(may(&acl, Capability::Delete, "identity/group/name/other"), "{namespace}");
+    }
+}

@@ -69,14 +69,13 @@ impl<'a> Bench<'a> {
         clients: usize,
         span: Duration,
     ) -> anyhow::Result<Figures> {
-        let leader = self.cluster.address_of(true).await?;
+        let door = self.cluster.door().await?;
         let at = self.cluster.address_of(operation != Operation::GetFollower).await?;
         let (sdks, works) = self.works(operation, clients, &at).await?;
         let pids = self.cluster.pids();
         let figures = load::run(operation.name(), works, Pace::Closed, span, &pids).await?;
         close(&sdks).await?;
-        let is_same = leader == self.cluster.address_of(true).await?;
-        anyhow::ensure!(is_same, "the leader has changed meanwhile; measure again");
+        door.check_leader().await?;
         Ok(figures)
     }
 

@@ -91,8 +91,8 @@ pub(crate) fn check_target(
     permit: &Permit,
 ) -> Result<(), Error> {
     let is_keyed = matches!(request.idempotency, Some(Idempotency::Keyed(_)));
-    let acts_outside = matches!(target, Target::System { route, .. } if route.acts_outside());
-    if is_keyed && !request.operation.reads() && (acts_outside || permit.caller.is_none()) {
+    if is_keyed && !request.operation.reads() && (target.acts_outside() || permit.caller.is_none())
+    {
         return Err(Error::invalid(KEY_NOT_KEPT));
     }
     Ok(())

@@ -378,11 +378,9 @@ impl Target {
         matches!(self, Self::System { route, .. } if route.is_for_this_node())
     }
 
-    /// Whether a token's use is taken off before the handler runs. Were that to fail afterwards, what acts outside
-    /// the log would be done twice, and what is about this node cannot go to the leader instead.
-    pub(crate) fn is_paid_ahead(&self) -> bool {
-        self.is_for_this_node()
-            || matches!(self, Self::System { route, .. } if route.acts_outside())
+    /// Whether it has an effect that is no row.
+    pub(crate) fn acts_outside(&self) -> bool {
+        matches!(self, Self::System { route, .. } if route.acts_outside())
     }
 
     /// Whether the operation ends in a log entry of its own.

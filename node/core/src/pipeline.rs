@@ -123,7 +123,8 @@ impl Core {
         trail.request(&place, &target, &permit, &mut tx).await?;
         idempotency::check_target(request, &target, &permit)?;
         wrapping::check_target(request, &target)?;
-        let pays_ahead = target.is_paid_ahead();
+        // A commit that failed behind these could be made good neither by another attempt nor at the leader.
+        let pays_ahead = target.acts_outside() || target.is_for_this_node();
         if pays_ahead && !Box::pin(self.pay_ahead(&target, &permit, &tx)).await? {
             return Ok(None);
         }

@@ -50,14 +50,10 @@ struct Sealing<'a> {
 /// Refuses a wish where the effect is no row: an answer that could not be wrapped would be lost, and
 /// could not be withheld.
 pub(crate) fn check_target(request: &Request, target: &Target) -> Result<(), Error> {
-    match target {
-        Target::System { route, .. }
-            if request.wrap.is_some() && (route.acts_outside() || route.is_for_this_node()) =>
-        {
-            Err(cannot_be_wrapped())
-        }
-        _ => Ok(()),
+    if request.wrap.is_some() && (target.acts_outside() || target.is_for_this_node()) {
+        return Err(cannot_be_wrapped());
     }
+    Ok(())
 }
 
 fn cannot_be_wrapped() -> Error {

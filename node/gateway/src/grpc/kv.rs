@@ -81,6 +81,7 @@ impl Kv for Handlers {
         let mut ask = if message.versions.is_empty() {
             Ask::new(Operation::Delete, route(&message.mount, "data", &message.path)?)
         } else {
+            // As text: a `Value` of them would take many times the message, before any token is asked for.
             let body = format!(r#"{{"versions":{:?}}}"#, message.versions);
             let path = route(&message.mount, "delete", &message.path)?;
             Ask::new(Operation::Write, path).with_body(body)

@@ -61,7 +61,7 @@ struct Arrival {
 impl GrpcDoor {
     pub(crate) fn new(caller: Caller, admission: Arc<Admission>, ports: Ports) -> Self {
         let handlers = Handlers { caller };
-        let limit = MESSAGE_BYTES_MAX;
+        let limit = BACKUP_PART_BYTES_MAX;
         Self {
             kv: KvServer::new(handlers.clone()).max_decoding_message_size(limit),
             logical: LogicalServer::new(handlers.clone()).max_decoding_message_size(limit),
@@ -212,4 +212,4 @@ const RETRY_AFTER_KEY: &str = "retry-after";
 const UNARY_BYTES_MAX: usize = 3 << 19;
 
 /// The longest part of a backup.
-const MESSAGE_BYTES_MAX: usize = 33 << 20;
+const BACKUP_PART_BYTES_MAX: usize = 33 << 20;

@@ -32,6 +32,7 @@ use clap::{Parser, Subcommand};
 
 use cluster::Cluster;
 use etcd::Etcd;
+use load::Figures;
 use sdk::Operation;
 use turns::{Goal, Schedule, Turns};
 
@@ -83,6 +84,9 @@ struct LoadArguments {
     /// Takes turns with three members of etcd (Debian's package `etcd-server`).
     #[arg(long)]
     etcd: bool,
+    /// Takes turns with three members of etcd that ask for a token, of a user with 20 permissions.
+    #[arg(long)]
+    etcd_with_auth: bool,
     /// Leaves the reads out.
     #[arg(long)]
     only_writes: bool,
@@ -114,10 +118,7 @@ async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
         floor.per_second, floor.p50_us, floor.p99_us
     );
 
-    let etcd = if arguments.etcd { Some(Etcd::start().await?) } else { None };
-    if let Some(etcd) = &etcd {
-        etcd.fill(secrets, value_bytes).await?;
-    }
+    let etcds = start_etcds(&arguments).await?;
     let cluster = Cluster::start_audited().await?;
     let bench = sdk::Bench::new(&cluster, secrets, value_bytes).await?;
     let mut turns = Turns::begin(&arguments.schedule);
@@ -129,7 +130,7 @@ async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
     let is_wanted = |operation| operation == Operation::Put || !arguments.only_writes;
     for (operation, of_etcd) in operations.into_iter().filter(|(ours, _)| is_wanted(*ours)) {
         let mut sides = vec![None];
-        sides.extend(etcd.as_ref().zip(of_etcd).map(Some));
+        sides.extend(etcds.iter().filter_map(|etcd| Some((etcd, of_etcd?))).map(Some));
         for &clients in &arguments.clients {
             let run = async |side, span| match side {
                 None => bench.run(operation, clients, span).await,
@@ -140,26 +141,48 @@ async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
             let taken = turns.take(&sides, async |&side| {
                 load::warmed_up(span, async |span| run(side, span).await).await
             });
-            let [ours, theirs] = &Box::pin(taken).await?[..] else { continue };
-            let (p50, rate) = (ours.p50_ms / theirs.p50_ms, ours.per_second / theirs.per_second);
-            let (what, ratio, goal) = match (operation, clients) {
-                (Operation::Put, 1) => ("p50 of a put, to etcd's", p50, Goal::AtMost(0.8)),
-                (Operation::Put, _) => ("puts/s, to etcd's", rate, Goal::AtLeast(1.5)),
-                (_, 1) => ("p50 of a get, to etcd's", p50, Goal::AtMost(0.7)),
-                (_, ..128) => ("gets/s, to etcd's", rate, Goal::AtLeast(2.5)),
-                _ => ("gets/s, to etcd's", rate, Goal::AtLeast(3.0)),
-            };
-            turns.judge(what, clients, ratio, goal);
+            let figures = Box::pin(taken).await?;
+            for (etcd, theirs) in etcds.iter().zip(&figures[1..]) {
+                let (what, ratio, goal) = compare(operation, &figures[0], theirs);
+                turns.judge(&format!("{what}, to {}", etcd.name()), clients, ratio, goal);
+            }
         }
     }
     let parts = cluster.write_parts().await?;
     println!(
         "\nWhere the time of one write goes (leader's own histograms, over the whole run):\n{parts}"
     );
-    if let Some(etcd) = etcd {
+    for etcd in etcds {
         etcd.stop().await?;
     }
     turns.end()?;
     bench.check_versions().await?;
     cluster.stop().await
+}
+
+/// Those that were asked for, filled.
+async fn start_etcds(arguments: &LoadArguments) -> anyhow::Result<Vec<Etcd>> {
+    let mut etcds = Vec::new();
+    let wanted = [arguments.etcd.then_some(false), arguments.etcd_with_auth.then_some(true)];
+    for has_auth in wanted.into_iter().flatten() {
+        let mut etcd = Etcd::start().await?;
+        etcd.fill(arguments.secrets, arguments.value_bytes).await?;
+        if has_auth {
+            etcd.enable_auth().await?;
+        }
+        etcds.push(etcd);
+    }
+    Ok(etcds)
+}
+
+/// What counts at this number of clients, its ratio, and what that is to be.
+fn compare(operation: Operation, ours: &Figures, theirs: &Figures) -> (&'static str, f64, Goal) {
+    let (p50, rate) = (ours.p50_ms / theirs.p50_ms, ours.per_second / theirs.per_second);
+    match (operation, ours.clients) {
+        (Operation::Put, 1) => ("p50 of a put", p50, Goal::AtMost(0.8)),
+        (Operation::Put, _) => ("puts/s", rate, Goal::AtLeast(1.5)),
+        (_, 1) => ("p50 of a get", p50, Goal::AtMost(0.7)),
+        (_, ..128) => ("gets/s", rate, Goal::AtLeast(2.5)),
+        _ => ("gets/s", rate, Goal::AtLeast(3.0)),
+    }
 }

@@ -1,6 +1,8 @@
 //! Debian's etcd beside us in the same run: three members, TLS on clients and peers, the same
 //! client library (tonic), the same number of clients a connection.
 
+mod user;
+
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -9,6 +11,7 @@ use prost::bytes::Bytes;
 use tokio::process::{Child, Command};
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic_prost::ProstCodec;
 
@@ -33,6 +36,8 @@ pub(crate) struct Etcd {
     urls: [Vec<String>; 2],
     files: TlsFiles,
     leader: usize,
+    /// Whether it serves only who has logged in.
+    has_auth: bool,
     directory: tempfile::TempDir,
 }
 
@@ -44,12 +49,25 @@ impl Etcd {
         let ports = free_ports(2 * MEMBERS)?;
         let urls = [&ports[..MEMBERS], &ports[MEMBERS..]]
             .map(|ports| ports.iter().map(|port| format!("https://127.0.0.1:{port}")).collect());
-        let mut etcd = Self { members: Vec::new(), urls, files, leader: 0, directory };
+        let mut etcd =
+            Self { members: Vec::new(), urls, files, leader: 0, has_auth: false, directory };
         for number in 0..MEMBERS {
             etcd.members.push(etcd.spawn(number)?);
         }
         etcd.leader = etcd.leader().await?;
         Ok(etcd)
+    }
+
+    /// From now on its clients bring a token, as ours do, of a user with 20 permissions.
+    pub(crate) async fn enable_auth(&mut self) -> anyhow::Result<()> {
+        user::require(&self.channel(self.leader).await?).await?;
+        self.has_auth = true;
+        Ok(())
+    }
+
+    /// What tables call it.
+    pub(crate) fn name(&self) -> &'static str {
+        if self.has_auth { "etcd with auth" } else { "etcd" }
     }
 
     fn spawn(&self, number: usize) -> anyhow::Result<Child> {
@@ -103,10 +121,11 @@ impl Etcd {
     ) -> anyhow::Result<Figures> {
         let works = self.works(operation, clients, keys, value_bytes).await?;
         let name = match operation {
-            Operation::Put => "etcd: durable put",
-            Operation::Get => "etcd: linearizable get, leader",
+            Operation::Put => "durable put",
+            Operation::Get => "linearizable get, leader",
         };
-        load::run(name, works, Pace::Closed, span, &self.pids()).await
+        load::run(&format!("{}: {name}", self.name()), works, Pace::Closed, span, &self.pids())
+            .await
     }
 
     /// Writes so many keys.
@@ -128,9 +147,10 @@ impl Etcd {
         for _ in 0..clients.div_ceil(CLIENTS_PER_CONNECTION) {
             channels.push(self.channel(self.leader).await?);
         }
+        let token = if self.has_auth { Some(user::log_in(&channels[0]).await?) } else { None };
         let one = |client: usize| {
             let channel = channels[client % channels.len()].clone();
-            One { channel, operation, keys, value: value.clone() }
+            One { channel, token: token.clone(), operation, keys, value: value.clone() }
         };
         Ok((0..clients).map(one).collect())
     }
@@ -157,7 +177,7 @@ impl Mortal for Etcd {
         until(START_MAX, "a leader of etcd", async || {
             for member in 0..MEMBERS {
                 let Ok(channel) = self.channel(member).await else { continue };
-                let status: Result<Status, _> = call(channel, STATUS, Empty {}).await;
+                let status: Result<Status, _> = call(&channel, None, STATUS, Empty {}).await;
                 let Ok(status) = status else { continue };
                 let me = status.header.map(|header| header.member_id);
                 if status.leader != 0 && me == Some(status.leader) {
@@ -173,7 +193,8 @@ impl Mortal for Etcd {
 
     async fn write(&self, place: usize) -> anyhow::Result<()> {
         let channel = self.channel(place).await?;
-        put(channel, "after".into(), "b".into()).await.map(|_| ())
+        let put = Put { key: "after".into(), value: "b".into() };
+        call(&channel, None, PUT, put).await.map(|Empty {}| ())
     }
 
     async fn kill(&mut self, place: usize) -> anyhow::Result<()> {
@@ -189,6 +210,7 @@ impl Mortal for Etcd {
 
 struct One {
     channel: Channel,
+    token: Option<AsciiMetadataValue>,
     operation: Operation,
     keys: usize,
     value: Bytes,
@@ -197,12 +219,14 @@ struct One {
 impl Work for One {
     async fn once(&mut self, turn: usize) -> anyhow::Result<()> {
         let key = Bytes::from(format!("bench/{}", turn % self.keys));
+        let (channel, token) = (&self.channel, self.token.as_ref());
         match self.operation {
             Operation::Put => {
-                let _: Empty = put(self.channel.clone(), key, self.value.clone()).await?;
+                let Empty {} =
+                    call(channel, token, PUT, Put { key, value: self.value.clone() }).await?;
             }
             Operation::Get => {
-                let found: Found = call(self.channel.clone(), RANGE, Range { key }).await?;
+                let found: Found = call(channel, token, RANGE, Range { key }).await?;
                 anyhow::ensure!(found.count == 1, "a key is missing");
             }
         }
@@ -210,21 +234,26 @@ impl Work for One {
     }
 }
 
-async fn put(channel: Channel, key: Bytes, value: Bytes) -> anyhow::Result<Empty> {
-    call(channel, PUT, Put { key, value }).await
-}
-
 /// One unary call.
-async fn call<Q, A>(channel: Channel, path: &'static str, request: Q) -> anyhow::Result<A>
+async fn call<Q, A>(
+    channel: &Channel,
+    token: Option<&AsciiMetadataValue>,
+    path: &'static str,
+    message: Q,
+) -> anyhow::Result<A>
 where
     Q: prost::Message + 'static,
     A: prost::Message + Default + 'static,
 {
-    let mut grpc = Grpc::new(channel);
+    let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await?;
     let codec = ProstCodec::<Q, A>::default();
     let path = PathAndQuery::from_static(path);
-    Ok(grpc.unary(tonic::Request::new(request), path, codec).await?.into_inner())
+    let mut request = tonic::Request::new(message);
+    if let Some(token) = token {
+        request.metadata_mut().insert("token", token.clone());
+    }
+    Ok(grpc.unary(request, path, codec).await?.into_inner())
 }
 
 /// The part of etcd's v3 API that is needed here (etcd 3.4, `rpc.proto`).

@@ -59,6 +59,12 @@ impl Answer {
         says_nothing && self.auth.is_none() && self.wrap_info.is_none() && self.lease_id.is_empty()
     }
 
+    /// Whether warnings are all there is to show.
+    pub(crate) fn only_warns(&self) -> bool {
+        let has_token = self.auth.is_some() || self.wrap_info.is_some();
+        self.data.is_null() && !has_token && !self.warnings.is_empty()
+    }
+
     /// The data, if it is an object.
     pub(crate) fn object(&self) -> Option<&Map<String, Value>> {
         self.data.as_object()

@@ -205,6 +205,11 @@ pub trait Ledger: Send + Sync + 'static {
     /// [`commit`](Self::commit) has found all of it unchanged, and else a barrier must come first.
     fn write_point(&self) -> Option<ReadPoint>;
 
+    /// Whether this node knows that it does not lead, so that a commit here would come to nothing.
+    fn follows(&self) -> bool {
+        false
+    }
+
     /// Proposes `batch` and waits until it is applied here. Works on the leader only.
     fn commit(&self, batch: Batch) -> BoxFuture<'_, Result<Committed, LedgerError>>;
 }

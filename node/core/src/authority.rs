@@ -11,7 +11,7 @@ use crate::call::Call;
 use crate::canonical::CanonicalPath;
 use crate::identity::Holder;
 use crate::mounts::Target;
-use crate::namespaces::{self, Place};
+use crate::namespaces::{self, NamespaceRecord, Place};
 use crate::policies::{Below, Standing};
 use crate::policy::{Acl, Capability, Decision, PageLimit, Question, RuleId};
 use crate::shown::Shown;
@@ -199,30 +199,48 @@ impl Core {
     ) -> Result<(Caller, Standing), Error> {
         let token = request.token.as_ref().ok_or_else(errors::permission_denied)?;
         let caller = self.tokens.authenticate(&self.barrier, tx, token, now_ms, request.client)?;
-        let rights = self.rights_of(&caller.record, place, now_ms, tx)?;
+        let rights = self.rights_of(&caller.record, &place.namespace, now_ms, tx)?;
         token::check_networks(self, tx, &caller.record, request.client)?;
         Ok((caller, rights))
     }
 
-    /// What a token may do at a place, whose namespace the transaction is in: nothing where that is not
-    /// the token's own or below it.
-    pub(crate) fn rights_of(
+    /// What a token may do in the transaction's namespace or in one below, for who asks about another request
+    /// than the one at hand, and is told why the token is refused.
+    pub(crate) fn acl_in(
         &self,
         token: &TokenRecord,
-        place: &Place<'_>,
+        namespace: &NamespaceRecord,
+        now_ms: u64,
+        tx: &mut Transaction,
+    ) -> Result<Arc<Acl>, Error> {
+        match self.rights_of(token, namespace, now_ms, tx) {
+            Ok(rights) => Ok(rights.acl),
+            Err(error) if error.code == ErrorCode::PermissionDenied => {
+                Err(Error::invalid("the token may do nothing: its entity is disabled or gone"))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// What a token may do in a namespace: nothing where that is not the token's own or below it.
+    fn rights_of(
+        &self,
+        token: &TokenRecord,
+        namespace: &NamespaceRecord,
         now_ms: u64,
         tx: &mut Transaction,
     ) -> Result<Standing, Error> {
         let TokenRecord { policies, entity_id, .. } = token;
-        if token.is_of(tx) {
-            return self.policies.rights(tx, policies, entity_id, now_ms);
+        let (own, id) = (token.namespace()?, namespace.id()?);
+        if own == id {
+            return self
+                .at_home(tx, own, |tx| self.policies.rights(tx, policies, entity_id, now_ms));
         }
-        let (own, here) = (token.namespace()?, tx.namespace());
         let table = self.namespaces.at(tx)?;
         let above = if own == NamespaceId::ROOT { Some("") } else { table.path_of(own) };
-        let path = above.and_then(|above| place.namespace.below(above));
+        let path = above.and_then(|above| namespace.below(above));
         let path = path.ok_or_else(errors::permission_denied)?;
-        let below = Below { id: here, path, made_after: place.namespace.made_after };
+        let below = Below { id, path, made_after: namespace.made_after };
         self.at_home(tx, own, |tx| {
             self.policies.rights_below(tx, Some(&below), policies, entity_id, now_ms)
         })
@@ -243,6 +261,24 @@ impl Core {
         let seen = look(tx);
         self.enter(tx, here)?;
         seen
+    }
+
+    /// What a denied request asked for, in the words of the audit log.
+    pub(crate) fn denied_operation_name(
+        &self,
+        request: &Request,
+        place: &Place<'_>,
+        target: &Target,
+        caller: &Caller,
+        tx: &mut Transaction,
+    ) -> &'static str {
+        let needs = place.namespace.id().and_then(|namespace| {
+            self.at_home(tx, namespace, |tx| self.capability(request, Ok(target), caller, tx))
+        });
+        match needs {
+            Ok(Capability::Create) => Capability::Create.name(),
+            _ => request.operation.name(),
+        }
     }
 
     /// What the operation needs. A write to what is not there yet needs `create`.
@@ -333,6 +369,10 @@ impl Rights for MountRights {
 
     fn may_create(&self, path: &str) -> bool {
         self.allows(Capability::Create, path)
+    }
+
+    fn is_denied(&self, path: &str) -> bool {
+        self.acl.denies(&[self.mount.as_str(), path].concat())
     }
 
     fn are_parameters_ruled(&self, path: &str) -> bool {

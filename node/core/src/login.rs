@@ -99,7 +99,7 @@ async fn grant(
         return Err(Error::invalid("auth methods cannot create root tokens"));
     }
     let place = (mount.accessor.as_str(), mount.kind.as_str());
-    if let Some(demand) = Demand::of(tx, place, holder.as_ref())? {
+    if let Some(demand) = Demand::of(core, tx, place, holder.as_ref())? {
         let codes = &call.request.codes;
         if codes.is_empty() {
             return mfa::ask_for_more(core, call, tx, mount, &demand, new);

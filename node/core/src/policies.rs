@@ -19,7 +19,7 @@ use prost::Message;
 use crate::identity::{self, Holder};
 use crate::policy::{Acl, Policy, weight};
 use crate::token::{DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY};
-use crate::{Error, ErrorCode, errors, rows};
+use crate::{Error, errors, rows};
 
 /// Standings of a namespace that are kept; at the bound all are dropped.
 const COMPILED_MAX: usize = 4096;
@@ -159,23 +159,6 @@ impl PolicyCache {
             of_entity.insert(names.to_vec(), rights.clone());
         });
         Ok(rights)
-    }
-
-    /// The same for a caller who asks about somebody else's token, and is told why it is refused.
-    pub(crate) fn acl_of(
-        &self,
-        tx: &mut Transaction,
-        names: &[String],
-        entity_id: &str,
-        now_ms: u64,
-    ) -> Result<Arc<Acl>, Error> {
-        match self.rights(tx, names, entity_id, now_ms) {
-            Ok(rights) => Ok(rights.acl),
-            Err(error) if error.code == ErrorCode::PermissionDenied => {
-                Err(Error::invalid("the token may do nothing: its entity is disabled or gone"))
-            }
-            Err(error) => Err(error),
-        }
     }
 
     fn compile(

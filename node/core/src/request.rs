@@ -102,6 +102,9 @@ pub struct Request {
     pub wrap: Option<Wrap>,
     /// Of second factors: what a login brings along.
     pub codes: PassCodes,
+    /// Where the path was made for a KV mount of version 2: its beginning, up to the slash behind that mount.
+    /// Nothing else serves the request then. Empty where the client gave the whole path.
+    pub kv_mount: String,
     /// How long the request may take, from its arrival.
     pub time_limit: Duration,
 }

@@ -323,6 +323,7 @@ impl Bench {
             read_level: ReadLevel::Linearizable,
             wrap: None,
             codes: PassCodes::default(),
+            kv_mount: String::new(),
             time_limit: Duration::from_secs(90),
         }
     }

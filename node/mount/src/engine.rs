@@ -135,6 +135,11 @@ pub trait Engine: Send + Sync + 'static {
         None
     }
 
+    /// Whether [`Engine::login_name`] ever names anybody: else settings about lock-out change nothing.
+    fn has_login_names(&self) -> bool {
+        false
+    }
+
     /// What the user or role that a login was granted for says of its tokens now; `metadata` is that login's.
     /// `None` where it is gone: its tokens live to their end and are not renewed. Asked at each use of such a
     /// token, so it reads one row and writes none.

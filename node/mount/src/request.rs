@@ -68,6 +68,10 @@ pub trait Rights: Send + Sync {
     /// about a write to what is there.
     fn may_create(&self, path: &str) -> bool;
 
+    /// Whether they deny `path` outright, which is more than giving nothing there: no other path may tell what
+    /// this one would.
+    fn is_denied(&self, path: &str) -> bool;
+
     /// Whether they say what may be sent to `path`. Then nothing can be done in its stead: there would be no
     /// request to judge.
     fn are_parameters_ruled(&self, path: &str) -> bool;

@@ -331,6 +331,10 @@ impl<F: Fn(Option<Operation>, &str) -> bool + Send + Sync> Rights for May<F> {
         self.0(None, path)
     }
 
+    fn is_denied(&self, _path: &str) -> bool {
+        false
+    }
+
     fn are_parameters_ruled(&self, _path: &str) -> bool {
         false
     }

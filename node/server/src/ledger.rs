@@ -41,6 +41,10 @@ impl Ledger for RaftLedger {
         })
     }
 
+    fn follows(&self) -> bool {
+        !self.raft.leads()
+    }
+
     fn write_point(&self) -> Option<ReadPoint> {
         let point = self.raft.write_point()?;
         Some(ReadPoint { revision: point.index, leader_ms: point.leader_ms })

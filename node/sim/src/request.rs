@@ -68,6 +68,7 @@ impl Ask {
             read_level: ReadLevel::Linearizable,
             wrap: self.wrap.then_some(Wrap { ttl_ms: WRAP_TTL_MS, format: WrapFormat::Token }),
             codes: PassCodes::default(),
+            kv_mount: String::new(),
             time_limit: TIME_LIMIT,
         }
     }

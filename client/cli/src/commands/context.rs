@@ -340,8 +340,7 @@ impl Api {
         path: &str,
         query: &BTreeMap<String, String>,
     ) -> Result<Option<Answer>, Failure> {
-        let doing = format!("reading {path}");
-        self.found(self.call(&doing, Operation::Read, path, query, None).await)
+        self.found(self.ask(Operation::Read, path, query).await)
     }
 
     /// Lists what is below `path`; `None` where nothing is.
@@ -356,9 +355,24 @@ impl Api {
         path: &str,
         query: &BTreeMap<String, String>,
     ) -> Result<Option<Answer>, Failure> {
-        let doing = format!("listing {path}");
-        let below = format!("{path}/");
-        self.found(self.call(&doing, operation, &below, query, None).await)
+        self.found(self.ask(operation, path, query).await)
+    }
+
+    /// Reads, lists or scans a path that somebody typed, who must hear the warning of a 404. To
+    /// scripts of other suites that is an answer without data.
+    pub(crate) async fn look(
+        &self,
+        operation: Operation,
+        path: &str,
+        query: &BTreeMap<String, String>,
+    ) -> Result<Option<Answer>, Failure> {
+        let answer = self.ask(operation, path, query).await;
+        let warning = answer.as_ref().err().and_then(Failure::warning);
+        match warning {
+            None => self.found(answer),
+            Some(_) if self.style == Style::Conclave => answer.map(Some),
+            Some(warning) => Ok(Some(Answer { warnings: vec![warning], ..Answer::default() })),
+        }
     }
 
     /// Writes to `path`.
@@ -374,6 +388,19 @@ impl Api {
     /// Deletes `path`.
     pub(crate) async fn delete(&self, doing: &str, path: &str) -> Result<Answer, Failure> {
         self.call(doing, Operation::Delete, path, &BTreeMap::new(), None).await
+    }
+
+    async fn ask(
+        &self,
+        operation: Operation,
+        path: &str,
+        query: &BTreeMap<String, String>,
+    ) -> Result<Answer, Failure> {
+        let (doing, path) = match operation {
+            Operation::Read => (format!("reading {path}"), path.to_owned()),
+            _ => (format!("listing {path}"), format!("{path}/")),
+        };
+        self.call(&doing, operation, &path, query, None).await
     }
 
     /// An answer of 404 is no failure to who asks whether something is there. To people it makes a

@@ -65,6 +65,13 @@ impl Failure {
             _ => None,
         }
     }
+
+    /// The words of a 404 that HTTP tells as a warning. The SDK has nothing else to know one by.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let Self::Api(api) = self else { return None };
+        let Error::Refused { code: ErrorCode::NotFound, message } = &api.error else { return None };
+        message.starts_with(WRONG_KV_PATH).then(|| message.clone())
+    }
 }
 
 impl ApiFailure {
@@ -123,6 +130,8 @@ pub(super) fn method(operation: Operation) -> &'static str {
 
 /// What the SDK says where the cluster said nothing.
 const PLAIN_NOT_FOUND: &str = "nothing is there";
+/// How a mount with versions begins its answer to a path without `data/` or `metadata/`.
+const WRONG_KV_PATH: &str = "this mount keeps versions";
 
 #[cfg(test)]
 mod tests {

@@ -58,10 +58,14 @@ impl List {
         let format = context.format()?;
         let path = path::clean(&self.path)?;
         let api = context.wrapping_api().await?;
-        let Some(answer) = api.names(operation, &path, &self.page.query()).await? else {
+        let Some(answer) = api.look(operation, &path, &self.page.query()).await? else {
             return nothing_below(&path, format, context.style);
         };
         match &self.field {
+            _ if answer.only_warns() && !format.is_table() => {
+                Ok(nothing_below(&path, format, context.style)?.with_notes(&answer.warning_text()))
+            }
+            None if answer.only_warns() => answer.show(format, None),
             _ if answer.wrap_info.is_some() => answer.show(format, self.field.as_deref()),
             Some(field) => answer::one_field(format, answer.data.get(field).cloned(), field),
             None if context.is_detailed(self.detailed) && answer.keys().is_some() => {

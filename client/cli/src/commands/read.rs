@@ -2,10 +2,11 @@
 
 use clap::Args;
 use conclave_sdk::Operation;
+use serde_json::Value;
 
 use super::context::is_true;
-use super::{Context, Failure, path};
-use crate::output::Output;
+use super::{Context, Failure, kv, path};
+use crate::output::{Format, Output};
 use crate::values;
 
 /// Read a path.
@@ -29,12 +30,37 @@ impl Read {
         let mut query = path::query(&values::parse(&self.data, std::io::stdin())?);
         let api = context.wrapping_api().await?;
         // Over HTTP this parameter makes a read a list.
-        let answer = match query.remove("list").is_some_and(|list| is_true(&list)) {
-            true => api.names(Operation::List, &path, &query).await?,
-            false => api.read(&path, &query).await?,
+        let lists = query.remove("list").is_some_and(|list| is_true(&list));
+        let operation = if lists { Operation::List } else { Operation::Read };
+        // In the raw format every 404 is a failure, whatever its body says.
+        let is_raw = format == Format::Raw;
+        let answer = match api.look(operation, &path, &query).await? {
+            Some(answer) if is_raw && answer.only_warns() => {
+                let told = format!("{}{}", answer.warning_text(), nothing_at(&path));
+                return Err(Failure::Server(told));
+            }
+            Some(answer) => answer,
+            None if is_raw || lists => return Err(nothing_at(&path)),
+            None => kv::absent_at(context, &path, query.get("version")).await?,
         };
-        let answer = answer.ok_or_else(|| nothing_at(&path))?;
+        if is_raw && self.field.is_none() && answer.wrap_info.is_none() && is_bare(&path) {
+            let shown = match &answer.data {
+                Value::String(text) => Output::good(text.clone()),
+                data => Output::document(format, data),
+            };
+            return Ok(shown.with_notes(&answer.warning_text()));
+        }
         answer.show(format, self.field.as_deref())
+    }
+}
+
+/// Whether HTTP answers a read of this path without an envelope, which gRPC does not tell.
+fn is_bare(path: &str) -> bool {
+    let Some(rest) = path.strip_prefix("identity/oidc/") else { return BARE.contains(&path) };
+    match rest.strip_prefix("provider/").and_then(|rest| rest.split_once('/')) {
+        Some((_, "authorize" | "userinfo")) => true,
+        Some((_, rest)) => rest.starts_with(".well-known/"),
+        None => rest.starts_with(".well-known/"),
     }
 }
 
@@ -42,3 +68,18 @@ impl Read {
 pub(crate) fn nothing_at(path: &str) -> Failure {
     Failure::Server(format!("No value found at {path}"))
 }
+
+/// What a node says of itself, and how far the holders of its shares are.
+const BARE: [&str; 11] = [
+    "sys/generate-root/attempt",
+    "sys/health",
+    "sys/init",
+    "sys/internal/specs/openapi",
+    "sys/leader",
+    "sys/metrics",
+    "sys/rekey-recovery-key/init",
+    "sys/rekey-recovery-key/verify",
+    "sys/rekey/init",
+    "sys/rekey/verify",
+    "sys/seal-status",
+];

@@ -3,6 +3,7 @@
 //! ```text
 //! roles/<name>                     RoleRecord: what a login yields, and the key of its secret ids
 //! role-ids/<hash of the role id>   the name of the role
+//! folded-role-ids/<hash>           the same for an id with capitals, by its lower case
 //! secret-ids/<role>/<accessor>     SecretIdRecord: until when, how often, from where
 //! ends/<hour>/<role>.<accessor>    a secret id that ends in that hour
 //! counted/<epoch>/<role>.<accessor>   one that ends when its uses are over, or a restore gives them back
@@ -24,7 +25,8 @@
 //! - **A role has one name**, with its case: nothing is folded behind a policy's back.
 //!
 //! Failed logins lock nobody out. A role id is no secret and stands for all machines of a kind, so whoever
-//! knew it could keep them out, and nobody guesses 122 bits.
+//! knew it could keep them out, and nobody guesses 122 bits. Nor does a failure cost a password hash here, so
+//! counting would let any stranger write to the log at will, and push users' counts out of the table.
 
 mod derive;
 mod issued;

@@ -86,7 +86,7 @@ impl RoleRecord {
         storage: &mut dyn Storage,
         role_id: &str,
     ) -> Result<(String, Self), EngineError> {
-        let name = find_role(storage, role_id)?.unwrap_or_default();
+        let name = find_role(storage, &role_id_row(role_id))?.unwrap_or_default();
         // No role has an empty name.
         let record = Self::load(storage, if name.is_empty() { "-" } else { &name })?;
         let nobody = || Self { place: "-".into(), binds_secret_id: true, ..Self::default() };
@@ -109,15 +109,17 @@ impl RoleRecord {
                  'secret_id_bound_cidrs' or 'token_bound_cidrs'",
             ));
         }
+        let index = RoleIdRecord { role: name.to_owned() };
         if old_role_id != Some(&self.role_id) {
-            if find_role(storage, &self.role_id)?.is_some() {
-                return Err(EngineError::invalid("role_id already in use; choose another"));
-            }
+            check_free(storage, &self.role_id, name)?;
             if let Some(old) = old_role_id {
-                storage.delete(&role_id_row(old))?;
+                release(storage, old, name)?;
             }
-            let index = RoleIdRecord { role: name.to_owned() };
             storage.put(&role_id_row(&self.role_id), index.encode_to_vec().into())?;
+        }
+        let folded = folded_row(&self.role_id);
+        if self.role_id != self.role_id.to_lowercase() && find_role(storage, &folded)?.is_none() {
+            storage.put(&folded, index.encode_to_vec().into())?;
         }
         Ok(storage.put(&row(name), self.encode_to_vec().into())?)
     }
@@ -125,7 +127,7 @@ impl RoleRecord {
     /// Deletes the role. Its secret ids open nothing any more, and the leader sweeps them.
     pub(super) fn remove(&self, storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
         storage.delete(&row(name))?;
-        storage.delete(&role_id_row(&self.role_id))?;
+        release(storage, &self.role_id, name)?;
         Ok(storage.put(&format!("{GONE}/{}", self.place), Vec::new().into())?)
     }
 
@@ -135,8 +137,33 @@ impl RoleRecord {
     }
 }
 
-fn find_role(storage: &mut dyn Storage, role_id: &str) -> Result<Option<String>, EngineError> {
-    let Some(entry) = storage.get(&role_id_row(role_id))? else { return Ok(None) };
+/// Refuses an id that another role has in whatever case: it names an alias, aliases know no case, and the two
+/// roles would be one entity.
+fn check_free(storage: &mut dyn Storage, role_id: &str, name: &str) -> Result<(), EngineError> {
+    // Roles that older versions wrote have no folded row, and are found by their likely spellings.
+    let spellings = [role_id.to_owned(), role_id.to_lowercase(), role_id.to_ascii_uppercase()];
+    for row in spellings.iter().map(|id| role_id_row(id)).chain([folded_row(role_id)]) {
+        if find_role(storage, &row)?.is_some_and(|role| role != name) {
+            return Err(EngineError::invalid(
+                "role_id already in use, in this case or another; choose another",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Frees the id that the role of this name had.
+fn release(storage: &mut dyn Storage, role_id: &str, name: &str) -> Result<(), EngineError> {
+    let folded = folded_row(role_id);
+    if find_role(storage, &folded)?.is_some_and(|role| role == name) {
+        storage.delete(&folded)?;
+    }
+    Ok(storage.delete(&role_id_row(role_id))?)
+}
+
+/// The name of the role that a row of an index leads to.
+fn find_role(storage: &mut dyn Storage, row: &str) -> Result<Option<String>, EngineError> {
+    let Some(entry) = storage.get(row)? else { return Ok(None) };
     let record = RoleIdRecord::decode(entry.value)
         .map_err(|error| EngineError::internal(format!("a role id cannot be read: {error}")))?;
     Ok(Some(record.role))
@@ -149,6 +176,11 @@ fn row(name: &str) -> String {
 /// A role id may be any text, and a name may not.
 fn role_id_row(role_id: &str) -> String {
     format!("role-ids/{}", hex::encode(digest::digest(&digest::SHA256, role_id.as_bytes())))
+}
+
+/// Where an id with capitals keeps its other spellings from other roles.
+fn folded_row(role_id: &str) -> String {
+    format!("folded-{}", role_id_row(&role_id.to_lowercase()))
 }
 
 #[cfg(test)]

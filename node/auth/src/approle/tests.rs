@@ -270,6 +270,21 @@ fn a_role_without_any_bound_is_refused() {
     assert!(mount.write("role/web/secret-id", &json!({})).is_err(), "it would open nothing");
 }
 
+/// Aliases know no case, so two such roles would be one entity.
+#[test]
+fn role_ids_differ_in_more_than_case() {
+    let mut mount = with_role(&json!({}));
+    let mut takes = |role: &str, id: &str| {
+        mount.write(&format!("role/{role}"), &json!({"role_id": id})).is_ok()
+    };
+    assert!(!takes("other", "Web-Id"));
+    assert!(takes("web", "Web-Id"), "a role may spell its own anew");
+    assert!(!takes("other", "web-id") && !takes("other", "wEB-id"));
+    assert!(takes("web", "Db-Id") && takes("other", "wEB-id"));
+    mount.call(Operation::Delete, "role/web", &json!({})).unwrap();
+    mount.write("role/other", &json!({"role_id": "db-id"})).unwrap();
+}
+
 #[test]
 fn role_ids_are_one_roles_each() {
     let mut mount = with_role(&json!({}));

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 /// 2^10 rounds.
 pub(super) const COST: u32 = 10;
-/// What a hash that somebody imports may cost: from then on each login at its mount costs as much.
+/// What a hash that somebody imports may cost: while it is there, each login at its mount costs as much.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=12;
 const PASSWORD_BYTES_MAX: usize = 72;
 /// Stands in for the hash of a user who is not there.

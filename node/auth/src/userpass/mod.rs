@@ -115,6 +115,14 @@ impl Engine for Userpass {
         (request.operation == Operation::Write).then_some(Cow::Borrowed(name))
     }
 
+    fn has_login_names(&self) -> bool {
+        true
+    }
+
+    fn sweep(&self, _: u64, storage: &mut dyn Storage) -> Result<(), EngineError> {
+        record::lower_cost(storage)
+    }
+
     fn token_fields(
         &self,
         metadata: &BTreeMap<String, String>,

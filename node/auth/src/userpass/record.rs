@@ -1,27 +1,88 @@
 //! What is stored about a user.
 
-use conclave_mount::{EngineError, Storage, TokenFields};
+use conclave_mount::{EngineError, SWEEP_ROWS_MAX, Storage, TokenFields};
 use prost::Message;
 
 use super::hash;
 
-/// The highest cost of a hash that was ever stored here, where it is above our own. Tags are never
-/// reused.
+/// What the hashes here cost, where any costs more than our own. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct CostRecord {
+    /// No hash costs more, in any view: else the time of a login would tell its user.
     #[prost(uint32, tag = "1")]
     highest: u32,
+    /// Whether some hash is known to cost as much. Until then the leader looks through the users.
+    #[prost(bool, tag = "2")]
+    is_needed: bool,
+    /// The last user that it has looked at; empty: none.
+    #[prost(string, tag = "3")]
+    after: String,
+    /// The highest cost up to that user.
+    #[prost(uint32, tag = "4")]
+    seen: u32,
 }
 
 /// Where it stands.
 const COST_ROW: &str = "hash-cost";
 
+impl CostRecord {
+    fn load(storage: &mut dyn Storage) -> Result<Self, EngineError> {
+        let Some(entry) = storage.get(COST_ROW)? else { return Ok(Self::default()) };
+        Self::decode(entry.value)
+            .map_err(|error| EngineError::internal(format!("a cost cannot be read: {error}")))
+    }
+
+    fn store(&self, storage: &mut dyn Storage) -> Result<(), EngineError> {
+        if self.highest <= hash::COST {
+            return Ok(storage.delete(COST_ROW)?);
+        }
+        Ok(storage.put(COST_ROW, self.encode_to_vec().into())?)
+    }
+}
+
 /// What every login of the mount costs.
 pub(super) fn cost(storage: &mut dyn Storage) -> Result<u32, EngineError> {
-    let Some(entry) = storage.get(COST_ROW)? else { return Ok(hash::COST) };
-    let record = CostRecord::decode(entry.value)
-        .map_err(|error| EngineError::internal(format!("a cost cannot be read: {error}")))?;
-    Ok(record.highest.max(hash::COST))
+    Ok(CostRecord::load(storage)?.highest.max(hash::COST))
+}
+
+/// Looks at some more users, and behind the last one lowers the cost to that of their most expensive hash. It
+/// falls for all names at once, so it tells of none.
+pub(super) fn lower_cost(storage: &mut dyn Storage) -> Result<(), EngineError> {
+    let CostRecord { highest, is_needed, after, mut seen } = CostRecord::load(storage)?;
+    if is_needed || highest <= hash::COST {
+        return Ok(());
+    }
+    let after = Some(after.as_str()).filter(|after| !after.is_empty());
+    let mut page = storage.list(USERS, after, SWEEP_ROWS_MAX)?;
+    for name in &page.names {
+        seen = seen.max(cost_of_user(storage, name)?);
+    }
+    let next = match page.names.pop() {
+        Some(after) if page.more && seen < highest => {
+            CostRecord { highest, is_needed: false, after, seen }
+        }
+        _ => CostRecord { highest: seen, is_needed: true, ..CostRecord::default() },
+    };
+    next.store(storage)
+}
+
+/// Notes that a user's hash is about to have this cost. The mount's rises at once; whether it may fall is looked
+/// into from the first user on.
+fn note_cost(storage: &mut dyn Storage, name: &str, cost: u32) -> Result<(), EngineError> {
+    let before = cost_of_user(storage, name)?;
+    if before == cost || before.max(cost) <= hash::COST {
+        return Ok(());
+    }
+    let known = CostRecord::load(storage)?;
+    let (highest, is_needed) = (known.highest.max(cost), cost >= known.highest);
+    let next = CostRecord { highest, is_needed, ..CostRecord::default() };
+    if next == known { Ok(()) } else { next.store(storage) }
+}
+
+/// 0 where there is no such user, or one that cannot be read: that one can be deleted all the same.
+fn cost_of_user(storage: &mut dyn Storage, name: &str) -> Result<u32, EngineError> {
+    let user = storage.get(&row(name))?.and_then(|entry| UserRecord::decode(entry.value).ok());
+    Ok(user.map_or(0, |user| hash::cost_of(&user.password_hash)))
 }
 
 /// The directory of users.
@@ -55,14 +116,12 @@ impl UserRecord {
     }
 
     pub(super) fn store(&self, storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
-        let highest = hash::cost_of(&self.password_hash);
-        if highest > hash::COST && highest > cost(storage)? {
-            storage.put(COST_ROW, CostRecord { highest }.encode_to_vec().into())?;
-        }
+        note_cost(storage, name, hash::cost_of(&self.password_hash))?;
         Ok(storage.put(&row(name), self.encode_to_vec().into())?)
     }
 
     pub(super) fn remove(storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
+        note_cost(storage, name, 0)?;
         Ok(storage.delete(&row(name))?)
     }
 }
@@ -81,6 +140,7 @@ mod tests {
         let token = TokenFields { ttl_ms: 3, ..TokenFields::default() };
         let record = UserRecord { password_hash: "h".into(), token };
         assert_eq!(record.encode_to_vec(), [0x0a, 1, b'h', 0x12, 2, 0x10, 3]);
-        assert_eq!(CostRecord { highest: 12 }.encode_to_vec(), [0x08, 12]);
+        let cost = CostRecord { highest: 12, is_needed: true, after: "a".into(), seen: 11 };
+        assert_eq!(cost.encode_to_vec(), [0x08, 12, 0x10, 1, 0x1a, 1, b'a', 0x20, 11]);
     }
 }

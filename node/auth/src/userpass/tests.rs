@@ -79,7 +79,7 @@ fn row_019_every_login_costs_one_hash() {
 }
 
 /// THREATS row 19: the most expensive hash decides what every login costs, also of those who are not
-/// there, and also when its user is gone.
+/// there, until the leader finds that it is gone.
 #[test]
 fn row_019_the_highest_cost_is_everybodys() {
     let mut mount = with_anna();
@@ -93,6 +93,35 @@ fn row_019_the_highest_cost_is_everybodys() {
     mount.call_raw(Operation::Delete, "users/bert", b"", &[]).unwrap();
     assert_eq!(cost(&mut mount), 12);
     assert!(log_in(&mut mount, "anna", &json!("secret")).is_ok());
+}
+
+#[test]
+fn the_cost_falls_to_that_of_the_hashes_that_are_left() {
+    use conclave_mount::{SWEEP_ROWS_MAX, Storage};
+    let mut mount = with_anna();
+    let import = |mount: &mut Mount<Userpass>, name: &str, cost: u32| {
+        let hash = SECRET.replacen("$04$", &format!("${cost:02}$"), 1);
+        mount.write(&format!("users/{name}"), &json!({"password_hash": hash})).unwrap();
+    };
+    let swept = |mount: &mut Mount<Userpass>| {
+        mount.engine.sweep(0, &mut mount.rows).unwrap();
+        super::record::cost(&mut mount.rows).unwrap()
+    };
+    for number in 0..SWEEP_ROWS_MAX {
+        import(&mut mount, &format!("user{number}"), 4);
+    }
+    import(&mut mount, "zoe", 12);
+    assert_eq!([swept(&mut mount), swept(&mut mount)], [12, 12]);
+    import(&mut mount, "zoe", 4);
+    assert_eq!(swept(&mut mount), 12, "some users were not looked at yet");
+    import(&mut mount, "bert", 11);
+    assert_eq!([swept(&mut mount), swept(&mut mount)], [12, 11], "none comes in unseen");
+    mount.call_raw(Operation::Delete, "users/bert", b"", &[]).unwrap();
+    assert_eq!([swept(&mut mount), swept(&mut mount)], [11, 10]);
+
+    // A row that says no more than the cost.
+    Storage::put(&mut mount.rows, "hash-cost", vec![0x08_u8, 12].into()).unwrap();
+    assert_eq!([swept(&mut mount), swept(&mut mount)], [12, 10]);
 }
 
 /// THREATS row 22: no password is no password.

@@ -77,14 +77,19 @@ impl Entry {
         request: &Request,
         place: &Place<'_>,
         target: Option<&Target>,
+        operation: &'static str,
         caller: Option<Caller>,
         denied: bool,
     ) -> Self {
         let decision =
             (denied && caller.is_some()).then(|| Decision { allowed: false, granting: Vec::new() });
+        Self { operation, decision, ..Self::new(request, place, target) }.by(caller)
+    }
+
+    /// The same with who asked, where no permit says so.
+    pub(super) fn by(self, caller: Option<Caller>) -> Self {
         let token_hash = caller.as_ref().and_then(hash_of);
-        let caller = caller.map(|caller| caller.record);
-        Self { caller, token_hash, decision, ..Self::new(request, place, target) }
+        Self { caller: caller.map(|caller| caller.record), token_hash, ..self }
     }
 
     fn new(request: &Request, place: &Place<'_>, target: Option<&Target>) -> Self {

@@ -1,6 +1,7 @@
 //! Cores on one ledger, each with devices in memory.
 
 mod anchors;
+mod callers;
 mod devices;
 mod one_key;
 

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_barrier::Transaction;
+use conclave_barrier::ledger::LedgerError;
 use conclave_ports::Ports;
 
 use super::Enabled;
@@ -11,7 +12,8 @@ use crate::audit::{Blocked, Held};
 use crate::authority::Permit;
 use crate::mounts::Target;
 use crate::namespaces::Place;
-use crate::{Core, Error, ErrorCode, Operation, Request, Response, token};
+use crate::token::{self, Caller};
+use crate::{Core, Error, ErrorCode, Operation, Request, Response, errors};
 
 /// One request on its way through the audit log. Whatever happens to it, [`Trail::conclude`] comes
 /// last.
@@ -31,7 +33,7 @@ enum State {
     Logged(Arc<Logged>),
     /// Its record is nowhere, and it was not executed.
     Blocked,
-    /// Nothing is logged on this node.
+    /// Nothing is logged on this node: it has no device, or the request is the leader's.
     Silent,
 }
 
@@ -58,7 +60,7 @@ impl<'a> Trail<'a> {
     /// done already, unless devices were enabled meanwhile.
     ///
     /// # Errors
-    /// `Unavailable`: no device takes the record.
+    /// `Unavailable`: no device takes the record. `NoLeader`: the request is the leader's to serve and to log.
     pub(crate) async fn request(
         &self,
         place: &Place<'_>,
@@ -66,6 +68,10 @@ impl<'a> Trail<'a> {
         permit: &Permit,
         tx: &mut Transaction,
     ) -> Result<(), Error> {
+        if self.is_for_leader(target, permit) {
+            self.set(State::Silent);
+            return Err(errors::from_ledger(LedgerError::NotLeader));
+        }
         let enabled = self.core.audits.at(tx)?;
         if enabled.audit.is_silent() {
             self.set(State::Silent);
@@ -74,7 +80,12 @@ impl<'a> Trail<'a> {
         if matches!(self.state(), State::Logged(before) if Arc::ptr_eq(&before.enabled, &enabled)) {
             return Ok(());
         }
-        let entry = Entry::permitted(self.request, place, target, permit);
+        let mut entry = Entry::permitted(self.request, place, target, permit);
+        // The core's open routes may answer by a token that nothing had to allow.
+        if permit.caller.is_none() && matches!(target, Target::System { .. }) {
+            // In a transaction apart: what is only told is no condition of the commit.
+            entry = entry.by(self.caller(&mut self.core.barrier.transaction(tx.view().clone())));
+        }
         if self.writes(target, permit) {
             return self.log(enabled, entry, Refusal::default()).await;
         }
@@ -83,6 +94,15 @@ impl<'a> Trail<'a> {
         let held = enabled.audit.hold_request(&record);
         self.logged(enabled, entry, held);
         Ok(())
+    }
+
+    /// Whether the request costs its token a use, which only the leader can take, and has no record here yet.
+    /// No node knows that before it has looked at the token.
+    fn is_for_leader(&self, target: &Target, permit: &Permit) -> bool {
+        permit.charged().is_some()
+            && !target.is_for_this_node()
+            && matches!(self.state(), State::Unlogged)
+            && self.core.barrier.ledger().follows()
     }
 
     /// Whether the request may come to more than an answer.
@@ -157,13 +177,22 @@ impl<'a> Trail<'a> {
         if enabled.audit.is_silent() {
             return Ok(());
         }
-        let now_ms = tx.view().stamped_ms();
-        let caller = self.request.token.as_ref().and_then(|token| {
-            token::authenticate(&core.barrier, &mut tx, token, now_ms, self.request.client).ok()
-        });
+        let (target, caller) = (target.as_ref().ok(), self.caller(&mut tx));
         let denied = matches!(answer, Err(error) if error.code == ErrorCode::PermissionDenied);
-        let entry = Entry::refused(self.request, &place, target.as_ref().ok(), caller, denied);
+        let operation = match (target, &caller) {
+            (Some(target), Some(caller)) if denied => {
+                core.denied_operation_name(self.request, &place, target, caller, &mut tx)
+            }
+            _ => operation.name(),
+        };
+        let entry = Entry::refused(self.request, &place, target, operation, caller, denied);
         self.log(enabled, entry, Answer::new(answer).refusal()).await
+    }
+
+    /// Whose token the request has, where that lives.
+    fn caller(&self, tx: &mut Transaction) -> Option<Caller> {
+        let (sent, now_ms) = (self.request.token.as_ref()?, tx.view().stamped_ms());
+        token::authenticate(&self.core.barrier, tx, sent, now_ms, self.request.client).ok()
     }
 
     fn state(&self) -> State {

@@ -214,6 +214,7 @@ struct RoleView<'a> {
     path_suffix: &'a str,
     period: u64,
     renewable: bool,
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
     token_bound_cidrs: &'a [String],
     token_explicit_max_ttl: u64,
     token_no_default_policy: bool,

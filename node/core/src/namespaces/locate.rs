@@ -54,6 +54,20 @@ impl<'a> Place<'a> {
         [self.namespace.path.as_str(), path].concat()
     }
 
+    /// The namespace that a path leads into from this one, which may be this one, and the rest of the path.
+    pub(crate) fn follow<'p>(
+        &self,
+        table: &NamespaceTable,
+        path: &'p str,
+    ) -> (Arc<NamespaceRecord>, &'p str) {
+        let whole = self.whole(path);
+        let (found, rest) = table.split(&whole);
+        match found.filter(|found| found.below(&self.namespace.path).is_some()) {
+            Some(namespace) => (namespace.clone(), &path[path.len() - rest.len()..]),
+            None => (self.namespace.clone(), path),
+        }
+    }
+
     /// Where `path` leads, as one of these namespaces knows it.
     fn find(
         table: &NamespaceTable,
@@ -100,15 +114,7 @@ impl Core {
         }
         let table = self.namespaces.at(tx)?;
         let place = Place::find(&table, &named, &request.path, request.operation)?;
-        if let Some(locked) = locked(&table, &place) {
-            return Err(Error::new(
-                ErrorCode::Sealed,
-                format!(
-                    "API access to this namespace has been locked by an administrator - {locked:?} \
-                     must be unlocked to gain access."
-                ),
-            ));
-        }
+        check_unlocked(&table, &place.namespace, place.path.as_str())?;
         self.enter(tx, place.namespace.id()?)?;
         Ok(place)
     }
@@ -175,15 +181,26 @@ impl Core {
     }
 }
 
-/// The path of the namespace that locks a place: its own or one above it. What ends a lock goes
-/// through.
-fn locked<'t>(table: &'t NamespaceTable, place: &Place<'_>) -> Option<&'t str> {
-    if place.path.as_str().starts_with(UNLOCK_PATH) {
-        return None;
+/// Refuses a path of a namespace that is locked, or is below one that is. What ends a lock goes through.
+pub(crate) fn check_unlocked(
+    table: &NamespaceTable,
+    namespace: &NamespaceRecord,
+    path: &str,
+) -> Result<(), Error> {
+    if path.starts_with(UNLOCK_PATH) {
+        return Ok(());
     }
-    let path = &place.namespace.path;
-    let mut above = path.match_indices('/').filter_map(|(slash, _)| table.get(&path[..=slash]));
-    above.find(|namespace| namespace.is_locked()).map(|namespace| namespace.path.as_str())
+    let own = &namespace.path;
+    let mut above = own.match_indices('/').filter_map(|(slash, _)| table.get(&own[..=slash]));
+    let Some(locked) = above.find(|namespace| namespace.is_locked()) else { return Ok(()) };
+    Err(Error::new(
+        ErrorCode::Sealed,
+        format!(
+            "API access to this namespace has been locked by an administrator - {:?} must be \
+             unlocked to gain access.",
+            locked.path
+        ),
+    ))
 }
 
 /// Ends the lock of the namespace that it stands in, or of one below.

@@ -32,8 +32,8 @@ use crate::key_ceremonies::{RekeyPlan, Share};
 use crate::{Core, Error, ErrorCode, errors, rows};
 
 pub(crate) use locate::Place;
-pub(crate) use locate::UNLOCK_PATH;
 pub use locate::check_name;
+pub(crate) use locate::{UNLOCK_PATH, check_unlocked};
 pub(crate) use record::{NamespaceRecord, NamespaceTable, ShareRecord};
 pub(crate) use sweep::step as sweep_step;
 

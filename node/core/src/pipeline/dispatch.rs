@@ -6,7 +6,7 @@ use crate::call::{Call, Progress};
 use crate::leases::{self, Lent};
 use crate::mounts::Target;
 use crate::routes::{Anybody, Ask};
-use crate::{Core, Error, Response, errors, login, storage};
+use crate::{Core, Error, Request, Response, errors, login, storage};
 
 impl Core {
     /// Runs the engine or the core's own route. The call's permit is the only way in.
@@ -19,6 +19,7 @@ impl Core {
         lent: &mut Option<Lent>,
     ) -> Result<Response, Error> {
         call.permit.may_run()?;
+        check_kv_mount(call.request, target)?;
         match target {
             Target::System { serves: false, .. } => Err(errors::unsupported_operation()),
             Target::System { route, path, .. } => {
@@ -53,4 +54,22 @@ impl Core {
             }
         }
     }
+}
+
+/// Refuses a path that was made for a KV mount of version 2 and leads elsewhere. It comes behind the permit: who
+/// may not go there does not learn what is mounted.
+fn check_kv_mount(request: &Request, target: &Target) -> Result<(), Error> {
+    if request.kv_mount.is_empty() {
+        return Ok(());
+    }
+    if let Target::Mount { mount, path, .. } = target
+        && mount.kind == "kv"
+        && mount.options.get("version").is_some_and(|version| version == "2")
+        && request.path.strip_prefix(request.kv_mount.as_str()) == Some(path.as_str())
+    {
+        return Ok(());
+    }
+    Err(Error::invalid(
+        "this is no KV mount of version 2; name one, or give the whole path to Logical/Call",
+    ))
 }

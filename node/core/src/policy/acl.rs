@@ -249,11 +249,17 @@ impl Acl {
         match grant.check(question) {
             Err(denial) => Decision { denied_because: Some(denial), ..decision },
             Ok(names_max) => {
-                let filter = grant.list_filter.as_ref();
-                let list_filter = filter.filter(|_| question.capability.lists());
+                let list_filter = grant.filter().filter(|_| question.capability.lists());
                 Decision { allowed: true, names_max, list_filter, ..decision }
             }
         }
+    }
+
+    /// Whether `denied_parameters` forbids this text for `name` in a write to `path`: for handlers that take
+    /// several spellings for one value.
+    pub(crate) fn forbids(&self, path: &str, name: &str, text: &str) -> bool {
+        let Found::Rule(id) = self.find(path, false) else { return false };
+        self.rule(id).grant.denied.forbids(name, &serde_json::Value::from(text)).is_some()
     }
 
     /// What the caller may do with `path`, as `sys/capabilities` answers: sorted names, or `root`
@@ -267,6 +273,15 @@ impl Acl {
                 self.rule(id).grant.capabilities.names()
             }
             _ => vec![Capability::Deny.name()],
+        }
+    }
+
+    /// Whether the rule that decides about `path` says `deny`, or might if it could be rendered.
+    pub(crate) fn denies(&self, path: &str) -> bool {
+        match self.find(path, false) {
+            Found::Nothing => false,
+            Found::Withheld(_) => true,
+            Found::Rule(id) => self.rule(id).grant.denies(),
         }
     }
 

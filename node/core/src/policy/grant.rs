@@ -29,12 +29,26 @@ pub(crate) struct Grant {
     pub(crate) page_max: Option<u64>,
     /// Which names a LIST or SCAN shows.
     pub(crate) list_filter: Option<ListFilter>,
+    /// Of rules that give nothing here: the conditions that would widen those above if they were merged with them.
+    /// They hold beside them; the filter where there is no other.
+    pub(crate) beside: Option<Box<Grant>>,
 }
 
 impl Grant {
     /// Gives nothing.
     pub(crate) fn deny() -> Self {
         Self { capabilities: [Capability::Deny].into_iter().collect(), ..Self::default() }
+    }
+
+    /// Its conditions without its capabilities.
+    pub(super) fn into_conditions(mut self) -> Self {
+        let beside = Self {
+            allowed: std::mem::take(&mut self.allowed),
+            wrap_ttl_ms_min: self.wrap_ttl_ms_min.take(),
+            list_filter: self.list_filter.take(),
+            ..Self::default()
+        };
+        Self { capabilities: Capabilities::default(), beside: Some(Box::new(beside)), ..self }
     }
 
     /// Whether it denies.
@@ -44,7 +58,13 @@ impl Grant {
 
     /// Whether what is sent plays a part.
     pub(crate) fn reads_parameters(&self) -> bool {
-        !(self.allowed.is_empty() && self.denied.is_empty() && self.required.is_empty())
+        self.with_beside().any(|grant| !grant.allowed.is_empty())
+            || !(self.denied.is_empty() && self.required.is_empty())
+    }
+
+    /// Which names a LIST or SCAN shows.
+    pub(super) fn filter(&self) -> Option<&ListFilter> {
+        self.with_beside().find_map(|grant| grant.list_filter.as_ref())
     }
 
     /// Adds what another rule for the same pattern says. Capabilities and parameters add up, of
@@ -65,6 +85,9 @@ impl Grant {
         self.page_max = smaller(self.page_max, other.page_max);
         if self.list_filter.is_none() {
             self.list_filter.clone_from(&other.list_filter);
+        }
+        if let Some(beside) = &other.beside {
+            self.beside.get_or_insert_default().merge(beside);
         }
     }
 
@@ -100,7 +123,8 @@ impl Grant {
     }
 
     fn check_wrapping(&self, ttl_ms: Option<u64>) -> Result<(), Denial<'_>> {
-        let (min, max) = (self.wrap_ttl_ms_min, self.wrap_ttl_ms_max);
+        let min = self.with_beside().filter_map(|grant| grant.wrap_ttl_ms_min).max();
+        let max = self.wrap_ttl_ms_max;
         if min.is_none() && max.is_none() {
             return Ok(());
         }
@@ -131,13 +155,19 @@ impl Grant {
             }
         }
         for (name, value) in sent.into_iter().flatten() {
-            match self.allowed.permits(name, value) {
-                Permitted::Yes => {}
-                Permitted::ValueMissing(name) => return Err(Denial::ValueNotAllowed(name)),
-                Permitted::NameMissing => return Err(Denial::ParameterNotAllowed),
+            for grant in self.with_beside() {
+                match grant.allowed.permits(name, value) {
+                    Permitted::Yes => {}
+                    Permitted::ValueMissing(name) => return Err(Denial::ValueNotAllowed(name)),
+                    Permitted::NameMissing => return Err(Denial::ParameterNotAllowed),
+                }
             }
         }
         Ok(())
+    }
+
+    fn with_beside(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.beside.as_deref())
     }
 
     /// How many names may be shown. 0 would be all, so it is above every limit.

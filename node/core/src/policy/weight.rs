@@ -28,7 +28,8 @@ impl Grant {
             of_map(rules.iter().map(|(name, values)| of_text(name) + of_values(values)))
         });
         let filter = self.list_filter.iter().flat_map(|filter| filter.parts()).map(of_text);
-        parameters.chain(filter).sum::<usize>() + of_texts(&self.required)
+        let beside = self.beside.as_ref().map_or(0, |beside| size_of::<Self>() + beside.weight());
+        parameters.chain(filter).sum::<usize>() + of_texts(&self.required) + beside
     }
 }
 

@@ -73,13 +73,11 @@ impl Policy {
         self
     }
 
-    /// The same without capabilities: its rules still deny, forbid parameters, and go before wider ones. Nothing
+    /// The same without capabilities: its rules still deny, set conditions, and go before wider ones. Nothing
     /// is left that would widen another policy's rule for the same path.
     pub(crate) fn giving_nothing(mut self) -> Self {
         for rule in self.rules.iter_mut().filter(|rule| !rule.grant.denies()) {
-            let Grant { denied, required, wrap_ttl_ms_max, page_max, .. } =
-                std::mem::take(&mut rule.grant);
-            rule.grant = Grant { denied, required, wrap_ttl_ms_max, page_max, ..Grant::default() };
+            rule.grant = std::mem::take(&mut rule.grant).into_conditions();
         }
         self
     }

@@ -1,7 +1,6 @@
 //! `sys/capabilities…`: what a token may do at paths.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_mount::fields::{Object, TextList};
 use conclave_mount::{BodyFields, word};
@@ -9,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::auth_token::{self, find_accessor};
 use crate::canonical::fold_path;
-use crate::policy::Acl;
 use crate::routes::Ask;
 use crate::token::TokenRecord;
 use crate::{Error, Response};
@@ -35,17 +33,12 @@ pub(super) fn of_accessor(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 /// Of the caller's token.
 pub(super) fn own(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    view(ask, &ask.acl.clone())
-}
-
-fn of_record(ask: &mut Ask<'_>, record: &TokenRecord) -> Result<Response, Error> {
-    let TokenRecord { policies, entity_id, .. } = record;
-    let acl = ask.core.policies.acl_of(ask.tx, policies, entity_id, ask.call.now_ms)?;
-    view(ask, &acl)
+    let caller = ask.caller;
+    of_record(ask, &caller.record)
 }
 
 /// One key a path; a single path's are at the top as well, where old clients look.
-fn view(ask: &Ask<'_>, acl: &Arc<Acl>) -> Result<Response, Error> {
+fn of_record(ask: &mut Ask<'_>, record: &TokenRecord) -> Result<Response, Error> {
     let Object(Body { paths, path, .. }) = ask.request.parse()?;
     let paths = paths.or(path).map(|TextList(paths)| paths).unwrap_or_default();
     if paths.is_empty() {
@@ -54,17 +47,31 @@ fn view(ask: &Ask<'_>, acl: &Arc<Acl>) -> Result<Response, Error> {
     if paths.len() > PATHS_MAX {
         return Err(Error::invalid(format!("at most {PATHS_MAX} paths; ask several times")));
     }
-    let of = |path: &String| acl.capabilities(&fold_path(path.trim_start_matches('/')));
+    let table = ask.core.namespaces.at(ask.tx)?;
+    let (mut by_path, mut reached) = (BTreeMap::new(), BTreeSet::new());
+    for path in &paths {
+        let (namespace, own) = ask.call.place.follow(&table, path.trim_start_matches('/'));
+        reached.insert(namespace.id()?);
+        if reached.len() > NAMESPACES_MAX {
+            return Err(Error::invalid(format!(
+                "paths of at most {NAMESPACES_MAX} namespaces; ask several times"
+            )));
+        }
+        let acl = ask.core.acl_in(record, &namespace, ask.call.now_ms, ask.tx)?;
+        by_path.insert(path.clone(), acl.capabilities(&fold_path(own)));
+    }
     let capabilities = match paths.as_slice() {
-        [only] => Some(of(only)),
+        [only] => by_path.get(only).cloned(),
         _ => None,
     };
-    let by_path = paths.iter().map(|path| (path.clone(), of(path))).collect();
     Response::json(&View { capabilities, by_path })
 }
 
 /// Paths in one request.
 const PATHS_MAX: usize = 1024;
+
+/// Namespaces that they lead into: policies are compiled for each.
+const NAMESPACES_MAX: usize = 32;
 
 pub(super) const CAPABILITIES: BodyFields = BodyFields::of::<Body>(&[
     word("token", "Whose rights are asked about."),

@@ -1,25 +1,29 @@
 //! Why policies allow or deny something.
 
-use std::sync::Arc;
-
 use conclave_mount::fields::{DurationMs, Object, TextList};
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::canonical::CanonicalPath;
-use crate::policy::{Acl, Capability, PageLimit, Question};
+use crate::policy::{Capability, PageLimit, Question};
 use crate::routes::Ask;
-use crate::{Error, ErrorCode, Operation, Response, auth_token, token};
+use crate::token::TokenRecord;
+use crate::{Error, ErrorCode, Operation, Response, auth_token, namespaces, token};
 
 /// Decides a request that is not made, and names the rule that decided and those that lost.
 pub(super) fn explain(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = ask.request.parse()?;
     let capability = capability(body.operation.as_deref().unwrap_or("read"))?;
     let operation = operation_of(capability);
-    let path = CanonicalPath::new(body.path.as_deref().unwrap_or_default(), operation)?;
-    let acl = acl(ask, &body)?;
-    let target = ask.core.mounts.at(ask.tx)?.route(&path, operation, &ask.core.engines);
+    let (core, call, asked) = (ask.core, ask.call, body.path.as_deref().unwrap_or_default());
+    let table = core.namespaces.at(ask.tx)?;
+    let (namespace, own) = call.place.follow(&table, asked);
+    let path = CanonicalPath::new(own, operation)?;
+    let record = whose(ask, &body)?;
+    let acl = core.acl_in(&record, &namespace, call.now_ms, ask.tx)?;
+    let mounts = core.at_home(ask.tx, namespace.id()?, |tx| core.mounts.at(tx))?;
+    let target = mounts.route(&path, operation, &core.engines);
     let question = Question {
         needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
         parameters: body.parameters.as_ref(),
@@ -27,32 +31,30 @@ pub(super) fn explain(ask: &mut Ask<'_>) -> Result<Response, Error> {
         limit: PageLimit::of(body.limit.as_ref()),
         ..Question::new(path.as_str(), capability)
     };
-    Response::json(&acl.explain(&question))
+    let mut explanation = acl.explain(&question);
+    explanation.path.insert_str(0, &asked[..asked.len() - own.len()]);
+    Response::json(&explanation)
 }
 
-/// Of the token, the accessor, or the policies in the body.
-fn acl(ask: &mut Ask<'_>, body: &Body) -> Result<Arc<Acl>, Error> {
-    let (names, entity_id) = match (&body.token, &body.accessor, &body.policies) {
+/// The token in the body, that of its accessor, or one of this namespace that has its policies.
+fn whose(ask: &mut Ask<'_>, body: &Body) -> Result<TokenRecord, Error> {
+    match (&body.token, &body.accessor, &body.policies) {
         (Some(text), None, None) => {
             let (_, record) = auth_token::find(ask, text)?.ok_or_else(|| {
                 Error::new(ErrorCode::InvalidRequest, "there is no such token; name another")
             })?;
-            (record.policies, record.entity_id)
+            Ok(record)
         }
-        (None, Some(accessor), None) => {
-            let (_, record) = auth_token::find_accessor(ask, accessor)?;
-            (record.policies, record.entity_id)
-        }
-        (None, None, Some(TextList(names))) => {
-            (token::derive_policies(names, false), String::new())
-        }
-        _ => {
-            return Err(Error::invalid(
-                "send one of 'token', 'accessor' and 'policies': whose rights are to be explained",
-            ));
-        }
-    };
-    ask.core.policies.acl_of(ask.tx, &names, &entity_id, ask.call.now_ms)
+        (None, Some(accessor), None) => Ok(auth_token::find_accessor(ask, accessor)?.1),
+        (None, None, Some(TextList(names))) => Ok(TokenRecord {
+            policies: token::derive_policies(names, false),
+            namespace: namespaces::stored_id(ask.tx.namespace()),
+            ..TokenRecord::default()
+        }),
+        _ => Err(Error::invalid(
+            "send one of 'token', 'accessor' and 'policies': whose rights are to be explained",
+        )),
+    }
 }
 
 fn capability(name: &str) -> Result<Capability, Error> {

@@ -62,6 +62,8 @@ pub(crate) struct MemoryLedger {
     pub(crate) commits: AtomicU64,
     /// Whether writes may begin without a barrier.
     pub(crate) leads: AtomicBool,
+    /// Whether this node says that another leads.
+    pub(crate) follows: AtomicBool,
     /// What this node still sees, until its next barrier.
     behind: Mutex<Option<State>>,
 }
@@ -97,6 +99,7 @@ impl MemoryLedger {
             barriers: AtomicU64::new(0),
             commits: AtomicU64::new(0),
             leads: AtomicBool::new(false),
+            follows: AtomicBool::new(false),
             behind: Mutex::default(),
         }
     }
@@ -276,6 +279,10 @@ impl Ledger for MemoryLedger {
     fn view(&self) -> Arc<dyn LedgerView> {
         let behind = self.behind.lock().unwrap().clone();
         Arc::new(behind.unwrap_or_else(|| self.state.lock().unwrap().clone()))
+    }
+
+    fn follows(&self) -> bool {
+        self.follows.load(Ordering::Relaxed)
     }
 
     fn write_point(&self) -> Option<ReadPoint> {

@@ -174,3 +174,17 @@ fn a_quota_for_one_role_would_count_nothing_and_is_refused() {
     let refused = Machines::new().write("sys/quotas/rate-limit/q", &quota).unwrap_err();
     assert!(refused.message.contains("leave 'role' out"), "{}", refused.message);
 }
+
+#[test]
+fn who_asks_for_lock_out_hears_that_there_is_none() {
+    let machines = Machines::new();
+    let warnings = |path: &str, body: Value| {
+        let request = machines.bench.request(Operation::Write, path, body.to_string().as_bytes());
+        finish(machines.core.handle(&request)).unwrap().warnings
+    };
+    let config = json!({"user_lockout_config": {"lockout_threshold": 3}});
+    assert!(warnings("sys/auth/approle/tune", config.clone())[0].contains("locks nobody out"));
+    assert_eq!(warnings("sys/auth/other", json!({"type": "approle", "config": config})).len(), 1);
+    let off = json!({"user_lockout_config": {"lockout_disable": true}});
+    assert!(warnings("sys/auth/approle/tune", off).is_empty());
+}

@@ -552,3 +552,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_path_that_was_made_for_kv_2_is_served_by_nothing_else() {
+    let bench = Bench::new();
+    bench.write("sys/mounts/old", &json!({"type": "kv"})).unwrap();
+    let send = |operation, mount: &str| {
+        let mut request = bench.request(operation, &format!("{mount}data/a"), br#"{"data":{}}"#);
+        request.kv_mount = mount.into();
+        bench.send(&request)
+    };
+    let before = bench.ledger.revision();
+    for mount in ["old/", "cubbyhole/", "secret/metadata/"] {
+        for operation in [Operation::Write, Operation::Read, Operation::Delete] {
+            assert_eq!(code(send(operation, mount)), ErrorCode::InvalidRequest, "{mount}");
+        }
+    }
+    assert_eq!(bench.ledger.revision(), before);
+    send(Operation::Write, "secret/").unwrap();
+    send(Operation::Read, "secret/").unwrap();
+}

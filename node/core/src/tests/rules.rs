@@ -262,3 +262,52 @@ fn a_policys_limit_above_the_handlers_bound_gives_a_page_of_that_bound() {
     let (page, more) = list(&bench, &token, "secret/detailed-metadata", &[]).unwrap();
     assert_eq!((page["keys"].as_array().unwrap().len(), more), (1000, true));
 }
+
+#[test]
+fn detailed_metadata_leaves_out_what_is_denied_at_metadata() {
+    let bench = Bench::new();
+    for name in ["closed", "hidden/a", "open"] {
+        bench.write(&format!("secret/data/{name}"), &json!({"data": {}})).unwrap();
+    }
+    let policy = r#"
+        path "secret/detailed-metadata/*" { capabilities = ["list", "scan"] }
+        path "secret/metadata/closed" { capabilities = ["deny"] }
+        path "secret/metadata/hidden/*" { capabilities = ["deny"] }"#;
+    let token = token_with(&bench, policy);
+    for operation in [Operation::List, Operation::Scan] {
+        let answer = bench.as_token(&token, operation, "secret/detailed-metadata/", &json!({}));
+        let data: Value = serde_json::from_slice(&answer.unwrap().data.unwrap()).unwrap();
+        assert_eq!(data["keys"], json!(["open"]));
+        assert_eq!(data["key_info"].as_object().unwrap().keys().collect::<Vec<_>>(), ["open"]);
+    }
+    let below = list(&bench, &token, "secret/detailed-metadata/hidden/", &[]);
+    assert_eq!(below, Err(ErrorCode::NotFound));
+}
+
+#[test]
+fn row_105_no_spelling_of_a_mount_gets_a_move_past_denied_parameters() {
+    let bench = Bench::new();
+    for path in ["prod", "dev"] {
+        bench.write(&format!("sys/mounts/{path}"), &json!({"type": "kv"})).unwrap();
+    }
+    let token = token_with(
+        &bench,
+        r#"path "sys/remount" {
+             capabilities = ["update", "sudo"]
+             denied_parameters = { from = ["prod"], to = ["live/"] }
+           }"#,
+    );
+    let refusal = |from: &str, to: &str| {
+        let body = json!({"from": from, "to": to}).to_string();
+        let mut request = bench.request(Operation::Write, "sys/remount", body.as_bytes());
+        request.token = Some(Token::new(token.clone()));
+        bench.send(&request).err().map(|error| error.code)
+    };
+    for (from, to) in [("prod", "x"), ("prod/", "x"), ("dev", "live"), ("dev", "live/")] {
+        assert_eq!(refusal(from, to), Some(ErrorCode::PermissionDenied), "{from} {to}");
+    }
+    for (from, to) in [("/prod", "x"), ("prod//", "x"), ("dev", "/live")] {
+        assert_eq!(refusal(from, to), Some(ErrorCode::InvalidRequest), "{from} {to}");
+    }
+    assert_eq!(refusal("dev/", "x"), None);
+}

@@ -396,6 +396,13 @@ fn default_comes_from_a_parent_that_has_it_or_from_a_role() {
 }
 
 #[test]
+fn a_role_without_networks_shows_none() {
+    let bench = Bench::new();
+    bench.write("auth/token/roles/r", &json!({"token_bound_cidrs": []})).unwrap();
+    assert_eq!(bench.read("auth/token/roles/r").unwrap().get("token_bound_cidrs"), None);
+}
+
+#[test]
 fn networks_hold_for_children_and_narrow_with_the_role() {
     let bench = Bench::new();
     let bind = |cidrs| bench.write("auth/token/roles/r", &json!({"token_bound_cidrs": cidrs}));

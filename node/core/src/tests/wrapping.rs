@@ -328,3 +328,16 @@ fn a_wrapping_token_does_not_rewrap_itself() {
     refused(bench.as_token(token(&info), Operation::Write, "sys/wrapping/rewrap", &json!({})));
     bench.unwrap(token(&info)).unwrap();
 }
+
+/// As in OpenBao. Who may open an answer may keep it as long as they like, but it no longer passes for what the
+/// first path gave: a lookup shows that somebody was in between.
+#[test]
+fn an_unwrap_that_is_wrapped_does_not_pass_for_the_first_answer() {
+    let bench = Bench::with_secret();
+    let first = bench.wrap_read("secret/data/app");
+    let (path, body) = ("sys/wrapping/unwrap", json!({"token": token(&first)}));
+    let second = info(&bench.send(&bench.wrapped(Operation::Write, path, &body, 600)).unwrap());
+    let found = bench.write("sys/wrapping/lookup", &json!({"token": token(&second)})).unwrap();
+    assert_eq!((&found["creation_path"], &found["creation_ttl"]), (&json!(path), &json!(600)));
+    refused(bench.unwrap(token(&first)));
+}

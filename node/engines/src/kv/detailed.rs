@@ -16,14 +16,18 @@ const NAMES_MAX: usize = 1_000;
 const VERSIONS_MAX: usize = 20_000;
 
 /// The names at `directory` as `metadata/` lists them, and under `key_info` the metadata of those
-/// that are no directories.
+/// that are no directories. That needs no right to `metadata/`, but a name that is denied there is left out.
 pub(super) fn list(
     request: &Request,
     directory: &str,
     storage: &mut dyn Storage,
 ) -> Result<Response, EngineError> {
     let page = request.page.clone().at_most(NAMES_MAX);
-    let mut names = metadata::names(request, directory, &page, storage)?;
+    let rights = request.caller.rights.as_deref();
+    let wanted = |name: &str| {
+        rights.is_none_or(|rights| !rights.is_denied(&format!("metadata/{directory}{name}")))
+    };
+    let mut names = metadata::names(request, directory, &page, wanted, storage)?;
     let (mut records, mut versions) = (BTreeMap::new(), 0);
     for (place, key) in names.keys.iter().enumerate() {
         if versions > VERSIONS_MAX {

@@ -16,17 +16,18 @@ pub(super) fn list(
     directory: &str,
     storage: &mut dyn Storage,
 ) -> Result<Response, EngineError> {
-    names(request, directory, &request.page, storage)?.answer()
+    names(request, directory, &request.page, |_| true, storage)?.answer()
 }
 
-/// What the page has of the names at `directory` that the caller may see.
+/// What the page has of the names at `directory` that the caller may see and that are `wanted`.
 pub(super) fn names(
     request: &Request,
     directory: &str,
     page: &Page,
+    wanted: impl Fn(&str) -> bool,
     storage: &mut dyn Storage,
 ) -> Result<Names, EngineError> {
-    let visible = |name: &str| is_visible(request, directory, name);
+    let visible = |name: &str| is_visible(request, directory, name) && wanted(name);
     let path = format!("{NAMES}/{directory}");
     let path = path.trim_end_matches('/');
     match request.operation {

@@ -45,6 +45,8 @@ pub(super) struct Ask {
     pub(super) read_level: Option<v1::ReadLevel>,
     /// Whether the reply has a place for a wrapped answer.
     pub(super) takes_wrapped: bool,
+    /// See [`core::Request::kv_mount`].
+    pub(super) kv_mount: String,
 }
 
 impl Ask {
@@ -57,6 +59,7 @@ impl Ask {
             request_id: None,
             read_level: None,
             takes_wrapped: false,
+            kv_mount: String::new(),
         }
     }
 
@@ -161,6 +164,7 @@ impl Handlers {
                 .map_or_else(ReadLevel::default, read_level),
             wrap: context.wrap,
             codes: context.codes,
+            kv_mount: ask.kv_mount,
             time_limit: context.time_limit.map_or(limit, |asked| asked.min(limit)),
         };
         Ok((request, context.permit))

@@ -22,9 +22,8 @@ use crate::refusal::Refusal;
 impl Kv for Handlers {
     async fn put(&self, request: Request<KvPutRequest>) -> Result<Response<KvPutResponse>, Status> {
         let (context, message) = open(request)?;
-        let path = route(&message.mount, "data", &message.path)?;
-        let mut ask =
-            Ask::new(Operation::Write, path).with_body(put_body(&message, &self.caller.json)?);
+        let mut ask = of_secret(Operation::Write, &message.mount, "data", &message.path)?
+            .with_body(put_body(&message, &self.caller.json)?);
         ask.request_id = message.request_id;
         let answered = self.call(context, ask).await?;
         let data: Version = answered.parse()?;
@@ -37,8 +36,7 @@ impl Kv for Handlers {
 
     async fn get(&self, request: Request<KvGetRequest>) -> Result<Response<KvGetResponse>, Status> {
         let (context, message) = open(request)?;
-        let path = route(&message.mount, "data", &message.path)?;
-        let mut ask = Ask::new(Operation::Read, path);
+        let mut ask = of_secret(Operation::Read, &message.mount, "data", &message.path)?;
         if message.version > 0 {
             ask.query.insert("version".into(), message.version.to_string());
         }
@@ -59,8 +57,7 @@ impl Kv for Handlers {
         request: Request<KvListRequest>,
     ) -> Result<Response<KvListResponse>, Status> {
         let (context, message) = open(request)?;
-        let path = list_route(&message.mount, &message.path)?;
-        let mut ask = Ask::new(Operation::List, path);
+        let mut ask = of_directory(&message.mount, &message.path)?;
         if !message.after.is_empty() {
             ask.query.insert("after".into(), message.after);
         }
@@ -79,12 +76,11 @@ impl Kv for Handlers {
     ) -> Result<Response<KvDeleteResponse>, Status> {
         let (context, message) = open(request)?;
         let mut ask = if message.versions.is_empty() {
-            Ask::new(Operation::Delete, route(&message.mount, "data", &message.path)?)
+            of_secret(Operation::Delete, &message.mount, "data", &message.path)?
         } else {
             // As text: a `Value` of them would take many times the message, before any token is asked for.
             let body = format!(r#"{{"versions":{:?}}}"#, message.versions);
-            let path = route(&message.mount, "delete", &message.path)?;
-            Ask::new(Operation::Write, path).with_body(body)
+            of_secret(Operation::Write, &message.mount, "delete", &message.path)?.with_body(body)
         };
         ask.request_id = message.request_id;
         let answered = self.call(context, ask).await?;
@@ -92,20 +88,25 @@ impl Kv for Handlers {
     }
 }
 
-/// The HTTP path of a secret. A mount may be named with or without its trailing slash.
-fn route(mount: &str, kind: &str, path: &str) -> Result<String, Refusal> {
+/// Asks at the HTTP path of a secret. A mount may be named with or without its trailing slash.
+fn of_secret(operation: Operation, mount: &str, kind: &str, path: &str) -> Result<Ask, Refusal> {
     let mount = mount_name(mount)?;
     if path.is_empty() {
         return Err(Refusal::invalid("the path is empty; name a secret"));
     }
-    Ok(format!("{mount}/{kind}/{path}"))
+    Ok(at_mount(operation, mount, format!("{mount}/{kind}/{path}")))
 }
 
-/// The HTTP path of a directory; the empty path is the mount's root.
-fn list_route(mount: &str, path: &str) -> Result<String, Refusal> {
+/// Lists at the HTTP path of a directory; the empty path is the mount's root.
+fn of_directory(mount: &str, path: &str) -> Result<Ask, Refusal> {
     let mount = mount_name(mount)?;
     let slash = if path.is_empty() || path.ends_with('/') { "" } else { "/" };
-    Ok(format!("{mount}/metadata/{path}{slash}"))
+    Ok(at_mount(Operation::List, mount, format!("{mount}/metadata/{path}{slash}")))
+}
+
+/// Any other engine would take `data/` for a part of the name. The core looks, in the request's own view.
+fn at_mount(operation: Operation, mount: &str, path: String) -> Ask {
+    Ask { kv_mount: format!("{mount}/"), ..Ask::new(operation, path) }
 }
 
 fn mount_name(mount: &str) -> Result<&str, Refusal> {

@@ -32,6 +32,7 @@ impl Logical for Handlers {
             request_id: message.request_id,
             read_level: message.read_level,
             takes_wrapped: true,
+            kv_mount: String::new(),
         };
         let answered = self.call(context.in_namespace(message.namespace), ask).await?;
         Ok(Response::new(LogicalResponse {

@@ -101,6 +101,7 @@ impl HttpDoor {
             read_level,
             wrap,
             codes,
+            kv_mount: String::new(),
             time_limit: self.caller.time_limit,
         };
         if let Some(uri) = stays

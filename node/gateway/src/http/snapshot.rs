@@ -76,6 +76,7 @@ impl HttpDoor {
             read_level: head::read_level(headers)?,
             wrap: None,
             codes: core::PassCodes::default(),
+            kv_mount: String::new(),
             time_limit: self.caller.time_limit,
         })
     }

@@ -208,6 +208,7 @@ fn into_wire(request: &Request) -> v1::ForwardedRequest {
         wrap_ttl_ms: request.wrap.map_or(0, |wrap| wrap.ttl_ms),
         wrap_as_jwt: request.wrap.is_some_and(|wrap| wrap.format == WrapFormat::Jwt),
         pass_codes: request.codes.expose().map(str::to_owned).collect(),
+        kv_mount: request.kv_mount.clone(),
     }
 }
 
@@ -272,6 +273,7 @@ fn from_wire(message: v1::ForwardedRequest) -> Result<Request, Error> {
             format: if message.wrap_as_jwt { WrapFormat::Jwt } else { WrapFormat::Token },
         }),
         codes: PassCodes::new(message.pass_codes.iter().map(String::as_str))?,
+        kv_mount: message.kv_mount,
         time_limit: Duration::from_millis(message.deadline_ms),
     })
 }

@@ -43,6 +43,10 @@ impl Ledger for PlantedLedger {
         Box::pin(std::future::ready(Ok(point)))
     }
 
+    fn follows(&self) -> bool {
+        self.ledger.follows()
+    }
+
     fn write_point(&self) -> Option<ReadPoint> {
         self.ledger.write_point()
     }

@@ -16,6 +16,9 @@ pub(crate) struct Delete {
     /// The versions, with commas; without it the newest
     #[arg(long, value_name = "VERSIONS", value_delimiter = ',')]
     versions: Vec<u64>,
+    /// Print only this field's value of the answer, which has none: nothing is printed
+    #[arg(long, value_name = "FIELD")]
+    field: Option<String>,
 }
 
 impl Delete {
@@ -32,6 +35,6 @@ impl Delete {
             let body = json!({ "versions": self.versions });
             api.write(&doing, &target.versioned("delete")?, &body).await?;
         }
-        Ok(deleted(format, &path))
+        Ok(deleted(format, &path).unless_for(self.field.as_deref()))
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::place::{Place, Target};
 use super::{Context, Failure};
 use crate::answer::{self, Answer};
-use crate::commands::context::Api;
+use crate::commands::context::{Api, MOUNT_OF};
 use crate::commands::read::nothing_at;
 use crate::output::{self, Output};
 use crate::style::Style;
@@ -80,6 +80,35 @@ impl Get {
             _ => Ok(Answer { data: told.without_data(&metadata.data), ..metadata }),
         }
     }
+}
+
+/// The same for a path of the API at which `read` found nothing. The SDK does not hand on the body
+/// of a 404, so the secret's metadata has to say what stood in it.
+pub(crate) async fn absent_at(
+    context: &Context,
+    path: &str,
+    version: Option<&String>,
+) -> Result<Answer, Failure> {
+    let nothing = || nothing_at(path);
+    if !path.contains("/data/") && !path.contains("/subkeys/") {
+        return Err(nothing());
+    }
+    let version = version.map(|text| text.parse::<u64>()).transpose().map_err(|_| nothing())?;
+    let (api, none) = (context.plain_api().await?, BTreeMap::new());
+    let mounted = api.read(&format!("{MOUNT_OF}{path}"), &none).await.ok().flatten();
+    let mounted = mounted.filter(|it| it.data["options"]["version"] == "2").ok_or_else(nothing)?;
+    let mount = mounted.data["path"].as_str().unwrap_or_default();
+    let parts = path.strip_prefix(mount).and_then(|rest| rest.split_once('/'));
+    let Some((kind @ ("data" | "subkeys"), name)) = parts else { return Err(nothing()) };
+    let metadata = api.read(&format!("{mount}metadata/{name}"), &none).await;
+    let metadata = metadata.ok().flatten().ok_or_else(nothing)?;
+    let told = deleted(&metadata.data, version).ok_or_else(nothing)?;
+    if context.style == Style::Conclave {
+        return Err(Failure::Server(told.in_words(&format!("{mount}undelete/{name}"))));
+    }
+    let mut data = json!({ "metadata": told.without_data(&metadata.data)["metadata"] });
+    data[kind] = Value::Null;
+    Ok(Answer { data, ..metadata })
 }
 
 /// A version without data.

@@ -13,6 +13,8 @@ mod rollback;
 mod transfer;
 mod versions;
 
+pub(super) use get::absent_at;
+
 use clap::Subcommand;
 use conclave_sdk::Operation;
 

@@ -12,6 +12,7 @@ use super::{Context, Failure};
 use crate::commands::read::nothing_at;
 use crate::flags::Count;
 use crate::output::Output;
+use crate::style::Style;
 use crate::values;
 
 /// Change some fields of a secret; the others stay. Needs a mount with versions.
@@ -22,8 +23,8 @@ pub(crate) struct Patch {
     /// Write only if this is the current version; 0 or -1: whichever it is
     #[arg(long, value_name = "VERSION", allow_negative_numbers = true)]
     cas: Option<Count>,
-    /// How: by one call, or by reading and writing, which needs no right to patch. Without it,
-    /// the second where the first is denied
+    /// How: by one call, or by reading and writing, which needs no right to patch and replaces
+    /// an inner object whole. Without it, the second where the first is denied
     #[arg(long, value_enum, value_name = "METHOD")]
     method: Option<Method>,
     /// A field to take away; may be given again
@@ -74,18 +75,34 @@ impl Patch {
             }
         }
         let found = api.read(&path, &none).await?.ok_or_else(|| nothing_at(&path))?;
-        show(api.write(&doing, &path, &changed(&found.data, data, cas)).await?)
+        // Who chose no method gets the same secret whatever the token may do; other suites' scripts
+        // get what they know.
+        let merges = self.method.is_none() && context.style == Style::Conclave;
+        let old = &found.data["data"];
+        let whole = if merges { merged(old, data) } else { replaced(old, data) };
+        show(api.write(&doing, &path, &changed(&found.data, whole, cas)).await?)
     }
 }
 
 /// What is written in the place of what was read: only if nobody wrote in between.
-fn changed(found: &Value, data: Map<String, Value>, cas: Option<u64>) -> Value {
-    let whole = merged(&found["data"], data);
+fn changed(found: &Value, whole: Value, cas: Option<u64>) -> Value {
     let version = cas.or(found["metadata"]["version"].as_u64());
     json!({ "data": whole, "options": options(version) })
 }
 
-/// RFC 7396, as a node does it: both methods leave the same secret.
+/// Each field that is named takes the place of the old one, whatever that held.
+fn replaced(old: &Value, changes: Map<String, Value>) -> Value {
+    let mut whole = old.as_object().cloned().unwrap_or_default();
+    for (name, value) in changes {
+        match value {
+            Value::Null => drop(whole.remove(&name)),
+            value => drop(whole.insert(name, value)),
+        }
+    }
+    Value::Object(whole)
+}
+
+/// RFC 7396, as a node does it.
 fn merged(old: &Value, changes: Map<String, Value>) -> Value {
     let mut whole = old.as_object().cloned().unwrap_or_default();
     for (name, value) in changes {
@@ -107,8 +124,9 @@ mod tests {
         let found = json!({"data": {"a": "1", "b": "2"}, "metadata": {"version": 7}});
         let data = Map::from_iter([("b".into(), Value::Null), ("c".into(), json!("3"))]);
         let expected = json!({"data": {"a": "1", "c": "3"}, "options": {"cas": 7}});
-        assert_eq!(changed(&found, data.clone(), None), expected);
-        assert_eq!(changed(&found, data, Some(6))["options"]["cas"], 6);
+        let whole = replaced(&found["data"], data);
+        assert_eq!(changed(&found, whole.clone(), None), expected);
+        assert_eq!(changed(&found, whole, Some(6))["options"]["cas"], 6);
     }
 
     #[test]

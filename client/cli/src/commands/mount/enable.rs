@@ -24,6 +24,9 @@ pub(crate) struct Enable {
     /// Taken for compatibility: an engine reads what is stored, whatever this says
     #[arg(long)]
     force_no_cache: bool,
+    /// The type that is meant where TYPE is `plugin`
+    #[arg(long, value_name = "NAME")]
+    plugin_name: Option<String>,
     /// The type: kv, approle, userpass
     #[arg(value_name = "TYPE")]
     kind: String,
@@ -32,25 +35,33 @@ pub(crate) struct Enable {
 impl Enable {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
         let format = context.sentence_format()?;
-        let mount = kind.mount(self.path.as_deref().unwrap_or(&self.kind))?;
+        let name = self.type_name()?;
+        let mount = kind.mount(self.path.as_deref().unwrap_or(name))?;
         let body = self.body()?;
-        let doing = format!("enabling {} at {mount}/", self.kind);
+        let doing = format!("enabling {name} at {mount}/");
         let path = format!("{}/{mount}", kind.table());
         let answer = context.api().await?.write(&doing, &path, &body).await?;
         let done = match kind {
-            Kind::Secrets => {
-                format!("Success! Enabled the {} secrets engine at: {mount}/", self.kind)
-            }
-            Kind::Auth => format!("Success! Enabled {} auth method at: {mount}/", self.kind),
+            Kind::Secrets => format!("Success! Enabled the {name} secrets engine at: {mount}/"),
+            Kind::Auth => format!("Success! Enabled {name} auth method at: {mount}/"),
         };
         Ok(Output::done(format, &done).with_notes(&answer.warning_text()))
+    }
+
+    /// Beside any other type than `plugin`, the other suites pass `-plugin-name` over, too.
+    fn type_name(&self) -> Result<&str, Failure> {
+        if self.kind != "plugin" {
+            return Ok(self.kind.as_str());
+        }
+        let name = self.plugin_name.as_deref().filter(|name| !name.is_empty());
+        name.ok_or_else(|| Failure::local("the plugin has no name; give -plugin-name".into()))
     }
 
     fn body(&self) -> Result<Value, Failure> {
         let mut config = self.settings.config();
         config.extend(self.force_no_cache.then(|| ("force_no_cache".to_owned(), true.into())));
         let mut body = Map::new();
-        body.insert("type".into(), self.kind.as_str().into());
+        body.insert("type".into(), self.type_name()?.into());
         body.insert("config".into(), Value::Object(config));
         body.extend(self.settings.description().map(|text| ("description".into(), text.into())));
         body.extend(self.settings.options()?.map(|options| ("options".into(), options)));

@@ -1,6 +1,9 @@
 //! `conclave operator raft`: the same commands under the names that other suites have for them.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
+use conclave_sdk::Error;
 
 use super::members::List;
 use super::snapshot::Snapshot;
@@ -38,6 +41,9 @@ pub(crate) struct Join {
     /// Stay a learner
     #[arg(long)]
     non_voter: bool,
+    /// Wait and try again, for ten minutes or more, while the cluster is away or not ready
+    #[arg(long)]
+    retry: bool,
 }
 
 impl Raft {
@@ -61,7 +67,41 @@ impl Join {
         let operator = context.client().await?.operator();
         let token = self.join_token.as_deref().unwrap_or_default();
         let leader = self.leader_cluster_addr.as_deref().unwrap_or_default();
-        operator.join(&address, token, leader, self.non_voter).await?;
+        let mut retries = if self.retry { RETRIES_MAX } else { 0 };
+        while let Err(error) = operator.join(&address, token, leader, self.non_voter).await {
+            if retries == 0 || !may_pass(&error) {
+                return Err(error.into());
+            }
+            retries -= 1;
+            std::thread::sleep(PAUSE);
+        }
         Ok(success(format, "The node has joined; it is sealed until it is unsealed."))
+    }
+}
+
+/// A node has one code for a cluster that is away and for a request that can never succeed; only
+/// its words tell them apart.
+fn may_pass(error: &Error) -> bool {
+    let Error::Refused { message, .. } = error else { return false };
+    message.contains("cannot be reached") || message.contains("; try again")
+}
+
+/// With the pauses, as long as a join token lives.
+const RETRIES_MAX: u32 = 300;
+const PAUSE: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_sdk::ErrorCode;
+
+    #[test]
+    fn a_join_is_tried_again_only_where_waiting_can_help() {
+        let passes = |message: &str| {
+            may_pass(&Error::Refused { code: ErrorCode::InvalidRequest, message: message.into() })
+        };
+        assert!(passes("a:1 cannot be reached (refused); check the address"));
+        assert!(passes("the node at a:1 cannot admit anyone now (sealed); try again"));
+        assert!(!passes("this node belongs to a cluster already"));
     }
 }

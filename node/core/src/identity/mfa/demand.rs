@@ -25,11 +25,12 @@ pub(crate) struct Demand {
 impl Demand {
     /// What a login at the mount with this accessor and type needs; none where the first factor is enough.
     pub(crate) fn of(
+        core: &Core,
         tx: &mut Transaction,
         (accessor, mount_type): (&str, &str),
         holder: Option<&Holder>,
     ) -> Result<Option<Self>, Error> {
-        let settings = settings::load(tx)?;
+        let settings = settings::in_force(core, tx)?;
         if settings.enforcements.is_empty() {
             return Ok(None);
         }

@@ -39,7 +39,7 @@ pub(super) fn make(ask: &mut Ask<'_>) -> Result<Response, Error> {
 /// Nobody's key is replaced: whoever has lost one is given another after it was destroyed.
 fn add(ask: &mut Ask<'_>, method_id: &str, entity_id: &str) -> Result<Response, Error> {
     let entity = entity(ask.tx, entity_id)?.ok_or_else(no_entity)?;
-    let settings = settings::load(ask.tx)?;
+    let settings = settings::in_force(ask.core, ask.tx)?;
     let method = settings.method(method_id).ok_or_else(|| {
         Error::invalid("no method has this method_id; 'identity/mfa/method/totp' lists them")
     })?;

@@ -9,6 +9,9 @@
 //! login itself, sealed: nothing is stored, and any node goes on with it. Whoever sends that id with a
 //! code gets the token. A code's use is part of the entry that makes the token, and what was read is a
 //! condition of it, so one code is good for one token, whoever leads.
+//!
+//! A rule holds in the namespaces below its own too, for the types of auth methods that it names. An entity's
+//! keys stand in the entity's namespace, also those for a method from above.
 
 // The order to read in.
 mod demand;

@@ -32,7 +32,7 @@ pub(super) fn validate(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error
             "" => None,
             id => Some(identity::untold_holder(tx, id)?.ok_or_else(errors::permission_denied)?),
         };
-        let demand = Demand::of(tx, (pending.accessor(), mount_type), holder.as_ref())?;
+        let demand = Demand::of(core, tx, (pending.accessor(), mount_type), holder.as_ref())?;
         if let Some(demand) = demand {
             demand.satisfy(core, tx, &codes, call.now_ms).await?;
         }

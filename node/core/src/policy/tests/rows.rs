@@ -197,6 +197,38 @@ fn row_007_a_policy_that_gives_nothing_allows_no_parameter() {
     }
 }
 
+/// Row 7: what is too old to give anything keeps its conditions.
+#[test]
+fn row_007_the_conditions_of_a_policy_that_gives_nothing_hold_beside_a_newer_rule() {
+    let policy = |conditions: &str| {
+        let text =
+            format!("path \"a*\" {{\n capabilities = [\"update\", \"list\"]\n{conditions}}}");
+        Policy::parse("p", &text).unwrap()
+    };
+    let older = policy(
+        "allowed_parameters = { x = [] }\nmin_wrapping_ttl = \"1m\"\n\
+         list_scan_response_keys_filter_path = \"b/{{ .key }}\"\n",
+    );
+    let (older, newer) = (Arc::new(older.giving_nothing()), Arc::new(policy("")));
+    for policies in [[older.clone(), newer.clone()], [newer, older]] {
+        let acl = Acl::compile(&policies, None, 0);
+        assert!(acl.reads_parameters());
+        let ask = |capability, ttl_ms| Question {
+            wrap_ttl_ms: Some(ttl_ms),
+            ..Question::new("a/", capability)
+        };
+        for (name, ttl_ms, is_allowed) in
+            [("x", 60_000, true), ("y", 60_000, false), ("x", 1, false)]
+        {
+            let sent = json!({ name: 1 });
+            let question =
+                Question { parameters: sent.as_object(), ..ask(Capability::Update, ttl_ms) };
+            assert_eq!(acl.decide(&question).allowed, is_allowed, "{name} {ttl_ms}");
+        }
+        assert!(acl.decide(&ask(Capability::List, 60_000)).list_filter.is_some());
+    }
+}
+
 /// Row 2: requests have such names in lower case, in a namespace below too.
 #[test]
 fn row_002_a_deny_with_a_plus_holds_whatever_its_case() {

@@ -44,7 +44,7 @@ pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
     check_version(&mount)?;
     let mut warnings = Vec::new();
     if let Some(Object(tuning)) = body.config {
-        warnings = tuning.warnings();
+        warnings = tuning.warnings(ask.core, &mount);
         tuning.of_config().apply(&mut mount)?;
     }
     mount.check_sizes()?;

@@ -10,12 +10,12 @@ use super::{check_free, check_path};
 use crate::canonical::CanonicalPath;
 use crate::mounts::AUTH_PREFIX;
 use crate::routes::Ask;
-use crate::{Error, Operation, Response, leases, quotas};
+use crate::{Error, Operation, Response, errors, leases, quotas};
 
 /// The move is done when this answers; the id is for clients that ask how far it is.
 pub(in crate::sys) fn remount(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(Body { from, to }) = ask.request.parse()?;
-    let (from, to) = (with_slash(from, "from")?, with_slash(to, "to")?);
+    let (from, to) = (with_slash(ask, from, "from")?, with_slash(ask, to, "to")?);
     check_path(&from)?;
     check_path(&to)?;
     CanonicalPath::new(&to, Operation::List)?;
@@ -54,13 +54,21 @@ pub(in crate::sys) fn status(ask: &mut Ask<'_>) -> Result<Response, Error> {
     }))
 }
 
-fn with_slash(path: Option<String>, field: &str) -> Result<String, Error> {
+/// Clients send `prod` or `prod/`. A policy that forbids either forbids both, and there is no third spelling.
+fn with_slash(ask: &Ask<'_>, path: Option<String>, field: &str) -> Result<String, Error> {
     let path = path.unwrap_or_default();
-    let path = path.trim_matches('/');
-    if path.is_empty() {
+    let bare = path.strip_suffix('/').unwrap_or(&path);
+    if bare.is_empty() {
         return Err(Error::invalid(format!("'{field}' is missing; send the mount's path in it")));
     }
-    Ok([path, "/"].concat())
+    conclave_mount::path::check(bare)
+        .map_err(|rule| Error::invalid(format!("'{field}' is not canonical: {rule}")))?;
+    let whole = [bare, "/"].concat();
+    let is_forbidden = |text: &str| ask.acl.forbids(ask.call.place.path.as_str(), field, text);
+    if is_forbidden(bare) || is_forbidden(&whole) {
+        return Err(errors::permission_denied());
+    }
+    Ok(whole)
 }
 
 pub(in crate::sys) const REMOUNT: BodyFields = BodyFields::of::<Body>(&[

@@ -14,7 +14,7 @@ use crate::built_in::BuiltIn;
 use crate::lock_out::{DURATION_MS_MAX, LockOutRecord, THRESHOLD_MAX};
 use crate::mounts::MountRecord;
 use crate::routes::Ask;
-use crate::{Error, Response, sweep};
+use crate::{Core, Error, Response, sweep};
 
 pub(in crate::sys) const TUNING: BodyFields = BodyFields::of::<Tuning>(&[
     word("default_lease_ttl", "How long what is handed out lives where nobody says."),
@@ -63,15 +63,27 @@ impl Tuning {
     }
 
     /// What its writer may wait for in vain.
-    pub(super) fn warnings(&self) -> Vec<String> {
+    pub(super) fn warnings(&self, core: &Core, mount: &MountRecord) -> Vec<String> {
         let lists = [
             ("passthrough_request_headers", &self.passthrough_request_headers),
             ("allowed_response_headers", &self.allowed_response_headers),
         ];
         let said = |list: &Option<TextList>| list.as_ref().is_some_and(|list| !list.0.is_empty());
         let said = lists.into_iter().filter(|(_, list)| said(list));
-        said.map(|(name, _)| format!("{name:?} is kept and changes nothing: no engine has headers"))
-            .collect()
+        let mut warnings: Vec<String> = said
+            .map(|(name, _)| format!("{name:?} is kept and changes nothing: no engine has headers"))
+            .collect();
+        let wants_locks =
+            matches!(&self.user_lockout_config, Some(Object(body)) if body.wants_locks());
+        let locks = core.engines.get(&mount.kind).is_some_and(|engine| engine.has_login_names());
+        if wants_locks && !locks {
+            warnings.push(
+                "\"user_lockout_config\" is kept and changes nothing: this auth method locks nobody \
+                 out; bound its logins with a rate quota"
+                    .into(),
+            );
+        }
+        warnings
     }
 
     pub(super) fn apply(self, mount: &mut MountRecord) -> Result<(), Error> {
@@ -140,6 +152,17 @@ struct LockOutBody {
 }
 
 impl LockOutBody {
+    fn wants_locks(&self) -> bool {
+        match self.lockout_disable {
+            Some(Flag(disabled)) => !disabled,
+            None => {
+                self.lockout_threshold.is_some()
+                    || self.lockout_duration.is_some()
+                    || self.lockout_counter_reset_duration.is_some()
+            }
+        }
+    }
+
     fn apply(self, mount: &MountRecord) -> Result<LockOutRecord, Error> {
         if !mount.is_auth() {
             return Err(Error::invalid("'user_lockout_config' can only be tuned on auth mounts"));
@@ -214,7 +237,7 @@ pub(in crate::sys) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(tuning): Object<Tuning> = ask.request.parse()?;
     let table = ask.core.mounts.at(ask.tx)?;
     let mount = listed_at(&table, &path)?;
-    let done = Response { warnings: tuning.warnings(), ..Response::empty() };
+    let done = Response { warnings: tuning.warnings(ask.core, mount), ..Response::empty() };
     let mut tuned = mount.clone();
     tuning.apply(&mut tuned)?;
     tuned.check_sizes()?;

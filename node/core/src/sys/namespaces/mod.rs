@@ -306,7 +306,7 @@ fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 /// The key that ends the lock is told once.
 fn lock(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, locked_path(ask));
+    let (table, path) = (ask.core.namespaces.at(ask.tx)?, locked_path(ask)?);
     let namespace = known(&table, &path)?;
     if namespace.is_locked() {
         return Err(Error::invalid("the namespace is locked already; unlock it first"));
@@ -320,7 +320,7 @@ fn lock(ask: &mut Ask<'_>) -> Result<Response, Error> {
 /// A root token needs no key.
 fn unlock(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(Unlock { unlock_key }) = ask.request.parse()?;
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, locked_path(ask));
+    let (table, path) = (ask.core.namespaces.at(ask.tx)?, locked_path(ask)?);
     let namespace = known(&table, &path)?;
     if !namespace.is_locked() {
         return Err(Error::invalid("the namespace is not locked"));
@@ -349,29 +349,31 @@ fn unlock_hash(core: &Core, key: &str) -> Vec<u8> {
     core.barrier.keyed_hash(HashPurpose::Token, text.as_bytes()).to_vec()
 }
 
-/// From the root on, with its slash.
-fn whole_path(ask: &Ask<'_>) -> String {
-    ask.call.place.whole(&[ask.name(), "/"].concat())
-}
-
-/// The same of one that is to be shown or changed. One further below, `a/b`, has its own place at `a/sys/namespaces/b`:
-/// the caller must be allowed there too, or a deny of all in `a/` would not hold for it.
-fn managed_path(ask: &Ask<'_>) -> Result<String, Error> {
-    if let Some((above, name)) = ask.name().rsplit_once('/') {
-        let own = format!("{above}/{}", ask.route.pattern.replace("*path", name));
-        let question = Question::new(&own, Capability::of(ask.request.operation, true));
-        if !ask.acl.decide(&Question { needs_sudo: ask.route.sudo, ..question }).allowed {
+/// The namespace that is to be shown or changed, from the root on, with its slash. One further below, `a/b`, has its
+/// own place at `a/sys/namespaces/b`: the request must pass there too, or neither a lock of `a` nor a deny of all in
+/// `a/` would hold for it.
+fn managed_path(ask: &mut Ask<'_>) -> Result<String, Error> {
+    let (core, call, route) = (ask.core, ask.call, ask.route);
+    let named = ask.name().to_owned();
+    if let Some((above, name)) = named.rsplit_once('/') {
+        let own = format!("{above}/{}", route.pattern.replace("*path", name));
+        let table = core.namespaces.at(ask.tx)?;
+        let (parent, own) = call.place.follow(&table, &own);
+        namespaces::check_unlocked(&table, &parent, own)?;
+        let acl = core.acl_in(&ask.caller.record, &parent, call.now_ms, ask.tx)?;
+        let question = Question::new(own, Capability::of(ask.request.operation, true));
+        if !acl.decide(&Question { needs_sudo: route.sudo, ..question }).allowed {
             return Err(errors::permission_denied());
         }
     }
-    Ok(whole_path(ask))
+    Ok(call.place.whole(&format!("{named}/")))
 }
 
 /// The namespace that the path names, or this one where it names none.
-fn locked_path(ask: &Ask<'_>) -> String {
+fn locked_path(ask: &mut Ask<'_>) -> Result<String, Error> {
     match ask.route.pattern.contains("*path") {
-        true => whole_path(ask),
-        false => ask.call.place.namespace.path.clone(),
+        true => managed_path(ask),
+        false => Ok(ask.call.place.namespace.path.clone()),
     }
 }
 

@@ -465,3 +465,46 @@ fn methods_and_rules_are_shown_as_clients_know_them() {
         assert_eq!(code(refused), ErrorCode::InvalidRequest, "{bad}");
     }
 }
+
+#[test]
+fn a_rule_holds_in_the_namespaces_below_its_own() {
+    let guarded = Guarded::new();
+    let town = &guarded.town;
+    let send = |namespace: &str, mut request: Request| {
+        request.namespace = namespace.to_owned();
+        finish(town.gate.handle(&request))
+    };
+    let write = |namespace: &str, path: &str, body: Value| {
+        let request = town.bench.request(Operation::Write, path, body.to_string().as_bytes());
+        let data = send(namespace, request).unwrap().data;
+        data.map_or(Value::Null, |data| serde_json::from_slice(&data).unwrap())
+    };
+    write("", "sys/namespaces/a", json!({}));
+    write("a", "sys/namespaces/b", json!({}));
+    write("a/b", "sys/auth/gate", json!({"type": "gate"}));
+    let log_in = || auth(send("a/b", guarded.login("auth/gate/login/bert", &[])).unwrap());
+    let bert = entity(&log_in());
+    guarded.rule("all", &json!({"auth_method_types": "gate"}));
+    let go_on = |codes: Value| send("a/b", guarded.validation(&waiting(&log_in()), &codes));
+    refused(go_on(json!({"phone": guarded.code(0)})));
+
+    let make_key = |method_id: &str| {
+        let body = json!({"method_id": method_id, "entity_id": bert});
+        let made = write("a/b", "identity/mfa/method/totp/admin-generate", body);
+        made["url"].as_str().unwrap().to_owned()
+    };
+    let now_ms = || town.bench.ledger.now_ms.load(std::sync::atomic::Ordering::Relaxed);
+    let phone = make_key(&guarded.method_id);
+    assert_eq!(entity(&auth(go_on(json!({"phone": code_at(&phone, now_ms())})).unwrap())), bert);
+
+    // A tenant's rule of the same name adds to it, and its key takes none away.
+    guarded.pass(30_000);
+    let own =
+        write("a/b", "identity/mfa/method/totp", json!({"method_name": "own", "issuer": "b"}));
+    let rule = json!({"mfa_method_ids": [own["method_id"]], "auth_method_types": "gate"});
+    write("a/b", "identity/mfa/login-enforcement/all", rule);
+    let own = code_at(&make_key(own["method_id"].as_str().unwrap()), now_ms());
+    assert_eq!(log_in()["mfa_requirement"]["mfa_constraints"].as_object().unwrap().len(), 2);
+    refused(go_on(json!({"own": own})));
+    go_on(json!({"own": own, "phone": code_at(&phone, now_ms())})).unwrap();
+}

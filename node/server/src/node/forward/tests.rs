@@ -31,6 +31,7 @@ fn request() -> Request {
         read_level: ReadLevel::AtRevision(77),
         wrap: Some(Wrap { ttl_ms: 60_000, format: WrapFormat::Jwt }),
         codes: PassCodes::new(["phone:canary", "key:7"]).expect("they are well written"),
+        kv_mount: "secret/".to_owned(),
         time_limit: Duration::from_millis(1234),
     }
 }
@@ -55,6 +56,7 @@ fn a_request_crosses_whole() {
     assert_eq!(came.headers, sent.headers);
     assert_eq!((came.read_level, came.time_limit), (sent.read_level, sent.time_limit));
     assert_eq!(came.wrap, sent.wrap);
+    assert_eq!(came.kv_mount, sent.kv_mount);
     assert_eq!(came.codes.expose().collect::<Vec<_>>(), ["phone:canary", "key:7"]);
 }
 

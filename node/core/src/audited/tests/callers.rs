@@ -1,0 +1,57 @@
+//! Who asked for what, where no permit says so, and which node logs it.
+
+use std::sync::atomic::Ordering;
+
+use serde_json::json;
+
+use super::{node, weak_token, with_token};
+use crate::testing::code;
+use crate::{ErrorCode, Operation};
+
+#[test]
+fn an_open_route_that_answers_by_the_token_names_its_caller() {
+    let (bench, node) = node();
+    let (token, mut seen) = (weak_token(&bench), 0);
+    for path in ["sys/internal/ui/mounts", "sys/internal/ui/mounts/secret/a"] {
+        node.send(&with_token(&bench, &token, Operation::Read, path)).unwrap();
+        let records = node.fresh(&mut seen);
+        assert_eq!(records.len(), 2);
+        for record in records {
+            assert_eq!(record["auth"]["display_name"], "token-anna", "{path}");
+            assert!(record["auth"]["policy_results"].is_null(), "no policy had to allow it");
+        }
+    }
+}
+
+#[test]
+fn a_denied_write_is_logged_as_what_it_would_have_been() {
+    let (bench, node) = node();
+    let (token, mut seen) = (weak_token(&bench), 0);
+    bench.write("secret/data/old", &json!({"data": {}})).unwrap();
+    for (path, operation) in [("secret/data/new", "create"), ("secret/data/old", "update")] {
+        let write = with_token(&bench, &token, Operation::Write, path);
+        assert_eq!(code(node.send(&write)), ErrorCode::PermissionDenied);
+        let records = node.fresh(&mut seen);
+        assert_eq!(records.len(), 2);
+        for record in records {
+            assert_eq!(record["request"]["operation"], operation);
+        }
+    }
+}
+
+#[test]
+fn a_read_that_costs_a_use_is_logged_by_the_leader_alone() {
+    let (bench, node) = node();
+    let made = node.write(&bench, "auth/token/create", &json!({"num_uses": 1})).unwrap();
+    let token = made["client_token"].as_str().unwrap();
+    let read = with_token(&bench, token, Operation::Read, "secret/config");
+    let mut seen = node.records("file/").len();
+    bench.ledger.follows.store(true, Ordering::Relaxed);
+    assert_eq!(code(node.send(&read)), ErrorCode::NoLeader);
+    assert!(node.fresh(&mut seen).is_empty());
+    node.read(&bench, "secret/config").unwrap();
+    assert_eq!(node.fresh(&mut seen).len(), 2, "other reads are the follower's");
+    bench.ledger.follows.store(false, Ordering::Relaxed);
+    node.send(&read).unwrap();
+    assert_eq!(node.fresh(&mut seen).len(), 2);
+}

@@ -1,0 +1,89 @@
+//! What is asked about a namespace from above is decided as it would be inside.
+
+use serde_json::{Value, json};
+
+use super::{EVERYTHING, Tenant};
+use crate::testing::{Bench, code};
+use crate::{ErrorCode, Operation};
+
+fn write_policy(bench: &Bench, name: &str, text: &str) {
+    bench.write(&format!("sys/policies/acl/{name}"), &json!({"policy": text})).unwrap();
+}
+
+fn make(bench: &Bench, paths: &[&str]) {
+    for path in paths {
+        bench.write(&format!("sys/namespaces/{path}"), &json!({})).unwrap();
+    }
+}
+
+/// Somebody of the root namespace with these policies.
+fn holder<'a>(bench: &'a Bench, policies: &[&str]) -> Tenant<'a> {
+    let (token, _) = Tenant::root(bench, "").make_token(policies);
+    Tenant { bench, namespace: "", token }
+}
+
+#[test]
+fn a_lock_holds_for_the_namespaces_in_it_and_can_be_ended() {
+    let bench = Bench::new();
+    make(&bench, &["a", "a/b", "a/b/c"]);
+    let post = |path: &str| bench.write(&format!("sys/namespaces/{path}"), &json!({}));
+    post("api-lock/lock/a/b/c").unwrap();
+    post("api-lock/lock/a").unwrap();
+    for (operation, path, body) in [
+        (Operation::Write, "a/new", json!({})),
+        (Operation::Write, "a/b/new", json!({})),
+        (Operation::Read, "a/b", Value::Null),
+        (Operation::Patch, "a/b", json!({})),
+        (Operation::Delete, "a/b/c", Value::Null),
+        (Operation::Write, "a/b/seal", json!({})),
+        (Operation::Write, "api-lock/lock/a/b", json!({})),
+    ] {
+        let refused = bench.call(operation, &format!("sys/namespaces/{path}"), &body);
+        assert_eq!(code(refused), ErrorCode::Sealed, "{path}");
+    }
+    assert_eq!(bench.read("sys/namespaces/a").unwrap()["locked"], true);
+    post("api-lock/unlock/a/b/c").unwrap();
+    post("api-lock/unlock/a").unwrap();
+    post("a/b/c/new").unwrap();
+}
+
+#[test]
+fn a_namespace_further_below_is_locked_by_who_may_do_so_in_its_parent() {
+    let bench = Bench::new();
+    write_policy(&bench, "older", EVERYTHING);
+    make(&bench, &["a", "a/b"]);
+    write_policy(&bench, "all", EVERYTHING);
+    write_policy(&bench, "guard", r#"path "a/*" { capabilities = ["deny"] }"#);
+    let refused = [holder(&bench, &["all", "guard"]), holder(&bench, &["older"])];
+    let mut body = json!({});
+    for verb in ["lock", "unlock"] {
+        let path = format!("sys/namespaces/api-lock/{verb}/a/b");
+        for caller in &refused {
+            assert_eq!(code(caller.write(&path, &body)), ErrorCode::PermissionDenied, "{verb}");
+        }
+        body = holder(&bench, &["all"]).write(&path, &body).unwrap();
+    }
+}
+
+#[test]
+fn row_007_explanations_and_capabilities_agree_with_the_decision() {
+    let bench = Bench::new();
+    let rules = r#"path "team/*" { capabilities = ["read"] }"#;
+    write_policy(&bench, "older", rules);
+    make(&bench, &["team"]);
+    write_policy(&bench, "newer", rules);
+    let path = "team/sys/mounts";
+    for (policy, is_allowed, capability) in [("older", false, "deny"), ("newer", true, "read")] {
+        let caller = holder(&bench, &[policy]);
+        assert_eq!(caller.read(path).is_ok(), is_allowed, "{policy}");
+        let of_token = json!({"token": caller.token, "path": path});
+        for body in [&of_token, &json!({"policies": [policy], "path": path})] {
+            let told = bench.write("sys/policies/explain", body).unwrap();
+            assert_eq!((&told["allowed"], &told["path"]), (&json!(is_allowed), &json!(path)));
+        }
+        let own = caller.write("sys/capabilities-self", &json!({"path": path}));
+        for told in [own, bench.write("sys/capabilities", &of_token)] {
+            assert_eq!(told.unwrap()[path], json!([capability]), "{policy}");
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Namespaces with a seal of their own, and their shares.
+
+use conclave_barrier::ledger::LedgerError;
+use serde_json::{Value, json};
+
+use super::Tenant;
+use crate::testing::{Bench, code, finish};
+use crate::{ErrorCode, Operation};
+
+#[test]
+fn a_sealed_namespace_opens_with_its_shares_alone() {
+    let bench = Bench::new();
+    let seal = r#"seal "shamir" { shares = 3 threshold = 2 }"#;
+    let made = bench.write("sys/namespaces/t", &json!({ "seal": seal })).unwrap();
+    let shares: Vec<String> = serde_json::from_value(made["key_shares"].clone()).unwrap();
+    assert_eq!(shares.len(), 3);
+    let tenant = Tenant::root(&bench, "t");
+    tenant.write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
+    tenant.write("kv/x", &json!({"a": 1})).unwrap();
+    let other_node = bench.rival();
+    let read = tenant.request(Operation::Read, "kv/x", &Value::Null);
+    finish(other_node.handle(&read)).unwrap();
+    other_node.forget_sealed_namespaces().unwrap();
+    finish(other_node.handle(&read)).unwrap();
+    bench.write("sys/namespaces/t/seal", &json!({})).unwrap();
+    other_node.forget_sealed_namespaces().unwrap();
+    assert_eq!(code(tenant.read("kv/x")), ErrorCode::Sealed);
+    assert_eq!(code(finish(other_node.handle(&read))), ErrorCode::Sealed, "on every node");
+    assert_eq!(bench.read("sys/namespaces/t/seal-status").unwrap()["sealed"], true);
+    let give = |share: &str| bench.write("sys/namespaces/t/unseal", &json!({ "key": share }));
+    assert_eq!(give(&shares[0]).unwrap()["progress"], 1);
+    assert_eq!(give(&shares[0]).unwrap()["progress"], 1, "the same again is no other");
+    assert_eq!(give(&shares[2]).unwrap()["sealed"], false);
+    assert_eq!(tenant.read("kv/x").unwrap()["a"], 1);
+    let without = bench.write("sys/namespaces/u", &json!({})).unwrap();
+    assert!(without.get("key_shares").is_none());
+    assert_eq!(code(bench.write("sys/namespaces/u/seal", &json!({}))), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn new_shares_of_a_namespace_end_the_old_ones() {
+    let bench = Bench::new();
+    let seal = r#"seal "shamir" { shares = 3 threshold = 2 }"#;
+    let made = bench.write("sys/namespaces/t", &json!({ "seal": seal })).unwrap();
+    let texts = |shares: &Value| -> Vec<String> { serde_json::from_value(shares.clone()).unwrap() };
+    let old = texts(&made["key_shares"]);
+    let tenant = Tenant::root(&bench, "t");
+    tenant.write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
+    tenant.write("kv/x", &json!({"a": 1})).unwrap();
+
+    let rotate = "sys/namespaces/t/rotate/root";
+    let plan = json!({"secret_shares": 1, "secret_threshold": 1});
+    let begun = bench.write(&format!("{rotate}/init"), &plan).unwrap();
+    assert_eq!((&begun["started"], &begun["required"]), (&json!(true), &json!(2)));
+    let give = |share: &str| {
+        let body = json!({"key": share, "nonce": begun["nonce"]});
+        bench.write(&format!("{rotate}/update"), &body)
+    };
+    assert_eq!(give(&old[0]).unwrap()["progress"], 1);
+    assert_eq!(bench.read(&format!("{rotate}/init")).unwrap()["progress"], 1);
+    let new = texts(&give(&old[1]).unwrap()["keys"]);
+    assert_eq!(new.len(), 1);
+    assert_eq!(tenant.read("kv/x").unwrap()["a"], 1, "nothing else has changed");
+    assert_eq!(code(give(&new[0])), ErrorCode::InvalidRequest, "it is over");
+
+    bench.write("sys/namespaces/t/seal", &json!({})).unwrap();
+    let unseal = |share: &str| bench.write("sys/namespaces/t/unseal", &json!({ "key": share }));
+    for share in &old {
+        assert_eq!(code(unseal(share)), ErrorCode::InvalidRequest);
+    }
+    assert_eq!(code(bench.write(&format!("{rotate}/init"), &plan)), ErrorCode::InvalidRequest);
+    assert_eq!(unseal(&new[0]).unwrap()["sealed"], false);
+    assert_eq!(tenant.read("kv/x").unwrap()["a"], 1);
+}
+
+#[test]
+fn verified_shares_of_a_namespace_take_force_once_they_came_back() {
+    for comes_back in [false, true] {
+        let bench = Bench::new();
+        let post = |path: &str, body: Value| bench.write(&format!("sys/namespaces/t{path}"), &body);
+        let give = |step: &str, key: &Value, nonce: &Value| {
+            post(&format!("/rotate/root/{step}"), json!({"key": key, "nonce": nonce}))
+        };
+        let seal = json!({"seal": r#"seal "shamir" { shares = 1 threshold = 1 }"#});
+        let old = &post("", seal).unwrap()["key_shares"][0];
+        let plan = json!({"secret_shares": 1, "secret_threshold": 1, "require_verification": true});
+        let first = &post("/rotate/root/init", plan).unwrap()["nonce"];
+        let made = give("update", old, first).unwrap();
+        let (new, second) = (&made["keys"][0], &made["verification_nonce"]);
+        assert_eq!(code(give("update", old, first)), ErrorCode::InvalidRequest);
+        assert_eq!(code(give("verify", new, first)), ErrorCode::InvalidRequest);
+        let (valid, void) = if comes_back { (new, old) } else { (old, new) };
+        assert_eq!(give("verify", valid, second).is_ok(), comes_back);
+        post("/seal", json!({})).unwrap();
+        assert_eq!(code(post("/unseal", json!({ "key": void }))), ErrorCode::InvalidRequest);
+        assert_eq!(post("/unseal", json!({ "key": valid })).unwrap()["sealed"], false);
+    }
+}
+
+#[test]
+fn a_verification_outlasts_a_wrong_share_a_failed_entry_and_a_lost_answer() {
+    let bench = Bench::new();
+    let post = |path: &str, body: Value| bench.write(&format!("sys/namespaces/t{path}"), &body);
+    let seal = json!({"seal": r#"seal "shamir" { shares = 1 threshold = 1 }"#});
+    let old = &post("", seal).unwrap()["key_shares"][0];
+    let plan = json!({"secret_shares": 2, "secret_threshold": 2, "require_verification": true});
+    let nonce = &post("/rotate/root/init", plan).unwrap()["nonce"];
+    let made = post("/rotate/root/update", json!({"key": old, "nonce": nonce})).unwrap();
+    let (new, nonce) = (&made["keys"], &made["verification_nonce"]);
+    let verify = |key: &Value| post("/rotate/root/verify", json!({"key": key, "nonce": nonce}));
+    verify(old).unwrap();
+    assert_eq!(code(verify(&new[1])), ErrorCode::InvalidRequest);
+    assert_eq!(verify(&new[0]).unwrap()["progress"], 1);
+    bench.ledger.faults.lock().unwrap().commit = Some(LedgerError::OutcomeUnknown);
+    assert_eq!(code(verify(&new[1])), ErrorCode::OutcomeUnknown);
+    bench.ledger.faults.lock().unwrap().lose_reply = true;
+    assert_eq!(code(verify(&new[1])), ErrorCode::OutcomeUnknown);
+    assert_eq!(verify(&new[1]).unwrap()["complete"], true);
+    post("/seal", json!({})).unwrap();
+    post("/unseal", json!({"key": new[0]})).unwrap();
+    assert_eq!(post("/unseal", json!({"key": new[1]})).unwrap()["sealed"], false);
+}
+
+#[test]
+fn whose_shares_are_lost_can_still_be_deleted() {
+    let bench = Bench::new();
+    let seal = r#"seal "shamir" { shares = 1 threshold = 1 }"#;
+    let made = bench.write("sys/namespaces/t", &json!({ "seal": seal })).unwrap();
+    let id = hex::decode(made["id"].as_str().unwrap()).unwrap();
+    assert_eq!(
+        code(bench.call(Operation::Delete, "sys/namespaces/t/delete-sealed", &Value::Null)),
+        ErrorCode::InvalidRequest
+    );
+    bench.write("sys/namespaces/t/seal", &json!({})).unwrap();
+    bench.call(Operation::Delete, "sys/namespaces/t/delete-sealed", &Value::Null).unwrap();
+    finish(bench.core.maintain()).unwrap();
+    assert_eq!(bench.ledger.count_below(&id), 0);
+    assert_eq!(code(bench.read("sys/namespaces/t")), ErrorCode::NotFound);
+}

@@ -1,14 +1,19 @@
-//! Budgets: how many requests, and how many bytes of bodies, are held at once.
+//! Budgets: how many requests, and how many bytes of bodies, are held at once. A request counts once its body is
+//! there; until then it has a place among the [`Arrivals`].
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_ports::{Elapsed, Ports};
 use conclave_proto::ErrorCode;
+use futures::FutureExt;
 use http_body_util::BodyExt;
 use hyper::body::Body;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::arrivals::Arrivals;
 use crate::config::{HELD_BYTES_MAX, JsonLimits, Limits};
 use crate::refusal::Refusal;
 use crate::{GatewayConfig, json};
@@ -16,10 +21,11 @@ use crate::{GatewayConfig, json};
 /// What every connection of the node shares.
 pub(crate) struct Admission {
     requests: Arc<Semaphore>,
+    arrivals: Arrivals,
     body_bytes: Arc<Semaphore>,
     body_bytes_max: usize,
     json: JsonLimits,
-    body_time_limit: std::time::Duration,
+    body_time_limit: Duration,
     ports: Ports,
 }
 
@@ -27,13 +33,17 @@ pub(crate) struct Admission {
 /// connection: a caller that hangs up does not get room for another request while the first runs.
 pub(crate) struct Permit {
     _request: OwnedSemaphorePermit,
-    body: Option<OwnedSemaphorePermit>,
+    _body: BodyShare,
 }
+
+/// What one body has of the bytes of all.
+type BodyShare = Option<OwnedSemaphorePermit>;
 
 impl Admission {
     pub(crate) fn new(config: &GatewayConfig, limits: &Limits, ports: Ports) -> Self {
         Self {
             requests: Arc::new(Semaphore::new(limits.requests_in_flight_max)),
+            arrivals: Arrivals::new(limits.requests_in_flight_max),
             body_bytes: Arc::new(Semaphore::new(limits.body_bytes_in_flight_max)),
             body_bytes_max: config.request_bytes_max,
             json: config.json,
@@ -47,41 +57,54 @@ impl Admission {
         let request = Arc::clone(&self.requests)
             .try_acquire_owned()
             .map_err(|_| Refusal::busy("requests"))?;
-        Ok(Permit { _request: request, body: None })
+        Ok(Permit { _request: request, _body: None })
     }
 
-    /// Reads a whole body within its size, its time and the memory of all bodies.
-    pub(crate) async fn read_body<B>(&self, body: B, permit: &mut Permit) -> Result<Bytes, Refusal>
+    /// Reads a whole body within its size, its time and the memory of all bodies, and admits its request.
+    pub(crate) async fn read_body<B>(&self, body: B) -> Result<(Bytes, Permit), Refusal>
     where
         B: Body<Data = Bytes> + Unpin,
     {
         if body.is_end_stream() {
-            return Ok(Bytes::new());
+            return Ok((Bytes::new(), self.admit()?));
         }
         // The lower bound of the size hint is the content length where one was sent.
-        let announced = body.size_hint().lower();
-        if announced > self.body_bytes_max as u64 {
+        let announced = body.size_hint();
+        if announced.lower() > self.body_bytes_max as u64 {
             return Err(too_large(self.body_bytes_max));
         }
-        match self.ports.within(self.body_time_limit, self.collect(body, permit)).await {
-            Ok(outcome) => outcome,
-            Err(Elapsed) => Err(Refusal::new(
-                ErrorCode::DeadlineExceeded,
-                "the body did not arrive in time; send it faster or in smaller requests",
-            )
-            .with_http_status(408)),
+        let may_be_large = announced.exact().is_none_or(|bytes| bytes > UNCOUNTED_BYTES as u64);
+        let mut share = None;
+        let body = self.wait_for(pin!(self.collect(body, &mut share)), may_be_large).await?;
+        Ok((body, Permit { _body: share, ..self.admit()? }))
+    }
+
+    /// What `reading` makes of a body, unless that takes too long or its room is needed.
+    pub(crate) async fn wait_for<T>(
+        &self,
+        mut reading: impl Future<Output = Result<T, Refusal>> + Unpin,
+        may_be_large: bool,
+    ) -> Result<T, Refusal> {
+        if let Some(read) = (&mut reading).now_or_never() {
+            return read;
+        }
+        let mut arrival = self.arrivals.join(self.ports.clock.monotonic(), may_be_large);
+        tokio::select! {
+            biased;
+            read = self.ports.within(self.body_time_limit, reading) => {
+                read.unwrap_or_else(|Elapsed| Err(too_slow()))
+            }
+            () = arrival.dismissed() => Err(Refusal::busy("slow bodies")),
         }
     }
 
-    async fn collect<B>(&self, mut body: B, permit: &mut Permit) -> Result<Bytes, Refusal>
+    async fn collect<B>(&self, mut body: B, share: &mut BodyShare) -> Result<Bytes, Refusal>
     where
         B: Body<Data = Bytes> + Unpin,
     {
         let mut pieces = Pieces::default();
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|_| {
-                Refusal::invalid("the body ended early or is framed badly; send the request again")
-            })?;
+            let frame = frame.map_err(|_| broken())?;
             // Trailers say nothing that a request could mean.
             let Ok(chunk) = frame.into_data() else { continue };
             if pieces.bytes + chunk.len() > self.body_bytes_max {
@@ -92,23 +115,39 @@ impl Admission {
                 return Err(too_large(HELD_BYTES_MAX));
             }
             let counted = |bytes: usize| bytes.saturating_sub(UNCOUNTED_BYTES);
-            self.reserve(counted(pieces.bytes + chunk.len()) - counted(pieces.bytes), permit)?;
+            let more = counted(pieces.bytes + chunk.len()) - counted(pieces.bytes);
+            if more > 0 {
+                Box::pin(self.reserve(more, share)).await?;
+            }
             pieces.push(chunk);
         }
         Ok(pieces.join())
     }
 
-    fn reserve(&self, bytes: usize, permit: &mut Permit) -> Result<(), Refusal> {
+    async fn reserve(&self, bytes: usize, share: &mut BodyShare) -> Result<(), Refusal> {
         let bytes = u32::try_from(bytes).map_err(|_| too_large(self.body_bytes_max))?;
-        let more = Arc::clone(&self.body_bytes)
-            .try_acquire_many_owned(bytes)
-            .map_err(|_| Refusal::busy("large bodies"))?;
-        match &mut permit.body {
+        let mut more = Arc::clone(&self.body_bytes).try_acquire_many_owned(bytes).ok();
+        let stalled_since = || self.ports.clock.monotonic().saturating_sub(LARGE_BODY_GRACE);
+        if more.is_none() && self.arrivals.dismiss_large(stalled_since()) {
+            let room = Arc::clone(&self.body_bytes).acquire_many_owned(bytes);
+            more = self.ports.within(ROOM_TIME, room).await.ok().and_then(Result::ok);
+        }
+        let more = more.ok_or_else(|| Refusal::busy("large bodies"))?;
+        match share {
             Some(held) => held.merge(more),
             none => *none = Some(more),
         }
         Ok(())
     }
+}
+
+pub(crate) fn broken() -> Refusal {
+    Refusal::invalid("the body ended early or is framed badly; send the request again")
+}
+
+fn too_slow() -> Refusal {
+    let said = "the body did not arrive in time; send it faster or in smaller requests";
+    Refusal::new(ErrorCode::DeadlineExceeded, said).with_http_status(408)
 }
 
 pub(crate) fn too_large(bytes_max: usize) -> Refusal {
@@ -156,6 +195,12 @@ impl Pieces {
 }
 
 const PIECE_BYTES: usize = 8 << 10;
+
+/// So long a large body keeps its room whoever else wants it: else under a crowd none would come to its end.
+const LARGE_BODY_GRACE: Duration = Duration::from_secs(1);
+
+/// How long those that were sent away may take to give their room back.
+const ROOM_TIME: Duration = Duration::from_millis(250);
 
 /// So much of each body is bounded by the number of requests alone: whoever holds the budget with a few long
 /// bodies that never end keeps nobody from logging in, unsealing or revoking.

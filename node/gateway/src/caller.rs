@@ -95,13 +95,6 @@ impl Caller {
         restored.await.map_err(Refusal::from)
     }
 
-    /// What `next` brings, unless it keeps its caller waiting for too long.
-    pub(crate) async fn patiently<T>(&self, next: impl Future<Output = T>) -> Result<T, Refusal> {
-        self.ports.within(self.bounds.idle_time, next).await.map_err(|Elapsed| {
-            Refusal::new(ErrorCode::DeadlineExceeded, "nothing came for too long; send it again")
-        })
-    }
-
     /// The longest backup that is taken.
     pub(crate) fn backup_bytes_max(&self) -> u64 {
         self.bounds.bytes_max

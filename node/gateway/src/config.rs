@@ -99,7 +99,7 @@ pub(crate) struct Limits {
     pub(crate) body_time: Duration,
     /// Bytes of bodies held at once for all requests together.
     pub(crate) body_bytes_in_flight_max: usize,
-    /// Requests served at once.
+    /// Requests served at once; as many more may be waiting for their bodies.
     pub(crate) requests_in_flight_max: usize,
     /// Streams that one HTTP/2 connection may have open.
     pub(crate) streams_per_connection_max: u32,

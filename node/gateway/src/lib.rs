@@ -13,6 +13,7 @@ mod http;
 mod grpc;
 
 mod admission;
+mod arrivals;
 mod backup;
 mod caller;
 mod chatter;

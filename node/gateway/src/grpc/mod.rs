@@ -105,15 +105,15 @@ impl GrpcDoor {
         standing: &Arc<OnceLock<Standing>>,
     ) -> Result<Response<Body>, Refusal> {
         let (parts, body) = request.into_parts();
-        let mut permit = self.admission.admit()?;
-        let body = if parts.uri.path() == RESTORE {
-            snapshot::with_short_start(body)
+        let (body, permit) = if parts.uri.path() == RESTORE {
+            let body = self.admission.wait_for(Box::pin(snapshot::started(body)), false).await?;
+            (body, self.admission.admit()?)
         } else {
-            let message = self.admission.read_body(body, &mut permit).await?;
+            let (message, permit) = self.admission.read_body(body).await?;
             if message.len() > UNARY_BYTES_MAX {
                 return Err(too_large(UNARY_BYTES_MAX));
             }
-            Body::new(Full::new(message))
+            (Body::new(Full::new(message)), permit)
         };
         let mut request = Request::from_parts(parts, body);
         let (permit, standing) = (Arc::new(permit), Arc::clone(standing));

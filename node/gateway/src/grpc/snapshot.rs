@@ -2,20 +2,23 @@
 
 use std::io;
 
+use bytes::Bytes;
 use conclave_core::Operation;
 use conclave_proto::v1::restore_snapshot_part::Part;
 use conclave_proto::v1::{
     RestoreSnapshotPart, RestoreSnapshotResponse, RestoreSnapshotStart, SnapshotBytes,
 };
 use futures::StreamExt;
-use futures::stream::BoxStream;
-use http_body_util::{BodyStream, StreamBody};
+use futures::stream::{self, BoxStream};
+use http_body_util::{BodyExt, BodyStream, StreamBody};
+use hyper::body::Frame;
 use serde::Deserialize;
 use tonic::body::Body;
 use tonic::{Response, Status, Streaming};
 
 use super::Handlers;
 use super::context::{Ask, Context, parse_data};
+use crate::admission::broken;
 use crate::inbound::Inbound;
 use crate::refusal::Refusal;
 
@@ -33,24 +36,31 @@ pub(super) async fn save(handlers: &Handlers, context: Context) -> Result<Respon
     Ok(Response::new(messages.boxed()))
 }
 
-/// The messages of a restore, unless the first is announced longer than a start: it is read before the caller is
-/// admitted, and outside the budget of bodies.
-pub(super) fn with_short_start(body: Inbound) -> Body {
-    let mut prefix = Vec::new();
-    let frames = BodyStream::new(body).map(move |frame| {
-        let frame = frame.map_err(|error| Status::from_error(error.into()))?;
-        prefix.extend(frame.data_ref().into_iter().flatten().take(PREFIX_BYTES - prefix.len()));
-        let announced = prefix.last_chunk().filter(|_| prefix.len() == PREFIX_BYTES);
-        match announced.map(|length| u32::from_be_bytes(*length)) {
-            Some(START_BYTES_MAX..) => Err(no_start()),
-            _ => Ok(frame),
-        }
-    });
-    Body::new(StreamBody::new(frames))
+/// The messages of a restore, once the first is there. That is read before the caller is admitted, and outside the
+/// budget of bodies, so it may be no longer than a start.
+pub(super) async fn started(mut body: Inbound) -> Result<Body, Refusal> {
+    let mut begun = Vec::new();
+    while !holds_a_message(&begun)? {
+        let frame = body.frame().await.ok_or_else(no_start)?.map_err(|_| broken())?;
+        begun.extend_from_slice(frame.data_ref().ok_or_else(no_start)?);
+    }
+    let frames = stream::iter([Ok(Frame::data(Bytes::from(begun)))]).chain(BodyStream::new(body));
+    Ok(Body::new(StreamBody::new(frames)))
 }
 
-fn no_start() -> Status {
-    Refusal::invalid("a restore begins with its start; send it first").into()
+/// Before each message stand a flag and its length.
+fn holds_a_message(bytes: &[u8]) -> Result<bool, Refusal> {
+    let Some((&[_flag, length @ ..], message)) = bytes.split_first_chunk::<5>() else {
+        return Ok(false);
+    };
+    match u32::from_be_bytes(length) {
+        START_BYTES_MAX.. => Err(no_start()),
+        length => Ok(message.len() >= length as usize),
+    }
+}
+
+fn no_start() -> Refusal {
+    Refusal::invalid("a restore begins with its start; send it first")
 }
 
 pub(super) async fn restore(
@@ -59,9 +69,9 @@ pub(super) async fn restore(
     mut parts: Streaming<RestoreSnapshotPart>,
 ) -> Result<Response<RestoreSnapshotResponse>, Status> {
     let Some(RestoreSnapshotPart { part: Some(Part::Start(RestoreSnapshotStart { force })) }) =
-        handlers.caller.patiently(parts.message()).await??
+        parts.message().await?
     else {
-        return Err(no_start());
+        return Err(no_start().into());
     };
     let path = if force { "sys/storage/raft/snapshot-force" } else { "sys/storage/raft/snapshot" };
     let (request, permit) =
@@ -81,7 +91,5 @@ struct Restored {
     epoch: u64,
 }
 
-/// Before each message: a flag, and its length.
-const PREFIX_BYTES: usize = 5;
 /// A start has four.
 const START_BYTES_MAX: u32 = 1 << 10;

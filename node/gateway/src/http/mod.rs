@@ -185,8 +185,7 @@ impl HttpDoor {
     /// The body, with the request's share of the budgets.
     async fn read_body(&self, request: Request<Inbound>) -> Result<(Bytes, Arc<Permit>), Refusal> {
         head::require_identity_encoding(request.headers())?;
-        let mut permit = self.admission.admit()?;
-        let body = self.admission.read_body(request.into_body(), &mut permit).await?;
+        let (body, permit) = self.admission.read_body(request.into_body()).await?;
         Ok((body, Arc::new(permit)))
     }
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::support::{Bench, body, request, status};
 use crate::Ending;
@@ -42,13 +42,7 @@ async fn row_048_all_bodies_together_have_a_budget_that_is_given_back() {
     let budget = 40_000 - crate::admission::UNCOUNTED_BYTES;
     let bench = Bench::with(|_, limits| limits.body_bytes_in_flight_max = budget);
     // Holds all of it and never ends.
-    let mut hog = bench.connect();
-    let half = format!(
-        "POST /v1/echo/a HTTP/1.1\r\nhost: c\r\ncontent-length: 50000\r\n\r\n{}",
-        "x".repeat(40_000)
-    );
-    hog.write_all(half.as_bytes()).await.unwrap();
-    settle().await;
+    let hog = stall(&bench, 50_000, 40_000).await;
     let large = format!("{{\"a\":\"{}\"}}", "x".repeat(30_000));
     let answer = bench.ask("POST /v1/echo/a", "", &large).await;
     assert_eq!(status(&answer), 429);
@@ -57,6 +51,48 @@ async fn row_048_all_bodies_together_have_a_budget_that_is_given_back() {
     drop(hog);
     settle().await;
     assert_eq!(bench.status_of("POST /v1/echo/a", "", &large).await, 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn row_056_a_large_body_that_stalls_gives_way_to_one_that_comes() {
+    let budget = 40_000 - crate::admission::UNCOUNTED_BYTES;
+    let bench = Bench::with(|_, limits| limits.body_bytes_in_flight_max = budget);
+    let (mut small, mut large) = (stall(&bench, 2, 1).await, stall(&bench, 50_000, 40_000).await);
+    tokio::time::advance(Duration::from_secs(2)).await;
+    let whole = format!("{{\"a\":\"{}\"}}", "x".repeat(30_000));
+    assert_eq!(bench.status_of("POST /v1/echo/a", "", &whole).await, 200);
+    assert_eq!(next_status(&mut large).await, 429);
+    small.write_all(b" ").await.unwrap();
+    assert_eq!(next_status(&mut small).await, 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn row_056_bodies_that_stall_keep_nobody_out_and_the_oldest_goes() {
+    let bench = Bench::with(|_, limits| limits.requests_in_flight_max = 2);
+    let (mut first, mut second) = (stall(&bench, 2, 1).await, stall(&bench, 2, 1).await);
+    assert_eq!(bench.status_of("GET /v1/echo/a", "", "").await, 200);
+    let mut third = stall(&bench, 2, 1).await;
+    assert_eq!(next_status(&mut first).await, 429);
+    for stream in [&mut second, &mut third] {
+        stream.write_all(b" ").await.unwrap();
+        assert_eq!(next_status(stream).await, 200);
+    }
+}
+
+/// A connection that has sent only so many blanks of its body.
+async fn stall(bench: &Bench, announced: usize, sent: usize) -> DuplexStream {
+    let head =
+        format!("POST /v1/echo/a HTTP/1.1\r\nhost: c\r\ncontent-length: {announced}\r\n\r\n");
+    let mut stream = bench.connect();
+    stream.write_all((head + &" ".repeat(sent)).as_bytes()).await.unwrap();
+    settle().await;
+    stream
+}
+
+async fn next_status(stream: &mut DuplexStream) -> u16 {
+    let mut answer = [0; 12];
+    stream.read_exact(&mut answer).await.unwrap();
+    std::str::from_utf8(&answer[9..]).unwrap().parse().unwrap()
 }
 
 #[tokio::test(start_paused = true)]

@@ -64,6 +64,16 @@ impl ErrorCode {
     /// Where in a gRPC status a code's number travels.
     pub const METADATA_KEY: &str = "conclave-error";
 
+    /// Where the JSON travels that HTTP answers beside an error: of a deleted version its metadata,
+    /// beside a message that is a warning `null`.
+    pub const DATA_KEY: &str = "conclave-error-data-bin";
+
+    /// The message of a `NotFound` that is about what was asked for, and not about the way to it.
+    pub const NOTHING_THERE: &str = "nothing is there";
+
+    /// The data of the refusal of a request id at a path that keeps none. Nothing was executed.
+    pub const ID_NOT_KEPT: &[u8] = br#"{"request_id_kept":false}"#;
+
     /// Every code, in the order of the discriminants.
     pub const ALL: [Self; 19] = [
         Self::InvalidRequest,

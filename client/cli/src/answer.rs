@@ -22,6 +22,8 @@ pub(crate) struct Answer {
     /// What opens the answer, where it is wrapped.
     pub(crate) wrap_info: Option<Map<String, Value>>,
     pub(crate) warnings: Vec<String>,
+    /// It is the body of a 404.
+    pub(crate) is_absent: bool,
 }
 
 impl Answer {
@@ -42,6 +44,7 @@ impl Answer {
         let auth = object(response.auth.as_deref())?;
         let wrap_info = object(response.wrap_info.as_deref())?;
         Ok(Self {
+            is_absent: false,
             request_id: response.request_id,
             lease_id: response.lease_id,
             renewable: response.renewable,

@@ -211,22 +211,27 @@ impl Client {
         self.call(self.read_route(), Replay::Free, attempt).await
     }
 
-    /// A write: with a request id wherever the client uses them.
+    /// A write: with a request id wherever the client uses them and the path keeps them.
     pub(crate) async fn write<T, F, A>(&self, attempt: F) -> Result<T, Error>
     where
         F: Fn(Channel, Option<RequestTag>) -> A,
         A: Future<Output = Result<Response<T>, Status>>,
     {
-        let Some(sessions) = &self.shared.sessions else {
-            return self.call(Route::Leader, Replay::Once, |channel| attempt(channel, None)).await;
-        };
         let mut progress = self.progress(&Route::Leader, Replay::Tagged);
-        loop {
+        while let Some(sessions) = &self.shared.sessions {
             let ticket = self.ticket(sessions, &progress).await?;
             let tagged = |channel| attempt(channel, Some(ticket.tag()));
             match self.drive(&Route::Leader, &mut progress, tagged).await {
                 Ok(answer) => return Ok(answer),
                 Err(End::SessionUnknown) => sessions.forget(&ticket),
+                Err(End::Failed(error)) if error.data() == Some(ErrorCode::ID_NOT_KEPT) => {
+                    // A node of an older version executes what this one refuses.
+                    if progress.may_have_run() {
+                        let message = "an answer was lost, and this path keeps no request id";
+                        return Err(Error::OutcomeUnknown { message: message.to_owned() });
+                    }
+                    break;
+                }
                 Err(End::Failed(error)) => {
                     if progress.met_an_ended_session() {
                         sessions.forget(&ticket);
@@ -235,6 +240,9 @@ impl Client {
                 }
             }
         }
+        progress = self.progress(&Route::Leader, Replay::Once).within(&progress);
+        let untagged = |channel| attempt(channel, None);
+        self.drive(&Route::Leader, &mut progress, untagged).await.map_err(End::without_session)
     }
 
     /// A request without an id.
@@ -371,7 +379,7 @@ impl End {
 
 /// For a request that others of its client have kept from being sent.
 fn busy(message: &str) -> Error {
-    Error::Refused { code: ErrorCode::Busy, message: message.to_owned() }
+    Error::Refused { code: ErrorCode::Busy, message: message.to_owned(), data: None }
 }
 
 impl fmt::Debug for Client {

@@ -1,8 +1,10 @@
 //! What a call may end with.
 
+use std::fmt;
+
 use conclave_proto::ErrorCode;
 
-/// Why a call failed. No variant ever holds a token or a secret.
+/// Why a call failed. Neither `Display` nor `Debug` ever shows a token or a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -25,6 +27,8 @@ pub enum Error {
         code: ErrorCode,
         /// The node's own words, which end with what to do.
         message: String,
+        /// What the node told beside them.
+        data: Option<ErrorData>,
     },
     /// The request may or may not have been executed, and asking again cannot tell.
     #[error(
@@ -54,7 +58,31 @@ pub enum Error {
     },
 }
 
+/// JSON that goes with a refusal: the metadata of a deleted version, an error of OAuth. Its `Debug`
+/// does not show it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ErrorData(pub(crate) Box<[u8]>);
+
+impl ErrorData {
+    /// The JSON, as text.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl fmt::Debug for ErrorData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ErrorData").finish_non_exhaustive()
+    }
+}
+
 impl Error {
+    /// The JSON that a node told beside its refusal.
+    pub fn data(&self) -> Option<&[u8]> {
+        let Self::Refused { data, .. } = self else { return None };
+        data.as_ref().map(ErrorData::as_bytes)
+    }
+
     /// The code of the shared table, where the error has one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

@@ -44,7 +44,8 @@ pub struct Secret {
     pub version: u64,
     /// RFC 3339.
     pub created_time: String,
-    /// RFC 3339; empty while it is not deleted.
+    /// RFC 3339; empty where no deletion is set. Under `delete_version_after` it lies ahead while
+    /// the version lives.
     pub deletion_time: String,
     /// Whether the data is gone for good.
     pub destroyed: bool,
@@ -61,9 +62,10 @@ impl Secret {
         parse(&self.data)
     }
 
-    /// Whether the version is there, and neither deleted nor destroyed.
+    /// Whether the version is there, and neither deleted nor destroyed. The node's clock decides
+    /// that: it tells the data of no other version.
     pub fn is_live(&self) -> bool {
-        !self.data.is_empty() && self.deletion_time.is_empty() && !self.destroyed
+        !self.data.is_empty()
     }
 }
 
@@ -117,7 +119,7 @@ impl Kv {
     }
 
     /// Reads a version, the newest without a number. `None` where there is no such secret or
-    /// version; a deleted version comes without data.
+    /// version; a deleted version comes without data. A mount that is not there is an error.
     pub async fn get(&self, path: &str, version: Option<u64>) -> Result<Option<Secret>, Error> {
         let message = KvGetRequest {
             mount: self.mount.clone(),
@@ -147,10 +149,22 @@ impl Kv {
     /// where there are none. Asks for page after page.
     pub async fn list(&self, path: &str) -> Result<Vec<String>, Error> {
         let mut keys: Vec<String> = Vec::new();
+        let mut limit = LIST_PAGE;
         loop {
             let after = keys.last().cloned().unwrap_or_default();
-            let page = self.list_page(path, &after, LIST_PAGE).await?;
-            let last = page.len() < LIST_PAGE || page.last() <= keys.last();
+            let page = match self.page(path, &after, limit).await {
+                // A policy's `pagination_limit` may be lower, and a refusal need not say so.
+                Err(error)
+                    if limit == LIST_PAGE && error.code() == Some(ErrorCode::PermissionDenied) =>
+                {
+                    limit = LIST_PAGE_OF_POLICY;
+                    continue;
+                }
+                page => page?,
+            };
+            // Where the length of a full page is not known, only an empty one is the end.
+            let is_short = limit == LIST_PAGE && (page.len() as u64) < limit;
+            let last = is_short || page.last() <= keys.last();
             keys.extend(page);
             if last {
                 return Ok(keys);
@@ -165,11 +179,15 @@ impl Kv {
         after: &str,
         limit: usize,
     ) -> Result<Vec<String>, Error> {
+        self.page(path, after, limit as u64).await
+    }
+
+    async fn page(&self, path: &str, after: &str, limit: u64) -> Result<Vec<String>, Error> {
         let message = KvListRequest {
             mount: self.mount.clone(),
             path: path.to_owned(),
             after: after.to_owned(),
-            limit: limit as u64,
+            limit,
         };
         let read = self
             .client
@@ -236,7 +254,11 @@ impl Kv {
 fn or_absent<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
         Ok(found) => Ok(Some(found)),
-        Err(error) if error.code() == Some(ErrorCode::NotFound) => Ok(None),
+        Err(Error::Refused { code: ErrorCode::NotFound, message, .. })
+            if message == ErrorCode::NOTHING_THERE =>
+        {
+            Ok(None)
+        }
         Err(error) => Err(error),
     }
 }
@@ -279,6 +301,8 @@ impl From<&[u8]> for SecretData {
 }
 
 /// Names in one page of a list: far below gRPC's limit for an answer.
-const LIST_PAGE: usize = 1000;
+const LIST_PAGE: u64 = 1000;
+/// Asks for as many names as the caller's policy allows in one page.
+const LIST_PAGE_OF_POLICY: u64 = u64::MAX;
 /// Lost races before `update` gives up. Each is lost to another's success.
 const UPDATE_ATTEMPTS_MAX: usize = 1000;

@@ -32,7 +32,7 @@ pub use config::{
     CertificateAuthority, ClientCertificate, Config, ReadLevel, ReadPreference, RetryLimits,
     Timeouts, Token,
 };
-pub use error::Error;
+pub use error::{Error, ErrorData};
 pub use header::Header;
 pub use keeper::{Hold, Keeper};
 pub use kv::{Kv, PutResult, Secret, SecretData};

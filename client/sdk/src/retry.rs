@@ -10,7 +10,7 @@ use conclave_proto::{ErrorCode, Retry};
 use tonic::Status;
 
 use crate::config::RetryLimits;
-use crate::error::Error;
+use crate::error::{Error, ErrorData};
 
 /// Why sending a request again does no harm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(crate) enum Replay {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// A node said so.
-    Refused { code: ErrorCode, message: String },
+    Refused { code: ErrorCode, message: String, data: Option<ErrorData> },
     /// No connection, so nothing was sent.
     NotSent { message: String },
     /// Sent, perhaps, and no answer.
@@ -70,14 +70,17 @@ impl Failure {
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
         if let Some(code) = ErrorCode::of(&status) {
-            return Self::Refused { code, message: status.message().to_owned() };
+            let data = status.metadata().get_bin(ErrorCode::DATA_KEY);
+            let data = data.and_then(|data| data.to_bytes().ok());
+            let data = data.map(|data| ErrorData(data.to_vec().into_boxed_slice()));
+            return Self::Refused { code, message: status.message().to_owned(), data };
         }
         let message = describe(&status);
         if is_connect_error(&status) {
             return Self::NotSent { message };
         }
         match foreign_code(status.code()) {
-            Some(code) => Self::Refused { code, message },
+            Some(code) => Self::Refused { code, message, data: None },
             None => Self::Lost { message },
         }
     }
@@ -179,7 +182,6 @@ impl Progress {
     }
 
     /// Whether an attempt ended such that the request may have been executed.
-    #[cfg(test)]
     pub(crate) fn may_have_run(&self) -> bool {
         self.may_have_run
     }
@@ -187,18 +189,20 @@ impl Progress {
     /// Judges a failure, while `nodes` nodes are known.
     pub(crate) fn after(&mut self, failure: &Failure, nodes: usize, now: Instant) -> Verdict {
         self.attempts += 1;
-        if let Failure::Refused { code, message } = failure {
+        if let Failure::Refused { code, message, .. } = failure {
             self.answer = Some((*code, message.clone()));
         }
         let stop = match failure {
             Failure::NotSent { .. } => None,
             Failure::Lost { message } => self.after_unclear(message),
-            Failure::Refused { code: ErrorCode::SessionUnknown, message }
+            Failure::Refused { code: ErrorCode::SessionUnknown, message, .. }
                 if self.replay == Replay::Tagged =>
             {
                 return self.after_unknown_session(message);
             }
-            Failure::Refused { code, message } => self.after_refusal(*code, message, nodes),
+            Failure::Refused { code, message, data } => {
+                self.after_refusal(*code, message, data.as_ref(), nodes)
+            }
         };
         match stop {
             Some(error) => Verdict::Stop(error),
@@ -206,8 +210,15 @@ impl Progress {
         }
     }
 
-    fn after_refusal(&mut self, code: ErrorCode, message: &str, nodes: usize) -> Option<Error> {
-        let refused = || Some(Error::Refused { code, message: message.to_owned() });
+    fn after_refusal(
+        &mut self,
+        code: ErrorCode,
+        message: &str,
+        data: Option<&ErrorData>,
+        nodes: usize,
+    ) -> Option<Error> {
+        let refused =
+            || Some(Error::Refused { code, message: message.to_owned(), data: data.cloned() });
         self.sealed_in_a_row = if code == ErrorCode::Sealed { self.sealed_in_a_row + 1 } else { 0 };
         if self.sealed_in_a_row >= SEALED_ROUNDS_MAX * nodes.max(1) && !self.may_have_run {
             return refused();
@@ -253,7 +264,7 @@ impl Progress {
         }
         Verdict::Stop(match &self.answer {
             Some((code, message)) if !self.may_have_run && *code != ErrorCode::OutcomeUnknown => {
-                Error::Refused { code: *code, message: message.clone() }
+                Error::Refused { code: *code, message: message.clone(), data: None }
             }
             _ => self.exhausted(failure.message()),
         })

@@ -41,7 +41,7 @@ impl SnapshotDownload {
         match self.pieces.message().await {
             Ok(piece) => Ok(piece.map(|piece| piece.data)),
             Err(status) => Err(match Failure::from(status) {
-                Failure::Refused { code, message } => Error::Refused { code, message },
+                Failure::Refused { code, message, data } => Error::Refused { code, message, data },
                 Failure::NotSent { message } | Failure::Lost { message } => {
                     Error::Unreachable { attempts: 1, message }
                 }

@@ -31,6 +31,8 @@ pub(crate) struct Permit {
     pub(crate) shown: Shown,
     /// Fields of the body that nothing reads.
     ignored: Vec<String>,
+    /// Whether the request takes none of its token's uses.
+    is_free: bool,
     rights: Standing,
     ground: Ground,
 }
@@ -48,7 +50,7 @@ enum Ground {
 impl Permit {
     fn bare(rights: Standing, ground: Ground) -> Self {
         let (shown, ignored) = (Shown::default(), Vec::new());
-        Self { caller: None, sudo: false, shown, ignored, rights, ground }
+        Self { caller: None, sudo: false, shown, ignored, is_free: false, rights, ground }
     }
 
     /// Whether a handler may run. Where none may, apply has the answer of an earlier run stand in place of
@@ -96,7 +98,7 @@ impl Permit {
     /// The caller, where the request uses up one of the times that its token may be used.
     pub(crate) fn charged(&self) -> Option<&Caller> {
         let Ground::Policy { .. } = self.ground else { return None };
-        self.caller.as_ref().filter(|caller| caller.record.uses_left > 0)
+        self.caller.as_ref().filter(|caller| caller.record.uses_left > 0 && !self.is_free)
     }
 
     /// The policies that let the request through.
@@ -169,7 +171,8 @@ impl Core {
             Ok(target) => target.ignored(&request.body),
             Err(_) => Vec::new(),
         };
-        Ok(Permit { caller: Some(caller), sudo, shown, ignored, rights, ground })
+        let is_free = caller.record.uses_left > 0 && is_free(request, target, &caller);
+        Ok(Permit { caller: Some(caller), sudo, shown, ignored, is_free, rights, ground })
     }
 
     /// What the request's token may do, for what is asked without a permit.
@@ -334,6 +337,13 @@ fn denied(acl: &Acl, decision: &Decision<'_>) -> Error {
         }
         _ => errors::permission_denied(),
     }
+}
+
+/// A session is only the way to a write, and a token has a bounded number of them. Nothing but its uses
+/// bounds the answers that it has wrapped, and a wrapping token is good for one request of any kind.
+fn is_free(request: &Request, target: Result<&Target, &Error>, caller: &Caller) -> bool {
+    let Ok(Target::System { route, .. }) = target else { return false };
+    route.pattern.starts_with("sys/sessions/") && request.wrap.is_none() && !caller.record.wraps()
 }
 
 /// How many names a LIST asks for.

@@ -84,7 +84,8 @@ pub(crate) fn check(request: &Request) -> Result<(), Error> {
 }
 
 /// Refuses a key where nothing remembers it: who sends one relies on running once. Keys are counted by their
-/// token, so one that nobody has checked gets none.
+/// token, so one that nobody has checked gets none. A number is refused where the effect is no row, with data by
+/// which a client knows to send the request once, without it.
 pub(crate) fn check_target(
     request: &Request,
     target: &Target,
@@ -95,8 +96,18 @@ pub(crate) fn check_target(
     {
         return Err(Error::invalid(KEY_NOT_KEPT));
     }
+    if request.idempotency.is_some() && !request.operation.reads() && target.acts_outside() {
+        let mut refusal = Error::invalid(
+            "this path keeps no request id and nothing was executed; send the request once, without one",
+        );
+        refusal.data = Some(Bytes::from_static(NUMBER_NOT_KEPT));
+        return Err(refusal);
+    }
     Ok(())
 }
+
+/// Part of the gRPC contract, where it is `ErrorCode::ID_NOT_KEPT`.
+const NUMBER_NOT_KEPT: &[u8] = br#"{"request_id_kept":false}"#;
 
 /// What is said where a key would mean nothing.
 pub const KEY_NOT_KEPT: &str =

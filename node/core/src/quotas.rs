@@ -119,7 +119,7 @@ impl QuotaTable {
     }
 }
 
-/// A mount has another path now, and its quotas with it; without one they are gone.
+/// A mount has another path now, and its quotas with it; without one they are gone, as are a namespace's.
 pub(crate) fn follow_mount(
     tx: &mut Transaction,
     from: &str,
@@ -170,17 +170,22 @@ pub(crate) struct Quotas {
 impl Core {
     /// Counts a request that has arrived at this node; its path is that from the root namespace on, and ends in a
     /// slash where it lists and nowhere else. None where no quota is about it. Waits for no other node.
+    /// `may_be_exempt` is asked where the path is an exempt one: a request that may not is counted as any other.
     pub fn within_quota(
         &self,
         path: &str,
         client: Option<IpAddr>,
         token: &dyn Fn() -> Option<Token>,
+        may_be_exempt: &dyn Fn() -> bool,
     ) -> Option<Standing> {
         let rules = self.known_rules();
         if rules.is_empty() {
             return None;
         }
         let path = &*self.fold_whole_path(path);
+        if rules.exempts(path) && may_be_exempt() {
+            return None;
+        }
         let role = if rules.have_roles() { self.login_name(path) } else { None };
         let rule = rules.find(path, role.as_deref())?;
         let holder =
@@ -239,7 +244,7 @@ impl Core {
         };
         let rules = match table {
             Ok(_) if revision == known.revision => known,
-            Ok(table) => Arc::new(Rules::new(&table, revision)),
+            Ok(table) => Arc::new(Rules::new(&table, revision, &known)),
             Err(error) => {
                 tracing::error!(%error, "the quotas are damaged; those known before go on");
                 return known;

@@ -104,12 +104,13 @@ pub trait Service: Send + Sync + 'static {
     /// Counts a request that arrived here, before anything of it but its head was read, and tells
     /// where its caller stands; none where no rate quota is about it. The path is that from the root
     /// namespace on, with a slash at its end where it lists; `token` is asked where identities are counted.
-    /// Must not wait.
+    /// `may_be_exempt` is asked where the path is an exempt one. Must not wait.
     fn within_quota(
         &self,
         path: &str,
         client: Option<IpAddr>,
         token: &dyn Fn() -> Option<Token>,
+        may_be_exempt: &dyn Fn() -> bool,
     ) -> Option<Standing>;
 
     /// How many bytes at the beginning of `path` name namespaces below `named`.

@@ -358,8 +358,8 @@ impl Api {
         self.found(self.ask(operation, path, query).await)
     }
 
-    /// Reads, lists or scans a path that somebody typed, who must hear the warning of a 404. To
-    /// scripts of other suites that is an answer without data.
+    /// Reads, lists or scans a path that somebody typed, who must hear what a 404 says. To
+    /// scripts of other suites that is an answer.
     pub(crate) async fn look(
         &self,
         operation: Operation,
@@ -367,11 +367,13 @@ impl Api {
         query: &BTreeMap<String, String>,
     ) -> Result<Option<Answer>, Failure> {
         let answer = self.ask(operation, path, query).await;
-        let warning = answer.as_ref().err().and_then(Failure::warning);
-        match warning {
+        match answer.as_ref().err().and_then(Failure::as_answer) {
             None => self.found(answer),
-            Some(_) if self.style == Style::Conclave => answer.map(Some),
-            Some(warning) => Ok(Some(Answer { warnings: vec![warning], ..Answer::default() })),
+            Some(told) if self.style != Style::Conclave => Ok(Some(told)),
+            Some(told) => match super::kv::why_absent(&told.data) {
+                Some(words) => Err(Failure::Server(words)),
+                None => answer.map(Some),
+            },
         }
     }
 

@@ -2,6 +2,8 @@
 
 use conclave_sdk::{Error, ErrorCode, Operation};
 
+use crate::answer::Answer;
+use crate::numbers;
 use crate::style::Style;
 
 /// The end of a command that did not do what it should.
@@ -66,11 +68,16 @@ impl Failure {
         }
     }
 
-    /// The words of a 404 that HTTP tells as a warning. The SDK has nothing else to know one by.
-    pub(crate) fn warning(&self) -> Option<String> {
+    /// A 404 with a body, as the answer that it is over HTTP: words beside it are a warning.
+    pub(crate) fn as_answer(&self) -> Option<Answer> {
         let Self::Api(api) = self else { return None };
-        let Error::Refused { code: ErrorCode::NotFound, message } = &api.error else { return None };
-        message.starts_with(WRONG_KV_PATH).then(|| message.clone())
+        let Error::Refused { code: ErrorCode::NotFound, message, data } = &api.error else {
+            return None;
+        };
+        let data = numbers::parse(data.as_ref()?.as_bytes()).ok()?;
+        let warnings =
+            Vec::from_iter((message != ErrorCode::NOTHING_THERE).then(|| message.clone()));
+        Some(Answer { data, warnings, is_absent: true, ..Answer::default() })
     }
 }
 
@@ -79,9 +86,9 @@ impl ApiFailure {
     fn as_scripts_know_it(&self) -> String {
         let Self { doing, operation, url, error } = self;
         match error {
-            Error::Refused { code, message } => {
+            Error::Refused { code, message, .. } => {
                 let (method, status) = (method(*operation), code.http_status());
-                let text = if *code == ErrorCode::NotFound && message == PLAIN_NOT_FOUND {
+                let text = if *code == ErrorCode::NotFound && message == ErrorCode::NOTHING_THERE {
                     String::new()
                 } else {
                     format!("\n* {message}")
@@ -128,11 +135,6 @@ pub(super) fn method(operation: Operation) -> &'static str {
     }
 }
 
-/// What the SDK says where the cluster said nothing.
-const PLAIN_NOT_FOUND: &str = "nothing is there";
-/// How a mount with versions begins its answer to a path without `data/` or `metadata/`.
-const WRONG_KV_PATH: &str = "this mount keeps versions";
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -152,7 +154,7 @@ mod tests {
         assert_eq!(Failure::from(config.clone()).exit_code(), crate::EXIT_LOCAL);
         assert_eq!(api(config).exit_code(), crate::EXIT_LOCAL);
         let code = ErrorCode::PermissionDenied;
-        let refused = Error::Refused { code, message: "m".into() };
+        let refused = Error::Refused { code, message: "m".into(), data: None };
         assert_eq!(Failure::from(refused.clone()).exit_code(), crate::EXIT_SERVER);
         assert_eq!(api(refused).exit_code(), crate::EXIT_SERVER);
         let unreachable = Error::Unreachable { attempts: 1, message: "m".into() };
@@ -163,7 +165,7 @@ mod tests {
     fn a_sealed_node_comes_with_the_next_step() {
         let refused = |message: &str| {
             let code = ErrorCode::Sealed;
-            Failure::from(Error::Refused { code, message: message.into() }).to_string()
+            Failure::from(Error::Refused { code, message: message.into(), data: None }).to_string()
         };
         let expected = "Vault is sealed; run `conclave operator unseal` on the node";
         assert_eq!(refused("Vault is sealed"), expected);
@@ -173,12 +175,13 @@ mod tests {
     #[test]
     fn refusals_have_the_shape_of_the_name_that_was_called() {
         let code = ErrorCode::PermissionDenied;
-        let refused = api(Error::Refused { code, message: "permission denied".into() });
+        let refused = api(Error::Refused { code, message: "permission denied".into(), data: None });
         let expected = "error: reading secret/data/a: permission denied\n";
         assert_eq!(refused.told(Style::Conclave), expected);
         crate::golden::check("output/refused-vault.txt", &refused.told(Style::Vault));
         let code = ErrorCode::NotFound;
-        let absent = api(Error::Refused { code, message: PLAIN_NOT_FOUND.into() });
+        let absent =
+            api(Error::Refused { code, message: ErrorCode::NOTHING_THERE.into(), data: None });
         crate::golden::check("output/absent-vault.txt", &absent.told(Style::Bao));
     }
 }

@@ -5,7 +5,7 @@ use conclave_sdk::Operation;
 use serde_json::Value;
 
 use super::context::is_true;
-use super::{Context, Failure, kv, path};
+use super::{Context, Failure, path};
 use crate::output::{Format, Output};
 use crate::values;
 
@@ -35,13 +35,12 @@ impl Read {
         // In the raw format every 404 is a failure, whatever its body says.
         let is_raw = format == Format::Raw;
         let answer = match api.look(operation, &path, &query).await? {
-            Some(answer) if is_raw && answer.only_warns() => {
+            Some(answer) if is_raw && answer.is_absent => {
                 let told = format!("{}{}", answer.warning_text(), nothing_at(&path));
                 return Err(Failure::Server(told));
             }
             Some(answer) => answer,
-            None if is_raw || lists => return Err(nothing_at(&path)),
-            None => kv::absent_at(context, &path, query.get("version")).await?,
+            None => return Err(nothing_at(&path)),
         };
         if is_raw && self.field.is_none() && answer.wrap_info.is_none() && is_bare(&path) {
             let shown = match &answer.data {

@@ -7,7 +7,7 @@ fn progress(replay: Replay) -> Progress {
 }
 
 fn refused(code: ErrorCode) -> Failure {
-    Failure::Refused { code, message: "words".into() }
+    Failure::Refused { code, message: "words".into(), data: None }
 }
 
 fn unknown_session() -> Failure {
@@ -113,7 +113,10 @@ fn faults_of_the_cluster_end_the_call_and_unclear_answers_do_not() {
     }
     let verdict = judge(&mut tagged, &refused(ErrorCode::Internal));
     let code = ErrorCode::Internal;
-    assert_eq!(verdict, Verdict::Stop(Error::Refused { code, message: "words".into() }));
+    assert_eq!(
+        verdict,
+        Verdict::Stop(Error::Refused { code, message: "words".into(), data: None })
+    );
 }
 
 #[test]
@@ -128,7 +131,10 @@ fn at_the_end_an_executed_write_is_not_called_refused() {
     assert!(goes_on(&judge(&mut progress, &refused(ErrorCode::Busy))));
     let verdict = judge(&mut progress, &refused(ErrorCode::NoLeader));
     let code = ErrorCode::NoLeader;
-    assert_eq!(verdict, Verdict::Stop(Error::Refused { code, message: "words".into() }));
+    assert_eq!(
+        verdict,
+        Verdict::Stop(Error::Refused { code, message: "words".into(), data: None })
+    );
 }
 
 #[test]
@@ -183,7 +189,7 @@ fn a_nodes_answer_is_told_rather_than_that_another_node_is_gone() {
     assert!(goes_on(&judge(&mut progress, &refused(ErrorCode::Unavailable))));
     assert!(goes_on(&judge(&mut progress, &gone)));
     let code = ErrorCode::Unavailable;
-    let told = Verdict::Stop(Error::Refused { code, message: "words".into() });
+    let told = Verdict::Stop(Error::Refused { code, message: "words".into(), data: None });
     assert_eq!(judge(&mut progress, &gone), told);
 }
 

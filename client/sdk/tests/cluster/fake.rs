@@ -240,7 +240,11 @@ impl Shared {
 }
 
 fn refusal(code: ErrorCode) -> Status {
-    let mut status = Status::new(code.grpc_code(), format!("{code:?}"));
+    worded(code, &format!("{code:?}"))
+}
+
+fn worded(code: ErrorCode, message: &str) -> Status {
+    let mut status = Status::new(code.grpc_code(), message);
     let number = (code as u32).to_string().parse().expect("digits");
     status.metadata_mut().insert("conclave-error", number);
     status
@@ -290,7 +294,7 @@ impl Kv for Node {
             .secrets
             .get(&request.get_ref().path)
             .cloned()
-            .ok_or_else(|| refusal(ErrorCode::NotFound))?;
+            .ok_or_else(|| worded(ErrorCode::NotFound, ErrorCode::NOTHING_THERE))?;
         Ok(Response::new(KvGetResponse { data, version, ..Default::default() }))
     }
 

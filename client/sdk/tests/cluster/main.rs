@@ -140,7 +140,7 @@ async fn errors_that_stay_are_not_retried() {
         let before = nodes.lock().writes_seen;
         nodes.fault([Fault::Answer(code)]);
         let error = soon(kv.put("a", json!({}), None)).await.expect_err("refused");
-        assert_eq!(error, Error::Refused { code, message: format!("{code:?}") });
+        assert_eq!(error, Error::Refused { code, message: format!("{code:?}"), data: None });
         assert_eq!(nodes.lock().writes_seen, before + 1, "{code:?}");
     }
 }
@@ -220,7 +220,7 @@ async fn the_one_node_that_is_left_says_why_nothing_goes() {
     nodes.stop(2).await;
     let code = ErrorCode::Unavailable;
     nodes.lock().node_faults.insert(0, Fault::Answer(code));
-    let expected = Error::Refused { code, message: format!("{code:?}") };
+    let expected = Error::Refused { code, message: format!("{code:?}"), data: None };
     let error = soon(client.kv("secret").get("a", None)).await.expect_err("no quorum");
     assert_eq!(error, expected);
 }

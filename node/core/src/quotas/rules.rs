@@ -1,8 +1,11 @@
 //! Which quota a request falls under.
 
+use std::collections::BTreeMap;
+
 use super::pace::Pace;
 use super::{QuotaRecord, QuotaTable};
 use crate::canonical::{fold_name, fold_path};
+use crate::{Operation, routes};
 
 /// Every quota, ready to be asked.
 #[derive(Default)]
@@ -16,9 +19,10 @@ pub(super) struct Rules {
 
 /// One quota.
 pub(super) struct Rule {
-    /// What its counts are kept under: another after every change of the quotas, so that a change
-    /// begins a count anew.
+    /// What its counts are kept under: another after a change of this quota, which begins its counts
+    /// anew and nobody else's.
     pub(super) id: u64,
+    record: QuotaRecord,
     pub(super) pace: Pace,
     scope: Scope,
     /// Folded.
@@ -57,6 +61,12 @@ impl Scope {
         }
     }
 
+    /// Whether it names one of the core's own paths at which the core serves nothing.
+    fn is_of_no_route(&self) -> bool {
+        matches!(self, Self::Exact(path)
+            if routes::is_own(path) && routes::find(path, Operation::Read).is_none())
+    }
+
     /// How specific it is: by its kind, then by its length.
     fn rank(&self) -> (u8, usize) {
         match self {
@@ -69,11 +79,18 @@ impl Scope {
 }
 
 impl Rules {
-    /// The rules of the row at this revision.
-    pub(super) fn new(table: &QuotaTable, revision: u64) -> Self {
+    /// The rules of the row at this revision. Those that are as they were `before` keep their counts.
+    pub(super) fn new(table: &QuotaTable, revision: u64, before: &Self) -> Self {
+        let known: BTreeMap<&str, &Rule> =
+            before.rules.iter().map(|rule| (rule.record.name.as_str(), rule)).collect();
+        let exempt = table.exempt_paths().into_iter().map(|path| Scope::new(&fold_path(&path)));
         let numbered = table.quotas.iter().zip(0_u64..);
         let rule = |(quota, number): (&QuotaRecord, u64)| Rule {
-            id: (revision << 16) | number,
+            id: known
+                .get(quota.name.as_str())
+                .filter(|rule| rule.record == *quota)
+                .map_or((revision << 16) | number, |rule| rule.id),
+            record: quota.clone(),
             pace: Pace::new(quota),
             scope: Scope::new(&quota.path),
             role: Some(fold_name(&quota.role)).filter(|role| !role.is_empty()),
@@ -83,7 +100,7 @@ impl Rules {
             revision,
             shows_headers: table.shows_headers,
             rules: numbered.map(rule).collect(),
-            exempt: table.exempt_paths().iter().map(|path| Scope::new(&fold_path(path))).collect(),
+            exempt: exempt.filter(|scope| !scope.is_of_no_route()).collect(),
         }
     }
 
@@ -96,12 +113,14 @@ impl Rules {
         self.rules.iter().any(|rule| rule.role.is_some())
     }
 
+    /// Whether this is one of the exempt paths.
+    pub(super) fn exempts(&self, path: &str) -> bool {
+        self.exempt.iter().any(|scope| scope.contains(path))
+    }
+
     /// The most specific rule for a path, which ends in a slash where it is that of a list. `role` is the folded name that
     /// a login claims.
     pub(super) fn find(&self, path: &str, role: Option<&str>) -> Option<&Rule> {
-        if self.exempt.iter().any(|scope| scope.contains(path)) {
-            return None;
-        }
         let is_about = |rule: &&Rule| {
             rule.scope.contains(path)
                 && rule.role.as_deref().is_none_or(|wanted| Some(wanted) == role)

@@ -53,7 +53,7 @@ fn the_most_specific_quota_counts() {
         role,
     ];
     let table = QuotaTable { quotas, ..QuotaTable::default() };
-    let rules = Rules::new(&table, 1);
+    let rules = Rules::new(&table, 1, &Rules::default());
     let find = |path, role| rules.find(path, role).map(|rule| rule.id & 0xffff);
     assert_eq!(find("sys/mounts", None), Some(0));
     assert_eq!(find("secretx/data", None), Some(0));
@@ -68,12 +68,13 @@ fn the_most_specific_quota_counts() {
     assert_eq!(find("secret/data/a/b/c", None), Some(3));
     assert_eq!(find("auth/userpass/login/anna", Some("anna")), Some(5));
     assert_eq!(find("auth/userpass/login/bob", Some("bob")), Some(6));
-    assert_eq!(find("sys/health", None), None, "exempt by default");
+    assert!(rules.exempts("sys/generate-root/update"), "by default");
+    assert!(!rules.exempts("sys/generate-recovery-token/update"), "there is no such route");
     let own =
         QuotaTable { exempt_paths: Some(PathList { paths: vec!["sys/int*".into()] }), ..table };
-    let rules = Rules::new(&own, 1);
-    assert!(rules.find("sys/internal/ui/mounts", None).is_none());
-    assert!(rules.find("sys/health", None).is_some());
+    let rules = Rules::new(&own, 1, &Rules::default());
+    assert!(rules.exempts("sys/internal/ui/mounts"));
+    assert!(!rules.exempts("sys/generate-root/update"));
 }
 
 fn counted(pacer: &Pacer, pace: &Pace, client: &str, at_ms: u64) -> Standing {
@@ -143,7 +144,7 @@ fn a_million_addresses_take_no_more_room() {
 fn quotas_are_read_once_for_each_change() {
     let bench = Bench::new();
     let client = Some("10.0.0.1".parse().unwrap());
-    let ask = |path: &str| bench.core.within_quota(path, client, &|| None);
+    let ask = |path: &str| bench.core.within_quota(path, client, &|| None, &|| true);
     assert_eq!(ask("secret/data/a"), None);
     let body = serde_json::json!({"path": "secret/", "rate": 1, "interval": "1m"});
     bench.write("sys/quotas/rate-limit/q", &body).unwrap();
@@ -152,7 +153,7 @@ fn quotas_are_read_once_for_each_change() {
     assert!(!refused.allowed && !refused.shown);
     assert_eq!(refused.retry_after_s, 60);
     assert_eq!(ask("sys/mounts"), None);
-    // Another write changes nothing about it; another quota begins anew.
+    // Another write changes nothing about it.
     bench.write("secret/data/x", &serde_json::json!({"data": {}})).unwrap();
     assert!(!ask("secret/data/a").unwrap().allowed);
     bench
@@ -190,7 +191,11 @@ fn an_identity_is_counted_wherever_it_asks_from() {
     };
     let ask = |token: &str, address: &str| {
         let token = || Some(Token::new(token.to_owned()));
-        bench.core.within_quota("secret/data/a", address.parse().ok(), &token).unwrap().allowed
+        bench
+            .core
+            .within_quota("secret/data/a", address.parse().ok(), &token, &|| true)
+            .unwrap()
+            .allowed
     };
     let anna = token_of("anna");
     assert!(ask(&anna, "10.0.0.1"));
@@ -201,4 +206,50 @@ fn an_identity_is_counted_wherever_it_asks_from() {
     assert!(ask(&bench.root_token, "10.0.0.1"));
     assert!(!ask(&bench.root_token, "10.0.0.1") && !ask("hvs.guess", "10.0.0.1"));
     assert!(ask("hvs.guess", "10.0.0.2") && !ask("hvs.other", "10.0.0.2"));
+}
+
+#[test]
+fn a_block_outlasts_changes_of_other_quotas() {
+    let bench = Bench::new();
+    let ask = || bench.core.within_quota("secret/a", None, &|| None, &|| true).unwrap().allowed;
+    let own = |rate: u64| json!({"path": "secret/", "rate": rate, "block_interval": "1h"});
+    bench.write("sys/quotas/rate-limit/q", &own(1)).unwrap();
+    assert!(ask() && !ask());
+    bench.write("sys/quotas/rate-limit/a", &json!({"path": "sys/", "rate": 9})).unwrap();
+    assert!(!ask());
+    bench.write("sys/quotas/rate-limit/q", &own(2)).unwrap();
+    assert!(ask(), "its own change begins anew");
+}
+
+#[test]
+fn an_exempt_path_is_counted_where_the_door_says_so() {
+    let bench = Bench::new();
+    bench.write("sys/quotas/rate-limit/q", &json!({"rate": 1})).unwrap();
+    let path = "sys/generate-root/update";
+    let ask = |exempt: bool| bench.core.within_quota(path, None, &|| None, &|| exempt);
+    assert!(ask(true).is_none() && ask(false).is_some());
+}
+
+#[test]
+fn quotas_end_with_their_namespace() {
+    for sealed in [false, true] {
+        let bench = Bench::new();
+        let seal = r#"seal "shamir" { shares = 3 threshold = 2 }"#;
+        bench.write("sys/namespaces/t", &json!({"seal": seal})).unwrap();
+        bench.write("sys/namespaces/t2", &json!({})).unwrap();
+        let kinds = ["sys/quotas/rate-limit", "sys/quotas/lease-count"];
+        for (kind, name) in kinds.into_iter().flat_map(|kind| [(kind, "t"), (kind, "t2")]) {
+            let body = json!({"rate": 1, "max_leases": 1, "path": name});
+            bench.write(&format!("{kind}/{name}"), &body).unwrap();
+        }
+        if sealed {
+            bench.write("sys/namespaces/t/seal", &json!({})).unwrap();
+        }
+        let path = if sealed { "sys/namespaces/t/delete-sealed" } else { "sys/namespaces/t" };
+        bench.call(Operation::Delete, path, &json!({})).unwrap();
+        for kind in kinds {
+            let left = bench.call(Operation::List, kind, &json!({})).unwrap();
+            assert_eq!(left, json!({"keys": ["t2"]}), "{kind}");
+        }
+    }
 }

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::quotas;
 use crate::canonical::is_plain;
 use crate::leases::{LeaseQuota, LeaseQuotas};
+use crate::mounts::AUTH_PREFIX;
 use crate::quotas::{QUOTAS_MAX, TEXT_BYTES_MAX};
 use crate::routes::Ask;
 use crate::{Error, Response};
@@ -56,7 +57,14 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     if path.ends_with('*') {
         return Err(Error::invalid("all below a path is counted; leave out the '*'"));
     }
-    quotas::inheritable(ask, body.inheritable, &path)?;
+    let namespaces = ask.core.namespaces.at(ask.tx)?;
+    if namespaces.split(&path).1.starts_with(AUTH_PREFIX) {
+        return Err(Error::invalid(
+            "tokens are not counted, so this quota would bound nothing; bound logins with \
+             'sys/quotas/rate-limit' and short lifetimes",
+        ));
+    }
+    let is_whole = quotas::inheritable(ask, body.inheritable, &path)?;
     let quota = LeaseQuota { name, path: path.trim_end_matches('/').to_owned(), leases_max };
     let mut table = LeaseQuotas::load(ask.tx)?;
     table.quotas.retain(|other| other.name != quota.name);
@@ -72,7 +80,9 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let at = table.quotas.partition_point(|other| other.name < quota.name);
     table.quotas.insert(at, quota);
     table.store(ask.tx)?;
-    Ok(Response::empty())
+    let warning = "this quota counts what secrets engines lend; tokens are not counted";
+    let warnings = if is_whole { vec![warning.to_owned()] } else { Vec::new() };
+    Ok(Response { warnings, ..Response::empty() })
 }
 
 /// No error where it is not there.

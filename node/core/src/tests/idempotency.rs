@@ -384,3 +384,16 @@ fn a_token_that_nobody_checks_has_no_keys() {
     }
     assert_eq!(bench.ledger.revision(), before);
 }
+
+#[test]
+fn a_session_costs_no_use() {
+    let bench = Bench::new();
+    let once = json!({"policies": ["default"], "num_uses": 1});
+    let token = super::tokens::text(&bench.make(&bench.root(), &once));
+    let write = |path: &str, body: &Value| bench.as_token(&token, Operation::Write, path, body);
+    let opened = write("sys/sessions/open", &json!({})).unwrap();
+    let opened: Value = serde_json::from_slice(&opened.data.unwrap()).unwrap();
+    write("sys/sessions/close", &json!({"session": opened["session"]})).unwrap();
+    write("cubbyhole/a", &json!({"n": 1})).unwrap();
+    assert_eq!(code(write("sys/sessions/open", &json!({}))), ErrorCode::PermissionDenied);
+}

@@ -335,7 +335,7 @@ fn a_quota_is_about_one_name() {
     house.write("sys/quotas/rate-limit/q", &quota).unwrap();
     let client = Some("10.0.0.1".parse().unwrap());
     let ask = |path: &str| {
-        house.core.within_quota(path, client, &|| None).map(|standing| standing.allowed)
+        house.core.within_quota(path, client, &|| None, &|| true).map(|standing| standing.allowed)
     };
     assert_eq!(ask("auth/door/login/bob"), Some(true));
     assert_eq!(ask("auth/door/login/BOB"), Some(false));

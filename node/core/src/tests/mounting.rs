@@ -237,3 +237,29 @@ fn a_type_means_what_it_says_and_there_is_one_cubbyhole() {
     assert_eq!(code(second), ErrorCode::InvalidRequest);
     assert_eq!(bench.read("sys/internal/ui/mounts/auth/token/x").unwrap()["path"], "token/");
 }
+
+#[test]
+fn a_move_across_namespaces_is_refused_as_that() {
+    let bench = Bench::new();
+    bench.write("sys/namespaces/n", &json!({})).unwrap();
+    bench.write("n/sys/mounts/kv", &json!({"type": "kv"})).unwrap();
+    for (from, to) in [("n/kv", "kv"), ("n/kv", "n/other"), ("secret", "n/secret")] {
+        let refused = bench.write("sys/remount", &json!({"from": from, "to": to})).unwrap_err();
+        assert!(refused.message.contains("request's namespace only"), "{}", refused.message);
+    }
+    bench.write("n/sys/remount", &json!({"from": "kv", "to": "other"})).unwrap();
+}
+
+#[test]
+fn no_mount_gets_a_path_at_which_it_cannot_be_managed() {
+    let bench = Bench::new();
+    let deep = |segments: usize| vec!["a"; segments].join("/");
+    let move_to = |to: &str| bench.write("sys/remount", &json!({"from": "secret", "to": to}));
+    assert_eq!(code(move_to(&deep(63))), ErrorCode::InvalidRequest);
+    assert_eq!(code(move_to(&vec!["x".repeat(817); 5].join("/"))), ErrorCode::InvalidRequest);
+    let enabled = bench.write(&format!("sys/mounts/{}", deep(62)), &json!({"type": "kv"}));
+    assert_eq!(code(enabled), ErrorCode::InvalidRequest);
+    move_to(&deep(60)).unwrap();
+    bench.read(&format!("sys/mounts/{}/tune", deep(60))).unwrap();
+    bench.call(Operation::Delete, &format!("sys/mounts/{}", deep(60)), &json!({})).unwrap();
+}

@@ -20,15 +20,17 @@ fn operators_reach_the_node() {
     assert_eq!(*bench.node.asked.lock().unwrap(), expected);
 }
 
-/// An effect on the node is no entry, so a request id must not make it one: a sealed node could not
-/// commit it.
+/// An effect that is no entry cannot be remembered with one, so it would happen as often as it is sent.
 #[test]
-fn effects_on_the_node_ignore_request_ids() {
+fn effects_outside_refuse_request_ids() {
     let bench = Bench::new();
     let session = bench.open_session();
     let before = bench.ledger.revision();
-    let request = bench.tagged(Operation::Write, "sys/seal", &json!({}), &session, 1);
-    bench.send(&request).unwrap();
+    for path in ["sys/seal", "sys/step-down", "sys/rotate"] {
+        let request = bench.tagged(Operation::Write, path, &json!({}), &session, 1);
+        let data = bench.send(&request).unwrap_err().data.unwrap();
+        assert_eq!(&data[..], br#"{"request_id_kept":false}"#, "{path}");
+    }
     assert_eq!(bench.ledger.revision(), before);
 }
 

@@ -175,7 +175,8 @@ fn a_quota_counts_every_spelling_of_its_path() {
     ] {
         let quota = json!({"path": path, "rate": 1, "interval": "1h"});
         people.write("sys/quotas/rate-limit/q", &quota).unwrap();
-        let allowed = |path| people.core.within_quota(path, None, &|| None).map(|one| one.allowed);
+        let allowed =
+            |path| people.core.within_quota(path, None, &|| None, &|| true).map(|one| one.allowed);
         assert_eq!(spellings.map(allowed), [Some(true), Some(false)], "{path}");
     }
 }

@@ -131,6 +131,11 @@ impl Handlers {
             namespace: &context.namespace,
             path: &ask.path,
             lists: ask.operation.lists(),
+            helps: ask.query.contains_key("help"),
+            sent_bytes: &|| {
+                let query = ask.query.iter().map(|(name, value)| name.len() + value.len());
+                u64::try_from(ask.body.len() + query.sum::<usize>()).ok()
+            },
             client: context.client,
             token: &|| context.token.as_ref().map(|token| Token::new(token.expose().to_owned())),
         };

@@ -61,7 +61,9 @@ impl Kv for Handlers {
         if !message.after.is_empty() {
             ask.query.insert("after".into(), message.after);
         }
-        if message.limit > 0 {
+        if message.limit == u64::MAX {
+            ask.query.insert("limit".into(), "max".into());
+        } else if message.limit > 0 {
             ask.query.insert("limit".into(), message.limit.to_string());
         }
         let answered = self.call(context, ask).await?;

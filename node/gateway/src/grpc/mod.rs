@@ -139,10 +139,13 @@ fn status_of(refusal: Refusal) -> Status {
         metadata.insert(RETRY_AFTER_KEY, MetadataValue::from_static("1"));
     }
     if let Some(data) = refusal.data.filter(|data| data.len() <= ERROR_DATA_BYTES_MAX) {
-        metadata.insert_bin(ERROR_DATA_KEY, MetadataValue::from_bytes(&data));
+        metadata.insert_bin(ErrorCode::DATA_KEY, MetadataValue::from_bytes(&data));
     }
-    let message =
-        if refusal.message.is_empty() { "nothing is there".to_owned() } else { refusal.message };
+    let message = if refusal.message.is_empty() {
+        ErrorCode::NOTHING_THERE.to_owned()
+    } else {
+        refusal.message
+    };
     Status::with_metadata(refusal.code.grpc_code(), message, metadata)
 }
 
@@ -197,11 +200,7 @@ const CALLS: [(&str, &str); 20] = [
 /// The one call whose request is many messages.
 const RESTORE: &str = "/conclave.v1.Operator/RestoreSnapshot";
 
-/// The metadata key under which the JSON goes that HTTP answers beside an error: of a deleted version
-/// its metadata, of a path that lacks a part the hint.
-const ERROR_DATA_KEY: &str = "conclave-error-data-bin";
-
-/// The most of it: clients take 16 KiB of headers in all, and metadata is longer by a third.
+/// The most of an error's data: clients take 16 KiB of headers in all, and metadata is longer by a third.
 const ERROR_DATA_BYTES_MAX: usize = 8 << 10;
 
 /// In seconds, as in HTTP.

@@ -122,18 +122,20 @@ impl HttpDoor {
         let Some(path) = path.strip_prefix("v1/") else { return Err(Refusal::not_found()) };
         let path = self.split_namespace(path, request.headers_mut())?;
         *route = telemetry::route_template(path);
-        if !DIRECT_ROUTES.contains(&path) || path == "sys/metrics" {
+        let helps = logical::asks_for_help(&request);
+        if helps || !DIRECT_ROUTES.contains(&path) || path == "sys/metrics" {
             let namespace = head::namespace(request.headers())?;
             let (lists, client) =
                 (head::lists(request.method(), request.uri()), Some(peer.address));
             let token = &|| head::token(request.headers()).ok().flatten();
-            let asked = pace::Asked { namespace, path, lists, client, token };
+            let sent_bytes = &|| head_says_bytes(&request);
+            let asked = pace::Asked { namespace, path, lists, helps, sent_bytes, client, token };
             pace::check(&*self.caller.service, &asked, standing)?;
         }
         if let Some(answer) = origin.admit(&*self.caller.service, &request)? {
             return Ok(answer.map(whole));
         }
-        if logical::asks_for_help(&request) {
+        if helps {
             let answer = Box::pin(self.logical(path, request, peer)).await;
             return answer.map(|answer| answer.map(whole));
         }
@@ -224,6 +226,12 @@ impl From<PathFault> for Refusal {
     fn from(fault: PathFault) -> Self {
         Self::invalid(fault.to_string())
     }
+}
+
+/// The bytes of body and query together; none where the body's length is not announced.
+fn head_says_bytes(request: &Request<Inbound>) -> Option<u64> {
+    let query = request.uri().query().map_or(0, str::len);
+    request.body().size_hint().upper()?.checked_add(u64::try_from(query).ok()?)
 }
 
 /// An answer with a JSON body.

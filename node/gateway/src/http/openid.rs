@@ -151,6 +151,8 @@ impl Credentials {
             [("client_id", &self.client_id), ("client_secret", &*self.client_secret)]
         {
             let before = fields.insert(field.to_owned(), value.clone().into());
+            // RFC 6749 §3.2: a parameter without a value is as if it were left out.
+            let before = before.filter(|before| !before.is_null() && before.as_str() != Some(""));
             if before.is_some_and(|before| before != value.as_str()) {
                 return Err(Refusal::invalid(format!(
                     "the Authorization header and the body say different things as '{field}'; send \
@@ -196,6 +198,7 @@ mod tests {
         let expected = r#"{"client_id":"app","client_secret":"hvo_secret_1"}"#;
         assert_eq!(joined("").as_deref(), Some(expected));
         assert_eq!(joined(r#"{"client_id":"app"}"#).as_deref(), Some(expected));
+        assert_eq!(joined(r#"{"client_id":null,"client_secret":""}"#).as_deref(), Some(expected));
         assert_eq!(joined(r#"{"client_id":"other"}"#), None);
         assert!(read("app").is_none() && read("%zz:x").is_none());
         assert!(Credentials::decode("???").is_none());

@@ -149,3 +149,24 @@ async fn the_other_door_tells_where_callers_stand() {
     let busy = client.call(ask("errors/Busy")).await.unwrap_err();
     assert_eq!(busy.metadata().get("retry-after").unwrap(), "1");
 }
+
+/// Each of these is audited, and needs no token.
+#[tokio::test(start_paused = true)]
+async fn only_a_short_request_to_the_very_path_is_exempt() {
+    let bench = Bench::new();
+    bench.status_of("GET /v1/paced/a", "", "").await;
+    let filler = "x".repeat(2100);
+    let (long, query) =
+        (format!(r#"{{"a":"{filler}"}}"#), format!("GET /v1/echo/exempt?a={filler}"));
+    for (line, header, body, expected) in [
+        ("POST /v1/echo/exempt", "", "{}", 200),
+        ("POST /v1/echo/exempt", "x-vault-namespace: tenant", "{}", 200),
+        ("POST /v1/exempt", "x-vault-namespace: echo", "{}", 429),
+        ("GET /v1/echo/exempt?help=1", "", "", 429),
+        ("GET /v1/sys/leader?help=1", "", "", 429),
+        ("POST /v1/echo/exempt", "", long.as_str(), 429),
+        (query.as_str(), "", "", 429),
+    ] {
+        assert_eq!(bench.status_of(line, header, body).await, expected, "{line} {header}");
+    }
+}

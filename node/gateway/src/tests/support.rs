@@ -268,13 +268,17 @@ impl Service for Fake {
         if named.is_empty() && path.starts_with("tenant/") { "tenant/".len() } else { 0 }
     }
 
-    /// Below `paced/` and `echo/paced/` a second request is one too many.
+    /// Below `paced/` and `echo/paced/` a second request is one too many. So it is at the exempt paths
+    /// `sys/leader`, `echo/exempt` and `tenant/echo/exempt`, of those that are counted.
     fn within_quota(
         &self,
         path: &str,
         _: Option<IpAddr>,
         _: &dyn Fn() -> Option<conclave_core::Token>,
+        may_be_exempt: &dyn Fn() -> bool,
     ) -> Option<Standing> {
+        let is_exempt = ["sys/leader", "echo/exempt", "tenant/echo/exempt"].contains(&path);
+        let path = if is_exempt && !may_be_exempt() { "paced/a" } else { path };
         let rest = path.strip_prefix("echo/").unwrap_or(path).strip_prefix("paced/")?;
         let allowed = self.paced.fetch_add(1, Ordering::SeqCst) == 0;
         let (remaining, retry_after_s) = (0, if allowed { 0 } else { 7 });

@@ -33,9 +33,10 @@ impl Service for Node {
         path: &str,
         client: Option<IpAddr>,
         token: &dyn Fn() -> Option<Token>,
+        may_be_exempt: &dyn Fn() -> bool,
     ) -> Option<Standing> {
         let Phase::Unsealed(_, core) = self.phase() else { return None };
-        core.within_quota(path, client, token)
+        core.within_quota(path, client, token, may_be_exempt)
     }
 
     fn namespace_bytes(&self, named: &str, path: &str) -> usize {

@@ -20,6 +20,7 @@ mod plain_http;
 mod recoveries;
 mod restarts;
 mod restores;
+mod sdk;
 mod static_seal;
 
 // What they stand on.

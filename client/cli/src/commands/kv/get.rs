@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::place::{Place, Target};
 use super::{Context, Failure};
 use crate::answer::{self, Answer};
-use crate::commands::context::{Api, MOUNT_OF};
+use crate::commands::context::Api;
 use crate::commands::read::nothing_at;
 use crate::output::{self, Output};
 use crate::style::Style;
@@ -82,33 +82,11 @@ impl Get {
     }
 }
 
-/// The same for a path of the API at which `read` found nothing. The SDK does not hand on the body
-/// of a 404, so the secret's metadata has to say what stood in it.
-pub(crate) async fn absent_at(
-    context: &Context,
-    path: &str,
-    version: Option<&String>,
-) -> Result<Answer, Failure> {
-    let nothing = || nothing_at(path);
-    if !path.contains("/data/") && !path.contains("/subkeys/") {
-        return Err(nothing());
-    }
-    let version = version.map(|text| text.parse::<u64>()).transpose().map_err(|_| nothing())?;
-    let (api, none) = (context.plain_api().await?, BTreeMap::new());
-    let mounted = api.read(&format!("{MOUNT_OF}{path}"), &none).await.ok().flatten();
-    let mounted = mounted.filter(|it| it.data["options"]["version"] == "2").ok_or_else(nothing)?;
-    let mount = mounted.data["path"].as_str().unwrap_or_default();
-    let parts = path.strip_prefix(mount).and_then(|rest| rest.split_once('/'));
-    let Some((kind @ ("data" | "subkeys"), name)) = parts else { return Err(nothing()) };
-    let metadata = api.read(&format!("{mount}metadata/{name}"), &none).await;
-    let metadata = metadata.ok().flatten().ok_or_else(nothing)?;
-    let told = deleted(&metadata.data, version).ok_or_else(nothing)?;
-    if context.style == Style::Conclave {
-        return Err(Failure::Server(told.in_words(&format!("{mount}undelete/{name}"))));
-    }
-    let mut data = json!({ "metadata": told.without_data(&metadata.data)["metadata"] });
-    data[kind] = Value::Null;
-    Ok(Answer { data, ..metadata })
+/// What became of a version, where `body` is that of the 404 for one without data.
+pub(crate) fn why_absent(body: &Value) -> Option<String> {
+    let metadata = body.get("metadata")?;
+    let told = Deleted::of(metadata.get("version")?.as_u64()?, metadata)?;
+    Some(told.in_words("the secret's path below undelete/"))
 }
 
 /// A version without data.
@@ -120,6 +98,15 @@ struct Deleted {
 }
 
 impl Deleted {
+    /// Only for a version whose read was 404: the `deletion_time` of a live one may lie ahead.
+    fn of(version: u64, found: &Value) -> Option<Self> {
+        if found.get("destroyed").and_then(Value::as_bool) == Some(true) {
+            return Some(Self { version, at: None });
+        }
+        let at = found.get("deletion_time")?.as_str().filter(|time| !time.is_empty())?;
+        Some(Self { version, at: Some(at.to_owned()) })
+    }
+
     fn in_words(&self, undelete: &str) -> String {
         let version = self.version;
         match &self.at {
@@ -151,12 +138,7 @@ impl Deleted {
 fn deleted(metadata: &Value, version: Option<u64>) -> Option<Deleted> {
     let newest = || metadata.get("current_version")?.as_u64();
     let version = version.filter(|version| *version != 0).or_else(newest)?;
-    let found = metadata.get("versions")?.get(version.to_string())?;
-    if found.get("destroyed").and_then(Value::as_bool) == Some(true) {
-        return Some(Deleted { version, at: None });
-    }
-    let at = found.get("deletion_time")?.as_str().filter(|time| !time.is_empty())?;
-    Some(Deleted { version, at: Some(at.to_owned()) })
+    Deleted::of(version, metadata.get("versions")?.get(version.to_string())?)
 }
 
 /// One field of a secret; `data` is all of them, unless one has that name.

@@ -13,7 +13,7 @@ mod rollback;
 mod transfer;
 mod versions;
 
-pub(super) use get::absent_at;
+pub(super) use get::why_absent;
 
 use clap::Subcommand;
 use conclave_sdk::Operation;

@@ -98,7 +98,11 @@ mod tests {
     #[test]
     fn a_join_is_tried_again_only_where_waiting_can_help() {
         let passes = |message: &str| {
-            may_pass(&Error::Refused { code: ErrorCode::InvalidRequest, message: message.into() })
+            may_pass(&Error::Refused {
+                code: ErrorCode::InvalidRequest,
+                message: message.into(),
+                data: None,
+            })
         };
         assert!(passes("a:1 cannot be reached (refused); check the address"));
         assert!(passes("the node at a:1 cannot admit anyone now (sealed); try again"));

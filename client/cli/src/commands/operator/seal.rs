@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     fn refused(code: ErrorCode) -> Result<(), Error> {
-        Err(Error::Refused { code, message: "words".into() })
+        Err(Error::Refused { code, message: "words".into(), data: None })
     }
 
     #[test]

@@ -506,6 +506,7 @@ fn who_may_not_log_in_gets_no_code() {
     };
     for (field, value, error) in [
         ("client_id", json!("none"), "invalid_client_id"),
+        ("client_id", json!(""), "invalid_client_id"),
         ("redirect_uri", json!("https://evil.example/cb"), "invalid_redirect_uri"),
         ("response_type", json!("token"), "unsupported_response_type"),
         ("scope", json!("team"), "invalid_request"),
@@ -545,4 +546,37 @@ fn what_is_in_use_stays() {
         bench.call(Operation::Delete, &path, &json!({})).unwrap();
         assert_eq!(code_of(bench.read(&path)), ErrorCode::NotFound, "{path}");
     }
+}
+
+#[test]
+fn a_verifier_that_is_null_is_none() {
+    let bench = Bench::new();
+    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
+    let mut asked = app.question();
+    asked.as_object_mut().unwrap().retain(|name, _| !name.starts_with("code_challenge"));
+    let path = "identity/oidc/provider/p/authorize";
+    let given = data(bench.ask_as(Some(&caller.token), Operation::Read, path, &asked).unwrap());
+    let mut exchange = app.exchange(given["code"].as_str().unwrap());
+    exchange["code_verifier"] = Value::Null;
+    redeem(&bench, &exchange).unwrap();
+}
+
+#[test]
+fn a_client_of_another_namespace_cannot_spend_a_code() {
+    let bench = Bench::new();
+    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
+    let all = json!({"allowed_client_ids": "*"});
+    let key = json!({"algorithm": "ES256", "allowed_client_ids": "*"});
+    for (path, body) in [("key/k", key), ("client/app", json!({"key": "k"})), ("provider/p", all)] {
+        bench.write(&format!("team/identity/oidc/{path}"), &body).unwrap();
+    }
+    let client = bench.read("team/identity/oidc/client/app").unwrap();
+    let client_id = client["client_id"].as_str().unwrap().to_owned();
+    let stranger = Application { client_id, secret: client["client_secret"].clone() };
+    let code = app.code(&bench, &caller);
+    let path = format!("team/{TOKEN}");
+    let refused = bench.ask_as(None, Operation::Write, &path, &stranger.exchange(&code));
+    assert_eq!(refused.unwrap_err().message, "authorization grant is invalid or expired");
+    redeem(&bench, &app.exchange(&code)).unwrap();
 }

@@ -6,15 +6,14 @@ use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
 use super::tune::Tuning;
-use super::{check_free, path_to_change};
-use crate::canonical::CanonicalPath;
+use super::{check_addressable, check_free, path_to_change};
 use crate::mounts::{AUTH_PREFIX, GENERIC, MountRecord};
 use crate::routes::Ask;
-use crate::{Error, Operation, Response, token};
+use crate::{Error, Response, token};
 
 pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let path = path_to_change(ask)?;
-    CanonicalPath::new(&path, Operation::List)?;
+    check_addressable(&path)?;
     let Object(body): Object<Body> = ask.request.parse()?;
     let asked = body.kind.as_deref().unwrap_or_default();
     let (kind, implied) = kind(asked)?;

@@ -9,9 +9,10 @@ mod view;
 
 use std::collections::BTreeMap;
 
+use crate::canonical::CanonicalPath;
 use crate::mounts::{AUTH_PREFIX, MountRecord, MountTable};
 use crate::routes::Ask;
-use crate::{Error, Response};
+use crate::{Error, Operation, Response};
 
 pub(super) use disable::disable;
 pub(super) use enable::{ENABLE, enable};
@@ -93,6 +94,18 @@ fn check_free(ask: &mut Ask<'_>, path: &str) -> Result<(), Error> {
         Some(taken) => Err(Error::invalid(format!("path is already in use at {taken}"))),
         None => Ok(()),
     }
+}
+
+/// Whether a mount at this path could be reached, tuned and disabled. Of the routes that name a mount,
+/// the one below adds most to its path, in bytes and in segments.
+fn check_addressable(path: &str) -> Result<(), Error> {
+    CanonicalPath::new(path, Operation::List)?;
+    let longest = ["sys/internal/ui/mounts/", path.trim_end_matches('/')].concat();
+    conclave_mount::path::check(&longest).map_err(|rule| {
+        Error::invalid(format!(
+            "the mount could not be managed below 'sys/', where {rule}; choose a shorter path"
+        ))
+    })
 }
 
 /// Why nothing can be mounted, moved or disabled there.

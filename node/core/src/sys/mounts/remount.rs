@@ -6,11 +6,10 @@ use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{check_free, check_path};
-use crate::canonical::CanonicalPath;
+use super::{check_addressable, check_free, check_path};
 use crate::mounts::AUTH_PREFIX;
 use crate::routes::Ask;
-use crate::{Error, Operation, Response, errors, leases, quotas};
+use crate::{Error, Response, errors, leases, quotas};
 
 /// The move is done when this answers; the id is for clients that ask how far it is.
 pub(in crate::sys) fn remount(ask: &mut Ask<'_>) -> Result<Response, Error> {
@@ -18,7 +17,9 @@ pub(in crate::sys) fn remount(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (from, to) = (with_slash(ask, from, "from")?, with_slash(ask, to, "to")?);
     check_path(&from)?;
     check_path(&to)?;
-    CanonicalPath::new(&to, Operation::List)?;
+    check_addressable(&to)?;
+    check_in_this_namespace(ask, &from, "from")?;
+    check_in_this_namespace(ask, &to, "to")?;
     if from.starts_with(AUTH_PREFIX) != to.starts_with(AUTH_PREFIX) {
         return Err(Error::invalid(
             "a secrets engine stays one and an auth method stays one; choose another path",
@@ -52,6 +53,19 @@ pub(in crate::sys) fn status(ask: &mut Ask<'_>) -> Result<Response, Error> {
         "migration_id": id,
         "migration_info": {"source_mount": "", "target_mount": "", "status": "success"},
     }))
+}
+
+/// A mount's rows are sealed with the keys of its namespace, so no change of one row takes it to another.
+fn check_in_this_namespace(ask: &mut Ask<'_>, path: &str, field: &str) -> Result<(), Error> {
+    let table = ask.core.namespaces.at(ask.tx)?;
+    let (_, inside) = ask.call.place.follow(&table, path);
+    if inside.is_empty() || inside == path {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "'{field}' lies in another namespace, and mounts move within the request's namespace only; \
+         ask in the mount's own, with paths relative to it"
+    )))
 }
 
 /// Clients send `prod` or `prod/`. A policy that forbids either forbids both, and there is no third spelling.

@@ -27,7 +27,7 @@ use crate::routes::Kind::{Reads, WritesRows};
 use crate::routes::Tokenless::Always;
 use crate::routes::{Anybody, Ask, CoreRoute};
 use crate::uuid::format_uuid;
-use crate::{Core, Error, Response, errors, leases, mounts, rows, token};
+use crate::{Core, Error, Response, errors, leases, mounts, quotas, rows, token};
 
 pub(crate) const NAMESPACE_ROUTES: &[CoreRoute] = &[
     route("sys/namespaces", List, Reads, Now(list), "The namespaces right below this one."),
@@ -299,6 +299,7 @@ fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
         let all = Ending::below(&ask.call.unique, (id, ""), ask.call.now_ms, false);
         leases::order(ask.tx, &all)?;
     }
+    quotas::follow_mount(ask.tx, &namespace.path, None)?;
     table.change(ask.tx, &namespace.id, |one| one.removed = true)?;
     let answer = Response::json(&json!({"status": "in-progress"}))?;
     Ok(Response { goes_on: true, ..answer })

@@ -18,7 +18,7 @@ use super::shares::{self, Given};
 use crate::key_ceremonies::Share;
 use crate::namespaces::{self, NamespaceRecord, ShareRecord};
 use crate::routes::Ask;
-use crate::{Error, Response, errors, leases, rows};
+use crate::{Error, Response, errors, leases, quotas, rows};
 
 /// The answer that makes a namespace: the only one that ever holds its shares.
 pub(super) fn with_shares(
@@ -95,6 +95,7 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
         let all = leases::Ending::below(&ask.call.unique, (id, ""), ask.call.now_ms, true);
         leases::order(ask.tx, &all)?;
     }
+    quotas::follow_mount(ask.tx, &namespace.path, None)?;
     table.change(ask.tx, &namespace.id, |one| one.removed = true)?;
     Ok(Response { goes_on: true, ..Response::empty() })
 }

@@ -130,3 +130,19 @@ fn a_quota_holds_when_many_ask_at_once() {
     assert_eq!(code(refused), ErrorCode::Busy);
     assert_eq!(bench.read("sys/quotas/lease-count/all").unwrap()["counter"], 1);
 }
+
+#[test]
+fn a_quota_says_that_it_counts_no_tokens() {
+    let bench = desk::with_rows();
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
+    let set = |path: &str| {
+        let body = json!({"max_leases": 1, "path": path}).to_string();
+        bench.send(&bench.request(Operation::Write, "sys/quotas/lease-count/q", body.as_bytes()))
+    };
+    for path in ["auth/token", "auth/token/create", "team/auth/token/"] {
+        assert!(set(path).unwrap_err().message.contains("tokens are not counted"), "{path}");
+    }
+    for (path, warnings) in [("", 1), ("team", 1), ("secret", 0)] {
+        assert_eq!(set(path).unwrap().warnings.len(), warnings, "{path}");
+    }
+}

@@ -65,6 +65,7 @@ pub(super) fn authorize(ask: &mut Ask<'_>) -> Result<Response, Error> {
         challenge: asked.code_challenge,
         expires_ms: now_ms.saturating_add(CODE_TTL_MS),
         epoch: ask.tx.view().epoch(),
+        namespace: ask.call.place.namespace.id.clone(),
     };
     let code = code.seal(&ask.core.barrier, &ask.core.ports)?;
     Response::json(&json!({"code": code, "state": asked.state}))

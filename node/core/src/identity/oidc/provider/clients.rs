@@ -142,7 +142,9 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
 /// The client with this id.
 pub(super) fn find(tx: &mut Transaction, client_id: &str) -> Result<Option<ClientRecord>, Error> {
     // Whatever else was sent is no id that was ever given, and need not be a name that a row can have.
-    if client_id.len() > 64 || !client_id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+    if !(1..=64).contains(&client_id.len())
+        || !client_id.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    {
         return Ok(None);
     }
     let row = tx.get(&id_row(client_id)).map_err(errors::from_barrier)?;

@@ -27,7 +27,8 @@ pub(super) fn exchange(mut ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, E
         let provider = provider.ok_or_else(|| fault(INVALID_REQUEST, "provider not found"))?;
         let (client, key) = body.client(&mut ask, &provider)?;
         let (barrier, now_ms) = (&ask.core.barrier, ask.call.now_ms);
-        let presented = Presented::open(barrier, ask.tx, &body.code, now_ms)?;
+        let presented =
+            Presented::open(barrier, ask.tx, &body.code, &ask.call.place.namespace.id, now_ms)?;
         let answer = redeem(&mut ask, &body, &provider, &client, &key, &presented.code);
         match &answer {
             Ok(_) => presented.spend(ask.tx)?,
@@ -102,7 +103,7 @@ struct Body {
     grant_type: String,
     code: String,
     redirect_uri: String,
-    code_verifier: String,
+    code_verifier: Option<String>,
     client_id: String,
     client_secret: String,
 }
@@ -158,7 +159,8 @@ impl Body {
                 "redirect_uri does not match the redirect_uri used in the authorization request",
             );
         }
-        match (code.challenge.is_empty(), self.code_verifier.is_empty()) {
+        let verifier = self.code_verifier.as_deref().unwrap_or_default();
+        match (code.challenge.is_empty(), verifier.is_empty()) {
             (true, _) if client.public => {
                 refuse(INVALID_REQUEST, "PKCE is required for public clients")
             }
@@ -166,8 +168,7 @@ impl Body {
             (true, false) => refuse(INVALID_REQUEST, "unexpected code_verifier for token exchange"),
             (false, true) => refuse(INVALID_REQUEST, "expected code_verifier for token exchange"),
             (false, false)
-                if pkce::fits(&self.code_verifier)
-                    && code.method().proves(&self.code_verifier, &code.challenge) =>
+                if pkce::fits(verifier) && code.method().proves(verifier, &code.challenge) =>
             {
                 Ok(())
             }

@@ -57,6 +57,10 @@ pub(super) struct Code {
     /// in no other.
     #[prost(uint64, tag = "11")]
     pub(super) epoch: u64,
+    /// The id of the namespace that gave it. Spent codes are rows of the cluster, so a client of another
+    /// namespace could spend it otherwise.
+    #[prost(bytes = "vec", tag = "12")]
+    pub(super) namespace: Vec<u8>,
 }
 
 /// A code that was presented, and what remembers that it was.
@@ -103,18 +107,22 @@ impl Code {
 }
 
 impl Presented {
-    /// A code that is good: given in this epoch, not over, and not spent. That it is not is a condition
-    /// of the commit.
+    /// A code that is good: given in this namespace and epoch, not over, and not spent. That it is not is
+    /// a condition of the commit.
     pub(super) fn open(
         barrier: &Barrier,
         tx: &mut Transaction,
         text: &str,
+        namespace: &[u8],
         now_ms: u64,
     ) -> Result<Self, Error> {
         let refused = || fault(INVALID_GRANT, "authorization grant is invalid or expired");
         let opened = carried::open(barrier, CODE, text).ok_or_else(refused)?;
         let code = Code::decode(opened.record.as_slice())
             .map_err(|_| Error::internal("an authorization code cannot be read"))?;
+        if code.namespace.as_slice() != namespace {
+            return Err(refused());
+        }
         let row = rows::spent_code(&opened.salt);
         let is_spent = tx.get(&row).map_err(errors::from_barrier)?.is_some();
         if is_spent || code.expires_ms <= now_ms || code.epoch != tx.view().epoch() {
@@ -221,10 +229,11 @@ mod tests {
             method: Method::S256 as i32,
             expires_ms: 10,
             epoch: 11,
+            namespace: vec![12],
         };
         assert_eq!(
             hex::encode(code.encode_to_vec()),
-            "0a01701201631a01652201722a016e32017338074201684801500a580b"
+            "0a01701201631a01652201722a016e32017338074201684801500a580b62010c"
         );
         let token = AccessToken {
             provider: "p".into(),

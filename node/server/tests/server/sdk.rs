@@ -1,0 +1,68 @@
+//! What the SDK makes of a real node's answers, where a fake one would only repeat what the SDK expects.
+
+use anyhow::{Context, ensure};
+use conclave_sdk::{Client, ErrorCode, Operation};
+use serde_json::{Value, json};
+
+use crate::node::Node;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn absence_is_told_from_what_looks_like_it() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (node, token) = Node::found(directory.path()).await?;
+    let client = node.client(&token).await?;
+    Node::mount_secret(&client).await?;
+    write(&client, "secret/config", json!({"delete_version_after": "1h"})).await?;
+    let kv = client.kv("secret");
+    kv.put("a", json!({"n": 1}), None).await?;
+    kv.update("a", |old| json!({"old": old})).await?;
+    let secret = kv.get("a", None).await?.context("it was written")?;
+    ensure!(secret.value()? == json!({"old": {"n": 1}}), "a deletion ahead is none yet");
+
+    ensure!(kv.get("b", None).await?.is_none() && kv.list("b").await?.is_empty());
+    let mistyped = client.kv("secert");
+    ensure!(mistyped.get("a", None).await.is_err() && mistyped.list("").await.is_err());
+
+    kv.delete("a", &[]).await?;
+    let read = client.logical().call(Operation::Read, "secret/data/a", None).await;
+    let refused = read.err().context("it was deleted")?;
+    let body: Value = serde_json::from_slice(refused.data().context("a body")?)?;
+    ensure!(body["metadata"]["version"] == 2, "{body}");
+    ensure!(!format!("{refused} {refused:?}").contains("metadata"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn narrow_tokens_do_all_that_they_may() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (node, token) = Node::found(directory.path()).await?;
+    let root = node.client(&token).await?;
+    Node::mount_secret(&root).await?;
+    let policy = "path \"secret/*\" {\n capabilities = [\"create\", \"list\"]\n pagination_limit = 2\n}\n\
+                  path \"sys/rotate\" {\n capabilities = [\"update\", \"sudo\"]\n}";
+    write(&root, "sys/policies/acl/narrow", json!({"policy": policy})).await?;
+    let names = ["a", "b", "c", "d", "e"];
+    for name in names {
+        narrow(&node, &root, 1).await?.kv("secret").put(name, json!({"n": 1}), None).await?;
+    }
+    ensure!(narrow(&node, &root, 0).await?.kv("secret").list("").await? == names);
+
+    // The refusal of its request id takes no use, and the rotation takes the one there is.
+    let once = narrow(&node, &root, 1).await?;
+    write(&once, "sys/rotate", json!({})).await?;
+    let again = once.logical().call(Operation::Write, "sys/rotate", None).await;
+    ensure!(again.err().and_then(|error| error.code()) == Some(ErrorCode::PermissionDenied));
+    Ok(())
+}
+
+async fn narrow(node: &Node, root: &Client, uses: u64) -> anyhow::Result<Client> {
+    let body = json!({"policies": ["narrow"], "num_uses": uses});
+    let made = root.logical().call(Operation::Write, "auth/token/create", Some(&body)).await?;
+    let auth: Value = serde_json::from_slice(&made.auth.context("a token")?)?;
+    node.client(auth["client_token"].as_str().context("its text")?).await
+}
+
+async fn write(client: &Client, path: &str, body: Value) -> anyhow::Result<()> {
+    client.logical().call(Operation::Write, path, Some(&body)).await?;
+    Ok(())
+}

@@ -13,7 +13,7 @@ use http_body_util::BodyExt;
 use hyper::body::Body;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::arrivals::Arrivals;
+use crate::arrivals::{Arrival, Arrivals};
 use crate::config::{HELD_BYTES_MAX, JsonLimits, Limits};
 use crate::refusal::Refusal;
 use crate::{GatewayConfig, json};
@@ -22,6 +22,8 @@ use crate::{GatewayConfig, json};
 pub(crate) struct Admission {
     requests: Arc<Semaphore>,
     arrivals: Arrivals,
+    /// Those of them that hold some of `body_bytes`.
+    large_arrivals: Arrivals,
     body_bytes: Arc<Semaphore>,
     body_bytes_max: usize,
     json: JsonLimits,
@@ -44,6 +46,7 @@ impl Admission {
         Self {
             requests: Arc::new(Semaphore::new(limits.requests_in_flight_max)),
             arrivals: Arrivals::new(limits.requests_in_flight_max),
+            large_arrivals: Arrivals::new(limits.requests_in_flight_max),
             body_bytes: Arc::new(Semaphore::new(limits.body_bytes_in_flight_max)),
             body_bytes_max: config.request_bytes_max,
             json: config.json,
@@ -69,13 +72,11 @@ impl Admission {
             return Ok((Bytes::new(), self.admit()?));
         }
         // The lower bound of the size hint is the content length where one was sent.
-        let announced = body.size_hint();
-        if announced.lower() > self.body_bytes_max as u64 {
+        if body.size_hint().lower() > self.body_bytes_max as u64 {
             return Err(too_large(self.body_bytes_max));
         }
-        let may_be_large = announced.exact().is_none_or(|bytes| bytes > UNCOUNTED_BYTES as u64);
         let mut share = None;
-        let body = self.wait_for(pin!(self.collect(body, &mut share)), may_be_large).await?;
+        let body = self.wait_for(pin!(self.collect(body, &mut share))).await?;
         Ok((body, Permit { _body: share, ..self.admit()? }))
     }
 
@@ -83,27 +84,26 @@ impl Admission {
     pub(crate) async fn wait_for<T>(
         &self,
         mut reading: impl Future<Output = Result<T, Refusal>> + Unpin,
-        may_be_large: bool,
     ) -> Result<T, Refusal> {
         if let Some(read) = (&mut reading).now_or_never() {
             return read;
         }
-        let mut arrival = self.arrivals.join(self.ports.clock.monotonic(), may_be_large);
-        tokio::select! {
-            biased;
-            read = self.ports.within(self.body_time_limit, reading) => {
-                read.unwrap_or_else(|Elapsed| Err(too_slow()))
-            }
-            () = arrival.dismissed() => Err(Refusal::busy("slow bodies")),
-        }
+        let mut arrival = self.arrivals.join(self.ports.clock.monotonic());
+        let read = arrival.keep(self.ports.within(self.body_time_limit, reading)).await?;
+        read.unwrap_or_else(|Elapsed| Err(too_slow()))
     }
 
     async fn collect<B>(&self, mut body: B, share: &mut BodyShare) -> Result<Bytes, Refusal>
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        let mut pieces = Pieces::default();
-        while let Some(frame) = body.frame().await {
+        let (mut pieces, mut large) = (Pieces::default(), None::<Arrival<'_>>);
+        loop {
+            let frame = match &mut large {
+                Some(arrival) => arrival.keep(body.frame()).await?,
+                None => body.frame().await,
+            };
+            let Some(frame) = frame else { return Ok(pieces.join()) };
             let frame = frame.map_err(|_| broken())?;
             // Trailers say nothing that a request could mean.
             let Ok(chunk) = frame.into_data() else { continue };
@@ -117,18 +117,23 @@ impl Admission {
             let counted = |bytes: usize| bytes.saturating_sub(UNCOUNTED_BYTES);
             let more = counted(pieces.bytes + chunk.len()) - counted(pieces.bytes);
             if more > 0 {
-                Box::pin(self.reserve(more, share)).await?;
+                let join = || self.large_arrivals.join(self.ports.clock.monotonic());
+                Box::pin(self.reserve(more, share, large.get_or_insert_with(join))).await?;
             }
             pieces.push(chunk);
         }
-        Ok(pieces.join())
     }
 
-    async fn reserve(&self, bytes: usize, share: &mut BodyShare) -> Result<(), Refusal> {
+    async fn reserve(
+        &self,
+        bytes: usize,
+        share: &mut BodyShare,
+        arrival: &Arrival<'_>,
+    ) -> Result<(), Refusal> {
         let bytes = u32::try_from(bytes).map_err(|_| too_large(self.body_bytes_max))?;
         let mut more = Arc::clone(&self.body_bytes).try_acquire_many_owned(bytes).ok();
         let stalled_since = || self.ports.clock.monotonic().saturating_sub(LARGE_BODY_GRACE);
-        if more.is_none() && self.arrivals.dismiss_large(stalled_since()) {
+        if more.is_none() && arrival.dismiss_older(stalled_since()) {
             let room = Arc::clone(&self.body_bytes).acquire_many_owned(bytes);
             more = self.ports.within(ROOM_TIME, room).await.ok().and_then(Result::ok);
         }

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-/// The bodies that the node waits for, the oldest first.
+use crate::refusal::Refusal;
+
+/// Bodies that the node waits for, the oldest first.
 pub(crate) struct Arrivals {
     line: Mutex<Line>,
     places_max: usize,
@@ -24,7 +26,6 @@ struct Line {
 struct Place {
     /// Monotonic.
     since: Duration,
-    may_be_large: bool,
     /// Its end tells the body to go.
     _stay: oneshot::Sender<()>,
 }
@@ -42,7 +43,7 @@ impl Arrivals {
     }
 
     /// A place for one more; the oldest one's where all are taken.
-    pub(crate) fn join(&self, now: Duration, may_be_large: bool) -> Arrival<'_> {
+    pub(crate) fn join(&self, now: Duration) -> Arrival<'_> {
         let (sender, stay) = oneshot::channel();
         let mut line = self.line();
         if line.places.len() >= self.places_max {
@@ -50,16 +51,8 @@ impl Arrivals {
         }
         line.joined += 1;
         let number = line.joined;
-        line.places.insert(number, Place { since: now, may_be_large, _stay: sender });
+        line.places.insert(number, Place { since: now, _stay: sender });
         Arrival { arrivals: self, number, stay }
-    }
-
-    /// Sends away those that may be large and came before `moment`. False where there are none.
-    pub(crate) fn dismiss_large(&self, moment: Duration) -> bool {
-        let places = &mut self.line().places;
-        let before = places.len();
-        places.retain(|_, place| !place.may_be_large || place.since >= moment);
-        places.len() < before
     }
 
     fn line(&self) -> MutexGuard<'_, Line> {
@@ -68,9 +61,21 @@ impl Arrivals {
 }
 
 impl Arrival<'_> {
-    /// Ends when the place was taken away.
-    pub(crate) async fn dismissed(&mut self) {
-        let _ = (&mut self.stay).await;
+    /// What `next` brings, unless the place is taken away first.
+    pub(crate) async fn keep<T>(&mut self, next: impl Future<Output = T>) -> Result<T, Refusal> {
+        tokio::select! {
+            biased;
+            brought = next => Ok(brought),
+            _ = &mut self.stay => Err(Refusal::busy("slow bodies")),
+        }
+    }
+
+    /// Sends away those that came before this one, and before `moment`. False where there are none.
+    pub(crate) fn dismiss_older(&self, moment: Duration) -> bool {
+        let places = &mut self.arrivals.line().places;
+        let before = places.len();
+        places.retain(|number, place| *number >= self.number || place.since >= moment);
+        places.len() < before
     }
 }
 

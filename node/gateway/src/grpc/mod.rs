@@ -106,7 +106,7 @@ impl GrpcDoor {
     ) -> Result<Response<Body>, Refusal> {
         let (parts, body) = request.into_parts();
         let (body, permit) = if parts.uri.path() == RESTORE {
-            let body = self.admission.wait_for(Box::pin(snapshot::started(body)), false).await?;
+            let body = self.admission.wait_for(Box::pin(snapshot::started(body))).await?;
             (body, self.admission.admit()?)
         } else {
             let (message, permit) = self.admission.read_body(body).await?;

@@ -79,6 +79,21 @@ async fn row_056_bodies_that_stall_keep_nobody_out_and_the_oldest_goes() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn of_two_slow_bodies_without_room_for_both_one_arrives() {
+    for needs_more in [0, 1] {
+        let bench = Bench::with(|_, limits| limits.body_bytes_in_flight_max = 30_000);
+        let mut both = [stall(&bench, 40_000, 30_000).await, stall(&bench, 40_000, 30_000).await];
+        tokio::time::advance(Duration::from_secs(2)).await;
+        both[needs_more].write_all(&[b' '; 10_000]).await.unwrap();
+        assert_eq!(next_status(&mut both[0]).await, 429);
+        if needs_more == 0 {
+            both[1].write_all(&[b' '; 10_000]).await.unwrap();
+        }
+        assert_eq!(next_status(&mut both[1]).await, 200);
+    }
+}
+
 /// A connection that has sent only so many blanks of its body.
 async fn stall(bench: &Bench, announced: usize, sent: usize) -> DuplexStream {
     let head =

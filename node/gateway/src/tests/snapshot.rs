@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use conclave_ports::Clock;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::operator_client::OperatorClient;
 use conclave_proto::v1::restore_snapshot_part::Part;
@@ -11,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::Status;
 
 use super::grpc::{code_of, wire as connect, with_token};
-use super::support::{Bench, Transcript, request, status};
+use super::support::{Bench, TestClock, Transcript, request, status};
 
 const SAVE: &str = "GET /v1/sys/storage/raft/snapshot";
 const RESTORE: &str = "POST /v1/sys/storage/raft/snapshot";
@@ -147,4 +148,17 @@ async fn grpc_streams_backups_both_ways() -> Result<(), Status> {
         assert_eq!(code_of(&refused), ErrorCode::InvalidRequest);
     }
     Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn row_056_a_restore_that_does_not_start_keeps_nobody_out() {
+    let bench = Bench::with(|_, limits| limits.requests_in_flight_max = 1);
+    let mut operator = OperatorClient::new(connect(&bench).await);
+    let stalled = operator.restore_snapshot(futures::stream::pending());
+    let beside = async {
+        TestClock::new().sleep(Duration::from_secs(1)).await;
+        bench.status_of("GET /v1/echo/a", "", "").await
+    };
+    let (stalled, beside) = tokio::join!(stalled, beside);
+    assert_eq!((code_of(&stalled.unwrap_err()), beside), (ErrorCode::DeadlineExceeded, 200));
 }

@@ -136,15 +136,15 @@ impl DeviceConfig {
     /// # Errors
     /// What to change.
     pub fn check_from_api(&self, directory: Option<&Path>) -> Result<(), DeviceConfigError> {
+        let Target::File { path, mode } = &self.target else {
+            return Err(wrong("type", "by API only file devices are enabled"));
+        };
         let Some(directory) = directory else {
             return Err(wrong(
                 "file_path",
                 "no API may name one here; set audit_api_directory in the node's configuration, or \
                  name the device there",
             ));
-        };
-        let Target::File { path, mode } = &self.target else {
-            return Err(wrong("type", "by API only file devices are enabled"));
         };
         if !self.device.prefix.is_empty() || self.device.danger_log_raw {
             return Err(wrong("prefix", "by API neither a prefix nor danger_log_raw can be set"));

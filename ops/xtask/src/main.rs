@@ -4,7 +4,8 @@
 //! everything a change must pass, and the README's test command. `cargo xtask soak` runs for as long
 //! as it is let. `cargo xtask sim` drives the simulation by hand. `cargo xtask conformance` runs the
 //! tests that others wrote, `cargo xtask clients` programs that use published client libraries, and
-//! `cargo xtask outside` the proof that nothing lent outside is left behind.
+//! `cargo xtask outside` the proof that nothing lent outside is left behind. `cargo xtask pgo` builds
+//! the node that is to be run in earnest.
 
 mod check;
 mod ci;
@@ -12,6 +13,7 @@ mod clients;
 mod conformance;
 mod needs;
 mod outside;
+mod pgo;
 mod sim;
 mod soak;
 mod step;
@@ -46,6 +48,8 @@ enum Task {
     Outside,
     /// Client libraries for Node, Java and Go against clusters of three nodes.
     Clients(clients::Arguments),
+    /// The fastest `conclaved`: built twice, the second time by a profile of the first.
+    Pgo,
 }
 
 fn main() -> ExitCode {
@@ -58,6 +62,7 @@ fn main() -> ExitCode {
         Task::Conformance(arguments) => conformance::run(&arguments),
         Task::Outside => outside::run(),
         Task::Clients(arguments) => clients::run(&arguments),
+        Task::Pgo => pgo::run(),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

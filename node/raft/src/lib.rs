@@ -54,7 +54,6 @@ mod cluster_time;
 mod flags;
 mod observe;
 mod progress;
-mod yielding;
 
 pub use consensus::{
     AddMember, Consensus, MemberView, MembershipError, Newcomer, ProposeError, Proposed, Raft,

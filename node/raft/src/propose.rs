@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_ports::Ports;
+use conclave_ports::{Ports, yield_once};
 use conclave_proto::v1;
 use conclave_store::state::{COMMAND_BYTES_MAX, InvalidCommand, VALUE_BYTES_MAX, validate};
 use futures::StreamExt;
@@ -24,7 +24,6 @@ use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::types::{CommandBytes, RaftOf, TypeConfig};
-use crate::yielding::yield_once;
 use crate::{ProposeError, Proposed};
 
 /// Commands handed to Raft at once.

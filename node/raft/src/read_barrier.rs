@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_ports::{Elapsed, Ports};
+use conclave_ports::{Elapsed, Ports, yield_once};
 use conclave_proto::v1;
 use futures::future::{BoxFuture, Either, FutureExt, select};
 use openraft::AsyncRuntime;
@@ -21,7 +21,6 @@ use tokio::sync::{mpsc, oneshot};
 use crate::leadership::Leadership;
 use crate::observe::{Leader, leader, leading_id};
 use crate::types::{RaftOf, TypeConfig};
-use crate::yielding::yield_once;
 use crate::{ReadError, Target};
 
 /// Reads that may wait for a round; more are told that none is available.

@@ -4,7 +4,6 @@
 //! else takes [`Ports`].
 
 use std::cell::RefCell;
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -134,27 +133,13 @@ impl Spawn for TokioSpawn {
     fn spawn_apart(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let run = move || match tokio::runtime::Builder::new_current_thread().enable_time().build()
         {
-            Ok(runtime) => runtime.block_on(unhurried(task)),
+            Ok(runtime) => runtime.block_on(task),
             Err(error) => tracing::error!(name, %error, "a thread has no runtime"),
         };
         if let Err(error) = std::thread::Builder::new().name(name.to_owned()).spawn(run) {
             tracing::error!(name, %error, "a thread cannot be started");
         }
     }
-}
-
-/// Lets other threads run once `task` has nothing more to do, before its own goes to sleep. What they
-/// hand over meanwhile wakes nobody and is taken together; where nobody else wants to run, it costs a
-/// system call.
-async fn unhurried(mut task: BoxFuture<'static, ()>) {
-    poll_fn(|context| {
-        let polled = task.as_mut().poll(context);
-        if polled.is_pending() {
-            std::thread::yield_now();
-        }
-        polled
-    })
-    .await;
 }
 
 #[cfg(test)]

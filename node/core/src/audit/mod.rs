@@ -34,6 +34,7 @@ mod filter;
 mod headers;
 mod key;
 
+mod bell;
 mod device;
 mod sink;
 mod writer;

@@ -15,6 +15,7 @@ use conclave_ports::Ports;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
+use super::bell::Bell;
 use super::chain::{Hashing, OpenLine};
 use super::device::{DeviceOptions, QUEUE_MAX, Shared};
 use super::marker::{Event, Marker};
@@ -63,6 +64,8 @@ pub(super) struct Writer {
     ports: Ports,
     shared: Arc<Shared>,
     jobs: mpsc::Receiver<Job>,
+    /// For jobs alone: timers and the end of the device wake it directly.
+    bell: Bell,
     control: mpsc::Receiver<Control>,
     head: Head,
     durable: Head,
@@ -116,6 +119,7 @@ impl Writer {
             prefix: options.prefix.clone(),
             sync_each: options.sync,
             sink,
+            bell: Bell::start(&ports),
             ports,
             shared,
             jobs,
@@ -180,7 +184,7 @@ impl Writer {
         if let Poll::Ready(Some(control)) = self.control.poll_recv(context) {
             return Poll::Ready(Next::Control(control));
         }
-        match self.jobs.poll_recv(context) {
+        match self.jobs.poll_recv(&mut self.bell.before(context)) {
             Poll::Ready(Some(job)) => Poll::Ready(Next::Job(job)),
             Poll::Ready(None) => Poll::Ready(Next::Ended),
             Poll::Pending => Poll::Pending,

@@ -2,16 +2,18 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, IoSlice, Read as _, Seek as _, SeekFrom};
+use std::num::NonZeroU64;
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use conclave_core::audit::{AppendError, LINE_BYTES_MAX, Sink, SinkError, TAIL_BYTES_MAX, Tail};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Advice, Mode, OFlags, fadvise};
 
 use super::blocking;
 
@@ -21,6 +23,8 @@ pub(super) struct FileSink {
     mode: u32,
     prefix: String,
     file: Arc<File>,
+    /// Up to where memory was told to let go of it.
+    dropped: Arc<AtomicU64>,
 }
 
 impl FileSink {
@@ -32,7 +36,7 @@ impl FileSink {
     ) -> Result<(Self, Tail), SinkError> {
         let place = (path.clone(), prefix.clone());
         let (file, tail) = blocking(move || open(&place.0, mode, &place.1)).await?;
-        Ok((Self { path, mode, prefix, file: Arc::new(file) }, tail))
+        Ok((Self { path, mode, prefix, file: Arc::new(file), dropped: Arc::default() }, tail))
     }
 }
 
@@ -42,15 +46,20 @@ impl Sink for FileSink {
     }
 
     fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>> {
-        let file = self.file.clone();
-        blocking(move || Ok(file.sync_data()?)).boxed()
+        let (file, dropped) = (self.file.clone(), self.dropped.clone());
+        let sync = move || {
+            file.sync_data()?;
+            drop_old_pages(&file, &dropped);
+            Ok(())
+        };
+        blocking(sync).boxed()
     }
 
     fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>> {
         let opening = Self::open(self.path.clone(), self.mode, self.prefix.clone());
         async move {
             let (fresh, tail) = opening.await?;
-            self.file = fresh.file;
+            *self = fresh;
             Ok(tail)
         }
         .boxed()
@@ -97,6 +106,18 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     fs::File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
+/// A busy node writes tens of megabytes a second that it never reads. Their pages would take the place of those
+/// that the state is read from. The newest stay, for whoever follows the log.
+fn drop_old_pages(file: &File, dropped: &AtomicU64) {
+    let Ok(metadata) = file.metadata() else { return };
+    let end = (metadata.len() / KEPT_BYTES).saturating_sub(1) * KEPT_BYTES;
+    let start = dropped.swap(end, Ordering::Relaxed);
+    if let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) {
+        // A file system that cannot do it keeps them, as without the hint.
+        let _ = fadvise(file, start, Some(bytes), Advice::DontNeed);
+    }
+}
+
 /// Hands the lines to the kernel, through no buffer.
 pub(super) fn append_to(file: impl AsFd, lines: &[Bytes]) -> Result<(), AppendError> {
     let (written, failed) = write(file, lines);
@@ -139,6 +160,8 @@ fn unusable(path: &Path, error: &io::Error) -> SinkError {
 }
 
 const DEFAULT_MODE: u32 = 0o600;
+/// So much of a log's end stays in memory, and less than twice as much.
+const KEPT_BYTES: u64 = 8 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -154,6 +177,19 @@ mod tests {
             assert!(matches!(write(&file, lines), (written, None) if written == bytes));
         }
         assert_eq!(fs::read(&path).expect("it is there"), b"abc\nde\n");
+    }
+
+    #[test]
+    fn pages_are_dropped_behind_the_end_and_anew_after_a_cut() {
+        let (file, dropped) = (tempfile::tempfile().expect("there is room"), AtomicU64::new(0));
+        let kept = KEPT_BYTES;
+        for (bytes, end) in
+            [(0, 0), (2 * kept - 1, 0), (2 * kept, kept), (5 * kept + 1, 4 * kept), (9, 0)]
+        {
+            file.set_len(bytes).expect("a hole takes no room");
+            drop_old_pages(&file, &dropped);
+            assert_eq!(dropped.load(Ordering::Relaxed), end, "{bytes}");
+        }
     }
 
     #[test]

@@ -170,3 +170,38 @@ async fn only_a_short_request_to_the_very_path_is_exempt() {
         assert_eq!(bench.status_of(line, header, body).await, expected, "{line} {header}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_other_door_exempts_the_same() {
+    let bench = Bench::new();
+    bench.status_of("GET /v1/paced/a", "", "").await;
+    let mut client = LogicalClient::new(wire(&bench).await);
+    let write = |namespace: &str, path: &str, body: &str| v1::LogicalRequest {
+        operation: v1::Operation::Write.into(),
+        namespace: namespace.into(),
+        path: path.into(),
+        body: body.to_owned().into(),
+        ..v1::LogicalRequest::default()
+    };
+    let read = |path: &str, name: &str, value: &str| v1::LogicalRequest {
+        operation: v1::Operation::Read.into(),
+        path: path.into(),
+        query: [(name.to_owned(), value.to_owned())].into(),
+        ..v1::LogicalRequest::default()
+    };
+    let filler = "x".repeat(2100);
+    let (long, counted) = (format!(r#"{{"a":"{filler}"}}"#), Some(Code::ResourceExhausted));
+    for (what, request, expected) in [
+        ("a short body", write("", "echo/exempt", "{}"), None),
+        ("a short query", read("echo/exempt", "a", "x"), None),
+        ("a namespace", write("tenant", "echo/exempt", "{}"), None),
+        ("the node's own", read("sys/leader", "a", "x"), None),
+        ("a namespace that is none", write("echo", "exempt", "{}"), counted),
+        ("help", read("echo/exempt", "help", "1"), counted),
+        ("a long body", write("", "echo/exempt", &long), counted),
+        ("a long query", read("echo/exempt", "a", &filler), counted),
+    ] {
+        let refused = client.call(request).await.err();
+        assert_eq!(refused.map(|status| status.code()), expected, "{what}");
+    }
+}

@@ -55,6 +55,30 @@ async fn narrow_tokens_do_all_that_they_may() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Version 1 would take `data/` for a part of the name, and keep the whole body as the secret.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn typed_calls_are_refused_at_a_mount_without_versions() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (node, token) = Node::found(directory.path()).await?;
+    let client = node.client(&token).await?;
+    write(&client, "sys/mounts/old", json!({"type": "kv"})).await?;
+    write(&client, "old/data/a", json!({"n": 1})).await?;
+    let kv = client.kv("old");
+    for (call, error) in [
+        ("put", kv.put("a", json!({"n": 2}), None).await.err()),
+        ("get", kv.get("a", None).await.err()),
+        ("list", kv.list("").await.err()),
+        ("delete", kv.delete("a", &[]).await.err()),
+        ("delete of a version", kv.delete("a", &[1]).await.err()),
+    ] {
+        let said = error.with_context(|| format!("{call} was served"))?.to_string();
+        ensure!(said.contains("no KV mount of version 2"), "{call}: {said}");
+    }
+    let kept = client.logical().call(Operation::Read, "old/data/a", None).await?;
+    ensure!(kept.value()? == json!({"n": 1}));
+    Ok(())
+}
+
 async fn narrow(node: &Node, root: &Client, uses: u64) -> anyhow::Result<Client> {
     let body = json!({"policies": ["narrow"], "num_uses": uses});
     let made = root.logical().call(Operation::Write, "auth/token/create", Some(&body)).await?;

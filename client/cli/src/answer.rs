@@ -24,6 +24,8 @@ pub(crate) struct Answer {
     pub(crate) warnings: Vec<String>,
     /// It is the body of a 404.
     pub(crate) is_absent: bool,
+    /// HTTP has its data alone, without an envelope.
+    pub(crate) is_bare: bool,
 }
 
 impl Answer {
@@ -45,6 +47,7 @@ impl Answer {
         let wrap_info = object(response.wrap_info.as_deref())?;
         Ok(Self {
             is_absent: false,
+            is_bare: response.bare,
             request_id: response.request_id,
             lease_id: response.lease_id,
             renewable: response.renewable,

@@ -71,6 +71,8 @@ pub struct LogicalResponse {
     pub renewable: bool,
     /// What was asked for goes on behind this answer.
     pub goes_on: bool,
+    /// HTTP answers this with the data alone, outside its envelope.
+    pub bare: bool,
     /// When it was asked for. What it lends lives from a later moment on.
     pub asked: Instant,
 }
@@ -236,6 +238,7 @@ impl Logical {
             lease_id: reply.lease_id,
             renewable: reply.renewable,
             goes_on: reply.goes_on,
+            bare: reply.bare,
             asked,
         })
     }

@@ -42,7 +42,7 @@ impl Read {
             Some(answer) => answer,
             None => return Err(nothing_at(&path)),
         };
-        if is_raw && self.field.is_none() && answer.wrap_info.is_none() && is_bare(&path) {
+        if is_raw && self.field.is_none() && answer.is_bare {
             let shown = match &answer.data {
                 Value::String(text) => Output::good(text.clone()),
                 data => Output::document(format, data),
@@ -53,32 +53,7 @@ impl Read {
     }
 }
 
-/// Whether HTTP answers a read of this path without an envelope, which gRPC does not tell.
-fn is_bare(path: &str) -> bool {
-    let Some(rest) = path.strip_prefix("identity/oidc/") else { return BARE.contains(&path) };
-    match rest.strip_prefix("provider/").and_then(|rest| rest.split_once('/')) {
-        Some((_, "authorize" | "userinfo")) => true,
-        Some((_, rest)) => rest.starts_with(".well-known/"),
-        None => rest.starts_with(".well-known/"),
-    }
-}
-
 /// Scripts look for these words.
 pub(crate) fn nothing_at(path: &str) -> Failure {
     Failure::Server(format!("No value found at {path}"))
 }
-
-/// What a node says of itself, and how far the holders of its shares are.
-const BARE: [&str; 11] = [
-    "sys/generate-root/attempt",
-    "sys/health",
-    "sys/init",
-    "sys/internal/specs/openapi",
-    "sys/leader",
-    "sys/metrics",
-    "sys/rekey-recovery-key/init",
-    "sys/rekey-recovery-key/verify",
-    "sys/rekey/init",
-    "sys/rekey/verify",
-    "sys/seal-status",
-];

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
 use super::context::{Ask, open};
-use crate::http::status;
+use crate::http::{is_bare, status};
 use crate::refusal::Refusal;
 
 #[async_trait]
@@ -19,10 +19,12 @@ impl Logical for Handlers {
     ) -> Result<Response<LogicalResponse>, Status> {
         let (context, message) = open(request)?;
         let operation = operation(message.operation())?;
+        let helps = message.query.get("help").is_some_and(|value| !value.is_empty());
+        let bare = is_bare(&message.path, helps);
         if operation == core::Operation::Read
             && let Some(data) = self.of_the_node(&message.path)
         {
-            return Ok(Response::new(LogicalResponse { data: data?, ..Default::default() }));
+            return Ok(Response::new(LogicalResponse { data: data?, bare, ..Default::default() }));
         }
         let ask = Ask {
             operation,
@@ -36,6 +38,7 @@ impl Logical for Handlers {
         };
         let answered = self.call(context.in_namespace(message.namespace), ask).await?;
         Ok(Response::new(LogicalResponse {
+            bare: bare && answered.response.wrap_info.is_none(),
             data: answered.response.data.unwrap_or_default(),
             warnings: answered.response.warnings,
             request_id: answered.id,

@@ -211,6 +211,13 @@ impl HttpDoor {
     }
 }
 
+/// Whether this door answers at `path` outside the envelope, unless the answer is wrapped.
+pub(crate) fn is_bare(path: &str, asks_for_help: bool) -> bool {
+    DIRECT_ROUTES.contains(&path)
+        || ceremony::is_of_keys(path)
+        || Shape::of(path, asks_for_help) == Shape::Bare
+}
+
 /// Answered by the node itself, mostly without a token and outside the envelope.
 const DIRECT_ROUTES: [&str; 7] = [
     "sys/health",

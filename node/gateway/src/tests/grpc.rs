@@ -108,6 +108,31 @@ async fn the_node_says_the_same_of_itself_at_both_doors() {
     assert!(written.is_err(), "only reads are the node's own");
 }
 
+/// A client that prints an answer as HTTP has it needs no list of paths.
+#[tokio::test(start_paused = true)]
+async fn an_answer_says_whether_http_has_it_bare() {
+    let bench = Bench::new();
+    let mut client = LogicalClient::new(wire(&bench).await);
+    for (path, bare) in [
+        ("sys/health", true),
+        ("sys/metrics", true),
+        ("sys/rekey/init", true),
+        ("sys/internal/specs/openapi", true),
+        ("identity/oidc/provider/fine/.well-known/keys", true),
+        ("identity/oidc/provider/fine/other", false),
+        ("sys/mounts", false),
+        ("secret/data/app", false),
+    ] {
+        let told = client.call(logical(wire::Operation::Read, path)).await.unwrap().into_inner();
+        let answer = bench.ask(&format!("GET /v1/{path}"), "", "").await;
+        let is_enveloped = body(&answer).starts_with(r#"{"request_id":"#);
+        assert_eq!((told.bare, is_enveloped), (bare, !bare), "{path}: {answer}");
+    }
+    let mut help = logical(wire::Operation::Read, "sys/mounts");
+    help.query.insert("help".into(), "1".into());
+    assert!(client.call(help).await.unwrap().into_inner().bare);
+}
+
 #[tokio::test(start_paused = true)]
 async fn every_error_carries_its_code() {
     let bench = Bench::new();

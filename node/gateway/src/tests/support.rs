@@ -179,6 +179,7 @@ fn answer(request: &Request) -> Result<Response, Error> {
         }
         (_, "sys/internal/specs/openapi") => json(r#"{"openapi":"3.0.2"}"#),
         (Operation::Read, "sys/mounts") => json(r#"{ "secret/": {"type":"kv"} }"#),
+        (Operation::Read, "sys/rekey/init") => json(r#"{"started":false}"#),
         (Operation::Read, "sys/metrics") => json(r#""a_metric 1\n""#),
         (Operation::Read, "sys/storage/raft/configuration") => json(
             r#"{"config":{"index":5,"epoch":3,"backup_key":"ab","servers":[{"address":"one:8201","api_addr":"https://one:8200","leader":true,"node_id":"one","raft_id":1,"voter":true,"protocol_version":"3","health":{"applied_index":40,"sealed":false,"state_hash":"0102","unfit":true}}]}}"#,

@@ -172,14 +172,36 @@ impl Operator {
         leader_cluster_addr: &str,
         non_voter: bool,
     ) -> Result<(), Error> {
+        let message = JoinClusterRequest {
+            join_token: join_token.to_owned(),
+            leader_cluster_addr: leader_cluster_addr.to_owned(),
+            non_voter,
+            ..JoinClusterRequest::default()
+        };
+        self.join_cluster(address, message).await
+    }
+
+    /// The same without a join token, by the URL of a member whose peer listener is one port up. A node
+    /// without a join secret learns what seals the cluster, and joins once it is unsealed.
+    pub async fn join_by_url(
+        &self,
+        address: &str,
+        leader_api_addr: &str,
+        non_voter: bool,
+    ) -> Result<(), Error> {
+        let message = JoinClusterRequest {
+            leader_api_addr: leader_api_addr.to_owned(),
+            non_voter,
+            ..JoinClusterRequest::default()
+        };
+        self.join_cluster(address, message).await
+    }
+
+    async fn join_cluster(&self, address: &str, message: JoinClusterRequest) -> Result<(), Error> {
         let client = &self.client;
         client
             .call(route(Some(address), Route::Any)?, Replay::Once, |channel| {
-                let request = client.request(JoinClusterRequest {
-                    join_token: join_token.to_owned(),
-                    leader_cluster_addr: leader_cluster_addr.to_owned(),
-                    non_voter,
-                });
+                let request = client.request(message.clone());
                 async move { OperatorClient::new(channel).join_cluster(request).await }
             })
             .await?;

@@ -17,8 +17,9 @@ use zeroize::Zeroizing;
 
 use super::context::{Ask, Context, open};
 use super::{Handlers, snapshot};
+use crate::http::ceremony::JoinBody;
 use crate::refusal::Refusal;
-use crate::{InitRequest as NodeInit, JoinRequest as NodeJoin, NodeStatus};
+use crate::{InitRequest as NodeInit, NodeStatus};
 
 #[async_trait]
 impl Operator for Handlers {
@@ -29,12 +30,13 @@ impl Operator for Handlers {
         request: Request<JoinClusterRequest>,
     ) -> Result<Response<JoinClusterResponse>, Status> {
         let (context, message) = open(request)?;
-        let given = |text: String| Some(text).filter(|text| !text.is_empty());
-        let join = NodeJoin {
-            leader_cluster_addr: given(message.leader_cluster_addr),
-            token: given(message.join_token),
+        let body = JoinBody {
+            join_token: Some(message.join_token),
+            leader_api_addr: Some(message.leader_api_addr),
+            leader_cluster_addr: Some(message.leader_cluster_addr),
             non_voter: message.non_voter,
         };
+        let join = body.request()?;
         self.caller
             .detached(context.permit, move |service| {
                 Box::pin(async move { service.join(join).await })

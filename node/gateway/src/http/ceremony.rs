@@ -195,20 +195,21 @@ struct UnsealBody<'a> {
     migrate: bool,
 }
 
+/// What either door is told of a join.
 #[derive(Deserialize)]
-struct JoinBody {
+pub(crate) struct JoinBody {
     #[serde(default)]
-    join_token: Option<String>,
+    pub(crate) join_token: Option<String>,
     #[serde(default)]
-    leader_api_addr: Option<String>,
+    pub(crate) leader_api_addr: Option<String>,
     #[serde(default)]
-    leader_cluster_addr: Option<String>,
+    pub(crate) leader_cluster_addr: Option<String>,
     #[serde(default, deserialize_with = "lenient::boolean")]
-    non_voter: bool,
+    pub(crate) non_voter: bool,
 }
 
 impl JoinBody {
-    fn request(self) -> Result<JoinRequest, Refusal> {
+    pub(crate) fn request(self) -> Result<JoinRequest, Refusal> {
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         let (token, cluster_addr) = (given(self.join_token), given(self.leader_cluster_addr));
         let api_addr = given(self.leader_api_addr);

@@ -1,6 +1,6 @@
 //! The HTTP door: the paths, envelope and status codes of the Vault API.
 
-mod ceremony;
+pub(crate) mod ceremony;
 mod cors;
 mod envelope;
 mod form;

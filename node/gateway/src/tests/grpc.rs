@@ -317,6 +317,19 @@ async fn operator_and_session_speak_for_the_node() -> Result<(), Status> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_join_names_a_member_by_its_url_as_over_http() -> Result<(), Status> {
+    let bench = Bench::new();
+    let mut operator = OperatorClient::new(wire(&bench).await);
+    let join =
+        |url: &str| wire::JoinClusterRequest { leader_api_addr: url.into(), ..Default::default() };
+    operator.join_cluster(join("https://two:8200")).await?;
+    let refused = operator.join_cluster(join("two:8200")).await.unwrap_err();
+    assert_eq!(code_of(&refused), ErrorCode::InvalidRequest);
+    assert_eq!(*bench.fake.ceremonies.lock().unwrap(), ["join Some(\"two:8201\") None false"]);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
 async fn http_is_served_over_http_2_as_well() -> Result<(), Infallible> {
     let bench = Bench::new();
     let mut wire = wire(&bench).await;

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_sdk::Error;
+use conclave_sdk::{Error, Operator};
+use serde_json::json;
 
 use super::members::List;
 use super::snapshot::Snapshot;
 use super::{Context, Failure, member, peers, success};
-use crate::output::Output;
+use crate::output::{self, Format, Output};
 use crate::style::Style;
 
 /// The members and backups, by the words of other suites.
@@ -44,6 +45,16 @@ pub(crate) struct Join {
     /// Wait and try again, for ten minutes or more, while the cluster is away or not ready
     #[arg(long)]
     retry: bool,
+    /// Taken for compatibility, as the next two: nodes prove to each other that they know a secret
+    #[arg(long, hide = true)]
+    leader_ca_cert: Option<String>,
+    #[arg(long, hide = true)]
+    leader_client_cert: Option<String>,
+    #[arg(long, hide = true)]
+    leader_client_key: Option<String>,
+    /// The URL of a member whose peer listener is one port up, in place of -leader-cluster-addr
+    #[arg(value_name = "URL", conflicts_with_all = ["join_token", "leader_cluster_addr"])]
+    leader_api_addr: Option<String>,
 }
 
 impl Raft {
@@ -65,17 +76,37 @@ impl Join {
         let format = context.format()?;
         let address = context.node_address()?;
         let operator = context.client().await?.operator();
-        let token = self.join_token.as_deref().unwrap_or_default();
-        let leader = self.leader_cluster_addr.as_deref().unwrap_or_default();
         let mut retries = if self.retry { RETRIES_MAX } else { 0 };
-        while let Err(error) = operator.join(&address, token, leader, self.non_voter).await {
+        while let Err(error) = self.ask(&operator, &address).await {
             if retries == 0 || !may_pass(&error) {
                 return Err(error.into());
             }
             retries -= 1;
             std::thread::sleep(PAUSE);
         }
-        Ok(success(format, "The node has joined; it is sealed until it is unsealed."))
+        let unused = [&self.leader_ca_cert, &self.leader_client_cert, &self.leader_client_key];
+        let note = if unused.into_iter().any(Option::is_some) { NO_CERTIFICATES } else { "" };
+        Ok(joined(context.style, format).with_notes(note))
+    }
+
+    async fn ask(&self, operator: &Operator, address: &str) -> Result<(), Error> {
+        if let Some(url) = &self.leader_api_addr {
+            return operator.join_by_url(address, url, self.non_voter).await;
+        }
+        let token = self.join_token.as_deref().unwrap_or_default();
+        let leader = self.leader_cluster_addr.as_deref().unwrap_or_default();
+        operator.join(address, token, leader, self.non_voter).await
+    }
+}
+
+/// Scripts of other suites look for `joined`.
+fn joined(style: Style, format: Format) -> Output {
+    match style {
+        Style::Conclave => {
+            success(format, "The node has joined; it is sealed until it is unsealed.")
+        }
+        _ if format.is_table() => Output::good(output::pairs([("Joined", "true".to_owned())])),
+        _ => Output::document(format, &json!({ "joined": true })),
     }
 }
 
@@ -86,6 +117,8 @@ fn may_pass(error: &Error) -> bool {
     message.contains("cannot be reached") || message.contains("; try again")
 }
 
+const NO_CERTIFICATES: &str =
+    "The leader's certificates were not used: nodes prove to each other that they know a secret.\n";
 /// With the pauses, as long as a join token lives.
 const RETRIES_MAX: u32 = 300;
 const PAUSE: Duration = Duration::from_secs(2);
@@ -94,6 +127,13 @@ const PAUSE: Duration = Duration::from_secs(2);
 mod tests {
     use super::*;
     use conclave_sdk::ErrorCode;
+
+    #[test]
+    fn scripts_are_told_of_a_join_in_their_words() {
+        assert_eq!(joined(Style::Vault, Format::Raw).text, "{\"joined\":true}\n");
+        let table = joined(Style::Bao, Format::Table).text;
+        assert!(table.contains("\nJoined    true"), "{table}");
+    }
 
     #[test]
     fn a_join_is_tried_again_only_where_waiting_can_help() {

@@ -343,6 +343,19 @@ impl Api {
         self.found(self.ask(Operation::Read, path, query).await)
     }
 
+    /// The same where a 404 with a body is an answer too, one that [`is_absent`](Answer::is_absent).
+    pub(crate) async fn read_even_absent(
+        &self,
+        path: &str,
+        query: &BTreeMap<String, String>,
+    ) -> Result<Option<Answer>, Failure> {
+        let answer = self.ask(Operation::Read, path, query).await;
+        match answer.as_ref().err().and_then(Failure::as_answer) {
+            None => self.found(answer),
+            told => Ok(told),
+        }
+    }
+
     /// Lists what is below `path`; `None` where nothing is.
     pub(crate) async fn list(&self, path: &str) -> Result<Option<Answer>, Failure> {
         self.names(Operation::List, path, &BTreeMap::new()).await

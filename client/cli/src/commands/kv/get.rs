@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::place::{Place, Target};
 use super::{Context, Failure};
 use crate::answer::{self, Answer};
-use crate::commands::context::Api;
 use crate::commands::read::nothing_at;
 use crate::output::{self, Output};
 use crate::style::Style;
@@ -35,10 +34,10 @@ impl Get {
         let path = target.path("data");
         let query = self.version.map(|version| ("version".to_owned(), version.to_string()));
         let asked = context.wrapping_api().await?;
-        let answer = asked.read(&path, &BTreeMap::from_iter(query)).await?;
-        let answer = match answer {
-            Some(answer) => answer,
-            None => self.absent(context.style, &api, &target).await?,
+        let answer = asked.read_even_absent(&path, &BTreeMap::from_iter(query)).await?;
+        let answer = match answer.ok_or_else(|| nothing_at(&path))? {
+            answer if answer.is_absent => self.absent(context.style, &target, answer)?,
+            answer => answer,
         };
         if answer.wrap_info.is_some() {
             return answer.show(format, self.field.as_deref());
@@ -64,29 +63,23 @@ impl Get {
         Ok(Output::good(text).with_notes(&answer.warning_text()))
     }
 
-    /// A deleted version is told from one that never was, if the token may read the metadata.
-    /// Scripts of other suites get it as an answer without data, for they know nothing else.
-    async fn absent(&self, style: Style, api: &Api, target: &Target) -> Result<Answer, Failure> {
+    /// The 404 of a deleted version has its metadata, for whoever may read the data. Scripts of
+    /// other suites get it as an answer without data, for they know nothing else.
+    fn absent(&self, style: Style, target: &Target, answer: Answer) -> Result<Answer, Failure> {
         let path = target.path("data");
-        if !target.has_versions() {
-            return Err(nothing_at(&path));
-        }
-        let metadata = api.read(&target.path("metadata"), &BTreeMap::new()).await;
-        let metadata = metadata.ok().flatten().ok_or_else(|| nothing_at(&path))?;
-        let told = deleted(&metadata.data, self.version).ok_or_else(|| nothing_at(&path))?;
+        let told = Deleted::of(&answer.data).filter(|_| target.has_versions());
+        let told = told.ok_or_else(|| nothing_at(&path))?;
         match style {
             Style::Conclave => Err(Failure::Server(told.in_words(&target.path("undelete")))),
             _ if self.field.is_some() => Err(Failure::Server(format!("No data found at {path}"))),
-            _ => Ok(Answer { data: told.without_data(&metadata.data), ..metadata }),
+            _ => Ok(answer),
         }
     }
 }
 
 /// What became of a version, where `body` is that of the 404 for one without data.
 pub(crate) fn why_absent(body: &Value) -> Option<String> {
-    let metadata = body.get("metadata")?;
-    let told = Deleted::of(metadata.get("version")?.as_u64()?, metadata)?;
-    Some(told.in_words("the secret's path below undelete/"))
+    Some(Deleted::of(body)?.in_words("the secret's path below undelete/"))
 }
 
 /// A version without data.
@@ -98,8 +91,10 @@ struct Deleted {
 }
 
 impl Deleted {
-    /// Only for a version whose read was 404: the `deletion_time` of a live one may lie ahead.
-    fn of(version: u64, found: &Value) -> Option<Self> {
+    /// Only for the body of a 404: the `deletion_time` of a live version may lie ahead.
+    fn of(body: &Value) -> Option<Self> {
+        let found = body.get("metadata")?;
+        let version = found.get("version")?.as_u64()?;
         if found.get("destroyed").and_then(Value::as_bool) == Some(true) {
             return Some(Self { version, at: None });
         }
@@ -117,28 +112,6 @@ impl Deleted {
             None => format!("version {version} was destroyed; read another one with -version"),
         }
     }
-
-    /// The version as it would be read, taken from the secret's metadata.
-    fn without_data(&self, metadata: &Value) -> Value {
-        let version = &metadata["versions"][self.version.to_string()];
-        json!({
-            "data": null,
-            "metadata": {
-                "created_time": version["created_time"],
-                "custom_metadata": metadata["custom_metadata"],
-                "deletion_time": version["deletion_time"],
-                "destroyed": version["destroyed"],
-                "version": self.version,
-            },
-        })
-    }
-}
-
-/// What a secret's metadata says of a version, of the newest if none is named.
-fn deleted(metadata: &Value, version: Option<u64>) -> Option<Deleted> {
-    let newest = || metadata.get("current_version")?.as_u64();
-    let version = version.filter(|version| *version != 0).or_else(newest)?;
-    Deleted::of(version, metadata.get("versions")?.get(version.to_string())?)
 }
 
 /// One field of a secret; `data` is all of them, unless one has that name.
@@ -176,6 +149,8 @@ pub(super) fn metadata_table(metadata: Option<&Map<String, Value>>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn answer() -> Value {
@@ -219,31 +194,15 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_version_is_told_from_one_that_never_was() {
-        let metadata = json!({"current_version": 3, "versions": {
-            "1": {"deletion_time": "", "destroyed": true},
-            "2": {"deletion_time": "", "destroyed": false},
-            "3": {"deletion_time": "2026-11-25T01:00:00Z", "destroyed": false},
-        }});
-        let words = |version| Some(deleted(&metadata, version)?.in_words("secret/undelete/a"));
-        let newest = words(None).expect("it was deleted");
-        assert!(newest.starts_with("version 3 was deleted at 2026-11-25T01:00:00Z"), "{newest}");
-        assert_eq!(words(Some(0)), words(Some(3)));
-        assert!(words(Some(1)).expect("it is gone").contains("version 1 was destroyed"));
-        assert_eq!((words(Some(2)), words(Some(4))), (None, None));
-        assert_eq!(deleted(&json!({}), None), None);
-    }
-
-    #[test]
-    fn a_deleted_version_is_an_answer_without_data_to_other_suites() {
-        let metadata = json!({"current_version": 1, "custom_metadata": {"k": "v"}, "versions": {
-            "1": {"created_time": "c", "deletion_time": "d", "destroyed": false},
-        }});
-        let told = deleted(&metadata, None).expect("it was deleted");
-        let expected = json!({"data": null, "metadata": {
-            "created_time": "c", "custom_metadata": {"k": "v"}, "deletion_time": "d",
-            "destroyed": false, "version": 1,
-        }});
-        assert_eq!(told.without_data(&metadata), expected);
+    fn the_body_of_a_404_says_what_became_of_a_version() {
+        let words = |deletion_time: &str, destroyed: bool| {
+            let metadata =
+                json!({"deletion_time": deletion_time, "destroyed": destroyed, "version": 3});
+            why_absent(&json!({"data": null, "metadata": metadata}))
+        };
+        let deleted = words("2026-11-25T01:00:00Z", false).expect("it was deleted");
+        assert!(deleted.starts_with("version 3 was deleted at 2026-11-25T01:00:00Z"), "{deleted}");
+        assert!(words("", true).expect("it is gone").contains("version 3 was destroyed"));
+        assert_eq!((words("", false), why_absent(&Value::Null)), (None, None));
     }
 }

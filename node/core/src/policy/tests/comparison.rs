@@ -17,7 +17,7 @@ const CASES: u64 = 1_000_000;
 const CASES_PER_SET: u64 = 20;
 
 /// Each of these decides at least one case in a hundred.
-const MUST_DECIDE: [&str; 18] = [
+const MUST_DECIDE: [&str; 23] = [
     "kind: exact",
     "kind: prefix",
     "kind: segment",
@@ -36,6 +36,11 @@ const MUST_DECIDE: [&str; 18] = [
     "hung on: allowed",
     "hung on: paging",
     "hung on: given",
+    "hung on: age",
+    "hung on: older wrapping",
+    "hung on: older allowed",
+    "filtered by: newer",
+    "filtered by: older",
 ];
 
 type Counts = BTreeMap<String, u64>;
@@ -45,17 +50,20 @@ struct Outcome {
     allowed: bool,
     sudo: bool,
     page: Option<u64>,
+    filter: Option<String>,
 }
 
 impl From<&Ruling> for Outcome {
     fn from(ruling: &Ruling) -> Self {
-        Self { allowed: ruling.allowed, sudo: ruling.sudo, page: ruling.page }
+        let filter = ruling.filter.clone();
+        Self { allowed: ruling.allowed, sudo: ruling.sudo, page: ruling.page, filter }
     }
 }
 
 impl From<Decision<'_>> for Outcome {
     fn from(decision: Decision<'_>) -> Self {
-        Self { allowed: decision.allowed, sudo: decision.sudo, page: decision.names_max }
+        let filter = decision.list_filter.map(|filter| filter.path_for("", ""));
+        Self { allowed: decision.allowed, sudo: decision.sudo, page: decision.names_max, filter }
     }
 }
 
@@ -119,6 +127,7 @@ fn count(counts: &mut BTreeMap<(&'static str, &'static str), u64>, ruling: &Ruli
     *counts.entry(("kind: ", kind)).or_default() += 1;
     *counts.entry(("preferred: ", ruling.preferred_by)).or_default() += 1;
     *counts.entry(("hung on: ", ruling.hung_on)).or_default() += 1;
+    *counts.entry(("filtered by: ", ruling.filtered_by)).or_default() += 1;
 }
 
 /// The same policies through their text, HCL and JSON by turns.
@@ -126,15 +135,15 @@ fn count(counts: &mut BTreeMap<(&'static str, &'static str), u64>, ruling: &Ruli
 fn parsed_policies_decide_like_the_model() {
     for seed in 0..1_000 {
         let (stanzas, asks) = case_set(seed);
-        let parse = |number| {
+        let parse = |number: usize| {
             let text = if seed % 2 == 0 {
                 random::hcl(&stanzas, number)
             } else {
                 random::json_text(&stanzas, number)
             };
-            Arc::new(Policy::parse("p", &text).unwrap_or_else(|wrong| panic!("{wrong}\n{text}")))
+            Policy::parse("p", &text).unwrap_or_else(|wrong| panic!("{wrong}\n{text}"))
         };
-        let acl = Acl::compile(&[parse(0), parse(1), parse(2)], None, 0);
+        let acl = Acl::compile(&random::in_namespace(parse), None, 0);
         for ask in asks {
             let ruling = oracle::rule(&stanzas, &ask);
             let decision = acl.decide(&random::question(&ask));
@@ -192,6 +201,16 @@ fn edited(policies: &[Arc<Policy>], edit: impl Fn(&mut MergedRule)) -> Mutant {
 
 fn granting(policies: &[Arc<Policy>], edit: impl Fn(&mut Grant)) -> Mutant {
     edited(policies, |rule| edit(&mut rule.grant))
+}
+
+/// Changes the grants that have conditions of older policies beside them; those come second.
+fn beside(policies: &[Arc<Policy>], edit: impl Fn(&mut Grant, &mut Grant)) -> Mutant {
+    granting(policies, |grant| {
+        if let Some(mut older) = grant.beside.take() {
+            edit(grant, &mut older);
+            grant.beside = Some(older);
+        }
+    })
 }
 
 fn ranked<'k, K: Ord>(rules: Vec<MergedRule>, key: impl Fn(Precedence<'_>) -> K + 'k) -> Acl {
@@ -340,6 +359,24 @@ fn mutants() -> Vec<(&'static str, Build)> {
                 }
             })
         }),
+        ("no filter", |p| granting(p, |g| g.list_filter = None)),
+        ("no older allowed_parameters", |p| {
+            beside(p, |_, o| o.allowed = ParameterRules::default())
+        }),
+        ("no older least wrapping", |p| beside(p, |_, o| o.wrap_ttl_ms_min = None)),
+        ("no older filter", |p| beside(p, |_, o| o.list_filter = None)),
+        ("older allowed_parameters add up with newer", |p| {
+            beside(p, |g, o| g.allowed.merge(&std::mem::take(&mut o.allowed)))
+        }),
+        ("an older least wrapping lowers a newer", |p| {
+            beside(p, |g, o| {
+                let both = [g.wrap_ttl_ms_min, o.wrap_ttl_ms_min.take()];
+                g.wrap_ttl_ms_min = both.into_iter().flatten().min();
+            })
+        }),
+        ("an older filter goes first", |p| {
+            beside(p, |g, o| std::mem::swap(&mut g.list_filter, &mut o.list_filter))
+        }),
     ]
 }
 
@@ -367,6 +404,7 @@ fn an_unchanged_matcher_is_not_caught() {
         for same in [
             reranked(&policies, |f, w, s, l, t| (f, w, s, l, t)),
             granting(&policies, |_| ()),
+            beside(&policies, |_, _| ()),
             asking(&policies, |_| ()),
         ] {
             for ask in &asks {

@@ -2,6 +2,9 @@
 //!
 //! It knows nothing of the compiled matcher, of patterns or of grants, and shares no code with them.
 //! A policy is a list of stanzas, a path is text, and every question looks at every stanza.
+//!
+//! A policy that is older than the namespace where it is used gives nothing there and can only take away:
+//! a request must meet what the older stanzas of a path ask for together, and what the newer ones do.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -13,6 +16,8 @@ use serde_json::{Map, Value};
 pub(super) struct Stanza {
     /// Which of the policies it stands in.
     pub(super) policy: usize,
+    /// Whether that is older than the namespace.
+    pub(super) older: bool,
     pub(super) path: String,
     pub(super) words: Vec<&'static str>,
     pub(super) allowed: Vec<(String, Vec<Value>)>,
@@ -21,6 +26,8 @@ pub(super) struct Stanza {
     pub(super) wrap_min_s: Option<u64>,
     pub(super) wrap_max_s: Option<u64>,
     pub(super) page_max: Option<u64>,
+    /// The directory in which a name must be readable to be listed.
+    pub(super) filter: Option<String>,
 }
 
 /// A request.
@@ -43,6 +50,10 @@ pub(super) struct Ruling {
     pub(super) path: Option<String>,
     /// How many names a LIST shows, where that is not what was asked for.
     pub(super) page: Option<u64>,
+    /// The filter that a LIST goes through.
+    pub(super) filter: Option<String>,
+    /// Whose that is.
+    pub(super) filtered_by: &'static str,
     /// What the outcome hung on.
     pub(super) hung_on: &'static str,
     /// By which rule the deciding path was preferred to the next best.
@@ -58,36 +69,51 @@ pub(super) fn rule(stanzas: &[Stanza], ask: &Ask) -> Ruling {
             sudo: false,
             path: None,
             page: None,
+            filter: None,
+            filtered_by: "no rule",
             hung_on: "no rule",
             preferred_by: "no rule",
         };
     };
     let of_path: Vec<&Stanza> = stanzas.iter().filter(|s| s.path == path).collect();
     let denied = of_path.iter().any(|s| s.words.contains(&"deny"));
-    let has = |word: &str| !denied && of_path.iter().any(|s| s.words.contains(&word));
+    let has = |word: &str| !denied && of_path.iter().any(|s| !s.older && s.words.contains(&word));
+    let named = of_path.iter().any(|s| s.words.contains(&ask.word));
     let (allowed, hung_on, page) = match () {
         () if denied => (false, "deny", None),
-        () if !has(ask.word) => (false, "capability", None),
+        () if !named => (false, "capability", None),
+        () if !has(ask.word) => (false, "age", None),
         () if ask.protected && !has("sudo") => (false, "sudo", None),
         () => conditions(&of_path, ask, lists),
     };
-    Ruling { allowed, sudo: has("sudo"), path: Some(path), page, hung_on, preferred_by }
+    // The first of a newer policy, or else the first of an older one.
+    let filtering = of_path.iter().filter(|s| allowed && lists && s.filter.is_some());
+    let filtering = filtering.min_by_key(|s| (s.older, s.policy));
+    Ruling {
+        allowed,
+        sudo: has("sudo"),
+        path: Some(path),
+        page,
+        filter: filtering.and_then(|s| s.filter.clone()),
+        filtered_by: filtering.map_or("none", |s| if s.older { "older" } else { "newer" }),
+        hung_on,
+        preferred_by,
+    }
 }
 
 fn conditions(stanzas: &[&Stanza], ask: &Ask, lists: bool) -> (bool, &'static str, Option<u64>) {
-    let least = |of: fn(&Stanza) -> Option<u64>| stanzas.iter().filter_map(|s| of(s)).min();
-    let (min, max) = (least(|s| s.wrap_min_s), least(|s| s.wrap_max_s));
-    if min.is_some() || max.is_some() {
-        let wrapped =
-            ask.wrap_s.is_some_and(|ttl| ttl >= min.unwrap_or(0) && ttl <= max.unwrap_or(u64::MAX));
-        if !wrapped {
-            return (false, "wrapping", None);
-        }
+    let (older, newer): (Vec<&Stanza>, Vec<&Stanza>) =
+        stanzas.iter().copied().partition(|s| s.older);
+    if !is_wrapped_as_asked(&newer, ask) {
+        return (false, "wrapping", None);
+    }
+    if !is_wrapped_as_asked(&older, ask) {
+        return (false, "older wrapping", None);
     }
     let required: BTreeSet<String> =
         stanzas.iter().flat_map(|s| &s.required).map(|name| name.to_lowercase()).collect();
     if lists {
-        let most = least(|s| s.page_max);
+        let most = stanzas.iter().filter_map(|s| s.page_max).min();
         return match (most, &ask.limit) {
             (None, _) => (true, "given", None),
             (Some(_), None) if required.contains("limit") => (false, "required", None),
@@ -113,7 +139,6 @@ fn conditions(stanzas: &[&Stanza], ask: &Ask, lists: bool) -> (bool, &'static st
         return (false, "required", None);
     }
     let denied: Vec<_> = stanzas.iter().flat_map(|s| &s.denied).collect();
-    let allowed: Vec<_> = stanzas.iter().flat_map(|s| &s.allowed).collect();
     if !sent.is_empty() && denied.iter().any(|(name, _)| name == "*") {
         return (false, "denied", None);
     }
@@ -124,16 +149,30 @@ fn conditions(stanzas: &[&Stanza], ask: &Ask, lists: bool) -> (bool, &'static st
             return (false, "denied", None);
         }
     }
-    for (name, value) in sent {
-        let fits = match values_for(&allowed, name) {
-            Some(values) => values.is_empty() || hits(value, &values, false),
-            None => allowed.is_empty() || allowed.iter().any(|(name, _)| name == "*"),
-        };
-        if !fits {
-            return (false, "allowed", None);
-        }
+    if !are_allowed(&newer, sent) {
+        return (false, "allowed", None);
+    }
+    if !are_allowed(&older, sent) {
+        return (false, "older allowed", None);
     }
     (true, "given", None)
+}
+
+fn is_wrapped_as_asked(stanzas: &[&Stanza], ask: &Ask) -> bool {
+    let min = stanzas.iter().filter_map(|s| s.wrap_min_s).min();
+    let max = stanzas.iter().filter_map(|s| s.wrap_max_s).min();
+    match ask.wrap_s {
+        Some(ttl) => ttl >= min.unwrap_or(0) && ttl <= max.unwrap_or(u64::MAX),
+        None => min.is_none() && max.is_none(),
+    }
+}
+
+fn are_allowed(stanzas: &[&Stanza], sent: &Map<String, Value>) -> bool {
+    let allowed: Vec<_> = stanzas.iter().flat_map(|s| &s.allowed).collect();
+    sent.iter().all(|(name, value)| match values_for(&allowed, name) {
+        Some(values) => values.is_empty() || hits(value, &values, false),
+        None => allowed.is_empty() || allowed.iter().any(|(name, _)| name == "*"),
+    })
 }
 
 /// All values listed for a name, none where one of the lists is empty and so stands for any value.

@@ -10,10 +10,17 @@ use crate::policy::grant::Grant;
 use crate::policy::parameters::ParameterRules;
 use crate::policy::pattern::Pattern;
 use crate::policy::written::{Rule, RulePath};
-use crate::policy::{PageLimit, Policy, Position, Question};
+use crate::policy::{ListFilter, PageLimit, Policy, Position, Question};
 
 /// How many policies a caller has.
-const POLICIES: usize = 3;
+const POLICIES: usize = NEWER.len() + OLDER.len();
+
+/// Which of them are newer than the namespace and which older; either kind comes before the other.
+const NEWER: [usize; 3] = [0, 2, 3];
+const OLDER: [usize; 2] = [1, 4];
+
+/// What a stanza may give.
+const WORDS: [&str; 8] = ["create", "read", "update", "delete", "list", "patch", "scan", "sudo"];
 
 /// SplitMix64.
 pub(super) struct Random(u64);
@@ -55,7 +62,16 @@ impl Random {
 
     /// The policies of a caller, about paths like `themes`.
     pub(super) fn stanzas(&mut self, themes: &[Vec<&'static str>]) -> Vec<Stanza> {
-        (0..4 + self.below(10)).map(|_| self.stanza(themes)).collect()
+        let mut stanzas: Vec<_> = (0..4 + self.below(10)).map(|_| self.stanza(themes)).collect();
+        if self.chance(45) {
+            let paths: Vec<_> = stanzas.iter().map(|stanza| stanza.path.clone()).collect();
+            for path in &paths {
+                for _ in 0..1 + self.below(2) {
+                    stanzas.push(self.older_stanza(themes, path));
+                }
+            }
+        }
+        stanzas
     }
 
     pub(super) fn themes(&mut self) -> Vec<Vec<&'static str>> {
@@ -68,17 +84,16 @@ impl Random {
             0 => vec!["deny"],
             1 => vec!["read", "deny"],
             2 => vec![],
-            _ => ["create", "read", "update", "delete", "list", "patch", "scan", "sudo"]
-                .into_iter()
-                .filter(|_| self.chance(70))
-                .collect(),
+            _ => WORDS.into_iter().filter(|_| self.chance(70)).collect(),
         };
         let strict = self.chance(60);
         let mut some = |percent| strict && self.chance(percent);
         let (allowed, denied, required) = (some(35), some(35), some(20));
         let (wrap_min, wrap_max, page) = (some(10), some(10), some(45));
+        let filter = words.contains(&"list") && some(30);
         Stanza {
-            policy: self.below(POLICIES),
+            policy: *self.pick(&NEWER),
+            older: false,
             path: self.pattern(&theme),
             words,
             allowed: if allowed { self.parameters() } else { Vec::new() },
@@ -87,7 +102,33 @@ impl Random {
             wrap_min_s: wrap_min.then(|| 1 + self.below(5) as u64),
             wrap_max_s: wrap_max.then(|| 6 + self.below(5) as u64),
             page_max: page.then(|| 1 + self.below(4) as u64),
+            filter: filter.then(|| self.filter()),
         }
+    }
+
+    /// Mostly for the `path` of a newer one, and with conditions that would widen it if they were merged.
+    fn older_stanza(&mut self, themes: &[Vec<&'static str>], path: &str) -> Stanza {
+        let mut stanza = Stanza { policy: *self.pick(&OLDER), older: true, ..self.stanza(themes) };
+        if self.chance(90) {
+            stanza.path = path.into();
+        }
+        if self.chance(90) {
+            stanza.words = WORDS.to_vec();
+        }
+        if self.chance(90) {
+            stanza.allowed = self.parameters();
+        }
+        if self.chance(15) {
+            stanza.wrap_min_s = Some(1 + self.below(5) as u64);
+        }
+        if stanza.words.contains(&"list") && self.chance(70) {
+            stanza.filter = Some(self.filter());
+        }
+        stanza
+    }
+
+    fn filter(&mut self) -> String {
+        format!("f{}/", self.below(10))
     }
 
     /// A pattern that often, but not always, matches `theme`.
@@ -243,16 +284,23 @@ impl Random {
 
 /// The same policies, built by hand.
 pub(super) fn policies(stanzas: &[Stanza]) -> Vec<Arc<Policy>> {
-    (0..POLICIES)
-        .map(|number| {
-            let rules = (1..)
-                .zip(stanzas)
-                .filter(|(_, stanza)| stanza.policy == number)
-                .map(|(line, stanza)| rule(line, stanza))
-                .collect();
-            Arc::new(Policy { name: format!("p{number}").into(), rules })
-        })
-        .collect()
+    in_namespace(|number| {
+        let rules = (1..)
+            .zip(stanzas)
+            .filter(|(_, stanza)| stanza.policy == number)
+            .map(|(line, stanza)| rule(line, stanza))
+            .collect();
+        Policy { name: format!("p{number}").into(), rules }
+    })
+}
+
+/// The policies of the caller, each `written` by its number, as they count in the namespace.
+pub(super) fn in_namespace(written: impl Fn(usize) -> Policy) -> Vec<Arc<Policy>> {
+    let counted = |number: usize| {
+        let policy = written(number);
+        Arc::new(if OLDER.contains(&number) { policy.giving_nothing() } else { policy })
+    };
+    (0..POLICIES).map(counted).collect()
 }
 
 fn rule(line: u32, stanza: &Stanza) -> Rule {
@@ -269,6 +317,7 @@ fn rule(line: u32, stanza: &Stanza) -> Rule {
         wrap_ttl_ms_min: stanza.wrap_min_s.map(|s| s * 1000),
         wrap_ttl_ms_max: stanza.wrap_max_s.map(|s| s * 1000),
         page_max: stanza.page_max,
+        list_filter: filter_text(stanza).map(|text| ListFilter::new(&text).unwrap()),
         ..Grant::default()
     };
     stanza.required.iter().for_each(|name| grant.require(name));
@@ -279,6 +328,10 @@ fn rule(line: u32, stanza: &Stanza) -> Rule {
         deny_hides_others: false,
         expires_ms: None,
     }
+}
+
+fn filter_text(stanza: &Stanza) -> Option<String> {
+    stanza.filter.as_deref().map(|directory| [directory, "{{ .key }}"].concat())
 }
 
 /// The same question.
@@ -322,6 +375,9 @@ pub(super) fn hcl(stanzas: &[Stanza], policy: usize) -> String {
                 text += &format!("  {key} = {number}\n");
             }
         }
+        if let Some(filter) = filter_text(stanza) {
+            text += &format!("  list_scan_response_keys_filter_path = {filter:?}\n");
+        }
         text += "}\n";
     }
     text
@@ -353,6 +409,9 @@ pub(super) fn json_text(stanzas: &[Stanza], policy: usize) -> String {
                 if let Some(number) = number {
                     body.insert(key.into(), number.into());
                 }
+            }
+            if let Some(filter) = filter_text(stanza) {
+                body.insert("list_scan_response_keys_filter_path".into(), filter.into());
             }
             json!({ stanza.path.clone(): body })
         })

@@ -339,11 +339,11 @@ fn denied(acl: &Acl, decision: &Decision<'_>) -> Error {
     }
 }
 
-/// A session is only the way to a write, and a token has a bounded number of them. Nothing but its uses
-/// bounds the answers that it has wrapped, and a wrapping token is good for one request of any kind.
+/// Whether the route is free, and this request too. Nothing but its uses bounds the answers that a token
+/// has wrapped, and a wrapping token is good for one request of any kind.
 fn is_free(request: &Request, target: Result<&Target, &Error>, caller: &Caller) -> bool {
     let Ok(Target::System { route, .. }) = target else { return false };
-    route.pattern.starts_with("sys/sessions/") && request.wrap.is_none() && !caller.record.wraps()
+    route.is_free() && request.wrap.is_none() && !caller.record.wraps()
 }
 
 /// How many names a LIST asks for.

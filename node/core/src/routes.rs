@@ -22,6 +22,8 @@ pub(crate) struct CoreRoute {
     pub(crate) sudo: bool,
     /// Whether writes to one path touch rows of their own.
     apart: bool,
+    /// Whether it takes none of a token's uses.
+    free: bool,
     /// Who may come without a token.
     tokenless: Tokenless,
     /// One sentence for a reader.
@@ -168,6 +170,7 @@ impl CoreRoute {
             kind,
             sudo,
             apart,
+            free: false,
             tokenless,
             help,
             bodies,
@@ -179,6 +182,12 @@ impl CoreRoute {
     /// The same, whose requests need not wait for each other.
     pub(crate) const fn apart(self) -> Self {
         Self { apart: true, ..self }
+    }
+
+    /// The same, which takes none of a token's uses: for what is only the way to another request, and
+    /// of which a token can have a bounded number.
+    pub(crate) const fn free(self) -> Self {
+        Self { free: true, ..self }
     }
 
     /// The same for callers with `sudo` alone.
@@ -242,6 +251,11 @@ impl CoreRoute {
     /// Whether writes to one path touch rows of their own.
     pub(crate) fn is_apart(&self) -> bool {
         self.apart
+    }
+
+    /// Whether it takes none of a token's uses.
+    pub(crate) fn is_free(&self) -> bool {
+        self.free
     }
 
     /// Whether another node's answer is as good as this one's.
@@ -393,6 +407,13 @@ mod tests {
         for prefix in OF_CLUSTER {
             assert!(all().any(|route| route.pattern.starts_with(prefix)), "{prefix}");
         }
+    }
+
+    /// Whatever is added here, a token of one use can do without end.
+    #[test]
+    fn sessions_alone_are_free() {
+        let free = all().filter(|route| route.is_free()).map(|route| route.pattern);
+        assert_eq!(free.collect::<Vec<_>>(), ["sys/sessions/open", "sys/sessions/close"]);
     }
 
     /// Sealing acts on the node that was asked; it must never be handed to the leader.

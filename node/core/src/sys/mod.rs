@@ -153,8 +153,10 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Now(sessions::open),
         "Opens a session for request ids.",
     )
+    .free()
     .takes(&[sessions::OPEN]),
     route("sys/sessions/close", Write, WritesRows, Now(sessions::close), "Closes a session.")
+        .free()
         .takes(&[sessions::CLOSE]),
     route(
         "sys/internal/specs/openapi",

@@ -3,6 +3,8 @@ use serde_json::{Value, json};
 
 use super::tokens::text;
 use crate::testing::{Bench, code, finish};
+use crate::token::NewToken;
+use crate::update::update;
 use crate::wrapping::SECOND_USE;
 use crate::{Error, ErrorCode, Operation, Request, Response, Token, Wrap, WrapFormat};
 
@@ -340,4 +342,32 @@ fn an_unwrap_that_is_wrapped_does_not_pass_for_the_first_answer() {
     let found = bench.write("sys/wrapping/lookup", &json!({"token": token(&second)})).unwrap();
     assert_eq!((&found["creation_path"], &found["creation_ttl"]), (&json!(path), &json!(600)));
     refused(bench.unwrap(token(&first)));
+}
+
+#[test]
+fn a_session_whose_answer_is_wrapped_costs_a_use() {
+    let bench = Bench::new();
+    let once = text(&bench.make(&bench.root(), &json!({"policies": ["default"], "num_uses": 1})));
+    let mut open = bench.wrapped(Operation::Write, "sys/sessions/open", &json!({}), 60);
+    open.token = Some(Token::new(once));
+    assert!(bench.send(&open).unwrap().wrap_info.is_some());
+    assert_eq!(code(bench.send(&open)), ErrorCode::PermissionDenied);
+}
+
+/// Its policy lets it open none. One that is made by hand, with `default`, shows that this is not all.
+#[test]
+fn a_wrapping_token_has_no_session_for_free() {
+    let bench = Bench::with_secret();
+    let open =
+        |token: &str| bench.as_token(token, Operation::Write, "sys/sessions/open", &json!({}));
+    let info = bench.wrap_read("secret/data/app");
+    assert_eq!(code(open(token(&info))), ErrorCode::PermissionDenied);
+
+    let made = finish(update(&bench.barrier, |tx, now_ms| {
+        let new = NewToken { num_uses: 1, wraps: true, ..NewToken::default() };
+        crate::token::make(&bench.barrier, &bench.ports, tx, new, now_ms)
+    }));
+    let by_hand = made.unwrap().text;
+    open(by_hand.as_str()).unwrap();
+    assert_eq!(code(open(by_hand.as_str())), ErrorCode::PermissionDenied);
 }

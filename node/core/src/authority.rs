@@ -11,7 +11,7 @@ use crate::call::Call;
 use crate::canonical::CanonicalPath;
 use crate::identity::Holder;
 use crate::mounts::Target;
-use crate::namespaces::{self, NamespaceRecord, Place};
+use crate::namespaces::{self, NamespaceRecord, Place, Reach};
 use crate::policies::{Below, Standing};
 use crate::policy::{Acl, Capability, Decision, PageLimit, Question, RuleId};
 use crate::shown::Shown;
@@ -184,6 +184,12 @@ impl Core {
         tx: &mut Transaction,
     ) -> Result<Arc<Acl>, Error> {
         Ok(self.caller(request, place, now_ms, tx)?.1.acl)
+    }
+
+    /// The same for the namespaces below.
+    pub(crate) fn reach_of(&self, call: &Call<'_>, tx: &mut Transaction) -> Result<Reach, Error> {
+        let (caller, rights) = self.caller(call.request, call.place, call.now_ms, tx)?;
+        Reach::new(self, caller.record.namespace()?, rights.acl, tx)
     }
 
     /// Whether the request has a good token that may be used again and again: none that wraps or counts its uses.

@@ -262,8 +262,13 @@ fn make_room(newest: &mut BTreeMap<NamespaceId, Compiled>) {
 /// Whether a policy that is there was written when that namespace was there already. Of what is built in, `root`
 /// alone counts as such.
 fn reaches(tx: &mut Transaction, name: &str, below: &Below<'_>) -> Result<bool, Error> {
-    let written = tx.revision_of(&rows::policy(name)).map_err(errors::from_barrier)?;
+    let written = written_at(tx, name)?;
     Ok(name == ROOT_POLICY || written > below.made_after)
+}
+
+/// The revision at which a policy was written last; 0 for what is built in.
+pub(crate) fn written_at(tx: &mut Transaction, name: &str) -> Result<u64, Error> {
+    tx.revision_of(&rows::policy(name)).map_err(errors::from_barrier)
 }
 
 /// Whether none of its rules has ended since.

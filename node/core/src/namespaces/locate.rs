@@ -190,9 +190,7 @@ pub(crate) fn check_unlocked(
     if path.starts_with(UNLOCK_PATH) {
         return Ok(());
     }
-    let own = &namespace.path;
-    let mut above = own.match_indices('/').filter_map(|(slash, _)| table.get(&own[..=slash]));
-    let Some(locked) = above.find(|namespace| namespace.is_locked()) else { return Ok(()) };
+    let Some(locked) = table.lock_on(namespace) else { return Ok(()) };
     Err(Error::new(
         ErrorCode::Sealed,
         format!(

@@ -19,6 +19,7 @@
 //! The root namespace has no record: its rows stood there before any other did.
 
 mod locate;
+mod reach;
 mod record;
 mod sweep;
 
@@ -34,6 +35,7 @@ use crate::{Core, Error, ErrorCode, errors, rows};
 pub(crate) use locate::Place;
 pub use locate::check_name;
 pub(crate) use locate::{UNLOCK_PATH, check_unlocked};
+pub(crate) use reach::Reach;
 pub(crate) use record::{NamespaceRecord, NamespaceTable, ShareRecord};
 pub(crate) use sweep::step as sweep_step;
 

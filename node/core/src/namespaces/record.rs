@@ -142,6 +142,18 @@ impl NamespaceTable {
             .filter(move |namespace| namespace.path.len() > above.len())
     }
 
+    /// The same without those below a locked one: their names are that one's to tell.
+    pub(crate) fn listed_below(&self, above: &str) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
+        self.below(above).filter(move |one| self.lock_on(one).is_none_or(|lock| lock.id == one.id))
+    }
+
+    /// The uppermost that is locked, of a namespace and those above it.
+    pub(crate) fn lock_on(&self, namespace: &NamespaceRecord) -> Option<&Arc<NamespaceRecord>> {
+        let own = &namespace.path;
+        let mut above = own.match_indices('/').filter_map(|(slash, _)| self.get(&own[..=slash]));
+        above.find(|namespace| namespace.is_locked())
+    }
+
     /// All that can be reached.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
         self.by_path.values()

@@ -50,6 +50,17 @@ pub(crate) struct MergedRule {
     pub(crate) sources: Vec<Source>,
 }
 
+impl MergedRule {
+    /// What it gives where only the policies that `counts` names give anything. A deny holds whoever says it.
+    pub(crate) fn given_by(&self, counts: impl Fn(&str) -> bool) -> Capabilities {
+        if self.grant.denies() {
+            return self.grant.capabilities;
+        }
+        let sources = self.sources.iter().filter(|source| counts(&source.policy));
+        sources.fold(Capabilities::default(), |all, source| all.union(source.capabilities))
+    }
+}
+
 /// One rule of one policy.
 #[derive(Debug, Clone)]
 pub(crate) struct Source {
@@ -197,6 +208,18 @@ impl Acl {
         }
         let (valid_until_ms, base) = (self.valid_until_ms, base.into());
         Self { valid_until_ms, base, ..Self::of(merged, self.unrendered) }
+    }
+
+    /// The same where only the policies that `counts` names give anything. **It is for what is shown and decides
+    /// nothing**: the conditions of the others stay merged with theirs.
+    pub(crate) fn shown_by(&self, counts: impl Fn(&str) -> bool) -> Self {
+        let mut rules = self.rules.clone();
+        for rule in &mut rules {
+            rule.grant.capabilities = rule.given_by(&counts);
+        }
+        let by_rank = self.by_rank.iter().copied().filter(|id| !exact(&rules, *id)).collect();
+        let (root, valid_until_ms, base) = (self.root, self.valid_until_ms, self.base.clone());
+        Self { root, valid_until_ms, base, ..Self::ranked(rules, by_rank, self.unrendered.clone()) }
     }
 
     /// The path as the rules have it.

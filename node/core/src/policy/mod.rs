@@ -39,7 +39,7 @@ pub(crate) mod weight;
 mod tests;
 
 pub(crate) use acl::{Acl, MergedRule, RuleId};
-pub(crate) use capability::Capability;
+pub(crate) use capability::{Capabilities, Capability};
 pub(crate) use identity::{AliasView, GroupView, IdentityView};
 pub(crate) use list_filter::ListFilter;
 pub(crate) use question::{Decision, PageLimit, Question};
@@ -48,7 +48,6 @@ pub(crate) use written::Policy;
 // What tests look at beside.
 #[cfg(test)]
 use self::{
-    capability::Capabilities,
     explain::{Explanation, Loss},
     lint::{Doubt, Warning},
     parse::PolicyError,

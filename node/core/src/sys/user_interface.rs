@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::API_VERSION;
+use crate::namespaces::Reach;
 use crate::policy::MergedRule;
 use crate::routes::{Anybody, Ask};
 use crate::{Error, Response, errors, rows, token};
@@ -21,13 +22,13 @@ struct RuleView {
     capabilities: Vec<&'static str>,
 }
 
-/// What the caller's policies say, merged. A rule with `+` stands where it would without.
+/// What the caller's policies say, merged. A rule with `+` stands where it would without; one about a namespace
+/// that is newer than its policy denies.
 pub(super) fn resultant_acl(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let reach = Reach::new(ask.core, ask.caller.record.namespace()?, ask.acl.clone(), ask.tx)?;
     let view = |rule: &MergedRule| {
-        let capabilities = match rule.grant.capabilities.gives() {
-            true => rule.grant.capabilities.names(),
-            false => vec!["deny"],
-        };
+        let given = reach.capabilities(rule);
+        let capabilities = if given.gives() { given.names() } else { vec!["deny"] };
         (rule.pattern.literal().to_owned(), RuleView { capabilities })
     };
     let (glob, exact): (Vec<_>, Vec<_>) =

@@ -158,7 +158,7 @@ fn scan(ask: &mut Ask<'_>) -> Result<Response, Error> {
 fn listed(ask: &mut Ask<'_>, is_shown: impl Fn(&str) -> bool) -> Result<Response, Error> {
     let here = &ask.call.place.namespace.path;
     let table = ask.core.namespaces.at(ask.tx)?;
-    let below = table.below(here).filter_map(|one| Some((one.below(here)?, one)));
+    let below = table.listed_below(here).filter_map(|one| Some((one.below(here)?, one)));
     let shown = below.filter(|(path, _)| is_shown(path));
     let key_info: BTreeMap<_, _> = shown.map(|(path, one)| (path, View::new(one))).collect();
     if key_info.is_empty() {
@@ -168,12 +168,13 @@ fn listed(ask: &mut Ask<'_>, is_shown: impl Fn(&str) -> bool) -> Result<Response
 }
 
 /// Whoever has no token is told of none.
-fn names(mut ask: Anybody<'_>) -> Result<Response, Error> {
-    let acl = ask.acl()?;
-    let here = &ask.call.place.namespace.path;
-    let table = ask.core.namespaces.at(ask.tx)?;
-    let names = table.below(here).filter_map(|namespace| namespace.below(here));
-    let keys: Vec<_> = names.filter(|path| acl.shows_mount(path)).collect();
+fn names(ask: Anybody<'_>) -> Result<Response, Error> {
+    let Anybody { core, call, tx, .. } = ask;
+    if call.request.token.is_none() {
+        return Response::json(&json!({"keys": []}));
+    }
+    let reach = core.reach_of(call, tx)?;
+    let keys = reach.namespaces(&call.place.namespace.path);
     Response::json(&json!({ "keys": keys }))
 }
 

@@ -87,3 +87,63 @@ fn row_007_explanations_and_capabilities_agree_with_the_decision() {
         }
     }
 }
+
+#[test]
+fn what_is_below_a_locked_namespace_is_not_listed() {
+    let bench = Bench::new();
+    make(&bench, &["a", "a/b", "a/b/c", "d", "d/e"]);
+    let post = |path: &str| bench.write(&format!("sys/namespaces/api-lock/{path}"), &json!({}));
+    let listed = || {
+        let scanned = bench.call(Operation::Scan, "sys/namespaces", &Value::Null).unwrap();
+        assert_eq!(bench.read("sys/internal/ui/namespaces").unwrap()["keys"], scanned["keys"]);
+        scanned["keys"].clone()
+    };
+    post("lock/a/b").unwrap();
+    post("lock/a").unwrap();
+    assert_eq!(listed(), json!(["a/", "d/", "d/e/"]));
+    post("unlock/a").unwrap();
+    assert_eq!(listed(), json!(["a/", "a/b/", "d/", "d/e/"]));
+}
+
+#[test]
+fn row_007_an_interface_is_told_of_no_namespace_that_is_newer_than_the_policy() {
+    let bench = Bench::new();
+    write_policy(&bench, "first", EVERYTHING);
+    make(&bench, &["b"]);
+    write_policy(&bench, "second", EVERYTHING);
+    make(&bench, &["a", "b/c", "b/d"]);
+    write_policy(&bench, "third", r#"path "b/c/sys/mounts" { capabilities = ["read"] }"#);
+    let told = |caller: &Tenant<'_>| caller.read("sys/internal/ui/namespaces").unwrap();
+    assert_eq!(told(&holder(&bench, &["first"]))["keys"], json!([]));
+    assert_eq!(told(&holder(&bench, &["second"]))["keys"], json!(["b/"]));
+    let caller = holder(&bench, &["first", "second", "third"]);
+    assert_eq!(told(&caller)["keys"], json!(["b/", "b/c/"]));
+    assert_eq!(told(&caller.with("b", &caller.token))["keys"], json!(["c/"]));
+    for (namespace, is_allowed) in [("a", false), ("b", true), ("b/c", true), ("b/d", false)] {
+        let read = caller.read(&format!("{namespace}/sys/mounts"));
+        assert_eq!(read.is_ok(), is_allowed, "{namespace}");
+    }
+}
+
+/// Of a tenant's token, whose rules begin at its own namespace.
+#[test]
+fn row_007_the_resultant_acl_has_no_rights_in_a_namespace_that_is_newer_than_the_policy() {
+    let bench = Bench::new();
+    make(&bench, &["a"]);
+    let a = Tenant::root(&bench, "a");
+    let write = |name: &str, paths: &[&str], capability: &str| {
+        let rule = |path: &&str| format!("path {path:?} {{ capabilities = [{capability:?}] }}\n");
+        let policy: String = paths.iter().map(rule).collect();
+        a.write(&format!("sys/policies/acl/{name}"), &json!({"policy": policy})).unwrap();
+    };
+    write("older", &["kv/*", "team/*", "team/kv/*"], "update");
+    make(&bench, &["a/team"]);
+    write("newer", &["team/kv/*"], "read");
+    let (token, _) = a.make_token(&["older", "newer"]);
+    let told = a.with("a", &token).read("sys/internal/ui/resultant-acl").unwrap();
+    for (path, capability) in [("kv/", "update"), ("team/", "deny"), ("team/kv/", "read")] {
+        assert_eq!(told["glob_paths"][path]["capabilities"], json!([capability]), "{path}");
+    }
+    let own = &told["exact_paths"]["auth/token/renew-self"];
+    assert_eq!(own["capabilities"], json!(["update"]), "`default` is older than its namespace");
+}

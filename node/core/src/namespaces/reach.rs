@@ -1,0 +1,80 @@
+//! What a token's policies give in the namespaces below, for those who show that of many at once.
+//!
+//! A policy gives nothing in a namespace that was made after it was written. A request is decided by policies
+//! that were compiled for its namespace; doing so for thousands, to tell their names, would take seconds and
+//! push all else out of the cache. So what was compiled for the request is narrowed by the age of its sources.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use conclave_barrier::{NamespaceId, Transaction};
+
+use super::record::NamespaceTable;
+use crate::policy::{Acl, Capabilities, MergedRule};
+use crate::{Core, Error, policies};
+
+/// A token's rights where it is used, and how old the policies are that they come from.
+pub(crate) struct Reach {
+    acl: Arc<Acl>,
+    table: Arc<NamespaceTable>,
+    /// The path of the token's own namespace, where those of its rules begin.
+    home: String,
+    /// The revision of each policy that has a rule.
+    written: BTreeMap<Arc<str>, u64>,
+}
+
+impl Reach {
+    /// Of a token of the namespace `home` that may do `acl` in the transaction's.
+    pub(crate) fn new(
+        core: &Core,
+        home: NamespaceId,
+        acl: Arc<Acl>,
+        tx: &mut Transaction,
+    ) -> Result<Self, Error> {
+        let sources = acl.rules().iter().flat_map(|rule| &rule.sources);
+        let mut written: BTreeMap<Arc<str>, u64> =
+            sources.map(|source| (source.policy.clone(), 0)).collect();
+        core.at_home(tx, home, |tx| {
+            for (name, revision) in &mut written {
+                *revision = policies::written_at(tx, name)?;
+            }
+            Ok(())
+        })?;
+        let table = core.namespaces.at(tx)?;
+        let home = table.path_of(home).unwrap_or_default().to_owned();
+        Ok(Self { acl, table, home, written })
+    }
+
+    /// What a rule gives in the namespace that its path names. One that has a wildcard before it names any is
+    /// about older and newer ones alike, and is told as it stands.
+    pub(crate) fn capabilities(&self, rule: &MergedRule) -> Capabilities {
+        let whole = [self.home.as_str(), rule.pattern.literal()].concat();
+        let (named, _) = self.table.split(&whole);
+        match named.filter(|named| named.below(&self.home).is_some()) {
+            Some(named) => rule.given_by(|policy| self.is_newer(policy, named.made_after)),
+            None => rule.grant.capabilities,
+        }
+    }
+
+    /// The namespaces in which anything might be allowed, sorted, by their paths from `here`, where the token is
+    /// used. Those in which the same policies count are asked about together.
+    pub(crate) fn namespaces(&self, here: &str) -> Vec<&str> {
+        let mut by_newest_too_old: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
+        for namespace in self.table.listed_below(here) {
+            let too_old = self.written.values().filter(|written| **written <= namespace.made_after);
+            let newest = too_old.max().copied().unwrap_or_default();
+            by_newest_too_old.entry(newest).or_default().extend(namespace.below(here));
+        }
+        let mut shown = Vec::new();
+        for (too_old, paths) in by_newest_too_old {
+            let acl = self.acl.shown_by(|policy| self.is_newer(policy, too_old));
+            shown.extend(paths.into_iter().filter(|path| acl.shows_mount(path)));
+        }
+        shown.sort_unstable();
+        shown
+    }
+
+    fn is_newer(&self, policy: &str, revision: u64) -> bool {
+        self.written.get(policy).is_some_and(|written| *written > revision)
+    }
+}

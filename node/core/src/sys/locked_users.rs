@@ -35,11 +35,12 @@ struct Tenant {
     mounts: Arc<MountTable>,
 }
 
-/// The namespace of the request and those below. One that is sealed shows nothing.
+/// The namespace of the request and those below. One that is sealed or under a lock shows nothing.
 fn tenants(ask: &mut Ask<'_>) -> Result<Vec<Tenant>, Error> {
     let (core, here) = (ask.core, &ask.call.place.namespace);
     let (table, mut tenants) = (core.namespaces.at(ask.tx)?, Vec::new());
-    for namespace in once(here).chain(table.below(&here.path)) {
+    let below = table.below(&here.path).filter(|namespace| table.lock_on(namespace).is_none());
+    for namespace in once(here).chain(below) {
         match core.enter(ask.tx, namespace.id()?) {
             Err(error) if error.code == ErrorCode::Sealed => continue,
             entered => entered?,

@@ -273,6 +273,25 @@ fn who_is_locked_out_of_a_namespace_is_listed_there_and_above() {
 }
 
 #[test]
+fn who_is_locked_out_of_a_locked_namespace_is_not_listed_above() {
+    let house = House::new();
+    for namespace in ["t", "t/u", "v"] {
+        house.write(&format!("sys/namespaces/{namespace}"), &json!({})).unwrap();
+        house.write(&format!("{namespace}/sys/auth/door"), &json!({"type": "door"})).unwrap();
+        let login = format!("{namespace}/auth/door/login/eve");
+        for _ in 0..5 {
+            let _ = house.write(&login, &json!({"password": "wrong"}));
+        }
+    }
+    house.write("sys/namespaces/api-lock/lock/t", &json!({})).unwrap();
+    let locked = house.locked();
+    assert_eq!(locked["total"], 1);
+    assert_eq!(locked["by_namespace"][0]["namespace_path"], "v/");
+    house.write("sys/namespaces/api-lock/unlock/t", &json!({})).unwrap();
+    assert_eq!(house.locked()["total"], 3);
+}
+
+#[test]
 fn a_mount_is_tuned() {
     let house = House::new();
     let tune = |config: Value| {

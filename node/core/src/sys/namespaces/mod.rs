@@ -151,8 +151,14 @@ fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
     listed(ask, |below| below.matches('/').count() == 1)
 }
 
+/// One further below is left out where its own place is denied: see [`managed_path`]. A deny holds however old
+/// its policy is, so what was compiled for this namespace can tell.
 fn scan(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    listed(ask, |_| true)
+    let acl = ask.acl;
+    listed(ask, |below| match below.trim_end_matches('/').rsplit_once('/') {
+        Some((above, name)) => !acl.denies(&format!("{above}/sys/namespaces/{name}")),
+        None => true,
+    })
 }
 
 fn listed(ask: &mut Ask<'_>, is_shown: impl Fn(&str) -> bool) -> Result<Response, Error> {

@@ -106,6 +106,30 @@ fn what_is_below_a_locked_namespace_is_not_listed() {
 }
 
 #[test]
+fn a_scan_leaves_out_the_namespaces_whose_own_place_is_denied() {
+    let bench = Bench::new();
+    let guard = r#"path "a/*" { capabilities = ["deny"] }
+        path "d/e/sys/namespaces/f" { capabilities = ["deny"] }"#;
+    write_policy(&bench, "guard", guard);
+    make(&bench, &["a", "a/b", "a/b/c", "d", "d/e", "d/e/f"]);
+    write_policy(&bench, "all", r#"path "*" { capabilities = ["read", "list", "scan"] }"#);
+    let scan = |caller: &Tenant<'_>| -> Value {
+        let answer = caller.send(Operation::Scan, "sys/namespaces", &Value::Null).unwrap();
+        serde_json::from_slice(&answer.data.unwrap()).unwrap()
+    };
+    let all = scan(&holder(&bench, &["all"]));
+    assert_eq!(all["keys"], json!(["a/", "a/b/", "a/b/c/", "d/", "d/e/", "d/e/f/"]));
+    let caller = holder(&bench, &["all", "guard"]);
+    let scanned = scan(&caller);
+    assert_eq!(scanned["keys"], json!(["a/", "d/", "d/e/"]));
+    for path in ["a", "a/b", "a/b/c", "d", "d/e", "d/e/f"] {
+        let is_shown = scanned["key_info"].get(format!("{path}/")).is_some();
+        assert_eq!(caller.read(&format!("sys/namespaces/{path}")).is_ok(), is_shown, "{path}");
+    }
+    assert_eq!(scan(&caller.with("d", &caller.token))["keys"], json!(["e/"]));
+}
+
+#[test]
 fn row_007_an_interface_is_told_of_no_namespace_that_is_newer_than_the_policy() {
     let bench = Bench::new();
     write_policy(&bench, "first", EVERYTHING);

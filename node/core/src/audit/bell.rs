@@ -75,11 +75,10 @@ mod tests {
             for _ in 0..5 {
                 bell.before(&Context::from_waker(&sleeper)).waker().wake_by_ref();
             }
+            // Every task has had a turn, and those that were behind the bell's may have rung too.
+            world.run(yield_once());
             assert_eq!(wakes.0.load(Ordering::Relaxed), bursts);
-            world.run(async {
-                yield_once().await;
-                yield_once().await;
-            });
+            world.run(yield_once());
             assert_eq!(wakes.0.load(Ordering::Relaxed), bursts + 1);
         }
     }

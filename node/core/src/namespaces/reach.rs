@@ -11,7 +11,10 @@ use conclave_barrier::{NamespaceId, Transaction};
 
 use super::record::NamespaceTable;
 use crate::policy::{Acl, Capabilities, MergedRule};
-use crate::{Core, Error, policies};
+use crate::{Core, Error, ErrorCode, policies};
+
+/// Any token may ask, and nothing else runs on its thread meanwhile.
+const RULES_NARROWED_MAX: usize = 50_000;
 
 /// A token's rights where it is used, and how old the policies are that they come from.
 pub(crate) struct Reach {
@@ -58,12 +61,22 @@ impl Reach {
 
     /// The namespaces in which anything might be allowed, sorted, by their paths from `here`, where the token is
     /// used. Those in which the same policies count are asked about together.
-    pub(crate) fn namespaces(&self, here: &str) -> Vec<&str> {
+    ///
+    /// # Errors
+    /// `TooLarge` where that would go through more than [`RULES_NARROWED_MAX`] rules beyond the first such group.
+    pub(crate) fn namespaces(&self, here: &str) -> Result<Vec<&str>, Error> {
         let mut by_newest_too_old: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
         for namespace in self.table.listed_below(here) {
             let too_old = self.written.values().filter(|written| **written <= namespace.made_after);
             let newest = too_old.max().copied().unwrap_or_default();
             by_newest_too_old.entry(newest).or_default().extend(namespace.below(here));
+        }
+        if by_newest_too_old.len().saturating_sub(1) * self.acl.rules().len() > RULES_NARROWED_MAX {
+            return Err(Error::new(
+                ErrorCode::TooLarge,
+                "the token's policies are of too many different ages to tell where they give rights; \
+                 write them again, or list sys/namespaces",
+            ));
         }
         let mut shown = Vec::new();
         for (too_old, paths) in by_newest_too_old {
@@ -71,7 +84,7 @@ impl Reach {
             shown.extend(paths.into_iter().filter(|path| acl.shows_mount(path)));
         }
         shown.sort_unstable();
-        shown
+        Ok(shown)
     }
 
     fn is_newer(&self, policy: &str, revision: u64) -> bool {

@@ -180,7 +180,7 @@ fn names(ask: Anybody<'_>) -> Result<Response, Error> {
         return Response::json(&json!({"keys": []}));
     }
     let reach = core.reach_of(call, tx)?;
-    let keys = reach.namespaces(&call.place.namespace.path);
+    let keys = reach.namespaces(&call.place.namespace.path)?;
     Response::json(&json!({ "keys": keys }))
 }
 

@@ -171,3 +171,18 @@ fn row_007_the_resultant_acl_has_no_rights_in_a_namespace_that_is_newer_than_the
     let own = &told["exact_paths"]["auth/token/renew-self"];
     assert_eq!(own["capabilities"], json!(["update"]), "`default` is older than its namespace");
 }
+
+#[test]
+fn many_rules_of_many_ages_are_not_gone_through_for_an_interface() {
+    let bench = Bench::new();
+    let names: Vec<_> = (0..9).map(|number| format!("n{number}")).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    for name in &names {
+        let rule = |number| format!("path \"{name}/{number}\" {{ capabilities = [\"read\"] }}\n");
+        write_policy(&bench, name, &(0..1_000).map(rule).collect::<String>());
+        make(&bench, &[name]);
+    }
+    let told = |names| holder(&bench, names).read("sys/internal/ui/namespaces");
+    assert_eq!(told(&names[..3]).unwrap()["keys"], json!([]));
+    assert_eq!(told(&names).unwrap_err().code, ErrorCode::TooLarge);
+}

@@ -8,8 +8,9 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
 use super::context::{Ask, open};
-use crate::http::{is_bare, status};
+use crate::http::status;
 use crate::refusal::Refusal;
+use crate::routes::is_bare;
 
 #[async_trait]
 impl Logical for Handlers {

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use super::context::{Ask, Context, open};
 use super::{Handlers, snapshot};
-use crate::http::ceremony::JoinBody;
+use crate::join_body::JoinBody;
 use crate::refusal::Refusal;
 use crate::{InitRequest as NodeInit, NodeStatus};
 

@@ -9,11 +9,12 @@ use zeroize::Zeroizing;
 
 use super::logical::named;
 use super::status::{initialized_json, opens_by_itself, seal_status_json, to_json};
-use super::{Answer, HttpDoor, head, json_answer, lenient, require_method};
+use super::{Answer, HttpDoor, head, json_answer, require_method};
 use crate::gateway::Peer;
 use crate::inbound::Inbound;
+use crate::join_body::JoinBody;
 use crate::refusal::Refusal;
-use crate::{InitRequest, InitResponse, JoinRequest};
+use crate::{InitRequest, InitResponse, lenient};
 
 impl HttpDoor {
     /// `sys/init`.
@@ -80,25 +81,10 @@ impl HttpDoor {
     }
 }
 
-/// Whether a path is a step of what holders of shares do together.
-pub(super) fn is_of_keys(path: &str) -> bool {
-    KEY_ROUTES.contains(&path)
-}
-
-/// Where such steps begin and are cancelled, by the names that answer in an envelope.
+/// Where the steps of holders of shares begin and are cancelled, by the names that answer in an
+/// envelope.
 pub(super) const SECOND_NAMES: [&str; 3] =
     ["sys/generate-root-token/attempt", "sys/rotate/root/init", "sys/rotate/recovery/init"];
-
-const KEY_ROUTES: [&str; 8] = [
-    "sys/generate-root/attempt",
-    "sys/generate-root/update",
-    "sys/rekey/init",
-    "sys/rekey/update",
-    "sys/rekey/verify",
-    "sys/rekey-recovery-key/init",
-    "sys/rekey-recovery-key/update",
-    "sys/rekey-recovery-key/verify",
-];
 
 const WRITES: [Method; 2] = [Method::PUT, Method::POST];
 
@@ -194,46 +180,6 @@ struct UnsealBody<'a> {
     #[serde(default, deserialize_with = "lenient::boolean")]
     migrate: bool,
 }
-
-/// What either door is told of a join.
-#[derive(Deserialize)]
-pub(crate) struct JoinBody {
-    #[serde(default)]
-    pub(crate) join_token: Option<String>,
-    #[serde(default)]
-    pub(crate) leader_api_addr: Option<String>,
-    #[serde(default)]
-    pub(crate) leader_cluster_addr: Option<String>,
-    #[serde(default, deserialize_with = "lenient::boolean")]
-    pub(crate) non_voter: bool,
-}
-
-impl JoinBody {
-    pub(crate) fn request(self) -> Result<JoinRequest, Refusal> {
-        let given = |text: Option<String>| text.filter(|text| !text.is_empty());
-        let (token, cluster_addr) = (given(self.join_token), given(self.leader_cluster_addr));
-        let api_addr = given(self.leader_api_addr);
-        let leader_cluster_addr = match (cluster_addr, api_addr) {
-            (None, Some(url)) if token.is_none() => Some(peer_listener(&url).ok_or_else(|| {
-                Refusal::invalid("leader_api_addr is no URL of a node; write https://host:8200")
-            })?),
-            (cluster_addr, _) => cluster_addr,
-        };
-        Ok(JoinRequest { leader_cluster_addr, token, non_voter: self.non_voter })
-    }
-}
-
-/// The peer listener of the node with this URL: one port up, where nodes have it that are not told
-/// otherwise.
-fn peer_listener(url: &str) -> Option<String> {
-    let bare = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?;
-    let authority: http::uri::Authority = bare.trim_end_matches('/').parse().ok()?;
-    let port = authority.port_u16().unwrap_or(API_PORT_DEFAULT).checked_add(1)?;
-    (!authority.host().is_empty()).then(|| format!("{}:{port}", authority.host()))
-}
-
-/// Of a URL without one.
-const API_PORT_DEFAULT: u16 = 8200;
 
 #[derive(Serialize)]
 struct Initialization<'a> {

@@ -8,7 +8,7 @@ use conclave_core::Response;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::openid::Endpoint;
+use crate::routes::is_document;
 
 /// What stands around an answer's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,8 +26,7 @@ pub(super) enum Shape {
 impl Shape {
     /// Of the answer to a request for this path.
     pub(super) fn of(path: &str, asks_for_help: bool) -> Self {
-        let is_bare = path == "sys/internal/specs/openapi" || Endpoint::at(path).is_some();
-        if asks_for_help || is_bare {
+        if is_document(path, asks_for_help) {
             return Self::Bare;
         }
         let below = DOUBLED_BELOW.iter().find_map(|prefix| path.strip_prefix(prefix));

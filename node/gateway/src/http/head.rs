@@ -12,6 +12,7 @@ use http::header::{self, HeaderMap};
 use http::{Method, Uri};
 
 use crate::config::TOKEN_BYTES_MAX;
+use crate::lenient::is_true;
 use crate::path::percent_decode;
 use crate::refusal::Refusal;
 
@@ -60,11 +61,6 @@ fn flag(query: &mut Query, name: &str) -> Result<bool, Refusal> {
             Err(Refusal::invalid(format!("the query parameter {name} must be true or false")))
         }
     }
-}
-
-/// The spellings of a boolean that clients send.
-pub(super) fn is_true(value: &str) -> bool {
-    matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE")
 }
 
 fn is_false(value: &str) -> bool {

@@ -6,11 +6,11 @@ use conclave_core::{CanonicalPath, Operation};
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
-use super::openid::Endpoint;
 use super::{Answer, HttpDoor, ceremony, head, json_answer};
 use crate::gateway::Peer;
 use crate::inbound::Inbound;
 use crate::refusal::Refusal;
+use crate::routes::{Endpoint, is_of_keys};
 
 impl HttpDoor {
     pub(super) async fn logical(
@@ -73,9 +73,7 @@ impl HttpDoor {
         let takes_body = match operation {
             Operation::Write | Operation::Patch => true,
             // Its nonce says which attempt is to end.
-            Operation::Delete => {
-                ceremony::is_of_keys(path) || ceremony::SECOND_NAMES.contains(&path)
-            }
+            Operation::Delete => is_of_keys(path) || ceremony::SECOND_NAMES.contains(&path),
             Operation::Read | Operation::List | Operation::Scan => false,
         };
         let (body, permit) = if takes_body {

@@ -1,11 +1,10 @@
 //! The HTTP door: the paths, envelope and status codes of the Vault API.
 
-pub(crate) mod ceremony;
+mod ceremony;
 mod cors;
 mod envelope;
 mod form;
 pub(crate) mod head;
-mod lenient;
 mod logical;
 mod metrics;
 mod openid;
@@ -31,6 +30,7 @@ use crate::gateway::{AnswerBody, Peer, whole};
 use crate::inbound::Inbound;
 use crate::path::{self, PathFault};
 use crate::refusal::Refusal;
+use crate::routes::{DIRECT_ROUTES, is_of_keys};
 use crate::telemetry::{self, Kind, Telemetry};
 use crate::{json, pace};
 
@@ -142,7 +142,7 @@ impl HttpDoor {
         if let Some(force) = snapshot::route(path) {
             return Box::pin(self.snapshot(path, force, request, peer)).await;
         }
-        if ceremony::is_of_keys(path) {
+        if is_of_keys(path) {
             let answer = Box::pin(self.key_ceremony(path, request, peer)).await?;
             return Ok(answer.map(whole));
         }
@@ -210,24 +210,6 @@ impl HttpDoor {
         Ok((if body.trim_ascii().is_empty() { Bytes::new() } else { body }, permit))
     }
 }
-
-/// Whether this door answers at `path` outside the envelope, unless the answer is wrapped.
-pub(crate) fn is_bare(path: &str, asks_for_help: bool) -> bool {
-    DIRECT_ROUTES.contains(&path)
-        || ceremony::is_of_keys(path)
-        || Shape::of(path, asks_for_help) == Shape::Bare
-}
-
-/// Answered by the node itself, mostly without a token and outside the envelope.
-const DIRECT_ROUTES: [&str; 7] = [
-    "sys/health",
-    "sys/seal-status",
-    "sys/leader",
-    "sys/init",
-    "sys/unseal",
-    "sys/storage/raft/join",
-    "sys/metrics",
-];
 
 impl From<PathFault> for Refusal {
     fn from(fault: PathFault) -> Self {

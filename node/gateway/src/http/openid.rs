@@ -17,41 +17,9 @@ use crate::admission::Permit;
 use crate::inbound::Inbound;
 use crate::path::percent_decode;
 use crate::refusal::Refusal;
-
-/// One of these places.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Endpoint {
-    /// What a verifier or an application needs to know.
-    Discovery,
-    /// Public keys.
-    KeySet,
-    /// Whether an identity token is good.
-    Introspection,
-    /// OpenID Connect Core §3.1.2.
-    Authorization,
-    /// §3.1.3.
-    Token,
-    /// §5.3.
-    UserInfo,
-}
+use crate::routes::Endpoint;
 
 impl Endpoint {
-    /// The one at this path, if it is one.
-    pub(super) fn at(path: &str) -> Option<Self> {
-        let rest = path.strip_prefix("identity/oidc/")?;
-        let of_provider = rest.strip_prefix("provider/").and_then(|rest| rest.split_once('/'));
-        match (of_provider, rest) {
-            (Some((_, ".well-known/openid-configuration")), _)
-            | (None, ".well-known/openid-configuration") => Some(Self::Discovery),
-            (Some((_, ".well-known/keys")), _) | (None, ".well-known/keys") => Some(Self::KeySet),
-            (None, "introspect") => Some(Self::Introspection),
-            (Some((_, "authorize")), _) => Some(Self::Authorization),
-            (Some((_, "token")), _) => Some(Self::Token),
-            (Some((_, "userinfo")), _) => Some(Self::UserInfo),
-            _ => None,
-        }
-    }
-
     /// Adds what its answers carry. A set of keys may be kept for a minute: a key is published for at
     /// least as long before it signs.
     pub(super) fn mark(self, headers: &mut HeaderMap) {
@@ -167,24 +135,6 @@ impl Credentials {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn endpoints_are_told_from_what_is_beside_them() {
-        for (path, expected) in [
-            ("identity/oidc/.well-known/openid-configuration", Some(Endpoint::Discovery)),
-            ("identity/oidc/provider/a/.well-known/keys", Some(Endpoint::KeySet)),
-            ("identity/oidc/introspect", Some(Endpoint::Introspection)),
-            ("identity/oidc/provider/a/token", Some(Endpoint::Token)),
-            ("identity/oidc/provider/token", None),
-            ("identity/oidc/provider/a", None),
-            ("identity/oidc/provider/a/introspect", None),
-            ("identity/oidc/token/a", None),
-            ("identity/oidc/authorize", None),
-            ("secret/identity/oidc/introspect", None),
-        ] {
-            assert_eq!(Endpoint::at(path), expected, "{path}");
-        }
-    }
 
     /// RFC 6749 §2.3.1: both are encoded as in a form before the base64.
     #[test]

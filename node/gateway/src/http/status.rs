@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::head::{self, Query};
 use super::{Answer, HttpDoor, json_answer, require_method};
 use crate::inbound::Inbound;
+use crate::lenient::is_true;
 use crate::refusal::Refusal;
 use crate::{API_VERSION, NodeStatus};
 
@@ -123,7 +124,7 @@ fn leads(status: &NodeStatus) -> bool {
 fn health_code(status: &NodeStatus, query: &Query) -> Result<StatusCode, Refusal> {
     let standby_is_ok = ["standbyok", "perfstandbyok"]
         .iter()
-        .any(|name| query.get(*name).is_some_and(|value| value.is_empty() || head::is_true(value)));
+        .any(|name| query.get(*name).is_some_and(|value| value.is_empty() || is_true(value)));
     let (parameter, default) = if !status.initialized {
         ("uninitcode", 501)
     } else if status.removed {

@@ -10,7 +10,7 @@ enum Loose<'a, T> {
 }
 
 /// A small number, `5` or `"5"`; absent or null is `None`.
-pub(super) fn number<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u8>, D::Error> {
+pub(crate) fn number<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u8>, D::Error> {
     match Option::<Loose<'de, u8>>::deserialize(input)? {
         None => Ok(None),
         Some(Loose::Plain(number)) => Ok(Some(number)),
@@ -21,14 +21,19 @@ pub(super) fn number<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u8>, 
 }
 
 /// A boolean, `true` or `"true"` or `"1"`; absent or null is false.
-pub(super) fn boolean<'de, D: Deserializer<'de>>(input: D) -> Result<bool, D::Error> {
+pub(crate) fn boolean<'de, D: Deserializer<'de>>(input: D) -> Result<bool, D::Error> {
     match Option::<Loose<'de, bool>>::deserialize(input)? {
         None => Ok(false),
         Some(Loose::Plain(value)) => Ok(value),
         Some(Loose::Text(text)) => match text.as_ref() {
             "" | "0" | "f" | "false" | "False" | "FALSE" => Ok(false),
-            text if super::head::is_true(text) => Ok(true),
+            text if is_true(text) => Ok(true),
             _ => Err(de::Error::custom("a boolean is expected")),
         },
     }
+}
+
+/// The spellings of a boolean that clients send.
+pub(crate) fn is_true(value: &str) -> bool {
+    matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE")
 }

@@ -12,10 +12,12 @@ use zeroize::Zeroizing;
 
 use super::Node;
 use super::ceremony_log::{fields, join_fields};
+use super::join_bound::JoinBound;
 use super::phase::Phase;
 use super::seal::from_disk_error;
 use crate::commands::rejoin::TOKEN_FILE;
-use crate::peer::{JoinError, JoinParams, JoinToken, Standing, join, standing_of};
+use crate::config::Seal;
+use crate::peer::{JoinParams, JoinToken, Standing, join, standing_of};
 
 /// Where to join and what proves that this node may.
 pub(super) struct Invitation {
@@ -24,41 +26,45 @@ pub(super) struct Invitation {
     pub(super) secret: Zeroizing<Vec<u8>>,
 }
 
+/// Whose word a request to join is.
+#[derive(Clone, Copy)]
+enum Origin {
+    /// Anybody's: no token is asked for.
+    Api,
+    /// That of whoever may write this node's files.
+    Files,
+}
+
 impl Node {
     /// Joins as a client asks for it.
     pub(super) async fn join_by_request(&self, request: JoinRequest) -> Result<(), Error> {
         let trail = self.begin_ceremony("sys/storage/raft/join", join_fields(&request)).await?;
-        let joined = self.join_cluster(request).await;
+        let joined = self.join_cluster(request, Origin::Api).await;
         trail.end(joined.as_ref().map(|()| fields(json!({"joined": true})))).await;
         joined
     }
 
-    /// Joins by the token of `request`, or by the join secret of the configuration; without either,
+    /// Joins by the token of `request`, or by the join secret at the configured peers; without either,
     /// learns what seals the cluster, and joins once this node was unsealed.
-    pub(super) async fn join_cluster(&self, request: JoinRequest) -> Result<(), Error> {
+    async fn join_cluster(&self, request: JoinRequest, origin: Origin) -> Result<(), Error> {
         let _one = self.transition.lock().await;
         if !matches!(self.phase(), Phase::Alone) {
             return Err(Error::invalid(
                 "this node belongs to a cluster already; to move it, remove it there and wipe its data directory",
             ));
         }
-        if request.token.is_none() && self.join_secret.is_none() {
-            // Where the configuration says whose seal it is, no caller without a token says otherwise.
-            let addresses = match self.config.storage.retry_join.is_empty() {
-                true => self.addresses_of(&request),
-                false => self.retry_join_addresses(),
-            };
+        let bound = self.join_bound();
+        let Some(invitation) = self.invitation(&request, origin)? else {
+            let addresses = bound.addresses(Vec::from_iter(request.leader_cluster_addr))?;
             return self.be_invited_by(addresses, request.non_voter).await;
-        }
-        let invitation = self.invitation(&request)?;
+        };
         let mut last = Error::invalid("no address of a member is known; name one in the request");
         for address in &invitation.addresses {
             match join(&self.join_params(address, &invitation, request.non_voter)).await {
                 Ok(reply) => return self.become_member(reply).await,
-                Err(error @ JoinError::NotAccepted { .. }) => {
-                    last = Error::new(ErrorCode::PermissionDenied, error.to_string());
-                }
-                Err(error) => last = Error::invalid(error.to_string()),
+                // The leader's no says more than the silence of a further peer.
+                Err(_) if last.code == ErrorCode::PermissionDenied => {}
+                Err(error) => last = bound.refusal(&error, ErrorCode::InvalidRequest),
             }
         }
         Err(last)
@@ -70,7 +76,7 @@ impl Node {
         let Ok(token) = std::fs::read_to_string(&path).map(Zeroizing::new) else { return };
         while matches!(self.phase(), Phase::Alone) && self.identities.load().is_none() {
             let request = JoinRequest { token: Some((*token).clone()), ..JoinRequest::default() };
-            match self.join_cluster(request).await {
+            match self.join_cluster(request, Origin::Files).await {
                 Ok(()) => break,
                 Err(error) if error.code == ErrorCode::PermissionDenied => {
                     tracing::error!(%error, "the join token that was left for this start is no good");
@@ -101,7 +107,7 @@ impl Node {
                 non_voter: self.config.storage.join_as_non_voter,
                 ..JoinRequest::default()
             };
-            if let Err(error) = self.join_cluster(request).await {
+            if let Err(error) = self.join_cluster(request, Origin::Files).await {
                 let now = self.ports.clock.monotonic();
                 if now < report_at {
                     tracing::debug!(%error, "not joined yet");
@@ -144,24 +150,38 @@ impl Node {
         peers.iter().map(|peer| peer.leader_cluster_addr.to_string()).collect()
     }
 
-    fn invitation(&self, request: &JoinRequest) -> Result<Invitation, Error> {
+    pub(super) fn join_bound(&self) -> JoinBound {
+        JoinBound::of(self.retry_join_addresses())
+    }
+
+    /// None where only the seal's answer can let this node in.
+    fn invitation(
+        &self,
+        request: &JoinRequest,
+        origin: Origin,
+    ) -> Result<Option<Invitation>, Error> {
         if let Some(text) = &request.token {
             let token = JoinToken::decode(text).map_err(|e| Error::invalid(e.to_string()))?;
-            let addresses = match &request.leader_cluster_addr {
+            let named = match &request.leader_cluster_addr {
                 Some(address) => vec![address.clone()],
                 None => token.addresses,
             };
-            return Ok(Invitation { addresses, token_id: token.id, secret: token.secret });
+            let addresses = match origin {
+                Origin::Api => self.join_bound().addresses(named)?,
+                Origin::Files => named,
+            };
+            return Ok(Some(Invitation { addresses, token_id: token.id, secret: token.secret }));
         }
-        let secret = self.join_secret.clone().ok_or_else(|| Error::internal("no join secret"))?;
-        Ok(Invitation { addresses: self.addresses_of(request), token_id: Vec::new(), secret })
-    }
-
-    /// Whom to ask where no token says so.
-    fn addresses_of(&self, request: &JoinRequest) -> Vec<String> {
-        match &request.leader_cluster_addr {
-            Some(address) => vec![address.clone()],
-            None => self.retry_join_addresses(),
+        let Some(secret) = self.join_secret.clone() else { return Ok(None) };
+        // The secret lets a node in with nobody's help, so no caller says where it is used.
+        match self.join_bound() {
+            JoinBound::Configured(addresses) => {
+                Ok(Some(Invitation { addresses, token_id: Vec::new(), secret }))
+            }
+            JoinBound::Open if self.config.seal == Seal::Shamir => Ok(None),
+            JoinBound::Open => Err(Error::invalid(
+                "the join secret is used with configured peers only; name a member in `storage.raft.retry_join`, or give a join token",
+            )),
         }
     }
 

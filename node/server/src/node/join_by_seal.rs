@@ -17,7 +17,7 @@ use super::Node;
 use super::join::Invitation;
 use super::phase::{Phase, not_initialized};
 use super::seal::from_seal_error;
-use crate::peer::{JoinError, SEAL_ANSWER_ID, derive_seal_answer, join, seal_record_of};
+use crate::peer::{SEAL_ANSWER_ID, derive_seal_answer, join, seal_record_of};
 
 /// A cluster that this node may join once its seal opens. Nothing of it is proven before.
 pub(super) struct SealedInvitation {
@@ -40,7 +40,7 @@ impl Node {
                     self.keep_invitation(SealedInvitation { record, addresses, non_voter });
                     return Ok(());
                 }
-                Err(error) => last = Error::invalid(error.to_string()),
+                Err(error) => last = self.join_bound().refusal(&error, ErrorCode::InvalidRequest),
             }
         }
         Err(last)
@@ -145,10 +145,7 @@ impl Node {
                     }
                     return joined;
                 }
-                Err(error @ JoinError::NotAccepted { .. }) => {
-                    last = Error::new(ErrorCode::PermissionDenied, error.to_string());
-                }
-                Err(error) => last = Error::new(ErrorCode::Unavailable, error.to_string()),
+                Err(error) => last = self.join_bound().refusal(&error, ErrorCode::Unavailable),
             }
         }
         Err(last)

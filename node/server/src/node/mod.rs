@@ -17,6 +17,7 @@ mod greeting;
 mod halt;
 mod init;
 mod join;
+mod join_bound;
 mod join_by_seal;
 mod key_ceremonies;
 mod opened;

@@ -11,6 +11,7 @@ mod cross_origin;
 mod format_1;
 mod headers;
 mod idempotency_keys;
+mod join_bound;
 mod join_by_seal;
 mod limits;
 mod login_limits;

@@ -1,0 +1,106 @@
+//! Whom a node asks to let it in, and what a caller without a token learns of it (decision 0028).
+
+use conclave_core::{Error, ErrorCode};
+
+use crate::config::Address;
+use crate::peer::JoinError;
+
+/// What the configuration lets a request to join dial.
+pub(super) enum JoinBound {
+    /// The peers of `retry_join`, whatever the request names.
+    Configured(Vec<String>),
+    /// There are none: what the request names.
+    Open,
+}
+
+impl JoinBound {
+    /// Of a node with these peer listeners in `retry_join`.
+    pub(super) fn of(peers: Vec<String>) -> Self {
+        if peers.is_empty() { Self::Open } else { Self::Configured(peers) }
+    }
+
+    /// Whom to ask where a request, or the token in it, names these.
+    pub(super) fn addresses(&self, mut named: Vec<String>) -> Result<Vec<String>, Error> {
+        if let Self::Configured(peers) = self {
+            return Ok(peers.clone());
+        }
+        named.truncate(NAMED_MAX);
+        // It may be a secret in the wrong field: neither the resolver nor the log gets it.
+        if named.iter().any(|text| Address::parse(text).is_none()) {
+            return Err(Error::invalid("a member's address is not host:port; write node1:8201"));
+        }
+        Ok(named)
+    }
+
+    /// What the caller is told of a failed attempt; of kind `code` unless the proof was not accepted.
+    pub(super) fn refusal(&self, error: &JoinError, code: ErrorCode) -> Error {
+        let denied = matches!(error, JoinError::NotAccepted { .. });
+        let code = if denied { ErrorCode::PermissionDenied } else { code };
+        let message = match (self, error) {
+            (Self::Configured(_), JoinError::Unreachable { .. }) => format!("{error}; {BOUND}"),
+            (Self::Configured(_), _) | (Self::Open, JoinError::OwnKey(_)) => error.to_string(),
+            (Self::Open, JoinError::NotAccepted { .. }) => withhold(error, NOT_ACCEPTED),
+            (Self::Open, JoinError::Refused { .. }) => withhold(error, REFUSED),
+            (Self::Open, _) => withhold(error, NO_MEMBER),
+        };
+        Error::new(code, message)
+    }
+}
+
+/// What was met at an address of the caller's choice is for the log alone.
+fn withhold(error: &JoinError, instead: &str) -> String {
+    // Quoted, since the other side wrote part of it.
+    let reason = error.to_string();
+    tracing::warn!(?reason, "an attempt to join failed");
+    instead.to_owned()
+}
+
+/// As many as `retry_join` may have.
+const NAMED_MAX: usize = 32;
+const BOUND: &str =
+    "no request adds to the peers of `storage.raft.retry_join`: name a member there";
+const NOT_ACCEPTED: &str = "the cluster did not accept this node; make a new join token, or unseal with its present shares";
+const REFUSED: &str = "this node was refused; see its log for the reason";
+/// `operator raft join -retry` goes on at "; try again".
+const NO_MEMBER: &str = "no member let this node in, and its log says why; try again, or name a \
+                         member in `storage.raft.retry_join`";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(address: &str) -> Vec<String> {
+        vec![address.to_owned()]
+    }
+
+    #[test]
+    fn configured_peers_stand_for_whatever_is_named() {
+        let bound = JoinBound::of(list("one:8201"));
+        assert_eq!(bound.addresses(list("other:22")).unwrap(), ["one:8201"]);
+        assert_eq!(bound.addresses(Vec::new()).unwrap(), ["one:8201"]);
+    }
+
+    #[test]
+    fn without_peers_a_few_well_formed_addresses_are_asked() {
+        let bound = JoinBound::of(Vec::new());
+        assert_eq!(bound.addresses(vec!["two:8201".to_owned(); 99]).unwrap().len(), NAMED_MAX);
+        assert!(!bound.addresses(list("hunter2")).unwrap_err().message.contains("hunter2"));
+    }
+
+    #[test]
+    fn what_was_met_at_a_named_address_is_not_told() {
+        let met = || "met".to_owned();
+        for (error, expected) in [
+            (JoinError::Unreachable { address: met(), reason: met() }, NO_MEMBER),
+            (JoinError::NotReady { address: met(), reason: met() }, NO_MEMBER),
+            (JoinError::BadAnswer { address: met(), reason: met() }, NO_MEMBER),
+            (JoinError::NotTheCluster { address: met() }, NO_MEMBER),
+            (JoinError::NoLeader { address: met() }, NO_MEMBER),
+            (JoinError::Refused { address: met(), reason: met() }, REFUSED),
+            (JoinError::NotAccepted { address: met(), reason: met() }, NOT_ACCEPTED),
+        ] {
+            let told = JoinBound::Open.refusal(&error, ErrorCode::InvalidRequest);
+            assert_eq!(told.message, expected);
+        }
+    }
+}

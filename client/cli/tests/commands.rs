@@ -3,11 +3,14 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_conclave");
@@ -15,6 +18,8 @@ const SESSION: &str = include_str!("commands.txt");
 /// Any free port; a token that the session can name.
 const SERVER: &str = "exec vault server -dev -dev-listen-address=127.0.0.1:0 \
                       -dev-root-token-id=root -dev-no-store-token";
+const POLL: Duration = Duration::from_millis(100);
+const POLLS_MAX: u32 = 300;
 
 /// A node, ended with the test, and a folder to work in.
 struct Dev {
@@ -49,6 +54,24 @@ impl Dev {
         Self::start_by(&format!("exec '{node}' dev --nodes=1 --plain-http --root-token=root"))
     }
 
+    /// One that belongs to no cluster and knows of none; its peer listener is one port up.
+    fn start_alone(name: &str) -> Self {
+        let node = Path::new(PROGRAM).with_file_name("conclaved");
+        let port = free_pair_of_ports();
+        let [api, peer] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
+        let config = json!({
+            "listener": {"tcp": {"address": api, "cluster_address": peer, "tls_disable": true}},
+            "storage": {"raft": {"path": "data", "node_id": name}},
+        });
+        let node = node.display();
+        let alone = Self::start_by(&format!(
+            "echo '{config}' > node.json; echo 'Unseal Key: none VAULT_ADDR=http://{api}'; \
+             exec '{node}' server --config node.json"
+        ));
+        alone.wait_for("vault operator init -status\n[2]");
+        alone
+    }
+
     fn start_by(line: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         for name in ["conclave", "vault"] {
@@ -65,6 +88,17 @@ impl Dev {
         }
         let (address, unseal_key) = (behind(&said, "VAULT_ADDR="), behind(&said, "Unseal Key: "));
         Self { process, _output: output, folder, address, unseal_key }
+    }
+
+    /// Repeats a line until it says what stands below it.
+    fn wait_for(&self, step: &str) {
+        for _ in 0..POLLS_MAX {
+            if self.fault(step).is_none() {
+                return;
+            }
+            std::thread::sleep(POLL);
+        }
+        assert_eq!(self.fault(step), None);
     }
 
     /// What a line says, unless that is what stands below it.
@@ -91,6 +125,16 @@ fn shell(folder: &Path, line: &str) -> Command {
     let path = format!("{}:/usr/bin:/bin", folder.display());
     command.env("PATH", path).env("HOME", folder).env("VAULT_TOKEN", "root");
     command
+}
+
+/// The lower of two neighbours that were free a moment ago.
+fn free_pair_of_ports() -> u16 {
+    let pair = |_| {
+        let lower = TcpListener::bind("127.0.0.1:0").ok()?;
+        let port = lower.local_addr().ok()?.port();
+        TcpListener::bind(("127.0.0.1", port.checked_add(1)?)).ok().map(|_| port)
+    };
+    (0..100).find_map(pair).expect("two free ports")
 }
 
 /// The word behind this mark.
@@ -137,6 +181,29 @@ fn a_living_lease_is_shown_renewed_and_revoked() {
     ] {
         assert_eq!(dev.fault(step), None);
     }
+}
+
+#[test]
+fn a_node_joins_by_the_url_of_a_member_and_its_share() {
+    let (first, second) = (Dev::start_alone("node-1"), Dev::start_alone("node-2"));
+    let init = "vault operator init -key-shares=1 -key-threshold=1 -format=json > init.json";
+    assert_eq!(first.fault(init), None);
+    let made = fs::read(first.folder.path().join("init.json")).expect("written");
+    let made: Value = serde_json::from_slice(&made).expect("JSON");
+    let share = made["unseal_keys_hex"][0].as_str().expect("a share");
+    let root = format!("VAULT_TOKEN={}", made["root_token"].as_str().expect("a token"));
+    first.wait_for(&format!("{root} vault operator raft list-peers\nleader"));
+
+    for step in [
+        "conclave operator raft join http://127.0.0.1:1\nno member let this node in\n[2]"
+            .to_owned(),
+        format!("conclave operator raft join {}", first.address),
+        format!("conclave operator unseal {share}"),
+    ] {
+        assert_eq!(second.fault(&step), None);
+    }
+    second.wait_for("vault status -field=sealed\nfalse");
+    second.wait_for(&format!("{root} vault operator raft list-peers\nnode-1\nnode-2\nfollower"));
 }
 
 /// A new command comes with a line in the session.

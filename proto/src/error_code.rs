@@ -68,6 +68,10 @@ impl ErrorCode {
     /// beside a message that is a warning `null`.
     pub const DATA_KEY: &str = "conclave-error-data-bin";
 
+    /// Where a call of `Logical` says how many bytes of that JSON its client takes; else it is 8 KiB.
+    /// Longer JSON is left out.
+    pub const DATA_BYTES_MAX_KEY: &str = "conclave-error-data-max";
+
     /// The message of a `NotFound` that is about what was asked for, and not about the way to it.
     pub const NOTHING_THERE: &str = "nothing is there";
 

@@ -131,3 +131,6 @@ fn advice_for(code: ErrorCode) -> &'static str {
         ErrorCode::DiskFull => "free disk space on the nodes that vote",
     }
 }
+
+/// The most [`ErrorData`] that is asked for. A secret's custom metadata is 40 KiB at most, and twice that as JSON.
+pub(crate) const ERROR_DATA_BYTES_MAX: u32 = 96 << 10;

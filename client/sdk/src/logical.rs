@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use bytes::Bytes;
+use conclave_proto::ErrorCode;
 use conclave_proto::v1::logical_client::LogicalClient;
 use conclave_proto::v1::{self, LogicalRequest};
 use serde_json::Value;
@@ -11,7 +12,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::client::Client;
 use crate::config::ReadLevel;
-use crate::error::Error;
+use crate::error::{ERROR_DATA_BYTES_MAX, Error};
 use crate::runtime;
 
 /// What to do with a path.
@@ -145,6 +146,8 @@ impl Logical {
 
     fn request(&self, message: LogicalRequest) -> tonic::Request<LogicalRequest> {
         let mut request = self.client.request(message);
+        let data_bytes_max = MetadataValue::<Ascii>::from(ERROR_DATA_BYTES_MAX);
+        request.metadata_mut().insert(ErrorCode::DATA_BYTES_MAX_KEY, data_bytes_max);
         if let Some(ttl) = &self.wrap_ttl {
             request.metadata_mut().insert("x-vault-wrap-ttl", ttl.clone());
         }

@@ -23,7 +23,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::address::Address;
 use crate::config::{CertificateAuthority, ClientCertificate, Config, Timeouts};
-use crate::error::Error;
+use crate::error::{ERROR_DATA_BYTES_MAX, Error};
 use crate::stream::Stream;
 
 /// Makes channels to nodes.
@@ -58,6 +58,7 @@ impl Dialer {
         let endpoint = Endpoint::from(uri("http")?)
             .origin(uri(address.scheme())?)
             .connect_timeout(self.timeouts.connect)
+            .http2_max_header_list_size(HEAD_BYTES_MAX)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
         Ok(endpoint.connect_with_connector_lazy(Connector {
@@ -246,6 +247,8 @@ impl ServerCertVerifier for AcceptAny {
 const NO_AUTHORITY: &str = "no certificate authority is given";
 const NOT_THIS_MACHINE: &str =
     "the address has no TLS and its name is not of this machine; write https://host:8200";
+/// Of an answer's head: an error's data, which is longer by a third there, and all else.
+const HEAD_BYTES_MAX: u32 = ERROR_DATA_BYTES_MAX / 3 * 4 + (16 << 10);
 /// A dead peer is noticed after these two together, while requests wait.
 const KEEP_ALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(3);
 const KEEP_ALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use conclave_core as core;
+use conclave_proto::ErrorCode;
 use conclave_proto::v1::logical_server::Logical;
 use conclave_proto::v1::{LogicalRequest, LogicalResponse, Operation};
 use tonic::{Request, Response, Status, async_trait};
 
-use super::Handlers;
 use super::context::{Ask, open};
+use super::{ERROR_DATA_BYTES_MAX, Handlers, status_within};
 use crate::http::status;
 use crate::refusal::Refusal;
 use crate::routes::is_bare;
@@ -18,6 +19,7 @@ impl Logical for Handlers {
         &self,
         request: Request<LogicalRequest>,
     ) -> Result<Response<LogicalResponse>, Status> {
+        let data_bytes_max = error_data_bytes_max(&request).unwrap_or(ERROR_DATA_BYTES_MAX);
         let (context, message) = open(request)?;
         let operation = operation(message.operation())?;
         let helps = message.query.get("help").is_some_and(|value| !value.is_empty());
@@ -37,7 +39,8 @@ impl Logical for Handlers {
             takes_wrapped: true,
             kv_mount: String::new(),
         };
-        let answered = self.call(context.in_namespace(message.namespace), ask).await?;
+        let answered = self.call(context.in_namespace(message.namespace), ask).await;
+        let answered = answered.map_err(|refusal| status_within(refusal, data_bytes_max))?;
         Ok(Response::new(LogicalResponse {
             bare: bare && answered.response.wrap_info.is_none(),
             data: answered.response.data.unwrap_or_default(),
@@ -60,6 +63,11 @@ impl Handlers {
         let now_ms = self.caller.ports.clock.wall_ms();
         status::document(path, &self.caller.service.status(), now_ms)
     }
+}
+
+/// How much of an error's data the client says that it takes.
+fn error_data_bytes_max(request: &Request<LogicalRequest>) -> Option<usize> {
+    request.metadata().get(ErrorCode::DATA_BYTES_MAX_KEY)?.to_str().ok()?.parse().ok()
 }
 
 fn operation(operation: Operation) -> Result<core::Operation, Refusal> {

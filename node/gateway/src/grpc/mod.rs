@@ -133,12 +133,17 @@ impl GrpcDoor {
 /// A refusal as a gRPC status; its metadata carries what the status is too coarse for: the code, the
 /// data, and when to come back.
 fn status_of(refusal: Refusal) -> Status {
+    status_within(refusal, ERROR_DATA_BYTES_MAX)
+}
+
+/// The same for a client that takes so much data. With more than it takes, it would lose the error too.
+fn status_within(refusal: Refusal, data_bytes_max: usize) -> Status {
     let mut metadata = MetadataMap::new();
     metadata.insert(ErrorCode::METADATA_KEY, MetadataValue::from(refusal.code as u32));
     if refusal.is_momentary() {
         metadata.insert(RETRY_AFTER_KEY, MetadataValue::from_static("1"));
     }
-    if let Some(data) = refusal.data.filter(|data| data.len() <= ERROR_DATA_BYTES_MAX) {
+    if let Some(data) = refusal.data.filter(|data| data.len() <= data_bytes_max) {
         metadata.insert_bin(ErrorCode::DATA_KEY, MetadataValue::from_bytes(&data));
     }
     let message = if refusal.message.is_empty() {
@@ -200,7 +205,8 @@ const CALLS: [(&str, &str); 20] = [
 /// The one call whose request is many messages.
 const RESTORE: &str = "/conclave.v1.Operator/RestoreSnapshot";
 
-/// The most of an error's data: clients take 16 KiB of headers in all, and metadata is longer by a third.
+/// The most of an error's data where the client does not say: clients take 16 KiB of headers in all, and
+/// metadata is longer by a third.
 const ERROR_DATA_BYTES_MAX: usize = 8 << 10;
 
 /// In seconds, as in HTTP.

@@ -32,6 +32,28 @@ async fn absence_is_told_from_what_looks_like_it() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// As many keys as there may be, as long as they may be, of a character that JSON doubles.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_version_is_told_of_with_the_longest_metadata() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (node, token) = Node::found(directory.path()).await?;
+    let client = node.client(&token).await?;
+    Node::mount_secret(&client).await?;
+    let quotes = |count: usize| "\"".repeat(count);
+    let pair = |number: u32| (format!("{number:02}{}", quotes(126)), Value::from(quotes(512)));
+    let custom = Value::Object((0..64).map(pair).collect());
+    let kv = client.kv("secret");
+    kv.put("a", json!({"n": 1}), None).await?;
+    write(&client, "secret/metadata/a", json!({"custom_metadata": custom})).await?;
+    kv.delete("a", &[]).await?;
+    let read = client.logical().call(Operation::Read, "secret/data/a", None).await;
+    let refused = read.err().context("it was deleted")?;
+    let body: Value = serde_json::from_slice(refused.data().context("a body")?)?;
+    ensure!(body["metadata"]["custom_metadata"] == custom);
+    ensure!(kv.get("a", None).await?.is_none());
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn narrow_tokens_do_all_that_they_may() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;

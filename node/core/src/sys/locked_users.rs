@@ -35,11 +35,16 @@ struct Tenant {
     mounts: Arc<MountTable>,
 }
 
-/// The namespace of the request and those below. One that is sealed or under a lock shows nothing.
+/// The namespace of the request and those below. One that is sealed or under a lock shows nothing, nor does one
+/// where the caller is denied this path. A deny holds however old its policy is, so what was compiled for this
+/// namespace can tell.
 fn tenants(ask: &mut Ask<'_>) -> Result<Vec<Tenant>, Error> {
-    let (core, here) = (ask.core, &ask.call.place.namespace);
+    let (core, acl, here) = (ask.core, ask.acl, &ask.call.place.namespace);
     let (table, mut tenants) = (core.namespaces.at(ask.tx)?, Vec::new());
-    let below = table.below(&here.path).filter(|namespace| table.lock_on(namespace).is_none());
+    let is_denied = |path: &str| acl.denies(&format!("{path}sys/locked-users"));
+    let below = table.below(&here.path).filter(|namespace| {
+        table.lock_on(namespace).is_none() && !namespace.below(&here.path).is_some_and(is_denied)
+    });
     for namespace in once(here).chain(below) {
         match core.enter(ask.tx, namespace.id()?) {
             Err(error) if error.code == ErrorCode::Sealed => continue,

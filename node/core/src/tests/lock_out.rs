@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
 use crate::testing::{Bench, code, finish};
-use crate::{Core, Error, ErrorCode, Operation};
+use crate::{Core, Error, ErrorCode, Operation, Token};
 
 /// Knows `bob` and `anna`, whose password is `right`.
 #[derive(Default)]
@@ -110,6 +110,18 @@ impl House {
             (ErrorCode::PermissionDenied, "permission denied")
         );
         assert!(error.data.is_none() && error.internal.is_none());
+    }
+
+    /// Makes these namespaces, each with somebody who is locked out.
+    fn lock_out_in_new(&self, namespaces: &[&str]) {
+        for namespace in namespaces {
+            self.write(&format!("sys/namespaces/{namespace}"), &json!({})).unwrap();
+            self.write(&format!("{namespace}/sys/auth/door"), &json!({"type": "door"})).unwrap();
+            let login = format!("{namespace}/auth/door/login/eve");
+            for _ in 0..5 {
+                let _ = self.write(&login, &json!({"password": "wrong"}));
+            }
+        }
     }
 
     fn accessor(&self) -> String {
@@ -273,16 +285,32 @@ fn who_is_locked_out_of_a_namespace_is_listed_there_and_above() {
 }
 
 #[test]
+fn who_is_locked_out_is_not_listed_above_past_a_deny() {
+    let house = House::new();
+    let write_policy = |name: &str, text: &str| {
+        house.write(&format!("sys/policies/acl/{name}"), &json!({"policy": text})).unwrap();
+    };
+    let guard = r#"path "t/*" { capabilities = ["deny"] }
+        path "v/w/sys/locked-users" { capabilities = ["deny"] }"#;
+    write_policy("guard", guard);
+    house.lock_out_in_new(&["t", "t/u", "v", "v/w"]);
+    write_policy("all", r#"path "*" { capabilities = ["read"] }"#);
+    house.write("auth/token/create", &json!({"policies": ["all", "guard"], "id": "mine"})).unwrap();
+    assert_eq!(house.locked()["total"], 4);
+    for path in ["sys/locked-users", "v/sys/locked-users"] {
+        let mut request = house.bench.request(Operation::Read, path, b"");
+        request.token = Some(Token::new("mine".into()));
+        let data = finish(house.core.handle(&request)).unwrap().data.unwrap();
+        let locked: Value = serde_json::from_slice(&data).unwrap();
+        assert_eq!(locked["total"], 1, "{path}");
+        assert_eq!(locked["by_namespace"][0]["namespace_path"], "v/", "{path}");
+    }
+}
+
+#[test]
 fn who_is_locked_out_of_a_locked_namespace_is_not_listed_above() {
     let house = House::new();
-    for namespace in ["t", "t/u", "v"] {
-        house.write(&format!("sys/namespaces/{namespace}"), &json!({})).unwrap();
-        house.write(&format!("{namespace}/sys/auth/door"), &json!({"type": "door"})).unwrap();
-        let login = format!("{namespace}/auth/door/login/eve");
-        for _ in 0..5 {
-            let _ = house.write(&login, &json!({"password": "wrong"}));
-        }
-    }
+    house.lock_out_in_new(&["t", "t/u", "v"]);
     house.write("sys/namespaces/api-lock/lock/t", &json!({})).unwrap();
     let locked = house.locked();
     assert_eq!(locked["total"], 1);

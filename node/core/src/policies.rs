@@ -85,6 +85,25 @@ pub(crate) struct Below<'a> {
     pub(crate) made_after: u64,
 }
 
+/// The revision at which a policy was written last; 0 for what is built in.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Written(u64);
+
+impl Written {
+    /// Of the policy with this name. `root` counts as newer than everything.
+    pub(crate) fn of(tx: &mut Transaction, name: &str) -> Result<Self, Error> {
+        if name == ROOT_POLICY {
+            return Ok(Self(u64::MAX));
+        }
+        tx.revision_of(&rows::policy(name)).map(Self).map_err(errors::from_barrier)
+    }
+
+    /// The rule of age: a policy gives something in a namespace below only if that was there when it was written.
+    pub(crate) fn reaches(self, made_after: u64) -> bool {
+        self.0 > made_after
+    }
+}
+
 /// What was worked out at one revision of the authority row of a namespace.
 #[derive(Default)]
 struct Compiled {
@@ -172,7 +191,10 @@ impl PolicyCache {
         let mut policies = Vec::with_capacity(names.len());
         for name in names {
             let Some(policy) = load_parsed(tx, name)? else { continue };
-            let gives = below.map_or(Ok(true), |below| reaches(tx, name, below))?;
+            let gives = match below {
+                Some(below) => Written::of(tx, name)?.reaches(below.made_after),
+                None => true,
+            };
             policies.push(Arc::new(if gives { policy } else { policy.giving_nothing() }));
         }
         let acl = Acl::compile(&policies, holder.map(|holder| &holder.view), now_ms);
@@ -257,18 +279,6 @@ fn make_room(newest: &mut BTreeMap<NamespaceId, Compiled>) {
     {
         *heaviest = Compiled { revision: heaviest.revision, ..Compiled::default() };
     }
-}
-
-/// Whether a policy that is there was written when that namespace was there already. Of what is built in, `root`
-/// alone counts as such.
-fn reaches(tx: &mut Transaction, name: &str, below: &Below<'_>) -> Result<bool, Error> {
-    let written = written_at(tx, name)?;
-    Ok(name == ROOT_POLICY || written > below.made_after)
-}
-
-/// The revision at which a policy was written last; 0 for what is built in.
-pub(crate) fn written_at(tx: &mut Transaction, name: &str) -> Result<u64, Error> {
-    tx.revision_of(&rows::policy(name)).map_err(errors::from_barrier)
 }
 
 /// Whether none of its rules has ended since.

@@ -1,6 +1,6 @@
 //! What a token's policies give in the namespaces below, for those who show that of many at once.
 //!
-//! A policy gives nothing in a namespace that was made after it was written. A request is decided by policies
+//! Which policies give anything in a namespace is said by [`Written::reaches`]. A request is decided by policies
 //! that were compiled for its namespace; doing so for thousands, to tell their names, would take seconds and
 //! push all else out of the cache. So what was compiled for the request is narrowed by the age of its sources.
 
@@ -10,8 +10,9 @@ use std::sync::Arc;
 use conclave_barrier::{NamespaceId, Transaction};
 
 use super::record::NamespaceTable;
+use crate::policies::Written;
 use crate::policy::{Acl, Capabilities, MergedRule};
-use crate::{Core, Error, ErrorCode, policies};
+use crate::{Core, Error, ErrorCode};
 
 /// Any token may ask, and nothing else runs on its thread meanwhile.
 const RULES_NARROWED_MAX: usize = 50_000;
@@ -22,8 +23,8 @@ pub(crate) struct Reach {
     table: Arc<NamespaceTable>,
     /// The path of the token's own namespace, where those of its rules begin.
     home: String,
-    /// The revision of each policy that has a rule.
-    written: BTreeMap<Arc<str>, u64>,
+    /// Of each policy that has a rule.
+    written: BTreeMap<Arc<str>, Written>,
 }
 
 impl Reach {
@@ -35,11 +36,11 @@ impl Reach {
         tx: &mut Transaction,
     ) -> Result<Self, Error> {
         let sources = acl.rules().iter().flat_map(|rule| &rule.sources);
-        let mut written: BTreeMap<Arc<str>, u64> =
-            sources.map(|source| (source.policy.clone(), 0)).collect();
+        let mut written: BTreeMap<Arc<str>, Written> =
+            sources.map(|source| (source.policy.clone(), Written::default())).collect();
         core.at_home(tx, home, |tx| {
             for (name, revision) in &mut written {
-                *revision = policies::written_at(tx, name)?;
+                *revision = Written::of(tx, name)?;
             }
             Ok(())
         })?;
@@ -54,7 +55,7 @@ impl Reach {
         let whole = [self.home.as_str(), rule.pattern.literal()].concat();
         let (named, _) = self.table.split(&whole);
         match named.filter(|named| named.below(&self.home).is_some()) {
-            Some(named) => rule.given_by(|policy| self.is_newer(policy, named.made_after)),
+            Some(named) => rule.given_by(|policy| self.counts(policy, named.made_after)),
             None => rule.grant.capabilities,
         }
     }
@@ -65,29 +66,33 @@ impl Reach {
     /// # Errors
     /// `TooLarge` where that would go through more than [`RULES_NARROWED_MAX`] rules beyond the first such group.
     pub(crate) fn namespaces(&self, here: &str) -> Result<Vec<&str>, Error> {
-        let mut by_newest_too_old: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
+        // Policies drop out in the order of their age, so how many are too old says which.
+        let mut by_too_old: BTreeMap<usize, (u64, Vec<&str>)> = BTreeMap::new();
         for namespace in self.table.listed_below(here) {
-            let too_old = self.written.values().filter(|written| **written <= namespace.made_after);
-            let newest = too_old.max().copied().unwrap_or_default();
-            by_newest_too_old.entry(newest).or_default().extend(namespace.below(here));
+            let made_after = namespace.made_after;
+            let too_old = self.written.values().filter(|one| !one.reaches(made_after)).count();
+            let (_, paths) = by_too_old.entry(too_old).or_insert((made_after, Vec::new()));
+            paths.extend(namespace.below(here));
         }
-        if by_newest_too_old.len().saturating_sub(1) * self.acl.rules().len() > RULES_NARROWED_MAX {
+        if by_too_old.len().saturating_sub(1) * self.acl.rules().len() > RULES_NARROWED_MAX {
             return Err(Error::new(
                 ErrorCode::TooLarge,
-                "the token's policies are of too many different ages to tell where they give rights; \
-                 write them again, or list sys/namespaces",
+                "the token's rules times the different ages of its policies are too many to tell where \
+                 they give rights; use fewer rules, write the policies again, or list sys/namespaces",
             ));
         }
         let mut shown = Vec::new();
-        for (too_old, paths) in by_newest_too_old {
-            let acl = self.acl.shown_by(|policy| self.is_newer(policy, too_old));
+        for (too_old, (made_after, paths)) in by_too_old {
+            let counts = |policy: &str| self.counts(policy, made_after);
+            let narrowed = (too_old > 0).then(|| self.acl.shown_by(counts));
+            let acl: &Acl = narrowed.as_ref().unwrap_or(&self.acl);
             shown.extend(paths.into_iter().filter(|path| acl.shows_mount(path)));
         }
         shown.sort_unstable();
         Ok(shown)
     }
 
-    fn is_newer(&self, policy: &str, revision: u64) -> bool {
-        self.written.get(policy).is_some_and(|written| *written > revision)
+    fn counts(&self, policy: &str, made_after: u64) -> bool {
+        self.written.get(policy).is_some_and(|written| written.reaches(made_after))
     }
 }

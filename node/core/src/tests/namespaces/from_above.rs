@@ -149,6 +149,24 @@ fn row_007_an_interface_is_told_of_no_namespace_that_is_newer_than_the_policy() 
     }
 }
 
+/// With `default` written too, no policy is older than `a` and `b`.
+#[test]
+fn an_interface_is_told_of_namespaces_in_which_every_policy_counts() {
+    let bench = Bench::new();
+    make(&bench, &["a", "b"]);
+    write_policy(&bench, "default", r#"path "sys/mounts" { capabilities = ["read"] }"#);
+    let rules = r#"path "a/*" { capabilities = ["read"] }
+        path "c/*" { capabilities = ["read"] }"#;
+    write_policy(&bench, "some", rules);
+    make(&bench, &["c"]);
+    let told = holder(&bench, &["some"]).read("sys/internal/ui/namespaces").unwrap();
+    assert_eq!(told["keys"], json!(["a/"]));
+    assert_eq!(
+        bench.read("sys/internal/ui/namespaces").unwrap()["keys"],
+        json!(["a/", "b/", "c/"])
+    );
+}
+
 /// Of a tenant's token, whose rules begin at its own namespace.
 #[test]
 fn row_007_the_resultant_acl_has_no_rights_in_a_namespace_that_is_newer_than_the_policy() {
@@ -184,5 +202,7 @@ fn many_rules_of_many_ages_are_not_gone_through_for_an_interface() {
     }
     let told = |names| holder(&bench, names).read("sys/internal/ui/namespaces");
     assert_eq!(told(&names[..3]).unwrap()["keys"], json!([]));
-    assert_eq!(told(&names).unwrap_err().code, ErrorCode::TooLarge);
+    let refused = told(&names).unwrap_err();
+    assert_eq!(refused.code, ErrorCode::TooLarge);
+    assert!(refused.message.contains("rules times"), "{}", refused.message);
 }

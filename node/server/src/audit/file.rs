@@ -23,7 +23,8 @@ pub(super) struct FileSink {
     mode: u32,
     prefix: String,
     file: Arc<File>,
-    /// Up to where memory was told to let go of it.
+    /// Up to where memory was told to let go of it. Told from the start at each sync, it would take from
+    /// whoever reads the log's older parts what was read ahead, many times a second.
     dropped: Arc<AtomicU64>,
 }
 

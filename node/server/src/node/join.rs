@@ -16,7 +16,6 @@ use super::join_bound::JoinBound;
 use super::phase::Phase;
 use super::seal::from_disk_error;
 use crate::commands::rejoin::TOKEN_FILE;
-use crate::config::Seal;
 use crate::peer::{JoinParams, JoinToken, Standing, join, standing_of};
 
 /// Where to join and what proves that this node may.
@@ -44,8 +43,8 @@ impl Node {
         joined
     }
 
-    /// Joins by the token of `request`, or by the join secret at the configured peers; without either,
-    /// learns what seals the cluster, and joins once this node was unsealed.
+    /// Joins by the token of `request`, or by the join secret of the configuration; without either,
+    /// learns what seals the cluster, and joins once that opens: to its static key, or to shares.
     async fn join_cluster(&self, request: JoinRequest, origin: Origin) -> Result<(), Error> {
         let _one = self.transition.lock().await;
         if !matches!(self.phase(), Phase::Alone) {
@@ -53,10 +52,9 @@ impl Node {
                 "this node belongs to a cluster already; to move it, remove it there and wipe its data directory",
             ));
         }
-        let bound = self.join_bound();
         let Some(invitation) = self.invitation(&request, origin)? else {
-            let addresses = bound.addresses(Vec::from_iter(request.leader_cluster_addr))?;
-            return self.be_invited_by(addresses, request.non_voter).await;
+            self.be_invited_by(self.addresses_for(&request)?, request.non_voter).await?;
+            return self.answer_by_itself().await;
         };
         let mut last = Error::invalid("no address of a member is known; name one in the request");
         for address in &invitation.addresses {
@@ -64,7 +62,7 @@ impl Node {
                 Ok(reply) => return self.become_member(reply).await,
                 // The leader's no says more than the silence of a further peer.
                 Err(_) if last.code == ErrorCode::PermissionDenied => {}
-                Err(error) => last = bound.refusal(&error, ErrorCode::InvalidRequest),
+                Err(error) => last = self.join_bound().refusal(&error, ErrorCode::InvalidRequest),
             }
         }
         Err(last)
@@ -173,16 +171,13 @@ impl Node {
             return Ok(Some(Invitation { addresses, token_id: token.id, secret: token.secret }));
         }
         let Some(secret) = self.join_secret.clone() else { return Ok(None) };
-        // The secret lets a node in with nobody's help, so no caller says where it is used.
-        match self.join_bound() {
-            JoinBound::Configured(addresses) => {
-                Ok(Some(Invitation { addresses, token_id: Vec::new(), secret }))
-            }
-            JoinBound::Open if self.config.seal == Seal::Shamir => Ok(None),
-            JoinBound::Open => Err(Error::invalid(
-                "the join secret is used with configured peers only; name a member in `storage.raft.retry_join`, or give a join token",
-            )),
-        }
+        let addresses = self.addresses_for(request)?;
+        Ok(Some(Invitation { addresses, token_id: Vec::new(), secret }))
+    }
+
+    /// Whom to ask where no token says so.
+    fn addresses_for(&self, request: &JoinRequest) -> Result<Vec<String>, Error> {
+        self.join_bound().addresses(Vec::from_iter(request.leader_cluster_addr.clone()))
     }
 
     pub(super) fn join_params(

@@ -68,7 +68,10 @@ impl Node {
             let peers = self.retry_join_addresses();
             let outcome =
                 match self.be_invited_by(peers, self.config.storage.join_as_non_voter).await {
-                    Ok(()) => self.answer_by_itself().await,
+                    Ok(()) => {
+                        let _one = self.transition.lock().await;
+                        self.answer_by_itself().await
+                    }
                     Err(error) => Err(error),
                 };
             let now = self.ports.clock.monotonic();
@@ -82,9 +85,8 @@ impl Node {
         }
     }
 
-    /// Joins with the static key of the configuration, where it has one.
-    async fn answer_by_itself(&self) -> Result<(), Error> {
-        let _one = self.transition.lock().await;
+    /// Joins with the static key of the configuration, where it has one. The caller holds the transition lock.
+    pub(super) async fn answer_by_itself(&self) -> Result<(), Error> {
         if !matches!(self.phase(), Phase::Alone) {
             return Ok(());
         }

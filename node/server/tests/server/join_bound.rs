@@ -65,14 +65,24 @@ async fn a_node_without_peers_says_the_same_of_open_and_closed_ports() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_join_secret_is_not_used_where_a_caller_says() -> anyhow::Result<()> {
-    let base = tempfile::tempdir()?;
-    let file = base.path().join("random");
+async fn a_node_without_peers_joins_where_it_is_told_by_its_own_secret() -> anyhow::Result<()> {
+    let files = tempfile::tempdir()?;
+    let file = files.path().join("random");
     std::fs::write(&file, "5a".repeat(32))?;
-    let extra = json!({"join_secret_file": file, "seal": {"static": {"key_file": file}}});
-    let node = start(base.path(), "node-1", &extra).await?;
-    let (status, answer) = join(&node, &json!({"leader_cluster_addr": CLOSED})).await?;
-    assert!(status == 400 && answer.contains("configured peers only"), "{status} {answer}");
+    let by_seal = json!({"seal": {"static": {"key_file": file}}});
+    let by_secret = json!({"seal": by_seal["seal"], "join_secret_file": file});
+    for extra in [by_seal, by_secret] {
+        let base = tempfile::tempdir()?;
+        let first = start(base.path(), "node-1", &extra).await?;
+        let (status, answer) = first.ask("POST", "sys/init", "", "{}").await?;
+        assert_eq!(status, 200, "{answer}");
+        first.wait("sys/leader", |said| said["is_self"] == true).await?;
+        let second = start(base.path(), "node-2", &extra).await?;
+        let (status, answer) =
+            join(&second, &json!({"leader_cluster_addr": first.cluster})).await?;
+        assert_eq!(status, 200, "{answer}");
+        second.wait("sys/seal-status", |said| said["sealed"] == false).await?;
+    }
     Ok(())
 }
 

@@ -164,7 +164,8 @@ impl Operator {
 
     /// Makes the node at `address`, which belongs to no cluster, a member of one: by a join token, or
     /// with an empty one by the join secret of the node's configuration. `leader_cluster_addr` is
-    /// empty where either of them says whom to ask. Needs no token.
+    /// empty where either of them says whom to ask; a node with `retry_join` asks only those peers.
+    /// Needs no token.
     pub async fn join(
         &self,
         address: &str,

@@ -75,7 +75,7 @@ mod tests {
             for _ in 0..5 {
                 bell.before(&Context::from_waker(&sleeper)).waker().wake_by_ref();
             }
-            // Every task has had a turn, and those that were behind the bell's may have rung too.
+            // The bell's task has heard it, and gives the others a turn before it wakes anybody.
             world.run(yield_once());
             assert_eq!(wakes.0.load(Ordering::Relaxed), bursts);
             world.run(yield_once());

@@ -22,7 +22,7 @@ pub struct Arguments {
     #[arg(long, value_name = "PATH", required = true)]
     config: Vec<PathBuf>,
     /// A join token of the cluster (`conclave operator join-token` on a member makes one), where
-    /// the configuration has neither `join_secret_file` nor `retry_join`.
+    /// the configuration has neither `join_secret_file` nor `retry_join`, or its peers are gone.
     #[arg(long, value_name = "TOKEN")]
     token: Option<String>,
     /// Does not ask.

@@ -54,18 +54,12 @@ impl Node {
         }
         let Some(invitation) = self.invitation(&request, origin)? else {
             self.be_invited_by(self.addresses_for(&request)?, request.non_voter).await?;
-            return self.answer_by_itself().await;
+            // A node that cannot join there is not to wait for that cluster, and refuse to found another.
+            return self.answer_by_itself().await.inspect_err(|_| self.forget_invitation());
         };
-        let mut last = Error::invalid("no address of a member is known; name one in the request");
-        for address in &invitation.addresses {
-            match join(&self.join_params(address, &invitation, request.non_voter)).await {
-                Ok(reply) => return self.become_member(reply).await,
-                // The leader's no says more than the silence of a further peer.
-                Err(_) if last.code == ErrorCode::PermissionDenied => {}
-                Err(error) => last = self.join_bound().refusal(&error, ErrorCode::InvalidRequest),
-            }
-        }
-        Err(last)
+        let reply = join(&self.join_params(invitation, request.non_voter)).await;
+        let refusal = |error| self.join_bound().refusal(&error, ErrorCode::InvalidRequest);
+        self.become_member(reply.map_err(refusal)?).await
     }
 
     /// Joins by the token that `conclaved rejoin --token` left, for as long as it may be good for.
@@ -180,18 +174,13 @@ impl Node {
         self.join_bound().addresses(Vec::from_iter(request.leader_cluster_addr.clone()))
     }
 
-    pub(super) fn join_params(
-        &self,
-        address: &str,
-        invitation: &Invitation,
-        non_voter: bool,
-    ) -> JoinParams {
+    pub(super) fn join_params(&self, invitation: Invitation, non_voter: bool) -> JoinParams {
         JoinParams {
             identity: self.tls.clone(),
             ports: self.ports.clone(),
-            addresses: vec![address.to_owned()],
-            token_id: invitation.token_id.clone(),
-            secret: invitation.secret.clone(),
+            addresses: invitation.addresses,
+            token_id: invitation.token_id,
+            secret: invitation.secret,
             name: self.config.storage.node_name.as_str().to_owned(),
             cluster_addr: self.config.cluster_addr.to_string(),
             api_addr: self.config.api_addr.to_string(),

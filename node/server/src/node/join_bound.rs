@@ -38,9 +38,15 @@ impl JoinBound {
         let code = if denied { ErrorCode::PermissionDenied } else { code };
         let message = match (self, error) {
             (Self::Configured(_), JoinError::Unreachable { .. }) => format!("{error}; {BOUND}"),
-            (Self::Configured(_), _) | (Self::Open, JoinError::OwnKey(_)) => error.to_string(),
+            (Self::Configured(_), _)
+            | (Self::Open, JoinError::OwnKey(_) | JoinError::NoAddress) => error.to_string(),
             (Self::Open, JoinError::NotAccepted { .. }) => withhold(error, NOT_ACCEPTED),
-            (Self::Open, JoinError::Refused { .. }) => withhold(error, REFUSED),
+            (
+                Self::Open,
+                JoinError::Refused { .. }
+                | JoinError::NotTheCluster { .. }
+                | JoinError::BadAnswer { .. },
+            ) => withhold(error, REFUSED),
             (Self::Open, _) => withhold(error, NO_MEMBER),
         };
         Error::new(code, message)
@@ -60,7 +66,7 @@ const NAMED_MAX: usize = 32;
 const BOUND: &str =
     "no request adds to the peers of `storage.raft.retry_join`: name a member there";
 const NOT_ACCEPTED: &str = "the cluster did not accept this node; make a new join token, or unseal with its present shares";
-const REFUSED: &str = "this node was refused; see its log for the reason";
+const REFUSED: &str = "this node cannot join there; see its log for the reason";
 /// `operator raft join -retry` goes on at "; try again".
 const NO_MEMBER: &str = "no member let this node in, and its log says why; try again, or name a \
                          member in `storage.raft.retry_join`";
@@ -93,8 +99,8 @@ mod tests {
         for (error, expected) in [
             (JoinError::Unreachable { address: met(), reason: met() }, NO_MEMBER),
             (JoinError::NotReady { address: met(), reason: met() }, NO_MEMBER),
-            (JoinError::BadAnswer { address: met(), reason: met() }, NO_MEMBER),
-            (JoinError::NotTheCluster { address: met() }, NO_MEMBER),
+            (JoinError::BadAnswer { address: met(), reason: met() }, REFUSED),
+            (JoinError::NotTheCluster { address: met() }, REFUSED),
             (JoinError::NoLeader { address: met() }, NO_MEMBER),
             (JoinError::Refused { address: met(), reason: met() }, REFUSED),
             (JoinError::NotAccepted { address: met(), reason: met() }, NOT_ACCEPTED),

@@ -135,22 +135,12 @@ impl Node {
             token_id: SEAL_ANSWER_ID.to_vec(),
             secret: derive_seal_answer(&root_key, &cluster_id),
         };
-        let mut last = not_initialized();
-        for address in &proof.addresses {
-            match join(&self.join_params(address, &proof, non_voter)).await {
-                Ok(reply) => {
-                    // Used as soon as the state is there, by whoever looks after a sealed node.
-                    *self.kept_root_key() = Some(root_key);
-                    let joined = self.become_member(reply).await;
-                    if joined.is_err() {
-                        *self.kept_root_key() = None;
-                    }
-                    return joined;
-                }
-                Err(error) => last = self.join_bound().refusal(&error, ErrorCode::Unavailable),
-            }
-        }
-        Err(last)
+        let reply = join(&self.join_params(proof, non_voter)).await;
+        let refusal = |error| self.join_bound().refusal(&error, ErrorCode::Unavailable);
+        let reply = reply.map_err(refusal)?;
+        // Used as soon as the state is there, by whoever looks after a sealed node.
+        *self.kept_root_key() = Some(root_key);
+        self.become_member(reply).await.inspect_err(|_| *self.kept_root_key() = None)
     }
 
     /// What a node says of itself that waits for its shares: it is as sealed as its cluster's.

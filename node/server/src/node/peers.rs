@@ -116,7 +116,7 @@ impl PeerHandler for Node {
         let phase = self.phase();
         let Some(running) = phase.running() else {
             return match phase {
-                Phase::Alone => Err(JoinRefusal::Refused("it belongs to no cluster".into())),
+                Phase::Alone => Err(JoinRefusal::Refused(JoinRefusal::ALONE.into())),
                 _ => Err(JoinRefusal::NotReady("it takes no part in its cluster".into())),
             };
         };
@@ -132,7 +132,7 @@ impl PeerHandler for Node {
             let (running, core) = match phase.serving() {
                 Ok(serving) => serving,
                 Err(error) if error.code == ErrorCode::NotInitialized => {
-                    return Err(JoinRefusal::Refused("it belongs to no cluster".into()));
+                    return Err(JoinRefusal::Refused(JoinRefusal::ALONE.into()));
                 }
                 Err(error) => return Err(JoinRefusal::NotReady(error.to_string())),
             };

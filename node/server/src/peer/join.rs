@@ -288,17 +288,37 @@ pub enum JoinError {
 /// keeps it, starts Raft with it and installs the certificate.
 ///
 /// # Errors
-/// The first [`JoinError`] that trying again elsewhere cannot mend, or else the last one.
+/// Of what the addresses gave, the first [`JoinError`] that says most.
 pub async fn join(params: &JoinParams) -> Result<v1::JoinReply, JoinError> {
-    let mut last = JoinError::NoAddress;
+    let mut errors = Vec::new();
     for address in &params.addresses {
         match join_through(params, address).await {
             Ok(reply) => return Ok(reply),
-            Err(error @ (JoinError::OwnKey(_) | JoinError::Refused { .. })) => return Err(error),
-            Err(error) => last = error,
+            Err(error) => errors.push(error),
         }
     }
-    Err(last)
+    Err(errors.into_iter().min_by_key(Telling::of).unwrap_or(JoinError::NoAddress))
+}
+
+/// How much an error says of the cluster; most first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Telling {
+    No,
+    NotNow,
+    Silence,
+    /// Configured peers include the node itself, and others that wait as it does.
+    NoMember,
+}
+
+impl Telling {
+    fn of(error: &JoinError) -> Self {
+        match error {
+            JoinError::Refused { reason, .. } if reason == JoinRefusal::ALONE => Self::NoMember,
+            JoinError::Unreachable { .. } => Self::Silence,
+            JoinError::NotReady { .. } | JoinError::NoLeader { .. } => Self::NotNow,
+            _ => Self::No,
+        }
+    }
 }
 
 /// One address, and the leaders it and its successors name.

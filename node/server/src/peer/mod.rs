@@ -129,5 +129,10 @@ pub enum JoinRefusal {
     Refused(String),
 }
 
+impl JoinRefusal {
+    /// Why a node refuses that is no member itself.
+    pub const ALONE: &str = "it belongs to no cluster";
+}
+
 /// The largest message either side takes or sends.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;

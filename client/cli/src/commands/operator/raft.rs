@@ -36,7 +36,7 @@ pub(crate) struct Join {
     /// A token of `operator join-token`; without one the node proves itself by its join secret
     #[arg(long, value_name = "TOKEN")]
     join_token: Option<String>,
-    /// The peer listener of a member; without it the token or the node's configuration says whom to ask
+    /// The peer listener of a member; without it the token says whom to ask. A node with `retry_join` asks only those
     #[arg(long, value_name = "HOST:PORT")]
     leader_cluster_addr: Option<String>,
     /// Stay a learner

@@ -88,6 +88,10 @@ async fn a_joiner_follows_to_the_leader_but_not_in_circles() {
     let mut params = joiner(&leader);
     params.addresses.insert(0, dead.to_string());
     assert!(join(&params).await.is_ok());
+    // A refusal says more than silence, whichever came first.
+    params.name = "a/b".to_owned();
+    params.addresses.push(dead.to_string());
+    assert!(matches!(join_error(&params).await, JoinError::Refused { .. }));
     params.addresses.clear();
     assert!(matches!(join_error(&params).await, JoinError::NoAddress));
 }

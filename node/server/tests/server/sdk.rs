@@ -50,7 +50,7 @@ async fn a_deleted_version_is_told_of_with_the_longest_metadata() -> anyhow::Res
     let refused = read.err().context("it was deleted")?;
     let body: Value = serde_json::from_slice(refused.data().context("a body")?)?;
     ensure!(body["metadata"]["custom_metadata"] == custom);
-    ensure!(kv.get("a", None).await?.is_none());
+    ensure!(kv.get("a", None).await?.is_some_and(|deleted| deleted.data.is_empty()));
     Ok(())
 }
 

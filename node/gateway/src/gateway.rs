@@ -142,7 +142,9 @@ impl Gateway {
                         if is_shunned {
                             signals.leave_unread();
                         }
-                        if is_shunned || !inner.discarder.clear(rest).await {
+                        // A body that came too slowly has had its time.
+                        let is_late = answer.status() == StatusCode::REQUEST_TIMEOUT;
+                        if is_shunned || is_late || !inner.discarder.clear(rest).await {
                             answer
                                 .headers_mut()
                                 .insert(CONNECTION, HeaderValue::from_static("close"));

@@ -149,10 +149,12 @@ async fn row_056_slow_heads_and_bodies_are_cut() {
     assert!(began.elapsed() < Duration::from_secs(45), "{:?}", began.elapsed());
     let mut slow = bench.connect();
     let head = "POST /v1/echo/a HTTP/1.1\r\nhost: c\r\ncontent-length: 100\r\n\r\n{";
+    let began = tokio::time::Instant::now();
     slow.write_all(head.as_bytes()).await.unwrap();
-    let mut answer = vec![0; 12];
-    slow.read_exact(&mut answer).await.unwrap();
-    assert_eq!(answer, b"HTTP/1.1 408");
+    let mut answer = Vec::new();
+    slow.read_to_end(&mut answer).await.unwrap();
+    assert!(answer.starts_with(b"HTTP/1.1 408"));
+    assert_eq!(began.elapsed().as_secs(), 30);
 }
 
 #[tokio::test(start_paused = true)]

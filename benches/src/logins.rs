@@ -53,7 +53,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 load::run(&name, works, Pace::Closed, span, &door.pids).await
             });
             if let ([ours, theirs], APPROLE, 2..) = (&taken.await?[..], path, clients) {
-                let ratio = ours.per_second / theirs.per_second;
+                let ratio = ours.to(theirs, |turn| turn.per_second);
                 turns.judge("AppRole logins/s, to OpenBao's", clients, ratio, Goal::AtLeast(6.0));
             }
         }

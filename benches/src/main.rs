@@ -32,9 +32,8 @@ use clap::{Parser, Subcommand};
 
 use cluster::Cluster;
 use etcd::Etcd;
-use load::Figures;
 use sdk::Operation;
-use turns::{Goal, Schedule, Turns};
+use turns::{Goal, Ratio, Schedule, Side, Turns};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -143,7 +142,7 @@ async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
             });
             let figures = Box::pin(taken).await?;
             for (etcd, theirs) in etcds.iter().zip(&figures[1..]) {
-                let (what, ratio, goal) = compare(operation, &figures[0], theirs);
+                let (what, ratio, goal) = compare(operation, clients, &figures[0], theirs);
                 turns.judge(&format!("{what}, to {}", etcd.name()), clients, ratio, goal);
             }
         }
@@ -176,9 +175,15 @@ async fn start_etcds(arguments: &LoadArguments) -> anyhow::Result<Vec<Etcd>> {
 }
 
 /// What counts at this number of clients, its ratio, and what that is to be.
-fn compare(operation: Operation, ours: &Figures, theirs: &Figures) -> (&'static str, f64, Goal) {
-    let (p50, rate) = (ours.p50_ms / theirs.p50_ms, ours.per_second / theirs.per_second);
-    match (operation, ours.clients) {
+fn compare(
+    operation: Operation,
+    clients: usize,
+    ours: &Side,
+    theirs: &Side,
+) -> (&'static str, Ratio, Goal) {
+    let (p50, rate) =
+        (ours.to(theirs, |turn| turn.p50_ms), ours.to(theirs, |turn| turn.per_second));
+    match (operation, clients) {
         (Operation::Put, 1) => ("p50 of a put", p50, Goal::AtMost(0.8)),
         (Operation::Put, _) => ("puts/s", rate, Goal::AtLeast(1.5)),
         (_, 1) => ("p50 of a get", p50, Goal::AtMost(0.7)),

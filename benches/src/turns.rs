@@ -1,4 +1,5 @@
-//! Comparing on a machine whose pace changes: the sides take turns, and the median of each counts.
+//! Comparing on a machine whose pace changes: the sides take turns, each turn is compared with the other side's
+//! next to it, and the median of these ratios counts.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -9,9 +10,9 @@ use crate::load::{Figures, TABLE_HEAD};
 /// How long and how often each point is measured.
 #[derive(clap::Args)]
 pub(crate) struct Schedule {
-    /// Seconds a turn.
-    #[arg(long, default_value_t = 3)]
-    seconds: u64,
+    /// Seconds a turn. Many turns of 0.3 tell reads apart best; writes need long ones, which meet snapshots.
+    #[arg(long, default_value = "3", value_parser = seconds)]
+    seconds: Duration,
     /// Turns of each side; the median counts.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     turns: u8,
@@ -23,8 +24,14 @@ pub(crate) struct Schedule {
 impl Schedule {
     /// Of one turn.
     pub(crate) fn span(&self) -> Duration {
-        Duration::from_secs(self.seconds)
+        self.seconds
     }
+}
+
+fn seconds(text: &str) -> anyhow::Result<Duration> {
+    let span = Duration::try_from_secs_f64(text.parse()?)?;
+    anyhow::ensure!(!span.is_zero(), "a turn takes some time");
+    Ok(span)
 }
 
 /// A table that is printed as it is measured, and the ratios below it.
@@ -32,6 +39,21 @@ pub(crate) struct Turns<'a> {
     schedule: &'a Schedule,
     all: Vec<Figures>,
     ratios: Vec<String>,
+}
+
+/// The figures of one side, turn by turn.
+#[derive(Clone, Default)]
+pub(crate) struct Side(Vec<Figures>);
+
+/// One figure of a turn.
+type Figure = fn(&Figures) -> f64;
+
+/// The median of some ratios, and between which two of them the true one is at a confidence of about 95 %.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Ratio {
+    low: f64,
+    median: f64,
+    high: f64,
 }
 
 /// What a ratio is to be.
@@ -47,38 +69,37 @@ impl<'a> Turns<'a> {
         Self { schedule, all: Vec::new(), ratios: Vec::new() }
     }
 
-    /// Measures one side after the other, again and again; the medians, in the order of `sides`.
+    /// Measures one side after the other, again and again, and prints the medians of each.
     pub(crate) async fn take<S>(
         &mut self,
         sides: &[S],
         measure: impl AsyncFn(&S) -> anyhow::Result<Figures>,
-    ) -> anyhow::Result<Vec<Figures>> {
-        let mut taken = vec![Vec::new(); sides.len()];
+    ) -> anyhow::Result<Vec<Side>> {
+        let mut taken = vec![Side::default(); sides.len()];
         for _ in 0..self.schedule.turns {
             for (side, turns) in sides.iter().zip(&mut taken) {
-                turns.push(measure(side).await?);
+                turns.0.push(measure(side).await?);
             }
         }
-        let medians: Vec<_> = taken.iter().map(|turns| medians(turns)).collect();
-        medians.iter().for_each(|figures| println!("{}", figures.row()));
-        self.all.extend(taken.into_iter().flatten());
-        Ok(medians)
+        for side in &taken {
+            println!("{}", side.medians().row());
+            self.all.extend_from_slice(&side.0);
+        }
+        Ok(taken)
     }
 
     /// Notes a ratio beside its goal.
-    pub(crate) fn judge(&mut self, what: &str, clients: usize, ratio: f64, goal: Goal) {
-        let is_met = match goal {
-            Goal::AtLeast(least) => ratio >= least,
-            Goal::AtMost(most) => ratio <= most,
-        };
-        let verdict = if is_met { "met" } else { "**missed**" };
-        self.ratios.push(format!("| {what} | {clients} | {ratio:.3} | {goal} | {verdict} |"));
+    pub(crate) fn judge(&mut self, what: &str, clients: usize, ratio: Ratio, goal: Goal) {
+        let (Ratio { low, median, high }, verdict) = (ratio, goal.verdict(ratio));
+        self.ratios.push(format!(
+            "| {what} | {clients} | {median:.3} | {low:.3} and {high:.3} | {goal} | {verdict} |"
+        ));
     }
 
     /// Prints the ratios. An error where any request has failed: such a run does not count.
     pub(crate) fn end(self) -> anyhow::Result<()> {
         if !self.ratios.is_empty() {
-            println!("\n| ratio | clients | found | goal | |\n|---|---|---|---|---|");
+            println!("\n| ratio | clients | found | between | goal | |\n|---|---|---|---|---|---|");
             println!("{}", self.ratios.join("\n"));
         }
         if let Some(path) = &self.schedule.json {
@@ -87,6 +108,21 @@ impl<'a> Turns<'a> {
         let errors: u64 = self.all.iter().map(|figures| figures.errors).sum();
         anyhow::ensure!(errors == 0, "{errors} requests failed");
         Ok(())
+    }
+}
+
+impl Goal {
+    fn verdict(self, Ratio { low, median, high }: Ratio) -> &'static str {
+        let is_met = |ratio| match self {
+            Self::AtLeast(least) => ratio >= least,
+            Self::AtMost(most) => ratio <= most,
+        };
+        match (is_met(median), is_met(low) == is_met(high)) {
+            (true, true) => "met",
+            (true, false) => "met, within the noise",
+            (false, false) => "**missed**, within the noise",
+            (false, true) => "**missed**",
+        }
     }
 }
 
@@ -99,20 +135,65 @@ impl fmt::Display for Goal {
     }
 }
 
-/// Of each figure by itself; errors are added up.
-fn medians(turns: &[Figures]) -> Figures {
-    let median = |figure: fn(&Figures) -> f64| {
-        let mut all: Vec<_> = turns.iter().map(figure).collect();
+impl Side {
+    /// This side's figure to the other's, turn by turn.
+    pub(crate) fn to(&self, other: &Self, figure: Figure) -> Ratio {
+        let pairs = self.0.iter().zip(&other.0);
+        Ratio::of(pairs.map(|(ours, theirs)| figure(ours) / figure(theirs)).collect())
+    }
+
+    /// Of each figure by itself; errors are added up.
+    pub(crate) fn medians(&self) -> Figures {
+        let median = |figure: Figure| {
+            let mut all: Vec<_> = self.0.iter().map(figure).collect();
+            all.sort_by(f64::total_cmp);
+            all[all.len() / 2]
+        };
+        Figures {
+            per_second: median(|turn| turn.per_second),
+            p50_ms: median(|turn| turn.p50_ms),
+            p99_ms: median(|turn| turn.p99_ms),
+            cpu_seconds_per_1000: median(|turn| turn.cpu_seconds_per_1000),
+            others_percent: median(|turn| turn.others_percent),
+            errors: self.0.iter().map(|turn| turn.errors).sum(),
+            ..self.0[0].clone()
+        }
+    }
+}
+
+impl Ratio {
+    /// The bounds are the sign test's, which asks nothing of the noise's shape: `(n - 1.96 √n) / 2` ratios lie outside
+    /// on either hand. Of fewer than five they are the least and the greatest, at a lower confidence.
+    fn of(mut all: Vec<f64>) -> Self {
         all.sort_by(f64::total_cmp);
-        all[all.len() / 2]
-    };
-    Figures {
-        per_second: median(|turn| turn.per_second),
-        p50_ms: median(|turn| turn.p50_ms),
-        p99_ms: median(|turn| turn.p99_ms),
-        cpu_seconds_per_1000: median(|turn| turn.cpu_seconds_per_1000),
-        others_percent: median(|turn| turn.others_percent),
-        errors: turns.iter().map(|turn| turn.errors).sum(),
-        ..turns[0].clone()
+        let count = all.len();
+        let outside = ((count as f64 - 1.96 * (count as f64).sqrt()) / 2.0) as usize;
+        Self { low: all[outside], median: all[count / 2], high: all[count - 1 - outside] }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bounds_of_a_median_are_those_of_the_sign_tests_table() {
+        for (count, low, high) in [(1, 1, 1), (5, 1, 5), (10, 2, 9), (20, 6, 15), (40, 14, 27)] {
+            let ratio = Ratio::of((1..=count).rev().map(f64::from).collect());
+            assert_eq!((ratio.low, ratio.high), (f64::from(low), f64::from(high)), "{count}");
+        }
+    }
+
+    #[test]
+    fn a_goal_between_the_bounds_is_within_the_noise() {
+        let ratio = Ratio { low: 1.0, median: 2.0, high: 3.0 };
+        for (goal, verdict) in [
+            (Goal::AtLeast(1.0), "met"),
+            (Goal::AtLeast(1.5), "met, within the noise"),
+            (Goal::AtMost(1.5), "**missed**, within the noise"),
+            (Goal::AtMost(0.5), "**missed**"),
+        ] {
+            assert_eq!(goal.verdict(ratio), verdict, "{goal}");
+        }
     }
 }

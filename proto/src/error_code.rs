@@ -78,6 +78,9 @@ impl ErrorCode {
     /// The data of the refusal of a request id at a path that keeps none. Nothing was executed.
     pub const ID_NOT_KEPT: &[u8] = br#"{"request_id_kept":false}"#;
 
+    /// The data of the refusal of a join that found the cluster away or not ready: waiting may help.
+    pub const JOIN_LATER: &[u8] = br#"{"join_later":true}"#;
+
     /// Every code, in the order of the discriminants.
     pub const ALL: [Self; 19] = [
         Self::InvalidRequest,

@@ -146,7 +146,7 @@ pub(crate) struct Progress {
     faults: u32,
     new_sessions: u32,
     /// What a node last answered: it says more than that another node is gone.
-    answer: Option<(ErrorCode, String)>,
+    answer: Option<(ErrorCode, String, Option<ErrorData>)>,
     pause: Pause,
 }
 
@@ -189,8 +189,8 @@ impl Progress {
     /// Judges a failure, while `nodes` nodes are known.
     pub(crate) fn after(&mut self, failure: &Failure, nodes: usize, now: Instant) -> Verdict {
         self.attempts += 1;
-        if let Failure::Refused { code, message, .. } = failure {
-            self.answer = Some((*code, message.clone()));
+        if let Failure::Refused { code, message, data } = failure {
+            self.answer = Some((*code, message.clone(), data.clone()));
         }
         let stop = match failure {
             Failure::NotSent { .. } => None,
@@ -263,8 +263,10 @@ impl Progress {
             return Verdict::Again(pause);
         }
         Verdict::Stop(match &self.answer {
-            Some((code, message)) if !self.may_have_run && *code != ErrorCode::OutcomeUnknown => {
-                Error::Refused { code: *code, message: message.clone(), data: None }
+            Some((code, message, data))
+                if !self.may_have_run && *code != ErrorCode::OutcomeUnknown =>
+            {
+                Error::Refused { code: *code, message: message.clone(), data: data.clone() }
             }
             _ => self.exhausted(failure.message()),
         })

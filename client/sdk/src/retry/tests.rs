@@ -186,10 +186,11 @@ fn a_nodes_answer_is_told_rather_than_that_another_node_is_gone() {
     let deadline = crate::runtime::now() + FAR;
     let gone = Failure::NotSent { message: "gone".into() };
     let mut progress = Progress::new(Replay::Free, limits, deadline, 7);
-    assert!(goes_on(&judge(&mut progress, &refused(ErrorCode::Unavailable))));
+    let (code, data) = (ErrorCode::Unavailable, Some(ErrorData(ErrorCode::JOIN_LATER.into())));
+    let answer = Failure::Refused { code, message: "words".into(), data: data.clone() };
+    assert!(goes_on(&judge(&mut progress, &answer)));
     assert!(goes_on(&judge(&mut progress, &gone)));
-    let code = ErrorCode::Unavailable;
-    let told = Verdict::Stop(Error::Refused { code, message: "words".into(), data: None });
+    let told = Verdict::Stop(Error::Refused { code, message: "words".into(), data });
     assert_eq!(judge(&mut progress, &gone), told);
 }
 

@@ -1,5 +1,6 @@
 //! Whom a node asks to let it in, and what a caller without a token learns of it (decision 0028).
 
+use bytes::Bytes;
 use conclave_core::{Error, ErrorCode};
 
 use crate::config::Address;
@@ -49,7 +50,14 @@ impl JoinBound {
             ) => withhold(error, REFUSED),
             (Self::Open, _) => withhold(error, NO_MEMBER),
         };
-        Error::new(code, message)
+        let refusal = Error::new(code, message);
+        match error {
+            // All that `NO_MEMBER` stands for, so that the data tells no more than the sentence.
+            JoinError::Unreachable { .. }
+            | JoinError::NotReady { .. }
+            | JoinError::NoLeader { .. } => refusal.with_data(Bytes::from_static(LATER)),
+            _ => refusal,
+        }
     }
 }
 
@@ -67,9 +75,9 @@ const BOUND: &str =
     "no request adds to the peers of `storage.raft.retry_join`: name a member there";
 const NOT_ACCEPTED: &str = "the cluster did not accept this node; make a new join token, or unseal with its present shares";
 const REFUSED: &str = "this node cannot join there; see its log for the reason";
-/// `operator raft join -retry` goes on at "; try again".
 const NO_MEMBER: &str = "no member let this node in, and its log says why; try again, or name a \
                          member in `storage.raft.retry_join`";
+const LATER: &[u8] = conclave_proto::ErrorCode::JOIN_LATER;
 
 #[cfg(test)]
 mod tests {
@@ -107,6 +115,7 @@ mod tests {
         ] {
             let told = JoinBound::Open.refusal(&error, ErrorCode::InvalidRequest);
             assert_eq!(told.message, expected);
+            assert_eq!(told.data.as_deref(), (expected == NO_MEMBER).then_some(LATER), "{error}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_sdk::{Error, Operator};
+use conclave_sdk::{Error, ErrorCode, Operator};
 use serde_json::json;
 
 use super::members::List;
@@ -78,7 +78,7 @@ impl Join {
         let operator = context.client().await?.operator();
         let mut retries = if self.retry { RETRIES_MAX } else { 0 };
         while let Err(error) = self.ask(&operator, &address).await {
-            if retries == 0 || !may_pass(&error) {
+            if retries == 0 || !may_pass(error.code(), error.data()) {
                 return Err(error.into());
             }
             retries -= 1;
@@ -110,11 +110,11 @@ fn joined(style: Style, format: Format) -> Output {
     }
 }
 
-/// A node has one code for a cluster that is away and for a request that can never succeed; only
-/// its words tell them apart.
-fn may_pass(error: &Error) -> bool {
-    let Error::Refused { message, .. } = error else { return false };
-    message.contains("cannot be reached") || message.contains("; try again")
+/// A node has one code for a cluster that is away and for a request that can never succeed; the
+/// data tells them apart. A node that is short of room or time has not asked the cluster at all.
+fn may_pass(code: Option<ErrorCode>, data: Option<&[u8]>) -> bool {
+    data == Some(ErrorCode::JOIN_LATER)
+        || matches!(code, Some(ErrorCode::Busy | ErrorCode::DeadlineExceeded))
 }
 
 const NO_CERTIFICATES: &str =
@@ -126,7 +126,6 @@ const PAUSE: Duration = Duration::from_secs(2);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_sdk::ErrorCode;
 
     #[test]
     fn scripts_are_told_of_a_join_in_their_words() {
@@ -137,15 +136,10 @@ mod tests {
 
     #[test]
     fn a_join_is_tried_again_only_where_waiting_can_help() {
-        let passes = |message: &str| {
-            may_pass(&Error::Refused {
-                code: ErrorCode::InvalidRequest,
-                message: message.into(),
-                data: None,
-            })
-        };
-        assert!(passes("a:1 cannot be reached (refused); check the address"));
-        assert!(passes("the node at a:1 cannot admit anyone now (sealed); try again"));
-        assert!(!passes("this node belongs to a cluster already"));
+        for code in [ErrorCode::InvalidRequest, ErrorCode::Unavailable] {
+            assert!(may_pass(Some(code), Some(ErrorCode::JOIN_LATER)));
+            assert!(!may_pass(Some(code), None));
+        }
+        assert!(may_pass(Some(ErrorCode::Busy), None));
     }
 }

@@ -29,6 +29,8 @@ pub struct RaftConfig {
     pub election_timeout_min: Duration,
     /// … and at the latest after this long. Also the bound of a read barrier.
     pub election_timeout_max: Duration,
+    /// A read round waits this long at most for more reads to share it; zero: not at all.
+    pub read_linger: Duration,
     /// Build a snapshot after this many entries since the last one.
     pub snapshot_entries: u64,
     /// Keep this many entries behind a snapshot for slow followers.

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_ports::{Elapsed, Ports, yield_once};
+use conclave_ports::{Clock, Elapsed, Ports, yield_once};
 use conclave_proto::v1;
 use futures::future::{BoxFuture, Either, FutureExt, select};
 use openraft::AsyncRuntime;
@@ -26,6 +26,9 @@ use crate::{ReadError, Target};
 /// Reads that may wait for a round; more are told that none is available.
 const READS_WAITING_MAX: usize = 65_536;
 
+/// A round that so many reads share costs each too little to wait for more.
+const READS_EXPECTED_MAX: usize = 8;
+
 /// A confirmed read point, or why there is none.
 pub(crate) type Round = Result<v1::ReadPoint, RoundError>;
 
@@ -40,6 +43,9 @@ pub(crate) enum RoundError {
     Stopped(String),
 }
 
+/// The reads that have joined no round yet.
+pub(crate) type Waiting = mpsc::Receiver<oneshot::Sender<Round>>;
+
 /// A queue of reads before a task that runs one round at a time.
 #[derive(Clone)]
 pub(crate) struct Rounds {
@@ -47,7 +53,7 @@ pub(crate) struct Rounds {
 }
 
 impl Rounds {
-    pub(crate) fn new() -> (Self, mpsc::Receiver<oneshot::Sender<Round>>) {
+    pub(crate) fn new() -> (Self, Waiting) {
         let (queue, waiting) = mpsc::channel(READS_WAITING_MAX);
         (Self { queue }, waiting)
     }
@@ -61,10 +67,16 @@ impl Rounds {
 }
 
 /// Runs rounds while somebody waits, until the queue is closed.
+///
+/// A round lingers, for `linger` at most, until as many reads have come as there were when the last one ended:
+/// who was answered then is likely to ask again. So a lone reader waits once, after others have left.
 pub(crate) async fn run_rounds(
-    mut waiting: mpsc::Receiver<oneshot::Sender<Round>>,
+    mut waiting: Waiting,
     round: impl Fn() -> BoxFuture<'static, Round> + Send,
+    clock: Arc<dyn Clock>,
+    linger: Duration,
 ) {
+    let mut expected = 0;
     while let Some(first) = waiting.recv().await {
         // Reads that arrive at the same moment share this round.
         yield_once().await;
@@ -72,8 +84,17 @@ pub(crate) async fn run_rounds(
         while let Ok(next) = waiting.try_recv() {
             joined.push(next);
         }
+        if joined.len() < expected && !linger.is_zero() {
+            let gathering = async {
+                while joined.len() < expected
+                    && waiting.recv_many(&mut joined, READS_WAITING_MAX).await > 0
+                {}
+            };
+            select(pin!(gathering), clock.sleep(linger)).await;
+        }
         metrics::counter!("conclave_raft_read_barrier_rounds_total").increment(1);
         let outcome = round().await;
+        expected = (joined.len() + waiting.len()).min(READS_EXPECTED_MAX);
         for reader in joined {
             // A reader that gave up no longer wants to know.
             drop(reader.send(outcome.clone()));
@@ -180,5 +201,72 @@ pub(crate) async fn confirmed(
             Err(RoundError::Stopped(why)) => return Err(ReadError::Stopped(why)),
             Err(RoundError::NotLeader | RoundError::Unavailable) => ports.clock.sleep(pause).await,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use futures::future::join_all;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    struct Paused(Instant);
+
+    impl Clock for Paused {
+        fn wall_ms(&self) -> u64 {
+            0
+        }
+
+        fn monotonic(&self) -> Duration {
+            self.0.elapsed()
+        }
+
+        #[expect(clippy::disallowed_methods, reason = "this is the clock")]
+        fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+            tokio::time::sleep(duration).boxed()
+        }
+    }
+
+    /// For reads that come at these milliseconds: the number of each one's round, and when it is answered.
+    async fn served(linger_ms: u64, arrivals_ms: &[u64]) -> Vec<(u64, u128)> {
+        let (rounds, waiting) = Rounds::new();
+        let (clock, count) = (Arc::new(Paused(Instant::now())), AtomicU64::new(0));
+        let round = move || {
+            let index = count.fetch_add(1, Ordering::Relaxed);
+            async move { Ok(v1::ReadPoint { index, leader_ms: 0 }) }.boxed()
+        };
+        let running = run_rounds(waiting, round, clock.clone(), Duration::from_millis(linger_ms));
+        let reads = join_all(arrivals_ms.iter().map(async |ms| {
+            clock.sleep(Duration::from_millis(*ms)).await;
+            (rounds.join().await.expect("a point").index, clock.monotonic().as_millis())
+        }));
+        let Either::Left((served, _)) = select(reads, pin!(running)).await else {
+            panic!("the rounds ended before their queue");
+        };
+        served
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn without_lingering_a_round_begins_at_once() {
+        assert_eq!(served(0, &[0, 0, 10, 12]).await, [(0, 0), (0, 0), (1, 10), (2, 12)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_round_lingers_until_as_many_have_come_as_shared_the_last() {
+        assert_eq!(served(5, &[0, 0, 10, 12]).await, [(0, 0), (0, 0), (1, 12), (1, 12)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reader_that_is_left_alone_waits_once() {
+        assert_eq!(served(5, &[0, 0, 10, 20]).await[2..], [(1, 15), (2, 20)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_round_lingers_for_no_crowd() {
+        let arrivals = [vec![0; 3 * READS_EXPECTED_MAX], vec![10; READS_EXPECTED_MAX]].concat();
+        assert_eq!(served(5, &arrivals).await.last(), Some(&(1, 10)));
     }
 }

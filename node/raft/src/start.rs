@@ -25,7 +25,7 @@ use crate::observe::MetricsReceiver;
 use crate::observer;
 use crate::progress::Progress;
 use crate::propose::{ProposalQueue, run_proposer};
-use crate::read_barrier::{Reader, Rounds, leader_round, run_rounds};
+use crate::read_barrier::{Reader, Rounds, Waiting, leader_round, run_rounds};
 use crate::receiving::Receiving;
 use crate::state_machine::StateMachine;
 use crate::types::RaftOf;
@@ -126,10 +126,12 @@ pub async fn start_on<R: AsyncRuntime>(
         holds,
         config,
     });
-    let ports = &node.ports;
-    spawn(ports, "raft proposer", run_proposer::<R>(node.raft.clone(), proposed, ports.clone()));
-    spawn(ports, "raft leader rounds", run_rounds(leader_waiting, leader_rounds(&node)));
-    spawn(ports, "raft read rounds", run_rounds(reader_waiting, reader_rounds(&node)));
+    spawn(
+        &node.ports,
+        "raft proposer",
+        run_proposer::<R>(node.raft.clone(), proposed, node.ports.clone()),
+    );
+    spawn_rounds(&node, leader_waiting, reader_waiting);
     watch(&node);
     Ok(node)
 }
@@ -205,6 +207,15 @@ fn leadership<R: AsyncRuntime>(
 /// How long one read round may take.
 fn round_max(config: &RaftConfig) -> Duration {
     config.heartbeat * 2
+}
+
+fn spawn_rounds<R: AsyncRuntime>(node: &Node<R>, leading: Waiting, reading: Waiting) {
+    let (ports, linger) = (&node.ports, node.config.read_linger);
+    // Who joins a leader's round has lingered already.
+    let leading = run_rounds(leading, leader_rounds(node), ports.clock.clone(), Duration::ZERO);
+    spawn(ports, "raft leader rounds", leading);
+    let reading = run_rounds(reading, reader_rounds(node), ports.clock.clone(), linger);
+    spawn(ports, "raft read rounds", reading);
 }
 
 fn leader_rounds<R: AsyncRuntime>(

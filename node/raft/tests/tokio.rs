@@ -177,6 +177,7 @@ async fn open(directory: &Path) -> Node {
         election_timeout_max: Duration::from_millis(400),
         snapshot_entries: 200,
         keep_entries: 20,
+        read_linger: Duration::ZERO,
         waiting_commands_max: 1_024,
     };
     let raft = start(config, parts).await.expect("the node starts");

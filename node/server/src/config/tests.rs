@@ -29,6 +29,7 @@ fn a_minimal_file_gets_every_default() {
     assert!(!config.peer_unseal.allow);
     assert_eq!(config.raft.heartbeat, Duration::from_millis(100));
     assert_eq!(config.raft.election_timeout_max, Duration::from_millis(800));
+    assert_eq!(config.raft.read_linger, Duration::ZERO);
     assert_eq!(config.log_level, LogLevel::Info);
     assert_eq!(config.storage.space.reserve_bytes, 128 << 20);
     assert_eq!(config.storage.space.data_bytes_max, None);
@@ -55,6 +56,7 @@ fn a_full_file_is_read_key_by_key() {
                            {"leader_cluster_addr": "https://node-3:9201"}]}},
         "seal": {"static": {"key_file": "seal.key"}},
         "join_secret_file": "join.key", "peer_unseal": {"allow": true},
+        "raft": {"read_linger_ms": 1},
         "api_addr": "https://node-2", "cluster_addr": "node-2:9201",
         "cluster_name": "prod", "log_level": "debug", "log_format": "json", "pid_file": "pid"
     }"#,
@@ -83,6 +85,7 @@ fn a_full_file_is_read_key_by_key() {
     assert_eq!(config.api_addr.to_string(), "https://node-2:8200");
     assert_eq!(config.cluster_addr.to_string(), "node-2:9201");
     assert_eq!(config.raft.heartbeat, Duration::from_millis(200));
+    assert_eq!(config.raft.read_linger, Duration::from_millis(1));
     assert_eq!(config.join_secret_file.as_deref(), Some(Path::new("/etc/conclave/join.key")));
 }
 

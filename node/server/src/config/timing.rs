@@ -1,4 +1,4 @@
-//! `raft`: heartbeats and elections.
+//! `raft`: heartbeats, elections and read rounds.
 
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ pub struct RaftTiming {
     pub election_timeout_min: Duration,
     /// The latest election.
     pub election_timeout_max: Duration,
+    /// How long a read may wait for others to share its round.
+    pub read_linger: Duration,
 }
 
 /// The defaults suit one data centre; `multiplier` (Vault's `performance_multiplier`) stretches
@@ -38,8 +40,9 @@ pub(super) fn read(
     if max <= min {
         return Err(section.wrong("election_timeout_ms_max", "more than `election_timeout_ms_min`"));
     }
+    let linger = section.integer("read_linger_ms", 0..=LINGER_MS_MAX)?.unwrap_or(0);
     section.finish(warnings)?;
-    Ok(timing(heartbeat, min, max))
+    Ok(RaftTiming { read_linger: Duration::from_millis(linger), ..timing(heartbeat, min, max) })
 }
 
 fn timing(heartbeat: u64, min: u64, max: u64) -> RaftTiming {
@@ -47,6 +50,7 @@ fn timing(heartbeat: u64, min: u64, max: u64) -> RaftTiming {
         heartbeat: Duration::from_millis(heartbeat),
         election_timeout_min: Duration::from_millis(min),
         election_timeout_max: Duration::from_millis(max),
+        read_linger: Duration::ZERO,
     }
 }
 
@@ -55,3 +59,5 @@ const MIN_MS: u64 = 400;
 const MAX_MS: u64 = 800;
 const MS_MIN: u64 = 10;
 const MS_MAX: u64 = 600_000;
+/// Well below the shortest election timeout, which bounds a read.
+const LINGER_MS_MAX: u64 = MS_MIN / 2;

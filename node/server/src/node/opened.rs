@@ -221,6 +221,7 @@ fn raft_config(identity: &Identity, timing: RaftTiming, storage: &Storage) -> Ra
         heartbeat: timing.heartbeat,
         election_timeout_min: timing.election_timeout_min,
         election_timeout_max: timing.election_timeout_max,
+        read_linger: timing.read_linger,
         snapshot_entries: storage.snapshot_entries,
         keep_entries: storage.keep_entries,
         waiting_commands_max: WAITING_COMMANDS_MAX,

@@ -171,6 +171,7 @@ fn raft_config(files: &Files) -> RaftConfig {
         heartbeat: HEARTBEAT,
         election_timeout_min: ELECTION_MIN,
         election_timeout_max: ELECTION_MAX,
+        read_linger: Duration::ZERO,
         snapshot_entries: SNAPSHOT_ENTRIES,
         keep_entries: KEEP_ENTRIES,
         waiting_commands_max: WAITING_COMMANDS_MAX,

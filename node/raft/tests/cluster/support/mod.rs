@@ -267,6 +267,7 @@ impl Cluster {
             election_timeout_max: ELECTION_MAX,
             snapshot_entries: self.snapshot_entries,
             keep_entries: self.keep_entries,
+            read_linger: Duration::from_millis(1),
             waiting_commands_max: 2_048,
         }
     }

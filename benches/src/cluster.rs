@@ -9,6 +9,7 @@ use anyhow::Context;
 use conclave_sdk::{Client, Config, NodeStatus};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
+use serde_json::{Map, Value, json};
 use tokio::process::{Child, Command};
 
 use crate::fail_over::Mortal;
@@ -44,45 +45,60 @@ pub(crate) struct Cluster {
     directory: tempfile::TempDir,
 }
 
+/// How the nodes are run.
+#[derive(clap::Args, Clone, Copy, Default)]
+pub(crate) struct Tuning {
+    /// Runs our nodes as ops/OPERATING.md advises for throughput: `read_linger_ms = 1`, under `chrt --batch`.
+    #[arg(long)]
+    tuned: bool,
+}
+
 impl Cluster {
     /// Starts the `conclaved` that was built beside this program.
-    pub(crate) async fn start() -> anyhow::Result<Self> {
-        Self::start_program(programs::conclaved()?, tempfile::tempdir()?, &[]).await
+    pub(crate) async fn start(tuning: Tuning) -> anyhow::Result<Self> {
+        Self::start_with(tuning, json!({})).await
     }
 
-    /// The same of nodes that have an engine which lends. They unseal themselves after a restart.
+    /// The same with an audit log of each node in a file.
+    pub(crate) async fn start_audited(tuning: Tuning) -> anyhow::Result<Self> {
+        let audit = json!({"file": {"bench": {"options": {"file_path": "audit.log"}}}});
+        Self::start_with(tuning, json!({"audit": audit})).await
+    }
+
+    /// Nodes that have an engine which lends. They unseal themselves after a restart.
     pub(crate) async fn start_lenders() -> anyhow::Result<Self> {
-        Self::start_program(programs::lender()?, tempfile::tempdir()?, &UNSEALING).await
+        Self::start_program(programs::lender()?, &UNSEALING).await
     }
 
     /// Nodes that unseal themselves after a restart.
     pub(crate) async fn start_unsealing() -> anyhow::Result<Self> {
-        Self::start_program(programs::conclaved()?, tempfile::tempdir()?, &UNSEALING).await
+        Self::start_program(programs::conclaved()?, &UNSEALING).await
     }
 
-    /// Starts one in `directory`, or the one that is there already.
-    async fn start_program(
-        program: PathBuf,
-        directory: tempfile::TempDir,
-        arguments: &[&str],
-    ) -> anyhow::Result<Self> {
-        let (ready, supervisor) = supervise(&program, directory.path(), arguments).await?;
+    async fn start_program(program: PathBuf, arguments: &[&str]) -> anyhow::Result<Self> {
+        let directory = tempfile::tempdir()?;
+        let (ready, supervisor) =
+            supervise(Command::new(&program), directory.path(), arguments).await?;
         Ok(Self { program, ready, supervisor, restarted: Vec::new(), directory })
     }
 
-    /// The same with an audit log of each node in a file.
-    pub(crate) async fn start_audited() -> anyhow::Result<Self> {
-        let cluster = Self::start().await?;
-        let Self { program, ready, supervisor, directory, .. } = cluster;
-        end(supervisor).await?;
-        for node in &ready.nodes {
-            let mut config: serde_json::Value =
-                serde_json::from_slice(&std::fs::read(&node.config)?)?;
-            config["audit"] =
-                serde_json::json!({"file": {"bench": {"options": {"file_path": "audit.log"}}}});
+    /// Makes a cluster, and starts it again with these `sections` in each node's configuration.
+    async fn start_with(tuning: Tuning, mut sections: Value) -> anyhow::Result<Self> {
+        let first = Self::start_program(programs::conclaved()?, &[]).await?;
+        end(first.supervisor).await?;
+        let mut command = Command::new(&first.program);
+        if tuning.tuned {
+            sections["raft"] = json!({"read_linger_ms": 1});
+            command = Command::new("chrt");
+            command.args(["--batch", "0"]).arg(&first.program);
+        }
+        for node in &first.ready.nodes {
+            let mut config: Map<_, _> = serde_json::from_slice(&std::fs::read(&node.config)?)?;
+            config.extend(sections.as_object().cloned().into_iter().flatten());
             std::fs::write(&node.config, serde_json::to_vec_pretty(&config)?)?;
         }
-        Self::start_program(program, directory, &[]).await
+        let (ready, supervisor) = supervise(command, first.directory.path(), &[]).await?;
+        Ok(Self { ready, supervisor, ..first })
     }
 
     /// Requests over HTTP to one node, with the root token.
@@ -205,7 +221,7 @@ impl Mortal for Cluster {
 
 /// Starts `conclaved dev` with its data in `directory`, or what is there already.
 async fn supervise(
-    program: &Path,
+    mut conclaved: Command,
     directory: &Path,
     arguments: &[&str],
 ) -> anyhow::Result<(Ready, Child)> {
@@ -214,7 +230,7 @@ async fn supervise(
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
         _ => {}
     }
-    let mut supervisor = Command::new(program)
+    let mut supervisor = conclaved
         .args(["dev", "--nodes", "3", "--data-dir"])
         .arg(directory.join("cluster"))
         .arg("--ready-file")

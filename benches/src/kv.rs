@@ -9,7 +9,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Tuning};
 use crate::http::{Connection, Door, Http};
 use crate::load::{self, FILLERS, Figures, Pace, Work};
 use crate::openbao::OpenBao;
@@ -22,6 +22,8 @@ use crate::versions::Versions;
 pub(crate) struct Arguments {
     #[command(flatten)]
     schedule: Schedule,
+    #[command(flatten)]
+    tuning: Tuning,
     /// Numbers of clients, each with a connection of its own and one request under way.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 128])]
     clients: Vec<usize>,
@@ -45,7 +47,8 @@ pub(crate) struct Arguments {
 /// Measures reads, then writes.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let openbao = if arguments.openbao { Some(OpenBao::start(1).await?) } else { None };
-    let (audited, silent) = (Cluster::start_audited().await?, Cluster::start().await?);
+    let (audited, silent) =
+        (Cluster::start_audited(arguments.tuning).await?, Cluster::start(arguments.tuning).await?);
     let mut benches = vec![Bench::new("", audited.door().await?, &arguments).await?];
     if let Some(openbao) = &openbao {
         benches.push(Bench::new("OpenBao: ", openbao.door(), &arguments).await?);

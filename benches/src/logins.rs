@@ -6,7 +6,7 @@ use anyhow::ensure;
 use bytes::Bytes;
 use serde_json::json;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Tuning};
 use crate::http::{Connection, Http};
 use crate::load::{self, Pace, Work};
 use crate::openbao::OpenBao;
@@ -28,7 +28,7 @@ pub(crate) struct Arguments {
 /// Measures each at the leader.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let openbao = if arguments.openbao { Some(OpenBao::start(1).await?) } else { None };
-    let cluster = Cluster::start_audited().await?;
+    let cluster = Cluster::start_audited(Tuning::default()).await?;
     let mut sides = vec![("", cluster.door().await?)];
     sides.extend(openbao.iter().map(|openbao| ("OpenBao: ", openbao.door())));
     for (_, door) in &sides {

@@ -30,10 +30,10 @@ mod versions;
 
 use clap::{Parser, Subcommand};
 
-use cluster::Cluster;
+use cluster::{Cluster, Tuning};
 use etcd::Etcd;
 use sdk::Operation;
-use turns::{Goal, Ratio, Schedule, Side, Turns};
+use turns::{Estimate, Goal, Schedule, Side, Turns};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -71,6 +71,8 @@ enum Command {
 struct LoadArguments {
     #[command(flatten)]
     schedule: Schedule,
+    #[command(flatten)]
+    tuning: Tuning,
     /// Numbers of clients, each with one request under way.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 128])]
     clients: Vec<usize>,
@@ -118,7 +120,7 @@ async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
     );
 
     let etcds = start_etcds(&arguments).await?;
-    let cluster = Cluster::start_audited().await?;
+    let cluster = Cluster::start_audited(arguments.tuning).await?;
     let bench = sdk::Bench::new(&cluster, secrets, value_bytes).await?;
     let mut turns = Turns::begin(&arguments.schedule);
     let operations = [
@@ -180,7 +182,7 @@ fn compare(
     clients: usize,
     ours: &Side,
     theirs: &Side,
-) -> (&'static str, Ratio, Goal) {
+) -> (&'static str, Estimate, Goal) {
     let (p50, rate) =
         (ours.to(theirs, |turn| turn.p50_ms), ours.to(theirs, |turn| turn.per_second));
     match (operation, clients) {

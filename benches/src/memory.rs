@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde_json::json;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Tuning};
 use crate::etcd::Etcd;
 use crate::http::Connection;
 use crate::load::{self, Work};
@@ -31,7 +31,7 @@ pub(crate) struct Arguments {
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let openbao = if arguments.openbao { Some(OpenBao::start(5).await?) } else { None };
     let etcd = if arguments.etcd { Some(Etcd::start().await?) } else { None };
-    let cluster = Cluster::start_audited().await?;
+    let cluster = Cluster::start_audited(Tuning::default()).await?;
     let mut doors = vec![("conclaved", cluster.door().await?)];
     doors.extend(openbao.iter().map(|openbao| ("OpenBao", openbao.door())));
     println!("| MiB of the leader | after | resident | growth | anonymous | growth |");

@@ -1,5 +1,5 @@
 //! Comparing on a machine whose pace changes: the sides take turns, each turn is compared with the other side's
-//! next to it, and the median of these ratios counts.
+//! of the same round, and the median of these ratios counts.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -10,10 +10,10 @@ use crate::load::{Figures, TABLE_HEAD};
 /// How long and how often each point is measured.
 #[derive(clap::Args)]
 pub(crate) struct Schedule {
-    /// Seconds a turn. Many turns of 0.3 tell reads apart best; writes need long ones, which meet snapshots.
+    /// Seconds a turn. Many turns of 0.3 tell rates of reads apart best; CPU time, p99 and writes need long ones.
     #[arg(long, default_value = "3", value_parser = seconds)]
     seconds: Duration,
-    /// Turns of each side; the median counts.
+    /// Turns of each side; the median of their ratios counts.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     turns: u8,
     /// Also writes the figures of every turn as JSON.
@@ -48,9 +48,9 @@ pub(crate) struct Side(Vec<Figures>);
 /// One figure of a turn.
 type Figure = fn(&Figures) -> f64;
 
-/// The median of some ratios, and between which two of them the true one is at a confidence of about 95 %.
+/// The median of some measurements, and between which two of them the true one is at a confidence of 92 % or more.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Ratio {
+pub(crate) struct Estimate {
     low: f64,
     median: f64,
     high: f64,
@@ -76,10 +76,13 @@ impl<'a> Turns<'a> {
         measure: impl AsyncFn(&S) -> anyhow::Result<Figures>,
     ) -> anyhow::Result<Vec<Side>> {
         let mut taken = vec![Side::default(); sides.len()];
+        let mut order: Vec<_> = sides.iter().zip(&mut taken).collect();
         for _ in 0..self.schedule.turns {
-            for (side, turns) in sides.iter().zip(&mut taken) {
+            for (side, turns) in &mut order {
                 turns.0.push(measure(side).await?);
             }
+            // No side is always behind the same other one.
+            order.reverse();
         }
         for side in &taken {
             println!("{}", side.medians().row());
@@ -89,8 +92,8 @@ impl<'a> Turns<'a> {
     }
 
     /// Notes a ratio beside its goal.
-    pub(crate) fn judge(&mut self, what: &str, clients: usize, ratio: Ratio, goal: Goal) {
-        let (Ratio { low, median, high }, verdict) = (ratio, goal.verdict(ratio));
+    pub(crate) fn judge(&mut self, what: &str, clients: usize, ratio: Estimate, goal: Goal) {
+        let (Estimate { low, median, high }, verdict) = (ratio, goal.verdict(ratio));
         self.ratios.push(format!(
             "| {what} | {clients} | {median:.3} | {low:.3} and {high:.3} | {goal} | {verdict} |"
         ));
@@ -112,7 +115,7 @@ impl<'a> Turns<'a> {
 }
 
 impl Goal {
-    fn verdict(self, Ratio { low, median, high }: Ratio) -> &'static str {
+    fn verdict(self, Estimate { low, median, high }: Estimate) -> &'static str {
         let is_met = |ratio| match self {
             Self::AtLeast(least) => ratio >= least,
             Self::AtMost(most) => ratio <= most,
@@ -137,18 +140,14 @@ impl fmt::Display for Goal {
 
 impl Side {
     /// This side's figure to the other's, turn by turn.
-    pub(crate) fn to(&self, other: &Self, figure: Figure) -> Ratio {
+    pub(crate) fn to(&self, other: &Self, figure: Figure) -> Estimate {
         let pairs = self.0.iter().zip(&other.0);
-        Ratio::of(pairs.map(|(ours, theirs)| figure(ours) / figure(theirs)).collect())
+        Estimate::of(pairs.map(|(ours, theirs)| figure(ours) / figure(theirs)).collect())
     }
 
     /// Of each figure by itself; errors are added up.
     pub(crate) fn medians(&self) -> Figures {
-        let median = |figure: Figure| {
-            let mut all: Vec<_> = self.0.iter().map(figure).collect();
-            all.sort_by(f64::total_cmp);
-            all[all.len() / 2]
-        };
+        let median = |figure: Figure| Estimate::of(self.0.iter().map(figure).collect()).median;
         Figures {
             per_second: median(|turn| turn.per_second),
             p50_ms: median(|turn| turn.p50_ms),
@@ -161,14 +160,15 @@ impl Side {
     }
 }
 
-impl Ratio {
-    /// The bounds are the sign test's, which asks nothing of the noise's shape: `(n - 1.96 √n) / 2` ratios lie outside
+impl Estimate {
+    /// The bounds are the sign test's, which asks nothing of the noise's shape: `(n - 1.96 √n) / 2` of them lie outside
     /// on either hand. Of fewer than five they are the least and the greatest, at a lower confidence.
     fn of(mut all: Vec<f64>) -> Self {
         all.sort_by(f64::total_cmp);
         let count = all.len();
         let outside = ((count as f64 - 1.96 * (count as f64).sqrt()) / 2.0) as usize;
-        Self { low: all[outside], median: all[count / 2], high: all[count - 1 - outside] }
+        let median = all[(count - 1) / 2].midpoint(all[count / 2]);
+        Self { low: all[outside], median, high: all[count - 1 - outside] }
     }
 }
 
@@ -179,14 +179,15 @@ mod tests {
     #[test]
     fn the_bounds_of_a_median_are_those_of_the_sign_tests_table() {
         for (count, low, high) in [(1, 1, 1), (5, 1, 5), (10, 2, 9), (20, 6, 15), (40, 14, 27)] {
-            let ratio = Ratio::of((1..=count).rev().map(f64::from).collect());
-            assert_eq!((ratio.low, ratio.high), (f64::from(low), f64::from(high)), "{count}");
+            let ratio = Estimate::of((1..=count).rev().map(f64::from).collect());
+            let [low, median, high] = [f64::from(low), f64::from(count + 1) / 2.0, f64::from(high)];
+            assert_eq!(ratio, Estimate { low, median, high });
         }
     }
 
     #[test]
     fn a_goal_between_the_bounds_is_within_the_noise() {
-        let ratio = Ratio { low: 1.0, median: 2.0, high: 3.0 };
+        let ratio = Estimate { low: 1.0, median: 2.0, high: 3.0 };
         for (goal, verdict) in [
             (Goal::AtLeast(1.0), "met"),
             (Goal::AtLeast(1.5), "met, within the noise"),

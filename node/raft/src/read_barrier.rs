@@ -231,12 +231,14 @@ mod tests {
     }
 
     /// For reads that come at these milliseconds: the number of each one's round, and when it is answered.
-    async fn served(linger_ms: u64, arrivals_ms: &[u64]) -> Vec<(u64, u128)> {
+    async fn served(linger_ms: u64, round_ms: u64, arrivals_ms: &[u64]) -> Vec<(u64, u128)> {
         let (rounds, waiting) = Rounds::new();
         let (clock, count) = (Arc::new(Paused(Instant::now())), AtomicU64::new(0));
+        let time = clock.clone();
         let round = move || {
             let index = count.fetch_add(1, Ordering::Relaxed);
-            async move { Ok(v1::ReadPoint { index, leader_ms: 0 }) }.boxed()
+            let answer = time.sleep(Duration::from_millis(round_ms));
+            answer.map(move |()| Ok(v1::ReadPoint { index, leader_ms: 0 })).boxed()
         };
         let running = run_rounds(waiting, round, clock.clone(), Duration::from_millis(linger_ms));
         let reads = join_all(arrivals_ms.iter().map(async |ms| {
@@ -251,22 +253,28 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn without_lingering_a_round_begins_at_once() {
-        assert_eq!(served(0, &[0, 0, 10, 12]).await, [(0, 0), (0, 0), (1, 10), (2, 12)]);
+        assert_eq!(served(0, 0, &[0, 0, 10, 12]).await, [(0, 0), (0, 0), (1, 10), (2, 12)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_round_lingers_until_as_many_have_come_as_shared_the_last() {
-        assert_eq!(served(5, &[0, 0, 10, 12]).await, [(0, 0), (0, 0), (1, 12), (1, 12)]);
+        assert_eq!(served(5, 0, &[0, 0, 10, 12]).await, [(0, 0), (0, 0), (1, 12), (1, 12)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_that_come_during_a_round_are_not_served_by_it_and_count_for_the_next() {
+        let served = served(5, 3, &[0, 1, 2, 5, 20, 21, 22]).await;
+        assert_eq!(served, [(0, 3), (1, 8), (1, 8), (1, 8), (2, 25), (2, 25), (2, 25)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_reader_that_is_left_alone_waits_once() {
-        assert_eq!(served(5, &[0, 0, 10, 20]).await[2..], [(1, 15), (2, 20)]);
+        assert_eq!(served(5, 0, &[0, 0, 10, 20]).await[2..], [(1, 15), (2, 20)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_round_lingers_for_no_crowd() {
         let arrivals = [vec![0; 3 * READS_EXPECTED_MAX], vec![10; READS_EXPECTED_MAX]].concat();
-        assert_eq!(served(5, &arrivals).await.last(), Some(&(1, 10)));
+        assert_eq!(served(5, 0, &arrivals).await.last(), Some(&(1, 10)));
     }
 }

@@ -19,6 +19,7 @@ mod caller;
 mod chatter;
 mod codes;
 mod config;
+mod head;
 mod inbound;
 mod join_body;
 mod json;
@@ -30,6 +31,7 @@ mod refusal;
 mod response_headers;
 mod routes;
 mod runtime;
+mod status;
 mod telemetry;
 mod wire;
 

@@ -18,9 +18,8 @@ use tonic::Status;
 
 use super::{Arrival, Handlers};
 use crate::admission::Permit;
-use crate::http::head;
 use crate::refusal::Refusal;
-use crate::{json, pace};
+use crate::{head, json, pace};
 
 /// Who calls, taken from metadata and connection.
 pub(super) struct Context {

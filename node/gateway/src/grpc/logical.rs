@@ -9,9 +9,9 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::context::{Ask, open};
 use super::{ERROR_DATA_BYTES_MAX, Handlers, status_within};
-use crate::http::status;
 use crate::refusal::Refusal;
 use crate::routes::is_bare;
+use crate::status;
 
 #[async_trait]
 impl Logical for Handlers {

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::logical::named;
-use super::status::{initialized_json, opens_by_itself, seal_status_json, to_json};
-use super::{Answer, HttpDoor, head, json_answer, require_method};
+use super::{Answer, HttpDoor, json_answer, require_method};
 use crate::gateway::Peer;
 use crate::inbound::Inbound;
 use crate::join_body::JoinBody;
 use crate::refusal::Refusal;
-use crate::{InitRequest, InitResponse, lenient};
+use crate::status::{initialized_json, opens_by_itself, seal_status_json, to_json};
+use crate::{InitRequest, InitResponse, head, lenient};
 
 impl HttpDoor {
     /// `sys/init`.

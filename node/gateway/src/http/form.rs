@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::head;
 use crate::config::JsonLimits;
+use crate::head;
 use crate::refusal::Refusal;
 
 /// What such bodies say they are. `curl -d` says it of JSON, too.

@@ -6,8 +6,9 @@ use conclave_core::{CanonicalPath, Operation};
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
-use super::{Answer, HttpDoor, ceremony, head, json_answer};
+use super::{Answer, HttpDoor, ceremony, json_answer};
 use crate::gateway::Peer;
+use crate::head;
 use crate::inbound::Inbound;
 use crate::refusal::Refusal;
 use crate::routes::{Endpoint, is_of_keys};

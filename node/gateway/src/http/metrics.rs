@@ -7,11 +7,12 @@ use http::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Method, Request, StatusCode};
 use serde::Serialize;
 
-use super::status::to_json;
-use super::{Answer, HttpDoor, head, json_answer, require_method};
+use super::{Answer, HttpDoor, json_answer, require_method};
 use crate::gateway::Peer;
+use crate::head;
 use crate::inbound::Inbound;
 use crate::refusal::Refusal;
+use crate::status::to_json;
 
 impl HttpDoor {
     /// From the node where the listener allows it, else through the core, which asks for a token.

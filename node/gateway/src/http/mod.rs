@@ -4,12 +4,11 @@ mod ceremony;
 mod cors;
 mod envelope;
 mod form;
-pub(crate) mod head;
 mod logical;
 mod metrics;
 mod openid;
 mod snapshot;
-pub(crate) mod status;
+mod status;
 
 use std::sync::Arc;
 
@@ -32,7 +31,7 @@ use crate::path::{self, PathFault};
 use crate::refusal::Refusal;
 use crate::routes::{DIRECT_ROUTES, is_of_keys};
 use crate::telemetry::{self, Kind, Telemetry};
-use crate::{json, pace};
+use crate::{head, json, pace};
 
 /// Answers HTTP requests.
 pub(crate) struct HttpDoor {

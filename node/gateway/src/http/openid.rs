@@ -12,8 +12,9 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
-use super::{Answer, HttpDoor, head, json_answer};
+use super::{Answer, HttpDoor, json_answer};
 use crate::admission::Permit;
+use crate::head;
 use crate::inbound::Inbound;
 use crate::path::percent_decode;
 use crate::refusal::Refusal;

@@ -11,11 +11,12 @@ use http_body_util::{BodyExt, Either, StreamBody};
 use hyper::body::{Body as _, Frame};
 use tonic::body::Body;
 
+use super::HttpDoor;
 use super::envelope::Shape;
 use super::logical::{enveloped, named};
-use super::{HttpDoor, head};
 use crate::backup::too_large;
 use crate::gateway::{AnswerBody, Peer, whole};
+use crate::head;
 use crate::inbound::Inbound;
 use crate::refusal::Refusal;
 

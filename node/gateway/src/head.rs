@@ -17,10 +17,10 @@ use crate::path::percent_decode;
 use crate::refusal::Refusal;
 
 /// Query parameters, decoded.
-pub(super) type Query = BTreeMap<String, String>;
+pub(crate) type Query = BTreeMap<String, String>;
 
 /// What the method and `?list=` or `?scan=` ask for.
-pub(super) fn operation(method: &Method, query: &mut Query) -> Result<Operation, Refusal> {
+pub(crate) fn operation(method: &Method, query: &mut Query) -> Result<Operation, Refusal> {
     match method.as_str() {
         "GET" => list_or_read(query),
         "LIST" => {
@@ -39,7 +39,7 @@ pub(super) fn operation(method: &Method, query: &mut Query) -> Result<Operation,
 }
 
 /// Whether it is a LIST or a SCAN, in any spelling.
-pub(super) fn lists(method: &Method, uri: &Uri) -> bool {
+pub(crate) fn lists(method: &Method, uri: &Uri) -> bool {
     query(uri).and_then(|mut query| operation(method, &mut query)).is_ok_and(Operation::lists)
 }
 
@@ -68,14 +68,14 @@ fn is_false(value: &str) -> bool {
 }
 
 /// The fixed word for a method in metrics.
-pub(super) fn method_label(method: &Method) -> &'static str {
+pub(crate) fn method_label(method: &Method) -> &'static str {
     const LABELS: [&str; 9] =
         ["GET", "PUT", "POST", "DELETE", "LIST", "SCAN", "PATCH", "HEAD", "OPTIONS"];
     LABELS.into_iter().find(|label| *label == method.as_str()).unwrap_or("other")
 }
 
 /// The query's parameters. One that stands twice is refused: two readers could pick differently.
-pub(super) fn query(uri: &Uri) -> Result<Query, Refusal> {
+pub(crate) fn query(uri: &Uri) -> Result<Query, Refusal> {
     let mut query = Query::new();
     for pair in pairs(uri.query().unwrap_or_default()) {
         let (key, value) = pair.ok_or_else(|| {
@@ -91,7 +91,7 @@ pub(super) fn query(uri: &Uri) -> Result<Query, Refusal> {
 }
 
 /// The pairs of a query or a form, decoded; `None` for one that does not decode.
-pub(super) fn pairs(text: &str) -> impl Iterator<Item = Option<(String, String)>> {
+pub(crate) fn pairs(text: &str) -> impl Iterator<Item = Option<(String, String)>> {
     let decode = |text: &str| percent_decode(&text.replace('+', " ")).ok();
     text.split('&').filter(|pair| !pair.is_empty()).map(move |pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -133,7 +133,7 @@ pub(crate) fn token(headers: &HeaderMap) -> Result<Option<Token>, Refusal> {
 }
 
 /// What `Authorization` says in this scheme. What it says in another is not meant for who asks.
-pub(super) fn credentials<'h>(
+pub(crate) fn credentials<'h>(
     headers: &'h HeaderMap,
     wanted: &str,
 ) -> Result<Option<&'h str>, Refusal> {
@@ -148,12 +148,12 @@ pub(crate) fn namespace(headers: &HeaderMap) -> Result<&str, Refusal> {
 }
 
 /// Whether the caller wants to be told where the leader is, rather than have its request handed on.
-pub(super) fn refuses_forwarding(headers: &HeaderMap) -> Result<bool, Refusal> {
+pub(crate) fn refuses_forwarding(headers: &HeaderMap) -> Result<bool, Refusal> {
     Ok(single(headers, NO_FORWARDING)?.is_some_and(|value| !value.is_empty()))
 }
 
 /// Refuses a request to another namespace than the root: the node is of no namespace.
-pub(super) fn require_root_namespace(headers: &HeaderMap) -> Result<(), Refusal> {
+pub(crate) fn require_root_namespace(headers: &HeaderMap) -> Result<(), Refusal> {
     if check_namespace(namespace(headers)?)?.is_empty() {
         return Ok(());
     }
@@ -187,7 +187,7 @@ pub(crate) const NOT_WRAPPED: &str =
     "this answer cannot be wrapped; leave out X-Vault-Wrap-TTL, or ask by HTTP or Logical";
 
 /// The caller's key for a request that changes something; reads have no use for one.
-pub(super) fn idempotency(
+pub(crate) fn idempotency(
     headers: &HeaderMap,
     operation: Operation,
 ) -> Result<Option<Idempotency>, Refusal> {
@@ -200,7 +200,7 @@ pub(super) fn idempotency(
 }
 
 /// Refuses a key where the node itself acts, which remembers none: who sends one relies on it.
-pub(super) fn refuse_idempotency(method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
+pub(crate) fn refuse_idempotency(method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
     let changes = [Method::PUT, Method::POST, Method::PATCH, Method::DELETE].contains(method);
     if changes && headers.contains_key(IDEMPOTENCY_KEY) {
         return Err(Refusal::invalid(KEY_NOT_KEPT));
@@ -209,7 +209,7 @@ pub(super) fn refuse_idempotency(method: &Method, headers: &HeaderMap) -> Result
 }
 
 /// The freshness that the caller asks for.
-pub(super) fn read_level(headers: &HeaderMap) -> Result<ReadLevel, Refusal> {
+pub(crate) fn read_level(headers: &HeaderMap) -> Result<ReadLevel, Refusal> {
     for name in ["x-conclave-revision", "x-vault-index"] {
         if let Some(text) = single(headers, name)?.filter(|text| !text.is_empty()) {
             let revision = text.parse().map_err(|_| {
@@ -222,7 +222,7 @@ pub(super) fn read_level(headers: &HeaderMap) -> Result<ReadLevel, Refusal> {
 }
 
 /// A compressed body is refused: unpacking it would be work before any limit.
-pub(super) fn require_identity_encoding(headers: &HeaderMap) -> Result<(), Refusal> {
+pub(crate) fn require_identity_encoding(headers: &HeaderMap) -> Result<(), Refusal> {
     match single(headers, header::CONTENT_ENCODING.as_str())? {
         None => Ok(()),
         Some(encoding) if encoding.eq_ignore_ascii_case("identity") => Ok(()),
@@ -234,7 +234,7 @@ pub(super) fn require_identity_encoding(headers: &HeaderMap) -> Result<(), Refus
 }
 
 /// A patch must say how it is to be merged.
-pub(super) fn require_merge_patch(headers: &HeaderMap) -> Result<(), Refusal> {
+pub(crate) fn require_merge_patch(headers: &HeaderMap) -> Result<(), Refusal> {
     if is_media_type(headers, "application/merge-patch+json")? {
         return Ok(());
     }
@@ -245,7 +245,7 @@ pub(super) fn require_merge_patch(headers: &HeaderMap) -> Result<(), Refusal> {
 }
 
 /// Whether the body is said to be of this type.
-pub(super) fn is_media_type(headers: &HeaderMap, media_type: &str) -> Result<bool, Refusal> {
+pub(crate) fn is_media_type(headers: &HeaderMap, media_type: &str) -> Result<bool, Refusal> {
     let content_type = single(headers, header::CONTENT_TYPE.as_str())?.unwrap_or_default();
     let said = content_type.split(';').next().unwrap_or_default().trim();
     Ok(said.eq_ignore_ascii_case(media_type))

@@ -1,0 +1,164 @@
+//! What the node says of itself, in every state and without a token: the same at both doors.
+
+use bytes::Bytes;
+use serde::Serialize;
+
+use crate::refusal::Refusal;
+use crate::{API_VERSION, NodeStatus};
+
+/// What a `GET` of this path answers, for the door that has no status codes of HTTP; `None` where
+/// the path is the core's.
+pub(crate) fn document(
+    path: &str,
+    status: &NodeStatus,
+    now_ms: u64,
+) -> Option<Result<Bytes, Refusal>> {
+    match path {
+        "sys/health" => Some(health_json(status, now_ms)),
+        "sys/seal-status" => Some(seal_status_json(status)),
+        "sys/leader" => Some(leader_json(status)),
+        "sys/init" => Some(initialized_json(status)),
+        _ => None,
+    }
+}
+
+/// The body of `sys/health`.
+pub(crate) fn health_json(status: &NodeStatus, now_ms: u64) -> Result<Bytes, Refusal> {
+    to_json(&Health {
+        initialized: status.initialized,
+        sealed: status.sealed,
+        standby: !leads(status),
+        performance_standby: false,
+        replication_performance_mode: "disabled",
+        replication_dr_mode: "disabled",
+        server_time_utc: now_ms / 1000,
+        version: API_VERSION,
+        cluster_name: &status.cluster_name,
+        cluster_id: &status.cluster_id,
+        removed_from_cluster: status.removed,
+        reason: &status.reason,
+    })
+}
+
+/// The body of `sys/leader`.
+pub(crate) fn leader_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
+    to_json(&Leader {
+        ha_enabled: true,
+        is_self: leads(status),
+        active_time: if status.leads_since.is_empty() { NEVER } else { &status.leads_since },
+        leader_address: &status.leader_api_addr,
+        leader_cluster_address: &status.leader_cluster_addr,
+        performance_standby: false,
+        performance_standby_last_remote_wal: 0,
+        raft_committed_index: status.committed_index,
+        raft_applied_index: status.applied_index,
+    })
+}
+
+/// The body of a `GET` of `sys/init`.
+pub(crate) fn initialized_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
+    to_json(&Initialized { initialized: status.initialized })
+}
+
+/// The body of `seal-status`, which `unseal` answers too.
+pub(crate) fn seal_status_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
+    to_json(&SealStatus {
+        kind: &status.seal_type,
+        initialized: status.initialized,
+        sealed: status.sealed,
+        threshold: status.threshold,
+        shares: status.shares,
+        progress: status.progress,
+        nonce: &status.nonce,
+        version: API_VERSION,
+        build_date: "",
+        migration: false,
+        cluster_name: &status.cluster_name,
+        cluster_id: &status.cluster_id,
+        recovery_seal: opens_by_itself(status),
+        storage_type: "raft",
+        reason: &status.reason,
+    })
+}
+
+/// Whether the shares are a recovery key's, because a machine holds the seal key.
+pub(crate) fn opens_by_itself(status: &NodeStatus) -> bool {
+    !matches!(status.seal_type.as_str(), "" | "shamir")
+}
+
+/// Whether this node leads, and others would agree: a leader that was cut off learns of its
+/// successor late.
+pub(crate) fn leads(status: &NodeStatus) -> bool {
+    let is_leader = status.node_id != 0 && status.node_id == status.leader_id;
+    is_leader && status.has_quorum && !status.sealed
+}
+
+/// What programs in Go take for no time.
+const NEVER: &str = "0001-01-01T00:00:00Z";
+
+/// `value` as a JSON line.
+pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, Refusal> {
+    let mut out = serde_json::to_vec(value)
+        .map_err(|_| Refusal::internal("an answer cannot be written as JSON"))?;
+    out.push(b'\n');
+    Ok(out.into())
+}
+
+#[derive(Serialize)]
+struct Initialized {
+    initialized: bool,
+}
+
+#[derive(Serialize)]
+struct Health<'a> {
+    initialized: bool,
+    sealed: bool,
+    standby: bool,
+    performance_standby: bool,
+    replication_performance_mode: &'static str,
+    replication_dr_mode: &'static str,
+    server_time_utc: u64,
+    version: &'static str,
+    cluster_name: &'a str,
+    cluster_id: &'a str,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    removed_from_cluster: bool,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    reason: &'a str,
+}
+
+#[derive(Serialize)]
+struct SealStatus<'a> {
+    #[serde(rename = "type")]
+    kind: &'a str,
+    initialized: bool,
+    sealed: bool,
+    #[serde(rename = "t")]
+    threshold: u8,
+    #[serde(rename = "n")]
+    shares: u8,
+    progress: u8,
+    nonce: &'a str,
+    version: &'static str,
+    build_date: &'static str,
+    migration: bool,
+    cluster_name: &'a str,
+    cluster_id: &'a str,
+    recovery_seal: bool,
+    storage_type: &'static str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    reason: &'a str,
+}
+
+#[derive(Serialize)]
+struct Leader<'a> {
+    ha_enabled: bool,
+    is_self: bool,
+    active_time: &'a str,
+    leader_address: &'a str,
+    leader_cluster_address: &'a str,
+    performance_standby: bool,
+    performance_standby_last_remote_wal: u64,
+    raft_committed_index: u64,
+    raft_applied_index: u64,
+}

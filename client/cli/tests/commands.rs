@@ -56,6 +56,11 @@ impl Dev {
 
     /// One that belongs to no cluster and knows of none; its peer listener is one port up.
     fn start_alone(name: &str) -> Self {
+        Self::start_alone_with(name, "")
+    }
+
+    /// The same with a redirection of the shell behind its command.
+    fn start_alone_with(name: &str, redirection: &str) -> Self {
         let node = Path::new(PROGRAM).with_file_name("conclaved");
         let port = free_pair_of_ports();
         let [api, peer] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
@@ -66,7 +71,7 @@ impl Dev {
         let node = node.display();
         let alone = Self::start_by(&format!(
             "echo '{config}' > node.json; echo 'Unseal Key: none VAULT_ADDR=http://{api}'; \
-             exec '{node}' server --config node.json"
+             exec '{node}' server --config node.json {redirection}"
         ));
         alone.wait_for("vault operator init -status\n[2]");
         alone
@@ -204,6 +209,19 @@ fn a_node_joins_by_the_url_of_a_member_and_its_share() {
     }
     second.wait_for("vault status -field=sealed\nfalse");
     second.wait_for(&format!("{root} vault operator raft list-peers\nnode-1\nnode-2\nfollower"));
+}
+
+#[test]
+fn a_join_with_retry_waits_until_there_is_a_cluster() {
+    let (first, second) = (Dev::start_alone("node-1"), Dev::start_alone_with("node-2", "2> log"));
+    // It ends with its node at the latest.
+    let join = format!("conclave operator raft join -retry {}", first.address);
+    assert_eq!(second.fault(&format!("({join}; echo \"ended with $?\") > said 2>&1 &")), None);
+    // The cluster is founded only after a refusal, so no first attempt can succeed.
+    second.wait_for("cat log\nan attempt to join failed");
+
+    assert_eq!(first.fault("vault operator init -key-shares=1 -key-threshold=1"), None);
+    second.wait_for("cat said\nThe node has joined\nended with 0");
 }
 
 /// A new command comes with a line in the session.

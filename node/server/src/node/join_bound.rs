@@ -35,29 +35,28 @@ impl JoinBound {
 
     /// What the caller is told of a failed attempt; of kind `code` unless the proof was not accepted.
     pub(super) fn refusal(&self, error: &JoinError, code: ErrorCode) -> Error {
-        let denied = matches!(error, JoinError::NotAccepted { .. });
-        let code = if denied { ErrorCode::PermissionDenied } else { code };
-        let message = match (self, error) {
-            (Self::Configured(_), JoinError::Unreachable { .. }) => format!("{error}; {BOUND}"),
-            (Self::Configured(_), _)
-            | (Self::Open, JoinError::OwnKey(_) | JoinError::NoAddress) => error.to_string(),
-            (Self::Open, JoinError::NotAccepted { .. }) => withhold(error, NOT_ACCEPTED),
-            (
-                Self::Open,
-                JoinError::Refused { .. }
-                | JoinError::NotTheCluster { .. }
-                | JoinError::BadAnswer { .. },
-            ) => withhold(error, REFUSED),
-            (Self::Open, _) => withhold(error, NO_MEMBER),
-        };
-        let refusal = Error::new(code, message);
-        match error {
-            // All that `NO_MEMBER` stands for, so that the data tells no more than the sentence.
+        let (code, instead) = match error {
             JoinError::Unreachable { .. }
             | JoinError::NotReady { .. }
-            | JoinError::NoLeader { .. } => refusal.with_data(Bytes::from_static(LATER)),
-            _ => refusal,
-        }
+            | JoinError::NoLeader { .. } => (code, Some(NO_MEMBER)),
+            JoinError::NotAccepted { .. } => (ErrorCode::PermissionDenied, Some(NOT_ACCEPTED)),
+            JoinError::Refused { .. }
+            | JoinError::NotTheCluster { .. }
+            | JoinError::BadAnswer { .. }
+            | JoinError::Token(_)
+            | JoinError::SecretFile { .. } => (code, Some(REFUSED)),
+            JoinError::OwnKey(_) | JoinError::NoAddress => (code, None),
+        };
+        let silent = matches!(error, JoinError::Unreachable { .. });
+        let message = match (self, instead) {
+            (Self::Open, Some(instead)) => withhold(error, instead),
+            (Self::Configured(_), _) if silent => format!("{error}; {BOUND}"),
+            _ => error.to_string(),
+        };
+        let refusal = Error::new(code, message);
+        // With all that `NO_MEMBER` stands for, so that the data tells no more than the sentence.
+        let later = instead == Some(NO_MEMBER);
+        if later { refusal.with_data(Bytes::from_static(LATER)) } else { refusal }
     }
 }
 

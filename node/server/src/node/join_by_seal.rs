@@ -17,7 +17,7 @@ use super::Node;
 use super::join::Invitation;
 use super::phase::{Phase, not_initialized};
 use super::seal::from_seal_error;
-use crate::peer::{SEAL_ANSWER_ID, derive_seal_answer, join, seal_record_of};
+use crate::peer::{SEAL_ANSWER_ID, derive_seal_answer, join, most_telling, seal_record_of};
 
 /// A cluster that this node may join once its seal opens. Nothing of it is proven before.
 pub(super) struct SealedInvitation {
@@ -27,23 +27,27 @@ pub(super) struct SealedInvitation {
 }
 
 impl Node {
-    /// Learns from the first of `addresses` that answers what seals its cluster.
+    /// Learns from the first of `addresses` that answers what seals its cluster. Where none does,
+    /// the error is the one that says most.
     pub(super) async fn be_invited_by(
         &self,
         addresses: Vec<String>,
         non_voter: bool,
     ) -> Result<(), Error> {
-        let mut last = Error::invalid("no address of a member is known; name one in the request");
+        let mut errors = Vec::new();
         for address in &addresses {
             match seal_record_of(&self.tls, &self.ports, address).await {
                 Ok(record) => {
                     self.keep_invitation(SealedInvitation { record, addresses, non_voter });
                     return Ok(());
                 }
-                Err(error) => last = self.join_bound().refusal(&error, ErrorCode::InvalidRequest),
+                Err(error) => errors.push(error),
             }
         }
-        Err(last)
+        Err(match most_telling(errors) {
+            Some(error) => self.join_bound().refusal(&error, ErrorCode::InvalidRequest),
+            None => Error::invalid("no address of a member is known; name one in the request"),
+        })
     }
 
     /// Shares of another seal are of no use any more.

@@ -297,7 +297,13 @@ pub async fn join(params: &JoinParams) -> Result<v1::JoinReply, JoinError> {
             Err(error) => errors.push(error),
         }
     }
-    Err(errors.into_iter().min_by_key(Telling::of).unwrap_or(JoinError::NoAddress))
+    Err(most_telling(errors).unwrap_or(JoinError::NoAddress))
+}
+
+/// Of what several peers gave, the first error that says most of their cluster.
+#[must_use]
+pub fn most_telling(errors: Vec<JoinError>) -> Option<JoinError> {
+    errors.into_iter().min_by_key(Telling::of)
 }
 
 /// How much an error says of the cluster; most first.
@@ -313,7 +319,12 @@ enum Telling {
 impl Telling {
     fn of(error: &JoinError) -> Self {
         match error {
-            JoinError::Refused { reason, .. } if reason == JoinRefusal::ALONE => Self::NoMember,
+            // Who asks for the seal takes every refusal for `NotReady`.
+            JoinError::Refused { reason, .. } | JoinError::NotReady { reason, .. }
+                if reason == JoinRefusal::ALONE =>
+            {
+                Self::NoMember
+            }
             JoinError::Unreachable { .. } => Self::Silence,
             JoinError::NotReady { .. } | JoinError::NoLeader { .. } => Self::NotNow,
             _ => Self::No,
@@ -472,3 +483,29 @@ const HOPS_MAX: usize = 3;
 const HELLO_LIMIT: Duration = Duration::from_secs(5);
 /// Allocating an id and changing the membership take two commits and a catch-up.
 const JOIN_LIMIT: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_most_telling_error_is_chosen_wherever_it_stands() {
+        let falling = || {
+            let address = || "one:8201".to_owned();
+            vec![
+                JoinError::Refused { address: address(), reason: "no".to_owned() },
+                JoinError::NotReady { address: address(), reason: "later".to_owned() },
+                JoinError::Unreachable { address: address(), reason: "silence".to_owned() },
+                JoinError::NotReady { address: address(), reason: JoinRefusal::ALONE.to_owned() },
+            ]
+        };
+        for (place, expected) in falling().iter().enumerate() {
+            for turn in 0..falling().len() - place {
+                let mut errors = falling().split_off(place);
+                errors.rotate_left(turn);
+                assert_eq!(most_telling(errors).unwrap().to_string(), expected.to_string());
+            }
+        }
+        assert!(most_telling(Vec::new()).is_none());
+    }
+}

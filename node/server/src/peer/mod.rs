@@ -37,7 +37,7 @@ use zeroize::Zeroizing;
 
 pub use client::TonicTransport;
 pub use failure::ForwardError;
-pub use join::{JoinError, JoinParams, VerifiedJoin, join};
+pub use join::{JoinError, JoinParams, VerifiedJoin, join, most_telling};
 pub use listener::{PeerServer, PeerServerError};
 pub use probe::{Standing, standing_of};
 pub use recorder::FrameRecorder;

@@ -56,7 +56,10 @@ pub(crate) struct Tuning {
 impl Cluster {
     /// Starts the `conclaved` that was built beside this program.
     pub(crate) async fn start(tuning: Tuning) -> anyhow::Result<Self> {
-        Self::start_with(tuning, json!({})).await
+        if tuning.tuned {
+            return Self::start_with(tuning, json!({})).await;
+        }
+        Self::start_program(programs::conclaved()?, &[]).await
     }
 
     /// The same with an audit log of each node in a file.

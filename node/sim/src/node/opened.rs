@@ -171,7 +171,8 @@ fn raft_config(files: &Files) -> RaftConfig {
         heartbeat: HEARTBEAT,
         election_timeout_min: ELECTION_MIN,
         election_timeout_max: ELECTION_MAX,
-        read_linger: Duration::ZERO,
+        // Every second node, so that each run has both kinds.
+        read_linger: Duration::from_millis(files.node_id % 2),
         snapshot_entries: SNAPSHOT_ENTRIES,
         keep_entries: KEEP_ENTRIES,
         waiting_commands_max: WAITING_COMMANDS_MAX,

@@ -144,7 +144,7 @@ impl Core {
             let acl = Arc::new(Acl::compile(&[], None, now_ms));
             return Ok(Permit::bare(Standing { acl, holder: None }, Ground::Open));
         }
-        let (caller, rights) = self.caller(request, place, now_ms, tx)?;
+        let (caller, rights) = self.caller(request, &place.namespace, now_ms, tx)?;
         let parameters = rights.acl.reads_parameters().then(|| parameters(request)).transpose()?;
         let capability = self.capability(request, target, &caller, tx)?;
         let question = |capability| Question {
@@ -175,26 +175,26 @@ impl Core {
         Ok(Permit { caller: Some(caller), sudo, shown, ignored, is_free, rights, ground })
     }
 
-    /// What the request's token may do, for what is asked without a permit.
+    /// What the request's token may do in a namespace, for what is asked without a permit.
     pub(crate) fn acl_of(
         &self,
         request: &Request,
-        place: &Place<'_>,
+        namespace: &NamespaceRecord,
         now_ms: u64,
         tx: &mut Transaction,
     ) -> Result<Arc<Acl>, Error> {
-        Ok(self.caller(request, place, now_ms, tx)?.1.acl)
+        Ok(self.caller(request, namespace, now_ms, tx)?.1.acl)
     }
 
     /// The same for the namespaces below.
     pub(crate) fn reach_of(&self, call: &Call<'_>, tx: &mut Transaction) -> Result<Reach, Error> {
-        let (caller, rights) = self.caller(call.request, call.place, call.now_ms, tx)?;
+        let (caller, rights) = self.caller(call.request, &call.place.namespace, call.now_ms, tx)?;
         Reach::new(self, caller.record.namespace()?, rights.acl, tx)
     }
 
     /// Whether the request has a good token that may be used again and again: none that wraps or counts its uses.
     pub(crate) fn knows_caller(&self, call: &Call<'_>, tx: &mut Transaction) -> bool {
-        let caller = self.caller(call.request, call.place, call.now_ms, tx);
+        let caller = self.caller(call.request, &call.place.namespace, call.now_ms, tx);
         caller.is_ok_and(|(caller, _)| caller.record.uses_left == 0 && !caller.record.wraps())
     }
 
@@ -202,13 +202,13 @@ impl Core {
     fn caller(
         &self,
         request: &Request,
-        place: &Place<'_>,
+        namespace: &NamespaceRecord,
         now_ms: u64,
         tx: &mut Transaction,
     ) -> Result<(Caller, Standing), Error> {
         let token = request.token.as_ref().ok_or_else(errors::permission_denied)?;
         let caller = self.tokens.authenticate(&self.barrier, tx, token, now_ms, request.client)?;
-        let rights = self.rights_of(&caller.record, &place.namespace, now_ms, tx)?;
+        let rights = self.rights_of(&caller.record, namespace, now_ms, tx)?;
         token::check_networks(self, tx, &caller.record, request.client)?;
         Ok((caller, rights))
     }

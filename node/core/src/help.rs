@@ -40,7 +40,7 @@ impl Core {
         let now_ms = call::now_ms(&point, &tx);
         let place = self.locate(request, path, &mut tx)?;
         let path = &*place.path;
-        let acl = self.acl_of(request, &place, now_ms, &mut tx)?;
+        let acl = self.acl_of(request, &place.namespace, now_ms, &mut tx)?;
         let found = self.about(&*self.mounts.at(&mut tx)?, &acl, path.as_str());
         if found.is_empty() {
             return Err(errors::no_handler(path.as_str()));
@@ -196,11 +196,12 @@ fn document(ask: &Anybody<'_>) -> Result<Response, Error> {
     let core = ask.core;
     let mut tx = core.barrier.transaction(core.barrier.ledger().view());
     core.enter(&mut tx, ask.call.place.namespace.id()?)?;
-    let acl = match core.acl_of(ask.call.request, ask.call.place, ask.call.now_ms, &mut tx) {
-        Ok(acl) => Some(acl),
-        Err(error) if error.code == ErrorCode::PermissionDenied => None,
-        Err(error) => return Err(error),
-    };
+    let acl =
+        match core.acl_of(ask.call.request, &ask.call.place.namespace, ask.call.now_ms, &mut tx) {
+            Ok(acl) => Some(acl),
+            Err(error) if error.code == ErrorCode::PermissionDenied => None,
+            Err(error) => return Err(error),
+        };
     let table = core.mounts.at(&mut tx)?;
     let mut described: Vec<Described> = core.own().collect();
     for mount in table.mounts().filter(|mount| is_shown(mount, acl.as_deref())) {

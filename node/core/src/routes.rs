@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, ready};
 
 use crate::call::Call;
 use crate::identity::{mfa, oidc};
+use crate::namespaces::NamespaceRecord;
 use crate::policy::Acl;
 use crate::{Core, Error, Response, Token, auth_token, errors, identity, pattern, sys, token};
 
@@ -102,9 +103,14 @@ impl<'a> Anybody<'a> {
 
     /// What the caller's token may do elsewhere; nothing without one.
     pub(crate) fn acl(&mut self) -> Result<Arc<Acl>, Error> {
-        let &Call { request, place, now_ms, .. } = self.call;
+        self.acl_in(&self.call.place.namespace)
+    }
+
+    /// The same in this namespace or one below.
+    pub(crate) fn acl_in(&mut self, namespace: &NamespaceRecord) -> Result<Arc<Acl>, Error> {
+        let &Call { request, now_ms, .. } = self.call;
         match &request.token {
-            Some(_) => self.core.acl_of(request, place, now_ms, self.tx),
+            Some(_) => self.core.acl_of(request, namespace, now_ms, self.tx),
             None => Ok(Arc::new(Acl::compile(&[], None, now_ms))),
         }
     }

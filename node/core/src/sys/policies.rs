@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{DurationMs, Flag, Object};
+use conclave_mount::fields::{DurationMs, Flag, Object, present};
 use conclave_mount::{BodyFields, Kind, format_time, word};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -117,7 +117,7 @@ fn change(
         text,
         modified_ms: now_ms,
         version: 0,
-        cas_required: body.cas_required.map_or(base.cas_required, |Flag(required)| required),
+        cas_required: body.cas_required().unwrap_or(base.cas_required),
         expires_ms: body.expires_ms(now_ms)?.unwrap_or(base.expires_ms),
     };
     policies::put(ask.tx, &name, record, &parsed)?;
@@ -193,7 +193,10 @@ pub(super) fn decode(text: String) -> String {
 pub(super) const POLICY: BodyFields = BodyFields::of::<Body>(&[
     word("policy", "The policy's text, HCL or JSON, plain or in base64."),
     word("rules", "Old name of `policy`, at `sys/policy/` alone."),
-    word("expiration", "When it ends, as a time: 2030-01-02T15:04:05Z."),
+    word(
+        "expiration",
+        "When it ends, as a time: 2030-01-02T15:04:05Z. In a patch, `null` for never.",
+    ),
     word("ttl", "In how long it ends, in place of `expiration`."),
     word("cas", "The version that must be there; -1 where there must be none.").holds(Kind::Whole),
     word("cas_required", "Whether this write and the next must have `cas`."),
@@ -214,13 +217,22 @@ struct LintBody {
 struct Body {
     policy: Option<String>,
     rules: Option<String>,
-    expiration: Option<String>,
+    #[serde(default, deserialize_with = "present")]
+    expiration: Option<Nullable<String>>,
     ttl: Option<DurationMs>,
     cas: Option<Value>,
-    cas_required: Option<Flag>,
+    #[serde(default, deserialize_with = "present")]
+    cas_required: Option<Nullable<Flag>>,
 }
 
+/// In a patch `null` takes away what is stored (RFC 7396).
+type Nullable<T> = Option<T>;
+
 impl Body {
+    fn cas_required(&self) -> Option<bool> {
+        self.cas_required.as_ref().map(|flag| matches!(flag, Some(Flag(true))))
+    }
+
     fn has_text(&self) -> bool {
         self.policy.is_some() || self.rules.is_some()
     }
@@ -231,8 +243,8 @@ impl Body {
 
     /// Whether the policy is still the one that the caller has seen, where one of them asks for that.
     fn check_version(&self, known: Option<&PolicyRecord>) -> Result<(), Error> {
-        let is_required = matches!(self.cas_required, Some(Flag(true)))
-            || known.is_some_and(|known| known.cas_required);
+        let is_required =
+            self.cas_required() == Some(true) || known.is_some_and(|known| known.cas_required);
         let Some(cas) = &self.cas else {
             return match is_required {
                 true => Err(cas_mismatch("check-and-set parameter required for this call")),
@@ -248,20 +260,21 @@ impl Body {
         }
     }
 
-    /// When it ends; none where nothing is said about that.
+    /// When it ends, 0 for never; none where nothing is said about that.
     fn expires_ms(&self, now_ms: u64) -> Result<Option<u64>, Error> {
         let end_ms = match (&self.expiration, self.ttl) {
-            (Some(_), Some(_)) => {
+            (Some(Some(_)), Some(_)) => {
                 return Err(Error::invalid("send 'expiration' or 'ttl', not both"));
             }
-            (Some(time), None) => {
+            (Some(Some(time)), None) => {
                 let time = time.parse::<jiff::Timestamp>().ok();
                 let time = time.and_then(|time| u64::try_from(time.as_millisecond()).ok());
                 time.ok_or_else(|| {
                     Error::invalid("'expiration' must be a time like 2030-01-02T15:04:05Z")
                 })?
             }
-            (None, Some(DurationMs(ttl_ms))) => now_ms.saturating_add(ttl_ms),
+            (_, Some(DurationMs(ttl_ms))) => now_ms.saturating_add(ttl_ms),
+            (Some(None), None) => return Ok(Some(0)),
             (None, None) => return Ok(None),
         };
         match end_ms > now_ms {

@@ -437,6 +437,10 @@ fn a_renewal_gives_what_the_role_gives_now() {
     assert_eq!(code(renew()), ErrorCode::InvalidRequest, "it is older than that");
     role(json!({"token_explicit_max_ttl": "3m"}));
     assert_eq!(auth(renew())["lease_duration"], 80);
+    role(json!({"token_no_default_policy": true}));
+    assert!(renew().unwrap_err().message.contains("policies have changed"));
+    role(json!({"token_no_default_policy": false}));
+    renew().unwrap();
     role(json!({"disallowed_policies_glob": "m*"}));
     assert!(renew().unwrap_err().message.contains("policies have changed"));
     bench.call(Operation::Delete, "auth/token/roles/r", &json!({})).unwrap();

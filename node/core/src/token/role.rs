@@ -76,6 +76,12 @@ impl RoleRecord {
         is_among(&self.disallowed_policies, &self.disallowed_policies_glob, policy)
     }
 
+    /// Whether a new token of it can have the policy.
+    pub(crate) fn gives(&self, policy: &str) -> bool {
+        let is_withheld = self.no_default_policy && policy == DEFAULT_POLICY;
+        self.allows(policy) && !self.disallows(policy) && !is_withheld
+    }
+
     /// Whether its tokens may stand for this alias, in its one spelling.
     pub(crate) fn allows_alias(&self, alias: &str) -> bool {
         is_among(&[], &self.allowed_entity_aliases, alias)

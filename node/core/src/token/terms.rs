@@ -72,7 +72,7 @@ fn refresh_here(
     if !token.role.is_empty() {
         let role = store::load_role(tx, &token.role)?.filter(|role| !role.fixed);
         let role = role.ok_or_else(|| not_renewed("its role is gone or allows no renewals"))?;
-        if !token.policies.iter().all(|policy| role.allows(policy) && !role.disallows(policy)) {
+        if !token.policies.iter().all(|policy| role.gives(policy)) {
             return Err(not_renewed("policies have changed"));
         }
         token.period_ms = role.period_ms;

@@ -139,8 +139,8 @@ impl Settings {
         let api = context.api().await?;
         let path = self.place.secret(&api).await?.versioned("metadata")?;
         let doing = format!("writing data to {path}");
-        api.call(&doing, operation, &path, &BTreeMap::new(), Some(&body)).await?;
-        Ok(written(format, &path))
+        let answer = api.call(&doing, operation, &path, &BTreeMap::new(), Some(&body)).await?;
+        Ok(written(format, &path).with_notes(&answer.warning_text()))
     }
 
     fn body(&self, removed: &[String]) -> Result<Value, Failure> {

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::view::{BriefView, MountView};
 use crate::help::is_shown;
 use crate::mounts::{AUTH_PREFIX, MountRecord};
+use crate::namespaces::check_unlocked;
 use crate::routes::Anybody;
 use crate::{Error, ErrorCode, Response};
 
@@ -22,13 +23,16 @@ pub(in crate::sys) fn all(mut ask: Anybody<'_>) -> Result<Response, Error> {
     Response::json(&Mounts::new(shown, MountView::new))
 }
 
-/// The mount that serves a path. One that is not there and one that the caller may not see are the
-/// same to the caller, in the words that clients look for.
+/// The mount that serves a path, which may lead into a namespace below. One that is not there and one that the
+/// caller may not see are the same to the caller, in the words that clients look for.
 pub(in crate::sys) fn one(mut ask: Anybody<'_>) -> Result<Response, Error> {
-    let path = [ask.name(), "/"].concat();
-    let acl = ask.acl()?;
-    let table = ask.core.mounts.at(ask.tx)?;
-    let mount = table.listed().find(|mount| path.starts_with(&mount.path));
+    let (core, place, path) = (ask.core, ask.call.place, [ask.name(), "/"].concat());
+    let namespaces = core.namespaces.at(ask.tx)?;
+    let (namespace, own) = place.follow(&namespaces, &path);
+    let acl = ask.acl_in(&namespace)?;
+    check_unlocked(&namespaces, &namespace, place.path.as_str())?;
+    let table = core.at_home(ask.tx, namespace.id()?, |tx| core.mounts.at(tx))?;
+    let mount = table.listed().find(|mount| own.starts_with(&mount.path));
     let mount = mount.filter(|mount| acl.shows_mount(&mount.path));
     let mount = mount.ok_or_else(|| {
         Error::new(
@@ -39,7 +43,8 @@ pub(in crate::sys) fn one(mut ask: Anybody<'_>) -> Result<Response, Error> {
             ),
         )
     })?;
-    let path = mount.path.strip_prefix(AUTH_PREFIX).unwrap_or(&mount.path);
+    let above = &path[..path.len() - own.len()];
+    let path = [above, mount.path.strip_prefix(AUTH_PREFIX).unwrap_or(&mount.path)].concat();
     Response::json(&Mount { path, mount: MountView::new(mount) })
 }
 
@@ -67,7 +72,7 @@ impl<'a, V> Mounts<'a, V> {
 
 #[derive(Serialize)]
 struct Mount<'a> {
-    path: &'a str,
+    path: String,
     #[serde(flatten)]
     mount: MountView<'a>,
 }

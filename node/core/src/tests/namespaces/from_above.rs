@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{EVERYTHING, Tenant};
+use super::{EVERYTHING, Tenant, two_tenants};
 use crate::testing::{Bench, code};
 use crate::{ErrorCode, Operation};
 
@@ -205,4 +205,36 @@ fn many_rules_of_many_ages_are_not_gone_through_for_an_interface() {
     let refused = told(&names).unwrap_err();
     assert_eq!(refused.code, ErrorCode::TooLarge);
     assert!(refused.message.contains("rules times"), "{}", refused.message);
+}
+
+#[test]
+fn the_mount_of_a_path_is_found_in_the_namespace_that_the_path_names() {
+    let bench = two_tenants();
+    let ask = |caller: &Tenant<'_>, path| caller.read(&format!("sys/internal/ui/mounts/{path}"));
+    let (root, in_a) = (Tenant::root(&bench, ""), Tenant::root(&bench, "a"));
+    let of_a = root.with("", &in_a.make_token(&["all"]).0);
+    write_policy(&bench, "reader", r#"path "a/kv/x" { capabilities = ["read"] }"#);
+    let reader = holder(&bench, &["reader"]);
+    for caller in [&root, &of_a, &reader] {
+        let told = ask(caller, "a/kv/x").unwrap();
+        assert_eq!((&told["path"], &told["type"]), (&json!("a/kv/"), &json!("kv")));
+    }
+    assert_eq!(ask(&in_a, "kv/x").unwrap()["path"], "kv/");
+
+    write_policy(&bench, "older", EVERYTHING);
+    make(&bench, &["c"]);
+    Tenant::root(&bench, "c").write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
+    let older = holder(&bench, &["older"]);
+    for (caller, path) in [
+        (&root, "a"),
+        (&root, "a/secret/x"),
+        (&in_a, "b/kv/x"),
+        (&of_a, "b/kv/x"),
+        (&reader, "b/kv/x"),
+        (&older, "c/kv/x"),
+    ] {
+        assert_eq!(code(ask(caller, path)), ErrorCode::PermissionDenied, "{path}");
+    }
+    bench.write("sys/namespaces/api-lock/lock/a", &json!({})).unwrap();
+    assert_eq!(code(ask(&root, "a/kv/x")), ErrorCode::Sealed);
 }

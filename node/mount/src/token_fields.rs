@@ -144,10 +144,10 @@ impl TokenFields {
     /// # Errors
     /// `InvalidRequest` where there are too many or one is too long.
     pub fn set_policies(&mut self, policies: Vec<String>) -> Result<(), EngineError> {
+        let policies: Vec<_> = policies.into_iter().map(|policy| policy.to_lowercase()).collect();
         check_texts("token_policies", &policies, POLICIES_MAX)?;
         policies.iter().try_for_each(|policy| check_policy_name(policy))?;
-        let policies: BTreeSet<_> = policies.iter().map(|policy| policy.to_lowercase()).collect();
-        self.policies = policies.into_iter().collect();
+        self.policies = BTreeSet::from_iter(policies).into_iter().collect();
         Ok(())
     }
 

@@ -167,8 +167,7 @@ impl Acl {
         let mut withheld = Trie::new();
         for (rank, rule) in (0..).map(Rank).zip(&unrendered) {
             if let Some(prefix) = &rule.withholds {
-                let prefix = Pattern::new(prefix).expect("a part of a pattern is one");
-                withheld.insert(&prefix.into_glob(), rank, false);
+                withheld.insert(&Pattern::derived(prefix).into_glob(), rank, false);
             }
         }
         let (valid_until_ms, base) = (None, Box::default());
@@ -199,7 +198,7 @@ impl Acl {
         };
         let mut merged = BTreeMap::new();
         for rule in self.rules {
-            let pattern = Pattern::new(&fold(&rule.pattern.text())).unwrap_or(rule.pattern);
+            let pattern = Pattern::derived(&fold(&rule.pattern.text()));
             add(&mut merged, pattern, &rule.grant, rule.sources);
         }
         deny_folded_twins(&mut merged, depth);
@@ -376,7 +375,7 @@ fn deny_folded_twins(merged: &mut BTreeMap<Pattern, MergedRule>, depth: usize) {
     for (text, sources) in denying {
         let (namespace, own) = split_behind(&text, depth);
         let twins = canonical::folded_twins(own).map(|twin| [namespace, &twin].concat());
-        for twin in twins.filter_map(|twin| Pattern::new(&twin).ok()) {
+        for twin in twins.map(|twin| Pattern::derived(&twin)) {
             add(merged, twin, &Grant::deny(), sources.clone());
         }
     }

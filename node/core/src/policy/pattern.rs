@@ -57,19 +57,26 @@ impl Pattern {
     /// # Errors
     /// Which rule it breaks.
     pub(crate) fn new(text: &str) -> Result<Self, PatternError> {
-        let text = &*canonical::fold_path(text.strip_prefix('/').unwrap_or(text));
         if text.contains("+*") {
             return Err(PatternError::PlusGlob);
         }
-        if text.len() > PATH_BYTES_MAX {
+        let pattern = Self::derived(text);
+        if pattern.literal.len() + usize::from(pattern.glob) > PATH_BYTES_MAX {
             return Err(PatternError::TooLong);
         }
+        Ok(pattern)
+    }
+
+    /// Takes a part or another spelling of a path that was accepted. In lower case that may be longer than any
+    /// that is.
+    pub(super) fn derived(text: &str) -> Self {
+        let text = &*canonical::fold_path(text.strip_prefix('/').unwrap_or(text));
         let (literal, glob) = match text.strip_suffix('*') {
             Some(literal) => (literal, true),
             None => (text, false),
         };
         let wildcard = text == "+" || text.starts_with("+/") || text.contains("/+");
-        Ok(Self { literal: literal.into(), glob, wildcard })
+        Self { literal: literal.into(), glob, wildcard }
     }
 
     /// The same with a `*` at its end.

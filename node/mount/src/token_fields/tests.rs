@@ -33,6 +33,12 @@ fn full() -> TokenFields {
 }
 
 #[test]
+fn a_policys_name_is_measured_as_it_is_stored() {
+    // Two bytes each, and three in lower case.
+    TokenFields::default().set_policies(vec!["İ".repeat(128)]).unwrap_err();
+}
+
+#[test]
 fn every_field_comes_back_under_its_name() {
     let expected = json!({
         "token_bound_cidrs": ["10.0.0.0/8", "192.0.2.1"],

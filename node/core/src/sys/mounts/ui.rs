@@ -43,8 +43,8 @@ pub(in crate::sys) fn one(mut ask: Anybody<'_>) -> Result<Response, Error> {
             ),
         )
     })?;
-    let above = &path[..path.len() - own.len()];
-    let path = [above, mount.path.strip_prefix(AUTH_PREFIX).unwrap_or(&mount.path)].concat();
+    let path = &path[..path.len() - own.len() + mount.path.len()];
+    let path = path.strip_prefix(AUTH_PREFIX).unwrap_or(path);
     Response::json(&Mount { path, mount: MountView::new(mount) })
 }
 
@@ -72,7 +72,7 @@ impl<'a, V> Mounts<'a, V> {
 
 #[derive(Serialize)]
 struct Mount<'a> {
-    path: String,
+    path: &'a str,
     #[serde(flatten)]
     mount: MountView<'a>,
 }

@@ -219,6 +219,7 @@ fn the_mount_of_a_path_is_found_in_the_namespace_that_the_path_names() {
         let told = ask(caller, "a/kv/x").unwrap();
         assert_eq!((&told["path"], &told["type"]), (&json!("a/kv/"), &json!("kv")));
     }
+    assert_eq!(ask(&root, "a/auth/token/x").unwrap()["path"], "a/auth/token/");
     assert_eq!(ask(&in_a, "kv/x").unwrap()["path"], "kv/");
 
     write_policy(&bench, "older", EVERYTHING);
@@ -237,4 +238,13 @@ fn the_mount_of_a_path_is_found_in_the_namespace_that_the_path_names() {
     }
     bench.write("sys/namespaces/api-lock/lock/a", &json!({})).unwrap();
     assert_eq!(code(ask(&root, "a/kv/x")), ErrorCode::Sealed);
+}
+
+#[test]
+fn a_template_that_grows_beyond_any_path_in_lower_case_is_compiled_all_the_same() {
+    let bench = two_tenants();
+    // Two bytes each, and three in lower case.
+    let path = format!("a/sys/policies/acl/{}{{{{identity.entity.id}}}}", "İ".repeat(1500));
+    write_policy(&bench, "long", &format!("{EVERYTHING}\npath {path:?} {{ policy = \"deny\" }}"));
+    assert_eq!(holder(&bench, &["long"]).read("a/kv/x").unwrap()["of"], "a");
 }

@@ -335,6 +335,10 @@ impl Writer {
         if std::mem::take(&mut self.unopened) {
             self.go_on_after(tail.head.unwrap_or(Head::START));
         }
+        // Where nothing but the newline is missing, the line is whole.
+        if let Some(whole) = self.partial.take_if(|begun| begun.written + 1 == begun.line.len()) {
+            self.advance(whole.head);
+        }
         let partial = self.partial.take().map(|partial| Torn::of(&partial.line[..partial.written]));
         // One that is still to be named may lie where the sink cannot look.
         let partial = partial.or(self.owed.and_then(|owed| owed.torn));

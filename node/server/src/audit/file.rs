@@ -26,6 +26,8 @@ pub(super) struct FileSink {
     /// Up to where memory was told to let go of it. Told from the start at each sync, it would take from
     /// whoever reads the log's older parts what was read ahead, many times a second.
     dropped: Arc<AtomicU64>,
+    /// How long it was when the last append failed. The next may be the rest of a line.
+    failed_at: Option<u64>,
 }
 
 impl FileSink {
@@ -37,13 +39,26 @@ impl FileSink {
     ) -> Result<(Self, Tail), SinkError> {
         let place = (path.clone(), prefix.clone());
         let (file, tail) = blocking(move || open(&place.0, mode, &place.1)).await?;
-        Ok((Self { path, mode, prefix, file: Arc::new(file), dropped: Arc::default() }, tail))
+        let (file, dropped) = (Arc::new(file), Arc::default());
+        Ok((Self { path, mode, prefix, file, dropped, failed_at: None }, tail))
+    }
+
+    /// Fails where the file was cut to make room: a line that was begun there cannot be completed.
+    fn append_now(&mut self, lines: &[Bytes]) -> Result<(), AppendError> {
+        let length = || self.file.metadata().ok().map(|metadata| metadata.len());
+        if self.failed_at.is_some() && self.failed_at != length() {
+            let error = SinkError::Unusable("the audit log was cut; it is opened again".into());
+            return Err(AppendError { lines: 0, bytes: 0, error });
+        }
+        let outcome = append_to(&self.file, lines);
+        self.failed_at = if outcome.is_err() { length() } else { None };
+        outcome
     }
 }
 
 impl Sink for FileSink {
     fn append(&mut self, lines: Vec<Bytes>) -> BoxFuture<'_, Result<(), AppendError>> {
-        futures::future::ready(append_to(&self.file, &lines)).boxed()
+        futures::future::ready(self.append_now(&lines)).boxed()
     }
 
     fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>> {

@@ -249,6 +249,19 @@ fn numbers_go_on_across_rotations_and_restarts() {
 }
 
 #[test]
+fn a_line_that_lacks_only_its_newline_keeps_its_number_when_the_log_is_opened_again() {
+    let (world, sink, audit) = begun();
+    world.run(audit.request(&record("1"))).unwrap();
+    let bytes = sink.text().lines().last().unwrap().len();
+    sink.change(|memory| memory.space = bytes);
+    assert_eq!(world.run(audit.request(&record("2"))), Err(Blocked));
+    sink.change(|memory| memory.space = usize::MAX);
+    assert!(world.run(audit.reopen())[0].1.is_ok());
+    world.run(audit.request(&record("3"))).unwrap();
+    assert_eq!(checked(&sink.text(), true).fault, None);
+}
+
+#[test]
 fn a_torn_line_is_kept_and_named() {
     let (world, sink, audit) = begun();
     world.run(audit.request(&record("1"))).unwrap();

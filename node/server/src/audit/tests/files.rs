@@ -179,25 +179,13 @@ async fn on_a_small_disk() {
     let audit = audit_of(&file_config(&path)).await;
     let filler = disk.join("filler");
     for round in 0..3 {
-        let mut bytes = OpenOptions::new().create(true).append(true).open(&filler).unwrap();
-        while bytes.write(&[0; 4096]).is_ok_and(|written| written > 0) {}
-        let mut taken = 0;
-        while audit.request(&record("before")).await.is_ok() {
-            taken += 1;
-            assert!(taken < 100, "the disk is full");
-        }
+        fill_up(&audit, &filler).await;
         for _ in 0..20 {
             assert!(audit.request(&record("refused")).await.is_err());
         }
         assert!(audit.blocked_for().is_some());
-        drop(bytes);
         fs::remove_file(&filler).unwrap();
-        for _ in 0..200 {
-            if audit.blocked_for().is_none() {
-                break;
-            }
-            pause(Duration::from_millis(20)).await;
-        }
+        healed(&audit).await;
         audit.request(&record(&format!("after-{round}"))).await.unwrap();
     }
     let report = verified(&[&path]);
@@ -206,4 +194,34 @@ async fn on_a_small_disk() {
     assert_eq!(ids.iter().filter(|id| id.starts_with("after")).count(), 3);
     // A line that was begun when the space ran out is completed; the others never appear.
     assert!(ids.iter().filter(|id| *id == "refused").count() == 0);
+
+    // As `copytruncate` does: the rest of a line that was begun does not begin the emptied file.
+    fill_up(&audit, &filler).await;
+    let elsewhere = tempfile::tempdir().unwrap();
+    let copy = elsewhere.path().join("audit.log.1");
+    fs::copy(&path, &copy).unwrap();
+    OpenOptions::new().write(true).open(&path).unwrap().set_len(0).unwrap();
+    healed(&audit).await;
+    audit.request(&record("emptied")).await.unwrap();
+    assert_eq!(verified(&[&copy, &path]).fault, None);
+}
+
+/// Takes all space by `filler`, and what the log's last page has by records.
+async fn fill_up(audit: &Audit, filler: &std::path::Path) {
+    let mut bytes = OpenOptions::new().create(true).append(true).open(filler).unwrap();
+    while bytes.write(&[0; 4096]).is_ok_and(|written| written > 0) {}
+    let mut taken = 0;
+    while audit.request(&record("before")).await.is_ok() {
+        taken += 1;
+        assert!(taken < 100, "the disk is full");
+    }
+}
+
+async fn healed(audit: &Audit) {
+    for _ in 0..200 {
+        if audit.blocked_for().is_none() {
+            break;
+        }
+        pause(Duration::from_millis(20)).await;
+    }
 }

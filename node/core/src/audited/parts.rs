@@ -34,6 +34,8 @@ pub(super) struct Entry {
     token_hash: Option<[u8; 32]>,
     /// Who holds the token, where that was looked up.
     holder: Option<Arc<Holder>>,
+    /// The token's policies with its holder's, where those add any.
+    all_policies: Option<Vec<String>>,
     /// What policy decided, where it did.
     decision: Option<Decision>,
     remote_address: String,
@@ -62,11 +64,14 @@ impl Entry {
         let told = permit.caller.as_ref();
         let allowed = permit.may_run().is_ok();
         let decision = told.map(|_| Decision { allowed, granting: permit.granting() });
+        let with_holder = told.zip(permit.holder()).filter(|(_, held)| !held.policies.is_empty());
         Self {
             operation: permit.operation_name(request.operation),
             caller: told.map(|caller| caller.record.clone()),
             token_hash: told.and_then(hash_of),
             holder: permit.holder().cloned(),
+            all_policies: with_holder
+                .map(|(caller, holder)| holder.with(&caller.record.policies).into_owned()),
             decision,
             ..Self::new(request, place, Some(target))
         }
@@ -107,6 +112,7 @@ impl Entry {
             caller: None,
             token_hash: None,
             holder: None,
+            all_policies: None,
             decision: None,
             remote_address: request.client.map(|address| address.to_string()).unwrap_or_default(),
             told: Told::default(),
@@ -157,7 +163,7 @@ impl Entry {
             display_name: &caller.display_name,
             entity_id: self.holder.as_ref().map_or(&caller.entity_id, |holder| holder.id()),
             identity_policies: self.holder.as_ref().map_or(&[], |holder| &holder.policies),
-            policies: &caller.policies,
+            policies: self.all_policies.as_ref().unwrap_or(&caller.policies),
             token_policies: &caller.policies,
             metadata: Some(&caller.metadata),
             remaining_uses: caller.uses_left,

@@ -123,7 +123,7 @@ pub(super) const DEVICE: BodyFields = BodyFields::of::<Body>(&[
     word("type", "`file`, `syslog` or `socket`.").required(),
     word("description", "For a reader."),
     word("options", "Settings of the device: texts by name."),
-    word("local", "Not supported: must be false."),
+    word("local", "Kept and shown; it changes nothing."),
 ]);
 
 #[derive(Deserialize)]

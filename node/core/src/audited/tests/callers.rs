@@ -55,3 +55,21 @@ fn a_read_that_costs_a_use_is_logged_by_the_leader_alone() {
     node.send(&read).unwrap();
     assert_eq!(node.fresh(&mut seen).len(), 2);
 }
+
+#[test]
+fn the_policies_of_a_caller_are_its_tokens_and_its_entitys() {
+    let (bench, node) = node();
+    bench.write("auth/token/roles/r", &json!({"allowed_entity_aliases": ["anna"]})).unwrap();
+    let body = json!({"entity_alias": "anna", "policies": ["own"]});
+    let made = node.write(&bench, "auth/token/create/r", &body).unwrap();
+    let entity = format!("identity/entity/id/{}", made["entity_id"].as_str().unwrap());
+    bench.write(&entity, &json!({"policies": ["admin"]})).unwrap();
+    let (token, mut seen) = (made["client_token"].as_str().unwrap(), node.records("file/").len());
+    node.send(&with_token(&bench, token, Operation::Read, "auth/token/lookup-self")).unwrap();
+    let records = node.fresh(&mut seen);
+    assert_eq!(records.len(), 2);
+    for record in records {
+        assert_eq!(record["auth"]["policies"], json!(["admin", "default", "own"]));
+        assert_eq!(record["auth"]["token_policies"], json!(["default", "own"]));
+    }
+}

@@ -117,7 +117,7 @@ fn change(
         text,
         modified_ms: now_ms,
         version: 0,
-        cas_required: body.cas_required().unwrap_or(base.cas_required),
+        cas_required: body.cas_required.map_or(base.cas_required, |Flag(required)| required),
         expires_ms: body.expires_ms(now_ms)?.unwrap_or(base.expires_ms),
     };
     policies::put(ask.tx, &name, record, &parsed)?;
@@ -221,18 +221,14 @@ struct Body {
     expiration: Option<Nullable<String>>,
     ttl: Option<DurationMs>,
     cas: Option<Value>,
-    #[serde(default, deserialize_with = "present")]
-    cas_required: Option<Nullable<Flag>>,
+    /// Here `null` is as if left out, or it would pass a rule that denies `false`.
+    cas_required: Option<Flag>,
 }
 
 /// In a patch `null` takes away what is stored (RFC 7396).
 type Nullable<T> = Option<T>;
 
 impl Body {
-    fn cas_required(&self) -> Option<bool> {
-        self.cas_required.as_ref().map(|flag| matches!(flag, Some(Flag(true))))
-    }
-
     fn has_text(&self) -> bool {
         self.policy.is_some() || self.rules.is_some()
     }
@@ -243,8 +239,8 @@ impl Body {
 
     /// Whether the policy is still the one that the caller has seen, where one of them asks for that.
     fn check_version(&self, known: Option<&PolicyRecord>) -> Result<(), Error> {
-        let is_required =
-            self.cas_required() == Some(true) || known.is_some_and(|known| known.cas_required);
+        let is_required = matches!(self.cas_required, Some(Flag(true)))
+            || known.is_some_and(|known| known.cas_required);
         let Some(cas) = &self.cas else {
             return match is_required {
                 true => Err(cas_mismatch("check-and-set parameter required for this call")),

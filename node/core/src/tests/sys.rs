@@ -236,8 +236,7 @@ fn a_patch_changes_what_it_names_of_a_policy_that_is_there() {
     let shown = bench.read(path).unwrap();
     assert_eq!(shown["policy"], other);
     assert!(shown["expiration"].is_string(), "it still ends");
-    patch(json!({"cas": 3, "cas_required": true})).unwrap();
-    patch(json!({"cas": 4, "cas_required": null, "expiration": null})).unwrap();
+    patch(json!({"expiration": null})).unwrap();
     assert!(bench.read(path).unwrap()["expiration"].is_null(), "null takes away");
     patch(json!({"expiration": null, "ttl": "1h"})).unwrap();
     assert!(bench.read(path).unwrap()["expiration"].is_string());

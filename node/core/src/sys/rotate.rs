@@ -3,12 +3,12 @@
 
 use conclave_barrier::{KeyStatus, Transaction};
 use conclave_mount::fields::{DurationMs, Flag, Object, Whole};
-use conclave_mount::format_time;
-use conclave_mount::{BodyFields, word};
+use conclave_mount::{BodyFields, format_duration, format_time, word};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use prost::Message;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::routes::Ask;
 use crate::{Core, Error, Response, errors, rows};
@@ -73,7 +73,10 @@ pub(super) fn read_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
         max_operations: Some(record.operations_max)
             .filter(|max| *max > 0)
             .unwrap_or(OPERATIONS_MAX),
-        interval: record.interval_ms / 1000,
+        interval: match record.interval_ms {
+            0 => 0.into(),
+            ms => format_duration(ms).into(),
+        },
     })
 }
 
@@ -143,7 +146,8 @@ struct ConfigBody {
 struct ConfigView {
     enabled: bool,
     max_operations: u64,
-    interval: u64,
+    /// A duration in words, or the number 0 for never: so clients expect it.
+    interval: Value,
 }
 
 #[derive(Serialize)]

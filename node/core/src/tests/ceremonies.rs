@@ -318,7 +318,10 @@ fn the_data_key_is_rotated_by_age() {
         .unwrap();
     bench.write("sys/rotate/config", &json!({"enabled": true})).unwrap();
     let config = bench.read("sys/rotate/config").unwrap();
-    assert_eq!(config, json!({"enabled": true, "max_operations": 2_000_000, "interval": 86_400}));
+    assert_eq!(
+        config,
+        json!({"enabled": true, "max_operations": 2_000_000, "interval": "24h0m0s"})
+    );
     let term = || bench.read("sys/key-status").unwrap()["term"].as_u64().unwrap();
     let pass = |hours: u64| {
         bench.ledger.now_ms.fetch_add(hours * 3_600_000, Ordering::Relaxed);

@@ -91,7 +91,17 @@ fn word(text: &str) -> String {
     if first && text.chars().all(plain) && !taken.contains(&lower.as_str()) {
         return text.to_owned();
     }
-    Value::from(text).to_string()
+    Value::from(text).to_string().chars().map(escaped).collect()
+}
+
+/// What JSON leaves as it is, and a reader of YAML folds as a line break or refuses.
+fn escaped(letter: char) -> String {
+    match letter {
+        '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
+            format!("\\u{:04x}", u32::from(letter))
+        }
+        _ => letter.to_string(),
+    }
 }
 
 fn indent(text: &mut String, depth: usize) {
@@ -114,6 +124,12 @@ mod tests {
             },
         });
         crate::golden::check("output/document.yaml", &document(&value));
+    }
+
+    #[test]
+    fn what_readers_would_fold_or_refuse_is_escaped() {
+        let written = document(&json!("a\u{85}b\u{7f} \u{2028} é"));
+        assert_eq!(written, "\"a\\u0085b\\u007f \\u2028 é\"\n");
     }
 
     #[test]

@@ -243,6 +243,11 @@ impl Context {
         })
     }
 
+    /// The code of a second factor that the environment has for logins.
+    pub(super) fn pass_codes(&self) -> Vec<String> {
+        self.environment().get("MFA").map(str::to_owned).into_iter().collect()
+    }
+
     /// Names and values; a name may come again.
     fn headers(&self) -> Result<Vec<(&str, &str)>, Failure> {
         let pairs = self.global.header.iter().map(|header| header.split_once('='));

@@ -36,7 +36,7 @@ pub(crate) struct Login {
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
     /// What the method takes: a token, or key=value: username=bob. What is missing is asked for,
-    /// without showing it
+    /// without showing it. With lookup=false a token is kept without asking the node about it
     #[arg(value_name = "DATA")]
     data: Vec<String>,
 }
@@ -63,13 +63,15 @@ impl Login {
         self.finish(&answer, format, context)
     }
 
-    /// A word alone is a token; `-` alone is one on standard input.
+    /// A first word without a key is a token; `-` is one on standard input.
     fn parse(&self, method: &str) -> Result<Map<String, Value>, Failure> {
         match self.data.as_slice() {
-            [word] if method == TOKEN && !word.contains('=') => {
+            [word, rest @ ..] if method == TOKEN && !word.contains('=') => {
                 let token =
                     if word == "-" { terminal::read_secret(TOKEN_PROMPT)? } else { word.clone() };
-                Ok(Map::from_iter([(TOKEN.to_owned(), Value::from(token.trim()))]))
+                let mut data = values::parse(rest, std::io::stdin())?;
+                data.insert(TOKEN.to_owned(), token.trim().into());
+                Ok(data)
             }
             words => values::parse(words, std::io::stdin()),
         }
@@ -100,8 +102,7 @@ impl Login {
         login: &str,
         data: Map<String, Value>,
     ) -> Result<Answer, Failure> {
-        let known = || context.environment().get("MFA").map(str::to_owned).into_iter().collect();
-        let codes = if self.mfa.is_empty() { known() } else { self.mfa.clone() };
+        let codes = if self.mfa.is_empty() { context.pass_codes() } else { self.mfa.clone() };
         let api = context.tokenless_api().await?.with_pass_codes(codes)?;
         // A token that is to be kept would have to be unwrapped at once.
         let api = if self.no_store || self.token_only { context.wrapping(api)? } else { api };
@@ -180,12 +181,16 @@ impl Login {
     }
 }
 
-/// The token is good if it can look itself up; the answer is told as a login's.
+/// The token is good if it can look itself up, or with `lookup=false` unasked; the answer is told as a login's.
 async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Answer, Failure> {
     let token = match data.remove(TOKEN) {
         Some(Value::String(token)) => token,
         _ => context.ask(TOKEN_PROMPT)?,
     };
+    let lookup = data.get("lookup").and_then(Value::as_str).map(str::to_lowercase);
+    if matches!(lookup.as_deref(), Some("false" | "f" | "0")) {
+        return Ok(as_login(Answer::default(), &token));
+    }
     let api = context.api_as(Some(token.clone())).await?;
     let found = api.read("auth/token/lookup-self", &std::collections::BTreeMap::new()).await;
     let found =

@@ -61,7 +61,10 @@ impl Change<'_> {
         let body = Value::Object(values::parse(data, std::io::stdin())?);
         let doing = format!("writing data to {path}");
         let query = std::collections::BTreeMap::new();
-        let api = context.wrapping_api().await?;
+        let is_login =
+            path.split('/').skip_while(|part| *part != "auth").any(|part| part == "login");
+        let codes = if is_login { context.pass_codes() } else { Vec::new() };
+        let api = context.wrapping_api().await?.with_pass_codes(codes)?;
         let answer = api.call(&doing, self.operation, &path, &query, Some(&body)).await?;
         self.show(format, &answer, &path)
     }

@@ -42,7 +42,11 @@ impl Tune {
         let format = context.sentence_format()?;
         let mount = kind.mount(&self.path)?;
         let doing = format!("tuning {} {mount}/", kind.words());
-        let path = format!("{}/{mount}/tune", kind.table());
+        // Not below `sys/auth`, which takes `sudo`: policies that were written for Vault's command name this path.
+        let path = match kind {
+            Kind::Secrets => format!("sys/mounts/{mount}/tune"),
+            Kind::Auth => format!("sys/mounts/auth/{mount}/tune"),
+        };
         let body = Value::Object(self.body()?);
         let answer = context.api().await?.write(&doing, &path, &body).await?;
         let done = format!("Success! Tuned {} at: {mount}/", kind.words());

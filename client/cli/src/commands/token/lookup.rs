@@ -1,6 +1,9 @@
 //! `conclave token lookup`.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
+use conclave_sdk::Operation;
 
 use super::{Context, Failure, Subject};
 use crate::output::Output;
@@ -30,7 +33,13 @@ impl Lookup {
         let format = context.format()?;
         let subject = Subject::new(self.subject.as_deref(), self.accessor)?;
         let (path, body) = subject.request("lookup");
-        let answer = context.wrapping_api().await?.write("looking up token", &path, &body).await?;
+        // Policies let a token read itself, and need not let it write there.
+        let (operation, body) = match subject {
+            Subject::Own => (Operation::Read, None),
+            Subject::Token(_) | Subject::Accessor(_) => (Operation::Write, Some(&body)),
+        };
+        let api = context.wrapping_api().await?;
+        let answer = api.call("looking up token", operation, &path, &BTreeMap::new(), body).await?;
         answer.show(format, self.field.as_deref())
     }
 }

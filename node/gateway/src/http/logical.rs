@@ -115,13 +115,13 @@ impl HttpDoor {
 
 /// Whether a request asks what its path is for, and not for what is there.
 pub(super) fn asks_for_help(request: &Request<Inbound>) -> bool {
-    let pairs = request.uri().query().unwrap_or_default().split('&');
-    let mut values = pairs.filter_map(|pair| pair.strip_prefix("help="));
+    // Decoded, as the core reads it.
+    let mut pairs = head::pairs(request.uri().query().unwrap_or_default()).flatten();
     match request.method().as_str() {
         "HELP" => true,
         // A browser asks whether it may ask.
         "OPTIONS" => false,
-        _ => values.any(|value| !value.is_empty()),
+        _ => pairs.any(|(key, value)| key == "help" && !value.is_empty()),
     }
 }
 

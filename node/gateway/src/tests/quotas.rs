@@ -163,6 +163,7 @@ async fn only_a_short_request_to_the_very_path_is_exempt() {
         ("POST /v1/echo/exempt", "x-vault-namespace: tenant", "{}", 200),
         ("POST /v1/exempt", "x-vault-namespace: echo", "{}", 429),
         ("GET /v1/echo/exempt?help=1", "", "", 429),
+        ("GET /v1/echo/exempt?%68elp=1", "", "", 429),
         ("GET /v1/sys/leader?help=1", "", "", 429),
         ("POST /v1/echo/exempt", "", long.as_str(), 429),
         (query.as_str(), "", "", 429),

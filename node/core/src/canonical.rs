@@ -67,6 +67,15 @@ pub(crate) fn folded_twins(pattern: &str) -> impl Iterator<Item = String> {
     })
 }
 
+/// What else such a path may begin with that was written to begin with `prefix`: a Σ at the end of a word is ς in
+/// lower case, and σ where the word goes on (Unicode §3.13, `Final_Sigma`).
+pub(crate) fn sigma_twin(prefix: &str) -> Option<String> {
+    let (before, after) = prefix.rsplit_once('ς')?;
+    let may_go_on = format!("aΣ{after}a").to_lowercase().starts_with("aσ");
+    let is_folded = FOLDED_BELOW.iter().any(|below| before.contains(below));
+    (may_go_on && is_folded).then(|| format!("{before}σ{after}"))
+}
+
 fn names_a_mount(path: &str) -> bool {
     ["sys/mounts/", "sys/auth/", "sys/internal/ui/mounts/"]
         .iter()

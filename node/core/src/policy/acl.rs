@@ -167,7 +167,10 @@ impl Acl {
         let mut withheld = Trie::new();
         for (rank, rule) in (0..).map(Rank).zip(&unrendered) {
             if let Some(prefix) = &rule.withholds {
-                withheld.insert(&Pattern::derived(prefix).into_glob(), rank, false);
+                let twin = canonical::sigma_twin(prefix);
+                for spelling in std::iter::once(&**prefix).chain(twin.as_deref()) {
+                    withheld.insert(&Pattern::derived(spelling).into_glob(), rank, false);
+                }
             }
         }
         let (valid_until_ms, base) = (None, Box::default());
@@ -378,6 +381,15 @@ fn deny_folded_twins(merged: &mut BTreeMap<Pattern, MergedRule>, depth: usize) {
         for twin in twins.map(|twin| Pattern::derived(&twin)) {
             add(merged, twin, &Grant::deny(), sources.clone());
         }
+    }
+    let globs = merged.values().filter(|rule| rule.grant.denies() && rule.pattern.is_glob());
+    let twins: Vec<_> = globs
+        .filter_map(|rule| {
+            Some((canonical::sigma_twin(rule.pattern.literal())?, rule.sources.clone()))
+        })
+        .collect();
+    for (twin, sources) in twins {
+        add(merged, Pattern::derived(&twin).into_glob(), &Grant::deny(), sources);
     }
 }
 

@@ -125,10 +125,10 @@ fn may_mean(listed: &Value, value: &Value) -> bool {
     fn read_alike<T: DeserializeOwned + PartialEq>(one: &Value, other: &Value) -> bool {
         T::deserialize(one).is_ok_and(|one| T::deserialize(other).is_ok_and(|other| one == other))
     }
+    // Beside a `*` it is not known which of the two a Σ is in lower case.
+    let fold = |text: &str| text.to_lowercase().replace('ς', "σ");
     let is_named = match (listed, value) {
-        (Value::String(glob), Value::String(text)) => {
-            glob_matches(&glob.to_lowercase(), &text.to_lowercase())
-        }
+        (Value::String(glob), Value::String(text)) => glob_matches(&fold(glob), &fold(text)),
         _ => same(listed, value),
     };
     is_named
@@ -263,6 +263,7 @@ mod tests {
     fn no_forbidden_value_hides_in_another_spelling() {
         for (listed, spellings, others) in [
             (json!("Admin*"), json!(["ADMIN", "admins", ["a", " aDmin"]]), json!(["an-admin"])),
+            (json!("ΟΔΟΣ*"), json!(["ΟΔΟΣΑ", "οδος"]), json!(["ΟΔΟΙ"])),
             (json!(true), json!(["true", "T", "1"]), json!([false, "false", "0"])),
             (json!(0), json!(["0", "+00", "", "0s"]), json!([1, "1"])),
             (json!([]), json!([null, "", " , ", [""], {}]), json!([0, "a", ["a"]])),

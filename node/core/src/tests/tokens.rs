@@ -449,6 +449,15 @@ fn a_renewal_gives_what_the_role_gives_now() {
 }
 
 #[test]
+fn a_role_disallows_by_a_glob_that_ends_in_sigma() {
+    let bench = Bench::new();
+    bench.write("auth/token/roles/r", &json!({"disallowed_policies_glob": "ΟΔΟΣ*"})).unwrap();
+    let create = |policy| bench.write("auth/token/create/r", &json!({"policies": [policy]}));
+    assert_eq!(code(create("ΟΔΟΣΑ")), ErrorCode::InvalidRequest);
+    create("ΟΔΟΙ").unwrap();
+}
+
+#[test]
 fn a_name_that_ends_in_a_period_has_no_route() {
     let bench = Bench::new();
     assert_eq!(code(bench.write("auth/token/roles/a.", &json!({}))), ErrorCode::NotFound);

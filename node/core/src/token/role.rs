@@ -73,7 +73,11 @@ impl RoleRecord {
 
     /// Whether its tokens must not have the policy.
     pub(crate) fn disallows(&self, policy: &str) -> bool {
-        is_among(&self.disallowed_policies, &self.disallowed_policies_glob, policy)
+        // Beside a `*` it is not known which of the two a Σ is in lower case.
+        let level = |text: &str| text.replace('ς', "σ");
+        let mut globs = self.disallowed_policies_glob.iter();
+        self.disallowed_policies.iter().any(|name| name == policy)
+            || globs.any(|glob| matches_glob(&level(glob), &level(policy)))
     }
 
     /// Whether a new token of it can have the policy.

@@ -242,3 +242,22 @@ fn row_002_a_deny_with_a_plus_holds_whatever_its_case() {
         assert!(may(&acl, Capability::Delete, "identity/group/name/other"), "{namespace}");
     }
 }
+
+/// Row 2: in lower case a Σ is ς at the end of a word, and σ within one.
+#[test]
+fn row_002_a_deny_holds_where_its_prefix_ends_in_sigma() {
+    let template = "group/name/ΟΔΟΣ.{{identity.entity.name}}";
+    for namespace in ["", "team/"] {
+        for denied in ["group/name/ΟΔΟΣ*", "group/name/ΟΔΟΣ.*", "+/name/ΟΔΟΣ*", template]
+        {
+            let text = format!(
+                "path \"{namespace}identity/*\" {{ policy = \"write\" }}\n\
+                 path \"{namespace}identity/{denied}\" {{ policy = \"deny\" }}"
+            );
+            let acl = acl(&text, None).seen_from(namespace);
+            let path = crate::canonical::fold_path("identity/group/name/ΟΔΟΣ.PROD");
+            assert!(!may(&acl, Capability::Delete, &path), "{namespace}{denied}");
+            assert!(may(&acl, Capability::Delete, "identity/group/name/other"));
+        }
+    }
+}

@@ -176,7 +176,7 @@ fn is_named(flag: &Arg, word: &OsStr) -> bool {
 fn add_switch(words: &mut Vec<OsString>, flag: &Arg, word: OsString) {
     match word.to_str().and_then(|text| text.split_once('=')) {
         Some((name, "true" | "True" | "TRUE" | "t" | "T" | "1")) => words.push(name.into()),
-        Some((_, "false" | "False" | "FALSE" | "f" | "F" | "0")) => {
+        Some((_, value)) if is_false(value) => {
             words.retain(|earlier| !is_named(flag, earlier));
         }
         _ => words.push(word),
@@ -209,6 +209,11 @@ const ABSENT_IF_EMPTY: [&str; 8] = [
     "format",
     "tls-server-name",
 ];
+
+/// The words that programs in Go take for false.
+pub(crate) fn is_false(word: &str) -> bool {
+    matches!(word, "false" | "False" | "FALSE" | "f" | "F" | "0")
+}
 
 #[cfg(test)]
 mod tests {

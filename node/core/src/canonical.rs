@@ -67,8 +67,13 @@ pub(crate) fn folded_twins(pattern: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// What else such a path may begin with that was written to begin with `prefix`: a Σ at the end of a word is ς in
-/// lower case, and σ where the word goes on (Unicode §3.13, `Final_Sigma`).
+/// A text in lower case with σ for every ς, to be compared with a glob: beside a `*` it is not known which a Σ is.
+pub(crate) fn one_sigma(text: &str) -> String {
+    text.replace('ς', "σ")
+}
+
+/// The other spelling of a folded prefix that ends in Σ. That is ς at the end of a word, as in the prefix, and σ in
+/// a path where the word goes on (Unicode §3.13, `Final_Sigma`).
 pub(crate) fn sigma_twin(prefix: &str) -> Option<String> {
     let (before, after) = prefix.rsplit_once('ς')?;
     let may_go_on = format!("aΣ{after}a").to_lowercase().starts_with("aσ");

@@ -193,15 +193,14 @@ fn document(ask: &Anybody<'_>) -> Result<Response, Error> {
             matches!(generic_mount_paths, Some(Flag(true)))
         }
     };
-    let core = ask.core;
+    let (core, namespace) = (ask.core, &ask.call.place.namespace);
     let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-    core.enter(&mut tx, ask.call.place.namespace.id()?)?;
-    let acl =
-        match core.acl_of(ask.call.request, &ask.call.place.namespace, ask.call.now_ms, &mut tx) {
-            Ok(acl) => Some(acl),
-            Err(error) if error.code == ErrorCode::PermissionDenied => None,
-            Err(error) => return Err(error),
-        };
+    core.enter(&mut tx, namespace.id()?)?;
+    let acl = match core.acl_of(ask.call.request, namespace, ask.call.now_ms, &mut tx) {
+        Ok(acl) => Some(acl),
+        Err(error) if error.code == ErrorCode::PermissionDenied => None,
+        Err(error) => return Err(error),
+    };
     let table = core.mounts.at(&mut tx)?;
     let mut described: Vec<Described> = core.own().collect();
     for mount in table.mounts().filter(|mount| is_shown(mount, acl.as_deref())) {

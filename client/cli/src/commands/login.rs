@@ -8,7 +8,7 @@ use crate::answer::Answer;
 use crate::output::{Format, Output};
 use crate::style::Style;
 use crate::token::Store;
-use crate::{terminal, values};
+use crate::{flags, terminal, values};
 
 /// Log in, and keep the token for the next commands.
 #[derive(Args)]
@@ -187,8 +187,7 @@ async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Ans
         Some(Value::String(token)) => token,
         _ => context.ask(TOKEN_PROMPT)?,
     };
-    let lookup = data.get("lookup").and_then(Value::as_str).map(str::to_lowercase);
-    if matches!(lookup.as_deref(), Some("false" | "f" | "0")) {
+    if data.get("lookup").and_then(Value::as_str).is_some_and(flags::is_false) {
         return Ok(as_login(Answer::default(), &token));
     }
     let api = context.api_as(Some(token.clone())).await?;

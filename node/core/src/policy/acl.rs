@@ -382,6 +382,7 @@ fn deny_folded_twins(merged: &mut BTreeMap<Pattern, MergedRule>, depth: usize) {
             add(merged, twin, &Grant::deny(), sources.clone());
         }
     }
+    // Likewise a glob that ends in Σ, the twins just added included.
     let globs = merged.values().filter(|rule| rule.grant.denies() && rule.pattern.is_glob());
     let twins: Vec<_> = globs
         .filter_map(|rule| {

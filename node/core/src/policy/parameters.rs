@@ -7,6 +7,8 @@ use conclave_mount::fields::{DurationMs, Flag, Whole};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::canonical::one_sigma;
+
 /// Names of parameters, in lower case, each with the values it is about. No values stands for any
 /// value; the name `*` for any name.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -125,8 +127,7 @@ fn may_mean(listed: &Value, value: &Value) -> bool {
     fn read_alike<T: DeserializeOwned + PartialEq>(one: &Value, other: &Value) -> bool {
         T::deserialize(one).is_ok_and(|one| T::deserialize(other).is_ok_and(|other| one == other))
     }
-    // Beside a `*` it is not known which of the two a Σ is in lower case.
-    let fold = |text: &str| text.to_lowercase().replace('ς', "σ");
+    let fold = |text: &str| one_sigma(&text.to_lowercase());
     let is_named = match (listed, value) {
         (Value::String(glob), Value::String(text)) => glob_matches(&fold(glob), &fold(text)),
         _ => same(listed, value),

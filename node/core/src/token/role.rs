@@ -3,6 +3,7 @@
 use prost::Message;
 
 use super::DEFAULT_POLICY;
+use crate::canonical::one_sigma;
 
 /// A role. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -73,11 +74,9 @@ impl RoleRecord {
 
     /// Whether its tokens must not have the policy.
     pub(crate) fn disallows(&self, policy: &str) -> bool {
-        // Beside a `*` it is not known which of the two a Σ is in lower case.
-        let level = |text: &str| text.replace('ς', "σ");
         let mut globs = self.disallowed_policies_glob.iter();
         self.disallowed_policies.iter().any(|name| name == policy)
-            || globs.any(|glob| matches_glob(&level(glob), &level(policy)))
+            || globs.any(|glob| matches_glob(&one_sigma(glob), &one_sigma(policy)))
     }
 
     /// Whether a new token of it can have the policy.

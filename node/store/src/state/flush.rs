@@ -15,7 +15,12 @@ impl Shared {
     /// remains of a replaced state or an ended copy are left to delete.
     pub(crate) fn flush(&self) -> Result<bool, StateError> {
         let mut turn = self.flush_turn();
+        let batches = turn.batches_since_sync;
         self.flush_in(&mut turn)?;
+        // No further batch may come to bring the next sync about.
+        if batches > 0 && batches == turn.batches_since_sync {
+            self.sync(&mut turn)?;
+        }
         self.clear_up(&mut turn)
     }
 
@@ -55,12 +60,17 @@ impl Shared {
         let spilled = self.spill(Undo::is_half_full)?;
         let swept = self.sweep_garbage()?;
         if turn.batches_since_sync >= SYNC_BATCHES {
-            self.engine.flush()?;
-            turn.batches_since_sync = 0;
+            self.sync(turn)?;
         }
         let mut memory = self.write();
         let pruned = memory.undo.prune_some();
         Ok(memory.overlay.has_batch() || spilled || swept || pruned)
+    }
+
+    fn sync(&self, turn: &mut FlushTurn) -> Result<(), StateError> {
+        self.engine.flush()?;
+        turn.batches_since_sync = 0;
+        Ok(())
     }
 
     /// The spill of an applier that filled the undo: until there is room.

@@ -170,8 +170,8 @@ fn whole_pages(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])
     (first..).zip(aligned.chunks_exact(PAGE_BYTES as usize))
 }
 
-/// redb's.
-const PAGE_BYTES: u64 = 4 << 10;
+/// redb's, and the kernel's.
+pub(super) const PAGE_BYTES: u64 = 4 << 10;
 /// Read at once by [`PageFile::verify`]: nothing is written meanwhile.
 const STRETCH_BYTES: usize = 64 << 10;
 

@@ -1,99 +1,230 @@
-//! The engine that nodes have by default.
+//! The engine that nodes have by default: keys in a redb tree, long values in a log beside it.
 //!
-//! redb is a copy-on-write B-tree in one file. It keeps as much in memory as it is told to, however
-//! much there is. What it holds is derived state, so no commit waits for the disk: a process that
-//! ends loses nothing that was written, and after a machine that did, whoever opens the state checks all
-//! of it against the set hash.
+//! A B-tree copies a page for each pair that changes. With long values in it there is a page for nearly every
+//! pair, and few of them in memory. So those are appended to a [`value_log`], and the [`tree`] holds their places
+//! (L. Lu et al., *WiscKey*, FAST 2016). While many long values come, batches are *gathered* in memory and
+//! committed together: then a page of places is copied once for several of them.
+//!
+//! What it holds is derived state, so nothing relies on a sync. A process that is killed loses what was gathered,
+//! and the engine stands at the end of an earlier batch. After a machine that ended, whoever opens the state
+//! checks all of it against the set hash.
 
-use std::fs::{File, OpenOptions};
+mod held;
+mod tree;
+mod value_log;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, RwLock};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
-use redb::{
-    AccessGuard, BackendError, Builder, Database, ReadOnlyTable, ReadableDatabase, ReadableTable,
-    StorageBackend, StorageError, TableDefinition,
-};
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 
-use super::page_file::PageFile;
+use self::held::{Held, Place};
+pub(super) use self::tree::FILE;
+use self::tree::Tree;
+use self::value_log::ValueLog;
+use super::super::overlay::bounds;
 use super::{EngineError, StateEngine, Verified, Writes};
 
-/// redb in a directory of its own.
+/// redb and a value log in a directory of their own.
+///
+/// Its invariant: what is gathered goes before what the tree holds, and neither has a place in a segment that was
+/// removed. No reader waits for a file that somebody else reads or writes.
 pub(crate) struct RedbEngine {
-    db: Database,
-    /// As the last write left it: to find the table anew for each reader costs more than the reading.
-    pairs: RwLock<Arc<Pairs>>,
-    file: Arc<PageFile>,
+    tree: Tree,
+    values: ValueLog,
+    gathered: RwLock<Pairs>,
+    writer: Mutex<Writer>,
+    /// Whether [`StateEngine::verify`] is past the tree.
+    tree_verified: AtomicBool,
 }
 
-type Pairs = ReadOnlyTable<&'static [u8], &'static [u8]>;
+/// None is a deletion.
+type Pairs = BTreeMap<Vec<u8>, Option<Held>>;
+
+/// What only the one who writes needs.
+#[derive(Default)]
+struct Writer {
+    /// Memory that gathered pairs take, at most.
+    gathered_bytes: usize,
+    compaction: Option<Compaction>,
+    /// Why nothing more is written: each new try of a batch would append it again.
+    failure: Option<String>,
+}
+
+/// A walk through the tree that moves what is live in some segments to the log's end, a step with each batch.
+/// Steps are in proportion to what batches append: deleting takes no space, so that a full disk allows it.
+struct Compaction {
+    segments: BTreeSet<u32>,
+    next: Vec<u8>,
+}
 
 impl RedbEngine {
-    /// Opens or makes the database in `directory`, which is there. It keeps up to `cache_bytes` of it in memory.
+    /// Opens or makes its files in `directory`, which is there, and checks all that they hold. It keeps up to
+    /// `cache_bytes` of the tree in memory.
     ///
     /// # Errors
-    /// Where redb refuses. Damaged files may make it panic: the owner watches a crash marker.
+    /// Where they are not what was written. Damaged files may make redb panic: the owner watches a crash marker.
     pub(crate) fn open(directory: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
-        let file = options.open(directory.join(FILE)).map_err(failure)?;
-        lock(&file)?;
-        let file = Arc::new(PageFile::new(file).map_err(failure)?);
-        let mut builder = Builder::new();
-        builder.set_cache_size(usize::try_from(cache_bytes).unwrap_or(usize::MAX));
-        // Also where it was closed: what was damaged since would be taken for good.
-        builder.set_check_integrity_on_open(true);
-        let db = builder.create_with_backend(Unsynced(Arc::clone(&file))).map_err(failure)?;
-        let transaction = db.begin_write().map_err(failure)?;
-        transaction.open_table(PAIRS).map_err(failure)?;
-        transaction.commit().map_err(failure)?;
-        let pairs = RwLock::new(Arc::new(newest(&db)?));
-        Ok(Self { db, pairs, file })
+        let engine = Self {
+            tree: Tree::open(directory, cache_bytes)?,
+            values: ValueLog::open(directory).map_err(failure)?,
+            gathered: RwLock::default(),
+            writer: Mutex::default(),
+            tree_verified: AtomicBool::new(false),
+        };
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            let stretch = engine.tree.stretch(&from)?;
+            for (_, place) in &stretch.places {
+                engine.live_value(*place)?;
+            }
+            engine.values.count(stretch.places.into_iter().map(|(_, place)| place), &[]);
+            next = stretch.next;
+        }
+        engine.values.remove_dead().map_err(failure)?;
+        Ok(engine)
     }
 
-    fn pairs(&self) -> Arc<Pairs> {
-        Arc::clone(&self.pairs.read().expect("nothing panics while it replaces the table"))
+    fn held(&self, key: &[u8]) -> Result<Option<Held>, EngineError> {
+        let gathered = self.gathered().get(key).cloned();
+        gathered.map_or_else(|| self.tree.get(key), Ok)
     }
 
-    fn show_newest(&self) -> Result<(), EngineError> {
-        // Locked first: of two that write at a time the later one shows its table last.
-        let mut pairs = self.pairs.write().expect("nothing panics while it replaces the table");
-        *pairs = Arc::new(newest(&self.db)?);
-        Ok(())
-    }
-}
-
-/// Whoever held the files a moment ago, or a child it is just starting, may still have the lock. That the
-/// directory is ours the data directory's own lock says.
-fn lock(file: &File) -> Result<(), EngineError> {
-    for _ in 0..LOCK_TRIES_MAX {
-        match flock(file, FlockOperation::NonBlockingLockExclusive) {
-            Err(Errno::WOULDBLOCK) => std::thread::sleep(LOCK_PAUSE),
-            locked => return locked.map_err(failure),
+    /// The value of a key under which `held` was found a moment ago.
+    fn value(&self, key: &[u8], mut held: Option<Held>) -> Result<Option<Bytes>, EngineError> {
+        loop {
+            let place = match held {
+                None => return Ok(None),
+                Some(Held::Short(value)) => return Ok(Some(value)),
+                Some(Held::Long(place)) => place,
+            };
+            if let Some(value) = self.values.read(place).map_err(failure)? {
+                return Ok(Some(value.into()));
+            }
+            // Its segment has gone since, so it was replaced or moved. Another turn takes another segment's life.
+            held = self.held(key)?;
+            if held == Some(Held::Long(place)) {
+                return Err(failure(self.values.note_damage(place.segment)));
+            }
         }
     }
-    Err(EngineError("its file is still in use".to_owned()))
-}
 
-fn newest(db: &Database) -> Result<Pairs, EngineError> {
-    db.begin_read().map_err(failure)?.open_table(PAIRS).map_err(failure)
-}
+    /// For whoever knows that nobody else writes.
+    fn live_value(&self, place: Place) -> Result<Vec<u8>, EngineError> {
+        let value = self.values.read(place).map_err(failure)?;
+        value.ok_or_else(|| failure(self.values.note_damage(place.segment)))
+    }
 
-type Pair<'a> = (AccessGuard<'a, &'static [u8]>, AccessGuard<'a, &'static [u8]>);
+    /// Up to `limit` pairs from `from` on, deletions among them, and the key to go on from where there may be more
+    /// before `to`. What is not gathered at the first look, the tree holds at the second.
+    fn page(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        limit: usize,
+    ) -> Result<(Pairs, Option<Vec<u8>>), EngineError> {
+        let copy = |(key, held): (&Vec<u8>, &Option<Held>)| (key.clone(), held.clone());
+        let mut gathered: Pairs =
+            self.gathered().range::<[u8], _>(bounds(from, to)).take(limit).map(copy).collect();
+        let stored = self.tree.range(from, to, limit)?;
+        let mut pairs: Pairs = stored.into_iter().map(|(key, held)| (key, Some(held))).collect();
+        pairs.append(&mut gathered);
+        // The first `limit` keys of both are among the first `limit` of each.
+        let next = pairs.keys().nth(limit - 1).map(|last| [last, &[0][..]].concat());
+        if let Some(next) = &next {
+            pairs.split_off(next);
+        }
+        Ok((pairs, next))
+    }
 
-fn copy(pair: Result<Pair<'_>, StorageError>) -> Result<(Vec<u8>, Vec<u8>), EngineError> {
-    let (key, value) = pair.map_err(failure)?;
-    Ok((key.value().to_vec(), value.value().to_vec()))
+    /// Appends the long values and shows all pairs. Returns how much longer the log is.
+    fn gather(&self, writer: &mut Writer, writes: Writes) -> Result<usize, EngineError> {
+        let is_long = |value: &[u8]| value.len() > SHORT_BYTES_MAX;
+        let values = writes.iter().filter_map(|(_, value)| value.as_deref());
+        let long: Vec<_> = values.filter(|value| is_long(value)).collect();
+        let bytes_before = self.values.bytes();
+        let mut places = self.values.append(&long).map_err(failure)?.into_iter();
+        for (key, value) in writes {
+            writer.gathered_bytes += key.len() + GATHERED_OVERHEAD_BYTES;
+            let held = value.map(|value| {
+                if is_long(&value) {
+                    return Held::Long(places.next().expect("every long value has its place"));
+                }
+                writer.gathered_bytes += value.len();
+                Held::Short(value.into())
+            });
+            self.gathered_mut().insert(key, held);
+        }
+        Ok((self.values.bytes() - bytes_before) as usize)
+    }
+
+    /// Takes a step of the compaction under way, which moves about `bytes_max`; true where it was the last.
+    fn compact(&self, writer: &mut Writer, bytes_max: usize) -> Result<bool, EngineError> {
+        let Some(Compaction { segments, next }) = writer.compaction.take_if(|_| bytes_max > 0)
+        else {
+            return Ok(false);
+        };
+        let mut stretch = self.tree.stretch(&next)?;
+        let (mut moved, mut moved_bytes) = (Writes::new(), 0);
+        for (key, place) in stretch.places {
+            if moved_bytes >= bytes_max {
+                stretch.next = Some(key);
+                break;
+            }
+            if segments.contains(&place.segment) && !self.gathered().contains_key(&key) {
+                moved.push((key, Some(self.live_value(place)?)));
+                moved_bytes += place.bytes as usize;
+            }
+        }
+        self.gather(writer, moved)?;
+        writer.compaction = stretch.next.map(|next| Compaction { segments, next });
+        Ok(writer.compaction.is_none())
+    }
+
+    /// Moves what is gathered into the tree. Only now it is known what is live in each segment.
+    fn commit(&self, writer: &mut Writer) -> Result<(), EngineError> {
+        if self.gathered().is_empty() {
+            return Ok(());
+        }
+        let replaced = self.tree.write(&self.gathered())?;
+        let committed = std::mem::take(&mut *self.gathered_mut());
+        writer.gathered_bytes = 0;
+        self.values.count(committed.values().flatten().filter_map(Held::place), &replaced);
+        self.values.remove_dead().map_err(failure)?;
+        if writer.compaction.is_none() {
+            let segments = self.values.sparsest();
+            writer.compaction =
+                (!segments.is_empty()).then_some(Compaction { segments, next: Vec::new() });
+        }
+        Ok(())
+    }
+
+    /// Writes as the only one. The first error is the last: the engine has to be opened again.
+    fn in_turn(
+        &self,
+        write: impl FnOnce(&mut Writer) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        let mut writer = self.writer.lock().expect("no writer panics in its turn");
+        if let Some(earlier) = &writer.failure {
+            return Err(failure(earlier));
+        }
+        write(&mut writer).inspect_err(|EngineError(what)| writer.failure = Some(what.clone()))
+    }
+
+    fn gathered(&self) -> RwLockReadGuard<'_, Pairs> {
+        self.gathered.read().expect("nothing panics while it gathers")
+    }
+
+    fn gathered_mut(&self) -> RwLockWriteGuard<'_, Pairs> {
+        self.gathered.write().expect("nothing panics while it gathers")
+    }
 }
 
 impl StateEngine for RedbEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let pairs = self.pairs();
-        let found = pairs.get(key).map_err(failure)?;
-        Ok(found.map(|value| Bytes::copy_from_slice(value.value())))
+        self.value(key, self.held(key)?)
     }
 
     fn range(
@@ -102,34 +233,36 @@ impl StateEngine for RedbEngine {
         to: &[u8],
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, EngineError> {
-        if from >= to {
-            return Ok(Vec::new());
+        let (mut found, mut next) = (Vec::new(), Some(from.to_vec()));
+        while let Some(from) = next.filter(|from| found.len() < limit && &from[..] < to) {
+            let pairs;
+            (pairs, next) = self.page(&from, to, limit - found.len())?;
+            for (key, held) in pairs {
+                found.extend(self.value(&key, held)?.map(|value| (key, value.into())));
+            }
         }
-        self.pairs().range(from..to).map_err(failure)?.take(limit).map(copy).collect()
+        Ok(found)
     }
 
     fn write(&self, writes: Writes) -> Result<(), EngineError> {
-        let transaction = self.db.begin_write().map_err(failure)?;
-        {
-            let mut pairs = transaction.open_table(PAIRS).map_err(failure)?;
-            for (key, value) in writes {
-                match value {
-                    Some(value) => pairs.insert(&key[..], &value[..]).map(drop),
-                    None => pairs.remove(&key[..]).map(drop),
-                }
-                .map_err(failure)?;
+        self.in_turn(|writer| {
+            let appended_bytes = self.gather(writer, writes)?;
+            let is_compacted = self.compact(writer, MOVED_FACTOR * appended_bytes)?;
+            let is_full = writer.gathered_bytes >= GATHERED_BYTES_MAX;
+            if appended_bytes < GATHERING_BYTES_MIN || is_compacted || is_full {
+                self.commit(writer)?;
             }
-        }
-        transaction.commit().map_err(failure)?;
-        self.show_newest()?;
-        if self.file.allocated_bytes().map_err(failure)? > SMALL_FILE_BYTES {
+            Ok(())
+        })?;
+        if self.size_bytes() > SMALL_FILES_BYTES {
             self.pace()?;
         }
         Ok(())
     }
 
     fn pace(&self) -> Result<(), EngineError> {
-        self.file.sync_above(UNSYNCED_BYTES_MAX).map_err(failure)
+        self.values.sync_above(UNSYNCED_BYTES_MAX).map_err(failure)?;
+        self.tree.file.sync_above(UNSYNCED_BYTES_MAX).map_err(failure)
     }
 
     fn batch_bytes(&self) -> usize {
@@ -137,54 +270,37 @@ impl StateEngine for RedbEngine {
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        Ok(())
+        self.in_turn(|writer| self.commit(writer))
     }
 
     fn verify(&self, bytes_max: usize) -> Result<Verified, EngineError> {
-        self.file.verify(bytes_max).map_err(failure)
+        if !self.tree_verified.load(Ordering::Relaxed) {
+            match self.tree.file.verify(bytes_max).map_err(failure)? {
+                Verified::Whole => self.tree_verified.store(true, Ordering::Relaxed),
+                other => return Ok(other),
+            }
+        }
+        let verified = self.values.verify(bytes_max).map_err(failure)?;
+        self.tree_verified.store(verified != Verified::Whole, Ordering::Relaxed);
+        Ok(verified)
     }
 
     fn is_corrupted(&self) -> bool {
-        self.file.is_damaged()
+        self.tree.file.is_damaged() || self.values.is_damaged()
     }
 
     fn clear(&self) -> Result<(), EngineError> {
-        let transaction = self.db.begin_write().map_err(failure)?;
-        transaction.delete_table(PAIRS).map_err(failure)?;
-        transaction.open_table(PAIRS).map_err(failure)?;
-        transaction.commit().map_err(failure)?;
-        self.show_newest()
+        self.in_turn(|writer| {
+            self.tree.clear()?;
+            self.gathered_mut().clear();
+            *writer = Writer::default();
+            self.values.count_none();
+            self.values.remove_dead().map_err(failure)
+        })
     }
 
     fn size_bytes(&self) -> u64 {
-        self.file.allocated_bytes().unwrap_or(0)
-    }
-}
-
-/// The file as redb writes it, but for the waiting: what is asked to reach the disk gets there when the
-/// operating system writes it.
-#[derive(Debug)]
-struct Unsynced(Arc<PageFile>);
-
-impl StorageBackend for Unsynced {
-    fn len(&self) -> Result<u64, BackendError> {
-        Ok(self.0.len()?)
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        Ok(self.0.read(offset, out)?)
-    }
-
-    fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        Ok(self.0.set_len(len)?)
-    }
-
-    fn sync_data(&self) -> Result<(), BackendError> {
-        Ok(())
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        Ok(self.0.write(offset, data)?)
+        self.tree.file.allocated_bytes().unwrap_or(0) + self.values.bytes()
     }
 }
 
@@ -192,13 +308,22 @@ fn failure(error: impl std::fmt::Display) -> EngineError {
     EngineError(error.to_string())
 }
 
-const PAIRS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("pairs");
-pub(super) const FILE: &str = "pairs.redb";
+/// Several of such values share a page of the tree, and a scan reads them with their keys.
+const SHORT_BYTES_MAX: usize = 512;
 /// Neighbours share the copy of a page, and what is written often goes down once.
 const BATCH_BYTES: usize = 1 << 20;
-/// The operating system would gather half a minute's writes, and then keep the disk from the log.
+/// A batch with less of long values is committed at once: few writes, or short ones, gain nothing by waiting.
+const GATHERING_BYTES_MIN: usize = 256 << 10;
+/// Some 20,000 places.
+const GATHERED_BYTES_MAX: usize = 3 << 20;
+/// What a gathered pair costs in memory beside its bytes.
+const GATHERED_OVERHEAD_BYTES: usize = 96;
+/// A compaction moves so many times what batches append: it has to outrun them.
+const MOVED_FACTOR: usize = 2;
+/// The operating system would keep half a minute's writes, and then keep the disk from the log.
 const UNSYNCED_BYTES_MAX: u64 = 2 << 20;
-/// Of such a file little can be gathered: the same pages are written over and over, and go down once.
-const SMALL_FILE_BYTES: u64 = 256 << 20;
-const LOCK_TRIES_MAX: u32 = 100;
-const LOCK_PAUSE: Duration = Duration::from_millis(20);
+/// Of such files it can keep little: what is written often goes down once, or never.
+const SMALL_FILES_BYTES: u64 = 256 << 20;
+
+#[cfg(test)]
+mod tests;

@@ -68,6 +68,17 @@ fn after_a_crash_the_log_leads_to_the_same_state() {
 }
 
 #[test]
+fn a_state_at_rest_loses_nothing() {
+    let engine = Arc::new(MemoryEngine::new());
+    let state = open(&engine).unwrap();
+    let expected = replay(&state, &entries(1, 30));
+    state.flush().unwrap();
+    state.flush().unwrap();
+    engine.crash(Loss::All, &mut numbers(1));
+    assert_eq!(open(&engine).unwrap().applied().state_hash, expected);
+}
+
+#[test]
 fn every_flipped_bit_is_found() {
     for seed in 0..200 {
         let engine = Arc::new(MemoryEngine::new());

@@ -137,7 +137,7 @@ fn restore(state: &State, header: SnapshotHeader, chunks: Vec<SnapshotChunk>) {
 }
 
 /// A small generator for tests that need the same numbers every time (xorshift64*).
-fn numbers(seed: u64) -> impl FnMut() -> u64 {
+pub(super) fn numbers(seed: u64) -> impl FnMut() -> u64 {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     move || {
         state ^= state >> 12;

@@ -225,9 +225,12 @@ fn damage_unscanned(kind: EngineKind) {
     drop(state);
     // What is read for opening is whole; what is read later is not.
     let state = open().unwrap();
-    let file = OpenOptions::new().write(true).open(directory.path().join(kind.file())).unwrap();
-    for at in (0..file.metadata().unwrap().len()).step_by(1 << 10) {
-        file.write_all_at(&[0x5a; 16], at).unwrap();
+    let paths = std::fs::read_dir(&directory).unwrap().map(|file| file.unwrap().path());
+    for path in paths.filter(|path| path.is_file()) {
+        let file = OpenOptions::new().write(true).open(path).unwrap();
+        for at in (0..file.metadata().unwrap().len()).step_by(1 << 10) {
+            file.write_all_at(&[0x5a; 16], at).unwrap();
+        }
     }
     assert!(matches!(read_all(&state), Err(StateError::Engine(_))));
     assert!(matches!(state.close(), Err(StateError::Damaged(_))));

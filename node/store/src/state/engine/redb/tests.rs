@@ -1,0 +1,268 @@
+//! Against a map in memory, through compactions, kills and damage.
+
+use std::fs::{self, OpenOptions};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use tempfile::TempDir;
+
+use super::*;
+use crate::state::tests::numbers;
+
+type Model = BTreeMap<Vec<u8>, Vec<u8>>;
+
+fn open(directory: &TempDir) -> Result<RedbEngine, EngineError> {
+    RedbEngine::open(directory.path(), 4 << 20)
+}
+
+fn key(number: u64) -> Vec<u8> {
+    number.to_be_bytes().to_vec()
+}
+
+/// No two are alike, and each says whose it is.
+fn value(number: u64, version: u64, bytes: usize) -> Vec<u8> {
+    [key(number), key(version)].concat().repeat(bytes / 16)
+}
+
+/// Short and long values and deletions among `keys`, some of one key; most batches are worth gathering.
+fn batch(rng: &mut impl FnMut() -> u64, keys: u64) -> Writes {
+    let pairs = if rng().is_multiple_of(5) { 3 } else { 250 };
+    let write = |_| {
+        let number = rng() % keys;
+        let bytes = [16, SHORT_BYTES_MAX, SHORT_BYTES_MAX + 16, 4_000, 4_000][rng() as usize % 5];
+        (key(number), (!rng().is_multiple_of(8)).then(|| value(number, rng(), bytes)))
+    };
+    (0..pairs).map(write).collect()
+}
+
+fn write(engine: &RedbEngine, model: &mut Model, writes: Writes) {
+    for (key, value) in writes.clone() {
+        match value {
+            Some(value) => model.insert(key, value),
+            None => model.remove(&key),
+        };
+    }
+    engine.write(writes).unwrap();
+}
+
+fn everything(engine: &RedbEngine) -> Model {
+    engine.range(&[], &[u8::MAX], usize::MAX).unwrap().into_iter().collect()
+}
+
+/// Those of the value log, the oldest first.
+fn segments(directory: &TempDir) -> Vec<PathBuf> {
+    let files = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
+    files.filter(|path| !path.ends_with(FILE)).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+fn log_bytes(directory: &TempDir) -> u64 {
+    segments(directory).iter().map(|path| fs::metadata(path).unwrap().len()).sum()
+}
+
+fn verify_all(engine: &RedbEngine) -> Verified {
+    let mut steps = std::iter::repeat_with(|| engine.verify(1 << 20).unwrap());
+    steps.find(|verified| *verified != Verified::More).unwrap()
+}
+
+#[test]
+fn it_is_an_ordered_map_whatever_is_gathered_or_moved() {
+    let (directory, mut rng, mut model) = (tempfile::tempdir().unwrap(), numbers(1), Model::new());
+    let engine = open(&directory).unwrap();
+    let (mut gathering, mut compacting) = (0, 0);
+    for _ in 0..300 {
+        write(&engine, &mut model, batch(&mut rng, 12_000));
+        gathering += u32::from(!engine.gathered().is_empty());
+        compacting += u32::from(engine.writer.lock().unwrap().compaction.is_some());
+        for _ in 0..10 {
+            let (from, limit) = (rng() % 12_000, rng() as usize % 40);
+            let (from, to) = (key(from), key((from + rng() % 100).saturating_sub(5)));
+            let found = engine.get(&from).unwrap();
+            assert!(found.as_deref() == model.get(&from).map(Vec::as_slice));
+            let found = engine.range(&from, &to, limit).unwrap();
+            let expected = model.range::<[u8], _>(bounds(&from, &to)).take(limit);
+            assert!(found.iter().map(|(key, value)| (key, value)).eq(expected));
+        }
+    }
+    assert!(gathering > 100 && compacting > 5, "both were met: {gathering}, {compacting}");
+    assert!(everything(&engine) == model);
+    assert_eq!(verify_all(&engine), Verified::Whole);
+}
+
+#[test]
+fn a_kill_leaves_the_end_of_a_batch_and_all_that_was_flushed() {
+    let (directory, mut rng, mut model) = (tempfile::tempdir().unwrap(), numbers(2), Model::new());
+    let mut lost = 0;
+    for _ in 0..25 {
+        let engine = open(&directory).unwrap();
+        let mut ends = vec![model.clone()];
+        for _ in 0..rng() % 20 {
+            write(&engine, &mut model, batch(&mut rng, 3_000));
+            if rng().is_multiple_of(10) {
+                engine.flush().unwrap();
+                ends.clear();
+            }
+            ends.push(model.clone());
+        }
+        drop(engine);
+        model = everything(&open(&directory).unwrap());
+        assert!(ends.contains(&model));
+        lost += u32::from(ends.last() != Some(&model));
+    }
+    assert!(lost > 5, "something was gathered: {lost}");
+}
+
+/// Each batch leaves one value for good, so no segment dies by itself.
+#[test]
+fn the_log_stays_short_however_much_is_written() {
+    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let engine = open(&directory).unwrap();
+    for round in 0..200 {
+        let numbers = (0..250).chain([1_000 + round]);
+        let writes = numbers.map(|number| (key(number), Some(value(number, round, 4_000))));
+        write(&engine, &mut model, writes.collect());
+        if round.is_multiple_of(4) {
+            engine.flush().unwrap();
+        }
+        assert!(log_bytes(&directory) < 24 << 20, "{} after {round}", log_bytes(&directory));
+    }
+    assert!(everything(&engine) == model);
+    assert!(engine.size_bytes() > log_bytes(&directory));
+    engine.clear().unwrap();
+    assert_eq!((everything(&engine).len(), segments(&directory).len()), (0, 1));
+}
+
+#[test]
+fn what_is_gathered_is_bounded() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(&directory).unwrap();
+    for round in 0..50 {
+        let numbers = round * 1_000..(round + 1) * 1_000;
+        engine.write(numbers.map(|number| (key(number), Some(vec![0; 600]))).collect()).unwrap();
+        assert!(engine.gathered().len() * GATHERED_OVERHEAD_BYTES < GATHERED_BYTES_MAX);
+    }
+}
+
+#[test]
+fn a_reader_whose_segment_has_gone_finds_what_stands_there_now() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(&directory).unwrap();
+    let put = |number, bytes| (key(number), Some(value(number, 0, bytes)));
+    engine.write(vec![put(1, 1_024), put(2, 1_024), put(3, 5 << 20)]).unwrap();
+    let found = [1, 2, 3].map(|number| (key(number), engine.held(&key(number)).unwrap()));
+    let first = segments(&directory).remove(0);
+    engine.write(vec![put(2, 2_048), (key(3), None)]).unwrap();
+    let bytes = log_bytes(&directory);
+    engine.write(vec![(key(4), None)]).unwrap();
+    assert_eq!(log_bytes(&directory), bytes, "deleting moves nothing");
+    engine.write(vec![put(4, 1_024)]).unwrap();
+    assert!(!first.exists(), "the first was moved, the second replaced, the third deleted");
+    let now = found.map(|(key, held)| engine.value(&key, held).unwrap().map(Vec::from));
+    assert_eq!(now, [put(1, 1_024).1, put(2, 2_048).1, None]);
+}
+
+#[test]
+fn readers_miss_nothing_while_it_is_written() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(&directory).unwrap();
+    let put = |number, version| (key(number), Some(value(number, version, 4_000)));
+    engine.write((0..500).map(|number| put(number, 0)).collect()).unwrap();
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            let mut rng = numbers(3);
+            for version in 1..300 {
+                engine
+                    .write((0..rng() % 200).map(|_| put(rng() % 500, version)).collect())
+                    .unwrap();
+            }
+        });
+        let mut before = everything(&engine);
+        while !writer.is_finished() {
+            let now = everything(&engine);
+            assert!(now.keys().eq(before.keys()));
+            assert!(now.iter().all(|(key, value)| value.starts_with(key) && *value >= before[key]));
+            assert_eq!(verify_all(&engine), Verified::Whole);
+            before = now;
+        }
+    });
+}
+
+/// An engine with two segments, and the first of them.
+fn filled(directory: &TempDir) -> (RedbEngine, PathBuf) {
+    let engine = open(directory).unwrap();
+    for number in 0..6 {
+        engine.write(vec![(key(number), Some(value(number, 0, 1_000_000)))]).unwrap();
+    }
+    engine.flush().unwrap();
+    (engine, segments(directory).remove(0))
+}
+
+#[test]
+fn a_damaged_value_is_never_read_and_the_engine_not_opened_again() {
+    let flip = |file: &fs::File| file.write_all_at(&[0xaa], 999_999).unwrap();
+    let cut = |file: &fs::File| file.set_len(999_999).unwrap();
+    for damage in [flip, cut] {
+        let directory = tempfile::tempdir().unwrap();
+        let (engine, first) = filled(&directory);
+        damage(&OpenOptions::new().write(true).open(first).unwrap());
+        assert!(engine.get(&key(5)).is_ok() && !engine.is_corrupted());
+        assert!(engine.get(&key(0)).is_err() && engine.is_corrupted());
+        drop(engine);
+        assert!(open(&directory).is_err());
+    }
+}
+
+#[test]
+fn damage_that_nobody_reads_is_found_in_every_segment() {
+    for which in 0..2 {
+        let directory = tempfile::tempdir().unwrap();
+        let (engine, _) = filled(&directory);
+        assert_eq!(verify_all(&engine), Verified::Whole);
+        let file = OpenOptions::new().write(true).open(&segments(&directory)[which]).unwrap();
+        file.write_all_at(&[0xaa], file.metadata().unwrap().len() - 1).unwrap();
+        assert!(matches!(verify_all(&engine), Verified::Damaged(_)) && engine.is_corrupted());
+    }
+}
+
+#[test]
+fn the_files_are_verified_to_the_end_while_more_is_appended_than_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let (engine, _) = filled(&directory);
+    let is_whole = |number| {
+        engine.write(vec![(key(number), Some(vec![0; 2 << 20]))]).unwrap();
+        engine.verify(1 << 20).unwrap() == Verified::Whole
+    };
+    assert!((10..50).any(is_whole));
+}
+
+#[test]
+fn after_a_write_that_failed_nothing_more_is_appended() {
+    let directory = tempfile::tempdir().unwrap();
+    let (engine, first) = filled(&directory);
+    fs::remove_file(&first).unwrap();
+    fs::create_dir(first).unwrap();
+    let replace_all = || engine.write((0..6).map(|n| (key(n), Some(vec![0; 1_024]))).collect());
+    replace_all().unwrap_err();
+    let bytes = engine.size_bytes();
+    replace_all().unwrap_err();
+    assert_eq!(engine.size_bytes(), bytes);
+}
+
+#[test]
+fn it_is_not_opened_without_a_segment_that_it_needs() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_, first) = filled(&directory);
+    fs::remove_file(first).unwrap();
+    let refusal = open(&directory).err().unwrap().to_string();
+    assert!(refusal.contains("0000000000.values is not what was written"), "{refusal}");
+}
+
+#[test]
+fn a_tree_from_before_the_value_log_is_not_taken_for_an_empty_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let db = ::redb::Database::create(directory.path().join(FILE)).unwrap();
+    let transaction = db.begin_write().unwrap();
+    transaction.open_table(::redb::TableDefinition::<&[u8], &[u8]>::new("pairs")).unwrap();
+    transaction.commit().unwrap();
+    drop(db);
+    assert!(open(&directory).err().unwrap().to_string().contains("another version"));
+}

@@ -44,7 +44,8 @@ pub trait StateEngine: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, EngineError>;
 
-    /// Applies all of `writes` (None deletes) as one atomic batch.
+    /// Applies all of `writes` (None deletes) as one batch: a crash leaves all of it or none, and a reader may see
+    /// some of it until this returns.
     ///
     /// # Errors
     /// Where the engine cannot write; what it holds then is unknown.

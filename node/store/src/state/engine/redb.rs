@@ -103,7 +103,8 @@ impl RedbEngine {
             if let Some(value) = self.values.read(place).map_err(failure)? {
                 return Ok(Some(value.into()));
             }
-            // Its segment has gone since, so it was replaced or moved. Another turn takes another segment's life.
+            // Its segment has gone since, so it was replaced or moved.
+            // This is repeated only where a whole segment comes and goes each time.
             held = self.held(key)?;
             if held == Some(Held::Long(place)) {
                 return Err(failure(self.values.note_damage(place.segment)));

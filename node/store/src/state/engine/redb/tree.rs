@@ -98,11 +98,18 @@ impl Tree {
         let mut pairs = transaction.open_table(PAIRS).map_err(failure)?;
         let mut replaced = Vec::new();
         for (key, held) in writes {
-            let before = match held {
-                Some(held) => pairs.insert(&key[..], &held.encode()[..]),
+            let encoded = held.as_ref().map(Held::encode);
+            let before = match &encoded {
+                Some(encoded) => pairs.insert(&key[..], &encoded[..]),
                 None => pairs.remove(&key[..]),
             };
-            replaced.extend(before.map_err(failure)?.and_then(|held| Place::decode(held.value())));
+            let before = before.map_err(failure)?.map(|before| Place::decode(before.value()));
+            // A place where a value stood: redb joins pages that are nearly empty only when it removes a pair.
+            if let (Some(None), Some(Held::Long(_)), Some(encoded)) = (before, held, &encoded) {
+                pairs.remove(&key[..]).map_err(failure)?;
+                pairs.insert(&key[..], &encoded[..]).map_err(failure)?;
+            }
+            replaced.extend(before.flatten());
         }
         drop(pairs);
         transaction.commit().map_err(failure)?;
@@ -178,3 +185,24 @@ pub(in super::super) const FILE: &str = "pairs.redb";
 const STRETCH_PAIRS: usize = 8_192;
 const LOCK_TRIES_MAX: u32 = 100;
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
+
+#[cfg(test)]
+mod tests {
+    use redb::ReadableTableMetadata;
+
+    use super::*;
+
+    #[test]
+    fn places_that_follow_short_values_come_to_share_their_pages() {
+        let directory = tempfile::tempdir().unwrap();
+        let tree = Tree::open(directory.path(), 1 << 20).unwrap();
+        let pages_with = |held: Held| {
+            let pair = |number: u32| (number.to_be_bytes().to_vec(), Some(held.clone()));
+            assert_eq!(tree.write(&(0..2_000).map(pair).collect()).unwrap(), []);
+            tree.pairs().stats().unwrap().leaf_pages()
+        };
+        let before = pages_with(Held::Short(vec![0; 500].into()));
+        let after = pages_with(Held::Long(Place { segment: 0, offset: 0, bytes: 900, crc: 0 }));
+        assert!(5 * after < before, "{before} pages, then {after}");
+    }
+}

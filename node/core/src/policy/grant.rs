@@ -1,5 +1,7 @@
 //! What a rule gives, and under which conditions.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 
 use super::capability::{Capabilities, Capability};
@@ -19,8 +21,8 @@ pub(crate) struct Grant {
     pub(crate) allowed: ParameterRules,
     /// Parameters that may not be sent. They win over allowed ones.
     pub(crate) denied: ParameterRules,
-    /// Parameters that must be sent, in lower case, without duplicates.
-    pub(crate) required: Vec<Box<str>>,
+    /// Parameters that must be sent, in lower case.
+    pub(crate) required: BTreeSet<Box<str>>,
     /// The answer must be wrapped for at least as long.
     pub(crate) wrap_ttl_ms_min: Option<u64>,
     /// The answer must be wrapped, and for no longer.
@@ -93,10 +95,7 @@ impl Grant {
 
     /// Makes a parameter a required one.
     pub(crate) fn require(&mut self, name: &str) {
-        let name = name.to_lowercase();
-        if !self.required.iter().any(|known| **known == *name) {
-            self.required.push(name.into());
-        }
+        self.required.insert(name.to_lowercase().into());
     }
 
     /// Whether it gives what is asked for.
@@ -174,7 +173,7 @@ impl Grant {
     fn page(&self, limit: PageLimit) -> Result<Option<u64>, Denial<'_>> {
         let Some(max) = self.page_max else { return Ok(None) };
         match limit {
-            PageLimit::Absent if self.required.iter().any(|name| **name == *LIMIT) => {
+            PageLimit::Absent if self.required.contains(LIMIT) => {
                 Err(Denial::ParameterMissing(LIMIT))
             }
             PageLimit::Absent | PageLimit::Max => Ok(Some(max)),

@@ -11,6 +11,9 @@ use super::written::{Policy, Position, Rule, RulePath};
 /// What a KV v2 engine reads beside the secret itself.
 const KV_FIELDS: [&str; 4] = ["data", "options", "version", "*"];
 
+/// So many of one rule are told of: each warning repeats the path.
+const UNKNOWN_SELECTORS_MAX: usize = 4;
+
 /// A doubtful rule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{position}: path {path:?}: {doubt}")]
@@ -68,6 +71,7 @@ impl Policy {
                 RulePath::Plain(pattern) => doubts.extend(doubts_of_pattern(pattern, rule)),
                 RulePath::Template(template) => {
                     let unknown = template.selectors().filter(|name| !template::is_known(name));
+                    let unknown = unknown.take(UNKNOWN_SELECTORS_MAX);
                     doubts.extend(unknown.map(|name| Doubt::UnknownSelector(name.into())));
                 }
             }

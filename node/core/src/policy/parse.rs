@@ -3,6 +3,8 @@
 //! Everything that is not understood is an error, a key written twice among it: a rule that says
 //! something other than its author thinks must not be stored.
 
+use std::collections::BTreeSet;
+
 use conclave_hcl::{Body, Element, Item, Value};
 use conclave_mount::parse_duration;
 
@@ -13,12 +15,16 @@ use super::parameters::ParameterRules;
 use super::pattern::Pattern;
 use super::template::Template;
 use super::written::{Policy, Position, ROOT, RULES_MAX, Rule, RulePath};
+use crate::policies::TEXT_BYTES_MAX;
 
 /// The deepest value in a list of parameters.
 const VALUE_DEPTH_MAX: usize = 32;
 
+/// Wrong keys that one error names.
+const WRONG_KEYS_MAX: usize = 16;
+
 /// What a rule may say.
-const RULE_KEYS: [&str; 11] = [
+const RULE_KEYS: [&str; 12] = [
     "comment",
     "policy",
     "capabilities",
@@ -30,6 +36,7 @@ const RULE_KEYS: [&str; 11] = [
     "pagination_limit",
     "expiration",
     "list_scan_response_keys_filter_path",
+    "subscribe_event_types",
 ];
 
 /// What is wrong with a policy. It repeats parts of the policy's text, which is no secret.
@@ -52,20 +59,22 @@ impl Policy {
         }
         let body = conclave_hcl::parse(text).map_err(|wrong| error(wrong.to_string()))?;
         known_keys(&body.items.iter().collect::<Vec<_>>(), &["name", "path"])?;
-        let mut rules = Vec::new();
+        let mut all = Vec::new();
         for item in &body.items {
             match item.keys[0].text.as_str() {
-                "path" => {
-                    for stanza in stanzas(item)? {
-                        rules.push(rule(&stanza)?);
-                    }
-                }
+                "path" => all.extend(stanzas(item)?),
                 _ => drop(string(item)?),
             }
         }
-        if rules.len() > RULES_MAX {
+        if all.len() > RULES_MAX {
             return Err(error(format!("it has more than {RULES_MAX} rules; split it")));
         }
+        // Each block of a list is a rule with a copy of the path.
+        if all.iter().map(|stanza| stanza.path.len()).sum::<usize>() > TEXT_BYTES_MAX {
+            let what = format!("its rules' paths take more than {TEXT_BYTES_MAX} bytes; split it");
+            return Err(error(what));
+        }
+        let rules = all.iter().map(rule).collect::<Result<_>>()?;
         Ok(Self { name: name.into(), rules })
     }
 }
@@ -173,6 +182,8 @@ impl Draft {
                 let filter = ListFilter::new(string(field)?);
                 grant.list_filter = Some(filter.map_err(|wrong| wrong_field(field, wrong))?);
             }
+            // There are no events to subscribe to.
+            "subscribe_event_types" => drop(strings(field)?),
             _ => drop(string(field)?),
         }
         Ok(())
@@ -326,17 +337,18 @@ fn time_ms(field: &Item) -> Result<u64> {
         .ok_or_else(|| error_at(expected, place(field)))
 }
 
-/// Refuses keys that are unknown or written twice, all of them at once.
+/// Refuses keys that are unknown or written twice, several at once.
 fn known_keys(items: &[&Item], known: &[&str]) -> Result<()> {
-    let mut wrong = Vec::new();
-    for (at, item) in items.iter().enumerate() {
+    let (mut wrong, mut seen) = (Vec::new(), BTreeSet::new());
+    for item in items {
         let key = item.keys[0].text.as_str();
         if !known.contains(&key) {
             wrong.push(error_at(format!("invalid key {key:?}"), place(item)).message);
-        } else if key != "path" && items[..at].iter().any(|other| other.keys[0].text == key) {
+        } else if key != "path" && !seen.insert(key) {
             wrong.push(error_at(format!("duplicate key {key:?}"), place(item)).message);
         }
     }
+    wrong.truncate(WRONG_KEYS_MAX);
     if wrong.is_empty() { Ok(()) } else { Err(error(wrong.join("; "))) }
 }
 

@@ -29,7 +29,8 @@ impl Grant {
         });
         let filter = self.list_filter.iter().flat_map(|filter| filter.parts()).map(of_text);
         let beside = self.beside.as_ref().map_or(0, |beside| size_of::<Self>() + beside.weight());
-        parameters.chain(filter).sum::<usize>() + of_texts(&self.required) + beside
+        let required = of_map(self.required.iter().map(|name| of_text(name)));
+        parameters.chain(filter).sum::<usize>() + required + beside
     }
 }
 

@@ -111,7 +111,7 @@ fn as_body(value: &Value) -> Option<&Body> {
 }
 
 const START: Position = Position { line: 1, column: 1 };
-const KEYS: [&str; 11] = [
+const KEYS: [&str; 12] = [
     "capabilities",
     "policy",
     "comment",
@@ -123,6 +123,7 @@ const KEYS: [&str; 11] = [
     "pagination_limit",
     "list_scan_response_keys_filter_path",
     "expiration",
+    "subscribe_event_types",
 ];
 const CAPABILITIES: [&str; 11] = [
     "create",

@@ -205,3 +205,20 @@ fn warnings_say_what_is_doubtful() {
         ]
     );
 }
+
+#[test]
+fn a_policy_for_events_is_taken() {
+    let text =
+        r#"path "a" { capabilities = ["read", "subscribe"], subscribe_event_types = ["*"] }"#;
+    assert_eq!(parse("p", text).rules.len(), 1);
+}
+
+#[test]
+fn a_short_text_makes_neither_many_long_rules_nor_many_words() {
+    let (path, blocks) = (format!("{{{{{}}}}}", "a".repeat(10_000)), ["{}"; 1_000].join(","));
+    let refusal = refused(&format!(r#"{{"path": {{"{path}": [{blocks}]}}}}"#));
+    assert!(refusal.ends_with("its rules' paths take more than 524288 bytes; split it"));
+    assert!(refused(&"name = \"\"\n".repeat(10_000)).len() < 1_000);
+    let unknown = format!(r#"path "{}" {{ policy = "read" }}"#, "{{a}}".repeat(1_000));
+    assert_eq!(parse("p", &unknown).warnings().len(), 4);
+}

@@ -93,7 +93,8 @@ fn upgrade_some(
 ) -> Result<bool, Error> {
     let table = core.mounts.at(tx)?;
     let Some(mount) = table.by_id(id).filter(|mount| mount.upgrading) else { return Ok(true) };
-    let done = upgrade(core, mount, names, now_ms, tx)?;
+    // The table goes in an entry of its own: beside the longest secret it may find no room.
+    let done = upgrade(core, mount, names, now_ms, tx)? && tx.is_empty();
     if done {
         table.rewrite(tx, |mounts| {
             if let Some(mount) = mounts.iter_mut().find(|mount| mount.id == id) {

@@ -194,6 +194,20 @@ fn a_kv_mount_with_secrets_begins_to_keep_versions() {
 }
 
 #[test]
+fn the_longest_secret_gets_its_version_beside_a_long_table_of_mounts() {
+    let bench = Bench::new();
+    let mount = json!({"type": "kv", "description": "d".repeat(2_000)});
+    for number in 0..150 {
+        bench.write(&format!("sys/mounts/kv{number}"), &mount).unwrap();
+    }
+    let secret = json!({"v": "x".repeat((1 << 20) - 16)});
+    bench.write("kv0/z", &secret).unwrap();
+    bench.write("sys/mounts/kv0/tune", &json!({"options": {"version": "2"}})).unwrap();
+    finish(bench.core.maintain()).unwrap();
+    assert!(bench.read("kv0/data/z").unwrap()["data"] == secret);
+}
+
+#[test]
 fn every_token_has_a_cubbyhole_of_its_own() {
     let bench = Bench::new();
     bench.write("cubbyhole/a", &json!({"x": 1})).unwrap();

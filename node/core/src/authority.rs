@@ -387,6 +387,13 @@ impl Rights for MountRights {
         self.allows(Capability::Create, path)
     }
 
+    fn may_send(&self, path: &str, fields: &[(&str, &str)]) -> bool {
+        let path = [self.mount.as_str(), path].concat();
+        let sent = fields.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        let question = Question::new(&path, Capability::Update);
+        self.acl.decide(&Question { parameters: Some(&sent), ..question }).allowed
+    }
+
     fn is_denied(&self, path: &str) -> bool {
         self.acl.denies(&[self.mount.as_str(), path].concat())
     }

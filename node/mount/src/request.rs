@@ -68,6 +68,9 @@ pub trait Rights: Send + Sync {
     /// about a write to what is there.
     fn may_create(&self, path: &str) -> bool;
 
+    /// Whether they allow a write at `path` whose body has these fields and no others.
+    fn may_send(&self, path: &str, fields: &[(&str, &str)]) -> bool;
+
     /// Whether they deny `path` outright, which is more than giving nothing there: no other path may tell what
     /// this one would.
     fn is_denied(&self, path: &str) -> bool;

@@ -331,6 +331,10 @@ impl<F: Fn(Option<Operation>, &str) -> bool + Send + Sync> Rights for May<F> {
         self.0(None, path)
     }
 
+    fn may_send(&self, path: &str, _fields: &[(&str, &str)]) -> bool {
+        self.may(Operation::Write, path)
+    }
+
     fn is_denied(&self, _path: &str) -> bool {
         false
     }

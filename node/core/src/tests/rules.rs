@@ -311,3 +311,27 @@ fn row_105_no_spelling_of_a_mount_gets_a_move_past_denied_parameters() {
     }
     assert_eq!(refusal("dev/", "x"), None);
 }
+
+#[test]
+fn a_recursive_move_is_judged_for_each_name_by_where_it_takes_that() {
+    let bench = Bench::new();
+    bench.write("secret/data/app/db", &json!({"data": {}})).unwrap();
+    let policy = r#"
+        path "secret/*" { capabilities = ["create", "read", "update", "delete", "list"] }
+        path "secret/move/app/db" {
+          capabilities = ["update"]
+          allowed_parameters = { to = ["archive/*"] }
+        }
+        path "secret/move/archive/*" {
+          capabilities = ["update"]
+          required_parameters = ["to"]
+        }"#;
+    let token = token_with(&bench, policy);
+    let refusal = |from: &str, to: &str| {
+        let (path, body) = (format!("secret/move/{from}"), json!({"to": to, "recursive": true}));
+        bench.as_token(&token, Operation::Write, &path, &body).err().map(|error| error.code)
+    };
+    assert_eq!(refusal("app", "public"), Some(ErrorCode::PermissionDenied));
+    assert_eq!(refusal("app", "archive"), None);
+    assert_eq!(refusal("archive", "app"), None);
+}

@@ -64,7 +64,7 @@ pub(super) fn plan(
         path::check(&format!("{}metadata/{target}", request.mount.path)).map_err(|rule| {
             EngineError::invalid(format!("a name below 'to' could not be asked for: {rule}"))
         })?;
-        check_way(rights, kind, from, &source)?;
+        check_way(rights, kind, from, &source, &target)?;
         check_rights(rights, kind, &source, &target)?;
         if let Some(record) = NameRecord::load(storage, &source)? {
             // Under its new name the caller may be able to bring back what was deleted.
@@ -146,7 +146,13 @@ fn names_below(
 }
 
 /// Of a name below `from`: listing every directory on the way to it, and asking for it by itself.
-fn check_way(rights: &dyn Rights, kind: Kind, from: &str, source: &str) -> Result<(), EngineError> {
+fn check_way(
+    rights: &dyn Rights,
+    kind: Kind,
+    from: &str,
+    source: &str,
+    target: &str,
+) -> Result<(), EngineError> {
     let route = match kind {
         Kind::Move => "move",
         Kind::Copy => "copy",
@@ -154,7 +160,7 @@ fn check_way(rights: &dyn Rights, kind: Kind, from: &str, source: &str) -> Resul
     let mut ends = source.match_indices('/').map(|(at, _)| at).filter(|at| *at > from.len());
     let allowed = ends
         .all(|at| rights.may(Operation::List, &format!("metadata/{}", &source[..=at])))
-        && (source == from || rights.may(Operation::Write, &format!("{route}/{source}")));
+        && (source == from || rights.may_send(&format!("{route}/{source}"), &[("to", target)]));
     if allowed { Ok(()) } else { Err(denied()) }
 }
 

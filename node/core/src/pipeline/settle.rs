@@ -102,12 +102,15 @@ pub(super) struct Done {
 }
 
 impl Done {
-    /// The same with the type of the mount that answered.
+    /// The same with the type of the mount that answered, and without the id of a lease that is wrapped.
     pub(super) fn by(mut self, target: &Target) -> Self {
         self.answer.mount_type = match target {
             Target::System { path, .. } => BuiltIn::at(path).kind.into(),
             Target::Mount { engine, .. } => engine.kind().into(),
         };
+        if self.answer.wrap_info.is_some() {
+            self.answer.lease_id.clear();
+        }
         self
     }
 }

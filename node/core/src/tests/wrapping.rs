@@ -130,6 +130,9 @@ fn what_says_nothing_is_not_wrapped_and_a_refusal_is_told() {
     let bench = Bench::with_secret();
     let answer = bench.send(&bench.wrapped(Operation::Delete, "secret/data/app", &json!({}), 60));
     assert!(answer.unwrap().is_empty());
+    assert!(bench.read("secret/data/app").unwrap_err().data.is_some());
+    let deleted = bench.send(&bench.wrapped(Operation::Read, "secret/data/app", &json!({}), 60));
+    assert!(deleted.is_err_and(|error| error.code == ErrorCode::NotFound && error.data.is_none()));
     let missing = bench.wrapped(Operation::Read, "secret/data/none", &json!({}), 60);
     assert_eq!(code(bench.send(&missing)), ErrorCode::NotFound);
     let outside = bench.wrapped(Operation::Write, "sys/step-down", &json!({}), 60);

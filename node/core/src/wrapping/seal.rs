@@ -12,7 +12,7 @@ use super::{Closed, WRAP_PATH, Wrap, WrapFormat, answer, cubbyhole};
 use crate::call::Call;
 use crate::mounts::Target;
 use crate::token::{self, JwtClaims, NewToken, WRAPPING_POLICY};
-use crate::{Core, Error, Operation, Request, Response, errors};
+use crate::{Core, Error, ErrorCode, Operation, Request, Response, errors};
 
 /// `wrap_info` of an answer.
 #[derive(Serialize, Deserialize, Default)]
@@ -68,8 +68,12 @@ pub(crate) async fn conclude(
     answer: Result<Response, Error>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let answer = answer?;
-    let Some(mut wish) = call.request.wrap else { return Ok(answer) };
+    let Some(mut wish) = call.request.wrap else { return answer };
+    // What is told of a secret that is deleted is not told in the open either.
+    let answer = answer.map_err(|error| match error.code {
+        ErrorCode::NotFound => Error { data: None, ..error },
+        _ => error,
+    })?;
     if answer.is_empty() || answer.wrap_info.is_some() {
         return Ok(answer);
     }
@@ -89,7 +93,9 @@ pub(crate) async fn conclude(
         answer: &answer::write(&call.request.id, &answer)?,
     };
     // Boxed, so that answers that are not wrapped need no room for it.
-    Box::pin(seal(core, call, sealing, tx)).await
+    let sealed = Box::pin(seal(core, call, sealing, tx)).await?;
+    // For a replay, which asks whether the lease still holds. The caller is not told it.
+    Ok(Response { lease_id: answer.lease_id, ..sealed })
 }
 
 /// Puts another token in the place of this one: the same answer, for as long again, or shorter where

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::desk::{self, Door};
 use crate::testing::{Bench, code, finish};
-use crate::{ErrorCode, Operation};
+use crate::{ErrorCode, Operation, Wrap, WrapFormat};
 
 fn ask(bench: &Bench) -> Result<String, crate::Error> {
     let request = bench.request(Operation::Read, "secret/keys/600", b"");
@@ -202,6 +202,19 @@ fn a_request_that_is_sent_again_lends_once() {
     bench.tend();
     assert_eq!(code(bench.send(&next)), ErrorCode::Conflict);
     assert_eq!(door.count(), 0);
+}
+
+#[test]
+fn a_wrapped_answer_is_told_again_only_while_its_lease_holds() {
+    let (bench, _door) = desk::with_door();
+    let session = bench.open_session();
+    let mut request = bench.tagged(Operation::Read, "secret/keys/600", &Value::Null, &session, 1);
+    request.wrap = Some(Wrap { ttl_ms: 60_000, format: WrapFormat::Token });
+    let (first, again) = (bench.send(&request).unwrap(), bench.send(&request).unwrap());
+    assert!(first.wrap_info.is_some() && first.wrap_info == again.wrap_info);
+    assert!(first.lease_id.is_empty() && again.lease_id.is_empty());
+    bench.write("sys/leases/revoke-prefix/secret/keys", &json!({})).unwrap();
+    assert_eq!(code(bench.send(&request)), ErrorCode::Conflict);
 }
 
 /// Its engine finds what it needs by names that nobody moves any more.

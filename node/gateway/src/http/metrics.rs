@@ -44,10 +44,15 @@ impl HttpDoor {
     }
 }
 
-/// Scrapers say so, and may name no format.
+/// Scrapers name a format of theirs first, and may name none in the query. Other clients take text last.
 fn accepts_text(headers: &HeaderMap) -> bool {
     let accepted = headers.get(ACCEPT).and_then(|accepted| accepted.to_str().ok());
-    accepted.is_some_and(|accepted| accepted.contains("text/plain"))
+    accepted.is_some_and(|accepted| {
+        let begins =
+            ["text/plain", "application/openmetrics-text", "application/vnd.google.protobuf"];
+        begins.iter().any(|kind| accepted.starts_with(kind))
+            || accepted.contains("prometheus/telemetry")
+    })
 }
 
 type Labels<'a> = BTreeMap<&'a str, &'a str>;

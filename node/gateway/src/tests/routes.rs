@@ -251,11 +251,15 @@ async fn metrics_need_no_token_only_where_the_listener_says_so() {
     for (line, accepted) in [
         ("GET /v1/sys/metrics?format=prometheus", ""),
         ("GET /v1/sys/metrics", "accept: text/plain;version=0.0.4;q=0.3,*/*;q=0.1"),
+        ("GET /v1/sys/metrics", "accept: application/openmetrics-text;version=1.0.0"),
+        ("GET /v1/sys/metrics", "accept: prometheus/telemetry"),
     ] {
         assert_eq!(body(&bench.ask(line, accepted, "").await), "open_metric 1\n");
     }
-    let summary = bench.ask("GET /v1/sys/metrics", "", "").await;
-    assert!(body(&summary).starts_with("{\"Timestamp\":"), "{summary}");
+    for accepted in ["", "accept: application/json, text/plain, */*"] {
+        let summary = bench.ask("GET /v1/sys/metrics", accepted, "").await;
+        assert!(body(&summary).starts_with("{\"Timestamp\":"), "{summary}");
+    }
     assert_eq!(bench.status_of("GET /v1/sys/metrics?format=xml", "", "").await, 400);
     assert_eq!(bench.fake.calls.load(std::sync::atomic::Ordering::SeqCst), 0);
 }

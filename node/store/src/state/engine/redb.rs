@@ -54,7 +54,7 @@ struct Writer {
 }
 
 /// A walk through the tree that moves what is live in some segments to the log's end, a step with each batch.
-/// Steps are in proportion to what batches append: deleting takes no space, so that a full disk allows it.
+/// Steps are in proportion to what batches append: deleting takes next to no space, so that a full disk allows it.
 struct Compaction {
     segments: BTreeSet<u32>,
     next: Vec<u8>,
@@ -161,26 +161,29 @@ impl RedbEngine {
         Ok((self.values.bytes() - bytes_before) as usize)
     }
 
-    /// Takes a step of the compaction under way, which moves about `bytes_max`; true where it was the last.
+    /// Takes a step of the compaction under way, worth about `bytes_max`; true where it was the last.
     fn compact(&self, writer: &mut Writer, bytes_max: usize) -> Result<bool, EngineError> {
-        let Some(Compaction { segments, next }) = writer.compaction.take_if(|_| bytes_max > 0)
-        else {
+        let Some(Compaction { segments, next }) = writer.compaction.take() else {
             return Ok(false);
         };
-        let mut stretch = self.tree.stretch(&next)?;
-        let (mut moved, mut moved_bytes) = (Writes::new(), 0);
-        for (key, place) in stretch.places {
-            if moved_bytes >= bytes_max {
-                stretch.next = Some(key);
-                break;
+        let (mut next, mut moved, mut spent_bytes) = (Some(next), Writes::new(), 0);
+        while let Some(from) = next.take_if(|_| spent_bytes < bytes_max) {
+            let stretch = self.tree.stretch(&from)?;
+            next = stretch.next;
+            for (key, place) in stretch.places {
+                if spent_bytes >= bytes_max {
+                    next = Some(key);
+                    break;
+                }
+                if segments.contains(&place.segment) && !self.gathered().contains_key(&key) {
+                    moved.push((key, Some(self.live_value(place)?)));
+                    spent_bytes += place.bytes as usize;
+                }
             }
-            if segments.contains(&place.segment) && !self.gathered().contains_key(&key) {
-                moved.push((key, Some(self.live_value(place)?)));
-                moved_bytes += place.bytes as usize;
-            }
+            spent_bytes += STRETCH_WORTH_BYTES;
         }
         self.gather(writer, moved)?;
-        writer.compaction = stretch.next.map(|next| Compaction { segments, next });
+        writer.compaction = next.map(|next| Compaction { segments, next });
         Ok(writer.compaction.is_none())
     }
 
@@ -321,6 +324,8 @@ const GATHERED_BYTES_MAX: usize = 3 << 20;
 const GATHERED_OVERHEAD_BYTES: usize = 96;
 /// A compaction moves so many times what batches append: it has to outrun them.
 const MOVED_FACTOR: usize = 2;
+/// What looking at a stretch of the tree counts for beside that: a long walk lets 64 bytes a pair pile up.
+const STRETCH_WORTH_BYTES: usize = 128 << 10;
 /// The operating system would keep half a minute's writes, and then keep the disk from the log.
 const UNSYNCED_BYTES_MAX: u64 = 2 << 20;
 /// Of such files it can keep little: what is written often goes down once, or never.

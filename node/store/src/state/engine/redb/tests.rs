@@ -111,11 +111,13 @@ fn a_kill_leaves_the_end_of_a_batch_and_all_that_was_flushed() {
     assert!(lost > 5, "something was gathered: {lost}");
 }
 
-/// Each batch leaves one value for good, so no segment dies by itself.
+/// Each batch leaves one value for good, so no segment dies by itself; and most pairs are none of the log's.
 #[test]
 fn the_log_stays_short_however_much_is_written() {
     let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
     let engine = open(&directory).unwrap();
+    let short = (1 << 20..).take(60_000).map(|number| (key(number), Some(Vec::new())));
+    write(&engine, &mut model, short.collect());
     for round in 0..200 {
         let numbers = (0..250).chain([1_000 + round]);
         let writes = numbers.map(|number| (key(number), Some(value(number, round, 4_000))));

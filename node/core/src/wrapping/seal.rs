@@ -43,6 +43,8 @@ struct Sealing<'a> {
     /// Whose answer it is.
     path: &'a str,
     wrapped_accessor: &'a str,
+    /// Of the answer, for a replay, which asks whether the lease still holds. The caller is not told it.
+    lease_id: &'a str,
     /// In its envelope.
     answer: &'a str,
 }
@@ -71,7 +73,7 @@ pub(crate) async fn conclude(
     let Some(mut wish) = call.request.wrap else { return answer };
     // What is told of a secret that is deleted is not told in the open either.
     let answer = answer.map_err(|error| match error.code {
-        ErrorCode::NotFound => Error { data: None, ..error },
+        ErrorCode::NotFound => Error { data: error.data.filter(|data| data == "null"), ..error },
         _ => error,
     })?;
     if answer.is_empty() || answer.wrap_info.is_some() {
@@ -90,12 +92,11 @@ pub(crate) async fn conclude(
         wish,
         path,
         wrapped_accessor: &accessor_in(&answer),
+        lease_id: &answer.lease_id,
         answer: &answer::write(&call.request.id, &answer)?,
     };
     // Boxed, so that answers that are not wrapped need no room for it.
-    let sealed = Box::pin(seal(core, call, sealing, tx)).await?;
-    // For a replay, which asks whether the lease still holds. The caller is not told it.
-    Ok(Response { lease_id: answer.lease_id, ..sealed })
+    Box::pin(seal(core, call, sealing, tx)).await
 }
 
 /// Puts another token in the place of this one: the same answer, for as long again, or shorter where
@@ -109,10 +110,12 @@ pub(crate) async fn rewrap(
     let (ttl_ms, path) = (closed.record.ttl_ms, closed.record.path.clone());
     let answer = closed.take(core, tx).await?;
     let wish = call.request.wrap.unwrap_or(Wrap { ttl_ms, format: WrapFormat::Token });
+    let inner = answer::read(&answer)?;
     let sealing = Sealing {
         wish: Wrap { ttl_ms: ttl_ms.min(wish.ttl_ms), ..wish },
         path: &path,
-        wrapped_accessor: &accessor_in(&answer::read(&answer)?),
+        wrapped_accessor: &accessor_in(&inner),
+        lease_id: &inner.lease_id,
         answer: &answer,
     };
     seal(core, call, sealing, tx).await
@@ -124,7 +127,7 @@ async fn seal(
     sealing: Sealing<'_>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let Sealing { wish, path, wrapped_accessor, answer } = sealing;
+    let Sealing { wish, path, wrapped_accessor, lease_id, answer } = sealing;
     let new = NewToken {
         policies: vec![WRAPPING_POLICY.into()],
         no_default_policy: true,
@@ -166,7 +169,12 @@ async fn seal(
         wrapped_accessor: wrapped_accessor.into(),
     };
     let info = serde_json::to_vec(&info).map_err(|_| Error::internal("wrap_info is no JSON"))?;
-    Ok(Response { wrap_info: Some(info.into()), warnings: made.warnings, ..Response::default() })
+    Ok(Response {
+        wrap_info: Some(info.into()),
+        lease_id: lease_id.into(),
+        warnings: made.warnings,
+        ..Response::default()
+    })
 }
 
 /// Where the answer can be opened.

@@ -66,6 +66,11 @@ async fn a_leader_whose_audit_log_is_full_hands_over_until_it_has_space() -> any
 async fn a_node_whose_state_could_not_grow_opens_its_files_anew() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let node = Process::start(directory.path(), "node-1", &json!({}), &[])?;
+    // As if a file of long values had been in use for a while: it meets the limit before the log does.
+    node.wait("sys/seal-status", |_| true).await?;
+    let state = node.folder.join("data/state");
+    std::fs::create_dir_all(&state)?;
+    std::fs::File::create(state.join("0000000000.values"))?.set_len(FILE_BYTES_MAX / 2)?;
     let auth = found(&node, r#"{"secret_shares": 1, "secret_threshold": 1}"#).await?;
     let says = |words: &str| {
         std::fs::read_to_string(node.folder.join("node.log")).is_ok_and(|log| log.contains(words))
@@ -196,7 +201,7 @@ const VOTE_POLLS: u32 = 300;
 const FAILS: &str = "the state machine cannot be flushed";
 /// Before there is a limit.
 const VALUES_BEFORE: usize = 40;
-/// The log holds them below [`FILE_BYTES_MAX`]; the engine, which takes five pages for each, does not.
-const VALUES_MAX: usize = 228;
-const FILE_BYTES_MAX: u64 = 4 << 20;
+/// The log holds them below [`FILE_BYTES_MAX`]; the engine, which begins halfway there, does not.
+const VALUES_MAX: usize = 160;
+const FILE_BYTES_MAX: u64 = 3 << 20;
 const VALUE_BYTES: usize = 16 << 10;

@@ -127,7 +127,7 @@ impl ErrorCode {
             Self::TooLarge => (413, Code::OutOfRange, Retry::Never),
             Self::UnsupportedMediaType => (415, Code::InvalidArgument, Retry::Never),
             Self::Busy => (429, Code::ResourceExhausted, Retry::Safe),
-            Self::NotInitialized => (501, Code::FailedPrecondition, Retry::Never),
+            Self::NotInitialized => (501, Code::FailedPrecondition, Retry::Safe),
             Self::Sealed => (503, Code::Unavailable, Retry::Safe),
             Self::NoLeader => (503, Code::Unavailable, Retry::Safe),
             Self::Unavailable => (503, Code::Unavailable, Retry::Safe),

@@ -57,6 +57,10 @@ impl FromStr for Address {
     /// address.
     fn from_str(text: &str) -> Result<Self, Error> {
         let text = text.trim();
+        if let Some((_, place)) = text.rsplit_once('@') {
+            // What stands before it may be a password.
+            return Err(refused(&format!("…@{place}"), "it names a user"));
+        }
         let (rest, plain) = match text.strip_prefix("http://") {
             Some(rest) => (rest, true),
             None => (text.strip_prefix("https://").unwrap_or(text), false),
@@ -64,9 +68,6 @@ impl FromStr for Address {
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         let authority: http::uri::Authority =
             rest.parse().map_err(|_| refused(text, "it is not a host and a port"))?;
-        if rest.contains('@') {
-            return Err(refused(text, "it names a user"));
-        }
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
         if host.is_empty() {
             return Err(refused(text, "it has no host"));
@@ -143,6 +144,13 @@ mod tests {
             ["http://a:1", "https://", "https://a:99999", "https://u:p@a:1", "https://a:1/v1", ""]
         {
             assert!(read(text).starts_with("error: the address"), "{text}: {}", read(text));
+        }
+    }
+
+    #[test]
+    fn a_password_is_not_repeated() {
+        for text in ["https://u:canary@a:1", "https://u:canary@a:1/v1", "u:canary/@a"] {
+            assert!(read(text).starts_with("error") && !read(text).contains("canary"), "{text}");
         }
     }
 }

@@ -54,6 +54,8 @@ pub(crate) struct Shared {
     timeouts: Timeouts,
     retry: RetryLimits,
     read_preference: ReadPreference,
+    /// Whether it is to have sessions, once it has a token.
+    request_ids: bool,
     sessions: Option<Sessions>,
     seed: AtomicU64,
 }
@@ -86,6 +88,7 @@ impl Client {
             timeouts: config.timeouts,
             retry: config.retry,
             read_preference: config.read_preference,
+            request_ids: config.request_ids,
             sessions,
             seed: AtomicU64::new(runtime::make_seed()),
         };
@@ -107,7 +110,8 @@ impl Client {
             timeouts: shared.timeouts,
             retry: shared.retry,
             read_preference: shared.read_preference,
-            sessions: shared.sessions.as_ref().map(|_| Sessions::new()),
+            request_ids: shared.request_ids,
+            sessions: shared.request_ids.then(Sessions::new),
             seed: AtomicU64::new(seed),
         };
         Ok(Self { shared: Arc::new(shared) })
@@ -124,6 +128,7 @@ impl Client {
             timeouts,
             retry: shared.retry,
             read_preference: shared.read_preference,
+            request_ids: false,
             sessions: None,
             seed: AtomicU64::new(seed),
         };
@@ -211,7 +216,7 @@ impl Client {
         self.call(self.read_route(), Replay::Free, attempt).await
     }
 
-    /// A write: with a request id wherever the client uses them and the path keeps them.
+    /// A write: with a request id wherever the client uses them, its token may, and the path keeps them.
     pub(crate) async fn write<T, F, A>(&self, attempt: F) -> Result<T, Error>
     where
         F: Fn(Channel, Option<RequestTag>) -> A,
@@ -219,7 +224,11 @@ impl Client {
     {
         let mut progress = self.progress(&Route::Leader, Replay::Tagged);
         while let Some(sessions) = &self.shared.sessions {
-            let ticket = self.ticket(sessions, &progress).await?;
+            let ticket = match self.ticket(sessions, &progress).await {
+                // No attempt has run: after one that may have, no new session is asked for.
+                Err(error) if error.code() == Some(ErrorCode::PermissionDenied) => break,
+                ticket => ticket?,
+            };
             let tagged = |channel| attempt(channel, Some(ticket.tag()));
             match self.drive(&Route::Leader, &mut progress, tagged).await {
                 Ok(answer) => return Ok(answer),
@@ -425,6 +434,8 @@ fn token_header(
     Ok((name, value))
 }
 
+/// An answer that lists may be of any length: nodes bound it by its count of names.
+pub(crate) const ANSWER_BYTES_MAX: usize = usize::MAX;
 /// Where the typed services find the namespace.
 const NAMESPACE_METADATA: &str = "x-vault-namespace";
 /// The life that is asked for a session. Requests take new numbers during its first half.

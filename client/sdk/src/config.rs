@@ -38,7 +38,8 @@ pub struct Config {
     /// an address translation stands between. Both are `https://host:port`.
     pub address_overrides: BTreeMap<String, String>,
     /// Whether writes carry a request id, so that they can be sent again after a lost answer. It
-    /// costs one session at the cluster for each client. Needs a token.
+    /// costs one session at the cluster for each client. Needs a token that may open one, as the policy
+    /// `default` allows: any other is refused that before each write, which then goes without an id.
     pub request_ids: bool,
     /// Connections to each node. More than one pays off at thousands of requests a second.
     pub connections_per_node: usize,

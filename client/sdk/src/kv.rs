@@ -8,7 +8,7 @@ use conclave_proto::v1::kv_client::KvClient;
 use conclave_proto::v1::{KvDeleteRequest, KvGetRequest, KvListRequest, KvPutRequest};
 use serde_json::Value;
 
-use crate::client::Client;
+use crate::client::{ANSWER_BYTES_MAX, Client};
 use crate::config::ReadLevel;
 use crate::error::Error;
 
@@ -193,7 +193,8 @@ impl Kv {
             .client
             .read(|channel| {
                 let request = self.client.request(message.clone());
-                async move { KvClient::new(channel).list(request).await }
+                let mut kv = KvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+                async move { kv.list(request).await }
             })
             .await;
         Ok(or_absent(read)?.map(|found| found.keys).unwrap_or_default())

@@ -9,8 +9,9 @@ use conclave_proto::v1::logical_client::LogicalClient;
 use conclave_proto::v1::{self, LogicalRequest};
 use serde_json::Value;
 use tonic::metadata::{Ascii, MetadataValue};
+use tonic::transport::Channel;
 
-use crate::client::Client;
+use crate::client::{ANSWER_BYTES_MAX, Client};
 use crate::config::ReadLevel;
 use crate::error::{ERROR_DATA_BYTES_MAX, Error};
 use crate::runtime;
@@ -218,7 +219,7 @@ impl Logical {
             self.client
                 .read(|channel| {
                     let request = self.request(message.clone());
-                    async move { LogicalClient::new(channel).call(request).await }
+                    async move { service(channel).call(request).await }
                 })
                 .await
         } else {
@@ -226,7 +227,7 @@ impl Logical {
                 .write(|channel, request_id| {
                     let message = LogicalRequest { request_id, ..message.clone() };
                     let request = self.request(message);
-                    async move { LogicalClient::new(channel).call(request).await }
+                    async move { service(channel).call(request).await }
                 })
                 .await
         };
@@ -245,4 +246,8 @@ impl Logical {
             asked,
         })
     }
+}
+
+fn service(channel: Channel) -> LogicalClient<Channel> {
+    LogicalClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }

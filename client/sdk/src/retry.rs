@@ -219,7 +219,8 @@ impl Progress {
     ) -> Option<Error> {
         let refused =
             || Some(Error::Refused { code, message: message.to_owned(), data: data.cloned() });
-        self.sealed_in_a_row = if code == ErrorCode::Sealed { self.sealed_in_a_row + 1 } else { 0 };
+        let is_sealed = matches!(code, ErrorCode::Sealed | ErrorCode::NotInitialized);
+        self.sealed_in_a_row = if is_sealed { self.sealed_in_a_row + 1 } else { 0 };
         if self.sealed_in_a_row >= SEALED_ROUNDS_MAX * nodes.max(1) && !self.may_have_run {
             return refused();
         }
@@ -286,10 +287,7 @@ impl Progress {
 fn is_judged_before_the_request_id(code: ErrorCode) -> bool {
     matches!(
         code,
-        ErrorCode::PermissionDenied
-            | ErrorCode::NotFound
-            | ErrorCode::UnsupportedOperation
-            | ErrorCode::NotInitialized
+        ErrorCode::PermissionDenied | ErrorCode::NotFound | ErrorCode::UnsupportedOperation
     )
 }
 
@@ -318,7 +316,7 @@ pub(crate) fn xorshift(mut state: u64) -> u64 {
     state
 }
 
-/// Each node may say twice that it is sealed; then somebody has to act.
+/// Each node may say twice that it is sealed, or in no cluster yet; then somebody has to act.
 const SEALED_ROUNDS_MAX: usize = 2;
 /// Faults of the cluster that one request may meet: more are not a passing trouble.
 const FAULTS_MAX: u32 = 5;

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -24,6 +25,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::address::Address;
 use crate::config::{CertificateAuthority, ClientCertificate, Config, Timeouts};
 use crate::error::{ERROR_DATA_BYTES_MAX, Error};
+use crate::runtime;
 use crate::stream::Stream;
 
 /// Makes channels to nodes.
@@ -57,7 +59,6 @@ impl Dialer {
         // The scheme `http` keeps tonic from asking for its own TLS; the origin is what is sent.
         let endpoint = Endpoint::from(uri("http")?)
             .origin(uri(address.scheme())?)
-            .connect_timeout(self.timeouts.connect)
             .http2_max_header_list_size(HEAD_BYTES_MAX)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
@@ -65,6 +66,7 @@ impl Dialer {
             tls: if address.is_plain() { None } else { Some(self.tls_to(address)?) },
             host: address.host().to_owned(),
             port: address.port(),
+            limit: self.timeouts.connect,
         }))
     }
 
@@ -84,6 +86,8 @@ struct Connector {
     tls: Option<(TlsConnector, ServerName<'static>)>,
     host: String,
     port: u16,
+    /// For TCP and TLS together. tonic's own limit ends in an error that does not say that nothing was sent.
+    limit: Duration,
 }
 
 type Connected = Result<TokioIo<Stream>, std::io::Error>;
@@ -99,8 +103,8 @@ impl tower_service::Service<http::Uri> for Connector {
 
     fn call(&mut self, _: http::Uri) -> Self::Future {
         let tls = self.tls.clone();
-        let (host, port) = (self.host.clone(), self.port);
-        Box::pin(async move {
+        let (host, port, limit) = (self.host.clone(), self.port, self.limit);
+        let connect = async move {
             let tcp = TcpStream::connect((host.as_str(), port)).await?;
             tcp.set_nodelay(true)?;
             let stream = match tls {
@@ -109,6 +113,9 @@ impl tower_service::Service<http::Uri> for Connector {
                 None => return Err(std::io::Error::other(NOT_THIS_MACHINE)),
             };
             Ok(TokioIo::new(stream))
+        };
+        Box::pin(async move {
+            runtime::within(limit, connect).await.ok_or(std::io::ErrorKind::TimedOut)?
         })
     }
 }
@@ -250,8 +257,8 @@ const NOT_THIS_MACHINE: &str =
 /// Of an answer's head: an error's data, which is longer by a third there, and all else.
 const HEAD_BYTES_MAX: u32 = ERROR_DATA_BYTES_MAX / 3 * 4 + (16 << 10);
 /// A dead peer is noticed after these two together, while requests wait.
-const KEEP_ALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(3);
-const KEEP_ALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(3);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {

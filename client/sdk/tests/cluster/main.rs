@@ -135,7 +135,6 @@ async fn errors_that_stay_are_not_retried() {
         ErrorCode::UnsupportedOperation,
         ErrorCode::Conflict,
         ErrorCode::TooLarge,
-        ErrorCode::NotInitialized,
     ] {
         let before = nodes.lock().writes_seen;
         nodes.fault([Fault::Answer(code)]);
@@ -194,6 +193,34 @@ async fn a_node_that_is_gone_or_hangs_is_passed_over() {
         soon(kv.get("a", None)).await.expect("the third node reads");
     }
     assert!(begun.elapsed() < Duration::from_secs(4), "suspects are not asked each time");
+}
+
+#[tokio::test]
+async fn a_node_that_has_not_joined_is_passed_over() {
+    let nodes = Nodes::start(3).await;
+    let kv = nodes.client().await.kv("secret");
+    let fault = || Fault::Answer(ErrorCode::NotInitialized);
+    nodes.lock().node_faults.insert(1, fault());
+    for _ in 0..3 {
+        soon(kv.get("a", None)).await.expect("another node reads");
+    }
+    nodes.lock().node_faults.extend([(0, fault()), (2, fault())]);
+    let error = soon(kv.get("a", None)).await.expect_err("there is no cluster");
+    assert_eq!(error.code(), Some(ErrorCode::NotInitialized));
+}
+
+#[tokio::test]
+async fn nothing_was_sent_to_a_node_that_never_shook_hands() {
+    let nodes = Nodes::start(1).await;
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let mut config = nodes.config();
+    config.addresses = vec![frozen.local_addr().expect("it is bound").to_string()];
+    (config.discover, config.request_ids) = (false, false);
+    config.timeouts.connect = Duration::from_millis(50);
+    config.retry.attempts_max = 2;
+    let kv = Client::connect(config).await.expect("valid").kv("secret");
+    let error = soon(kv.put("a", json!({}), None)).await.expect_err("nobody answers");
+    assert!(matches!(error, Error::Unreachable { attempts: 2, .. }), "{error}");
 }
 
 #[tokio::test]
@@ -382,6 +409,17 @@ async fn closing_ends_the_session_and_another_token_has_its_own() {
     client.close().await.expect("closed");
     client.close().await.expect("nothing to close");
     assert_eq!(nodes.lock().sessions.len(), 1);
+}
+
+#[tokio::test]
+async fn who_logged_in_after_connecting_has_request_ids() {
+    let nodes = Nodes::start(1).await;
+    let mut config = nodes.config();
+    config.token = None;
+    let nobody = Client::connect(config).await.expect("valid");
+    let kv = nobody.with_token(&Token::new("hvs.other")).expect("a token").kv("secret");
+    nodes.fault([Fault::LoseReply]);
+    assert_eq!(soon(kv.put("a", json!({}), None)).await.expect("written once").version, 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

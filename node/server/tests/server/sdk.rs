@@ -77,6 +77,45 @@ async fn narrow_tokens_do_all_that_they_may() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Only the policy `default` lets a token open a session.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_may_open_no_session_writes_without() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (node, token) = Node::found(directory.path()).await?;
+    let root = node.client(&token).await?;
+    Node::mount_secret(&root).await?;
+    let policy = r#"path "secret/*" { capabilities = ["create"] }"#;
+    write(&root, "sys/policies/acl/bare", json!({"policy": policy})).await?;
+    let body = json!({"policies": ["bare"], "no_default_policy": true, "num_uses": 1});
+    let wrapping = root.logical().with_wrap_ttl("60")?;
+    let wrapped = wrapping.call(Operation::Write, "auth/token/create", Some(&body)).await?;
+    let info: Value = serde_json::from_slice(&wrapped.wrap_info.context("it is wrapped")?)?;
+
+    let opener = node.client(info["token"].as_str().context("its text")?).await?;
+    let made = opener.logical().call(Operation::Write, "sys/wrapping/unwrap", None).await?;
+    let auth: Value = serde_json::from_slice(&made.auth.context("a token")?)?;
+    let bare = node.client(auth["client_token"].as_str().context("its text")?).await?;
+    bare.kv("secret").put("a", json!({"n": 1}), None).await?;
+    Ok(())
+}
+
+/// Longer than gRPC libraries take unless they are told to.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_answer_arrives() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (node, token) = Node::found(directory.path()).await?;
+    let client = node.client(&token).await?;
+    Node::mount_secret(&client).await?;
+    let custom = (0..64).map(|number| (format!("{number:0128}"), json!("v".repeat(512))));
+    let body = json!({"custom_metadata": Value::Object(custom.collect())});
+    for number in 0..110 {
+        write(&client, &format!("secret/metadata/{number}"), body.clone()).await?;
+    }
+    let all = client.logical().call(Operation::List, "secret/detailed-metadata/", None).await?;
+    ensure!(all.data.len() > 4 << 20, "{} bytes", all.data.len());
+    Ok(())
+}
+
 /// Version 1 would take `data/` for a part of the name, and keep the whole body as the secret.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn typed_calls_are_refused_at_a_mount_without_versions() -> anyhow::Result<()> {

@@ -168,14 +168,14 @@ pub(super) fn abandon(tx: &mut Transaction, group: &GroupRecord) -> Result<(), E
     tx.put(&rows::identity(&[OLD_ROSTERS, &name]), Bytes::new()).map_err(errors::from_barrier)
 }
 
-/// Takes away some rows of a list out of force. Tells whether there was one.
-pub(super) fn sweep(tx: &mut Transaction) -> Result<bool, Error> {
+/// Takes up to `count` members off a list out of force. Tells whether there was one.
+pub(super) fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     let Some(name) = first_abandoned(tx)? else { return Ok(false) };
     let (group_id, roster) = name
         .split_once('.')
         .and_then(|(id, roster)| Some((id, roster.parse().ok()?)))
         .ok_or_else(|| Error::internal("what is to be swept is no list of members"))?;
-    let mut left = SWEPT_MAX;
+    let mut left = count;
     for kind in [Member::Entity, Member::Group] {
         let list = list(group_id, roster, kind);
         let page = tx.list(&list, None, left).map_err(errors::from_barrier)?;
@@ -230,6 +230,3 @@ fn member(group_id: &str, roster: u64, kind: Member, id: &str) -> Path {
 
 const MEMBERSHIPS: &str = "memberships";
 const OLD_ROSTERS: &str = "old-rosters";
-
-/// Members that one entry takes off a list out of force.
-const SWEPT_MAX: usize = 256;

@@ -46,6 +46,12 @@ pub(super) fn merge(ask: &mut Ask<'_>) -> Result<Response, Error> {
         }
         let from = ENTITIES.load(ask.tx, id)?;
         let from = from.ok_or_else(|| Error::invalid("entity id to merge from is invalid"))?;
+        if from.disabled && !into.disabled {
+            return Err(Error::invalid(format!(
+                "the entity {id} is disabled, and its tokens would count again; enable it first, or \
+                 disable the other"
+            )));
+        }
         mfa::merge_keys(ask.tx, id, &into.id, force)?;
         absorb(ask.tx, &mut into, from, &kept)?;
     }
@@ -72,11 +78,10 @@ fn absorb(
         membership::join(tx, group, Member::Entity, &into.id)?;
     }
     ENTITIES.remove(tx, &from)?;
-    into.merged_ids.extend(from.merged_ids);
-    into.merged_ids.push(from.id);
-    for id in &into.merged_ids {
+    for id in from.merged_ids.into_iter().chain([from.id]) {
         let leads_to = into.id.as_bytes().to_vec();
-        tx.put(&rows::identity(&[MERGED, id]), leads_to.into()).map_err(errors::from_barrier)?;
+        tx.put(&rows::identity(&[MERGED, &id]), leads_to.into()).map_err(errors::from_barrier)?;
+        into.merged_ids.push(id);
     }
     Ok(())
 }

@@ -8,7 +8,10 @@ use conclave_barrier::{NamespaceId, Transaction};
 use super::shelf::{ENTITY_ALIASES, GROUP_ALIASES};
 use super::{entity_aliases, group_aliases, membership};
 use crate::update::update;
-use crate::{Core, Error, errors, rows};
+use crate::{Core, Error, ErrorCode, errors, rows};
+
+/// Members that one entry takes off a list out of force.
+const MEMBERS_MAX: usize = 256;
 
 /// Aliases that one entry takes away, each of which may stand in several rows.
 const ALIASES_MAX: usize = 64;
@@ -28,25 +31,35 @@ pub(crate) async fn sweep_step(core: &Core, namespace: NamespaceId) -> Result<()
         return Ok(());
     }
     drop(tx);
-    update(&core.barrier, |tx, now_ms| {
-        core.enter(tx, namespace)?;
-        if membership::sweep(tx)? { Ok(()) } else { sweep_aliases(tx, now_ms) }
-    })
-    .await
+    let mut count = MEMBERS_MAX;
+    loop {
+        let step = |tx: &mut Transaction, now_ms| {
+            core.enter(tx, namespace)?;
+            if membership::sweep(tx, count)? {
+                return Ok(());
+            }
+            sweep_aliases(tx, count.min(ALIASES_MAX), now_ms)
+        };
+        match update(&core.barrier, step).await {
+            // Each has a record written again, which may be long.
+            Err(error) if error.code == ErrorCode::TooLarge && count > 1 => count /= 2,
+            done => return done,
+        }
+    }
 }
 
-/// Aliases of one disabled method.
-fn sweep_aliases(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
+/// Up to `count` aliases of one disabled method.
+fn sweep_aliases(tx: &mut Transaction, count: usize, now_ms: u64) -> Result<(), Error> {
     let Some(accessor) = first_disabled(tx)? else { return Ok(()) };
-    let of_entities = ENTITY_ALIASES.of_mount(tx, &accessor, ALIASES_MAX)?;
+    let of_entities = ENTITY_ALIASES.of_mount(tx, &accessor, count)?;
     for alias in &of_entities {
         entity_aliases::remove(tx, alias)?;
     }
-    let of_groups = GROUP_ALIASES.of_mount(tx, &accessor, ALIASES_MAX - of_entities.len())?;
+    let of_groups = GROUP_ALIASES.of_mount(tx, &accessor, count - of_entities.len())?;
     for alias in &of_groups {
         group_aliases::remove(tx, alias, now_ms)?;
     }
-    if of_entities.len() + of_groups.len() < ALIASES_MAX {
+    if of_entities.len() + of_groups.len() < count {
         tx.delete(&rows::identity(&[DISABLED, &accessor])).map_err(errors::from_barrier)?;
     }
     Ok(())

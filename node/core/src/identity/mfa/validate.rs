@@ -14,8 +14,8 @@ use super::pending::Pending;
 use crate::routes::Anybody;
 use crate::{Error, Response, auth_token, errors, identity, token};
 
-/// Gives the token of a login whose second factor is right. Who has lost its user, a policy, its entity or its
-/// mount since, or is subject to another rule now, is not let in by what was so before.
+/// Gives the token of a login whose second factor is right. Who has lost its user, a policy, its entity, its alias
+/// or its mount since, or is subject to another rule now, is not let in by what was so before.
 pub(super) fn validate(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error>> {
     async move {
         let Anybody { core, call, request, tx, .. } = ask;
@@ -30,7 +30,10 @@ pub(super) fn validate(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error
             table.by_accessor(pending.accessor()).ok_or_else(errors::permission_denied)?;
         let holder = match pending.entity_id() {
             "" => None,
-            id => Some(identity::untold_holder(tx, id)?.ok_or_else(errors::permission_denied)?),
+            id => identity::untold_holder(tx, id)?
+                .filter(|holder| holder.view.aliases.contains_key(pending.accessor()))
+                .map(Some)
+                .ok_or_else(errors::permission_denied)?,
         };
         let demand = Demand::of(core, tx, (pending.accessor(), mount_type), holder.as_ref())?;
         if let Some(demand) = demand {

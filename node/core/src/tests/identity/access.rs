@@ -236,3 +236,32 @@ fn what_a_deleted_group_leaves_is_swept() {
     let one = town.read(&format!("identity/entity/id/{}", ids[0]));
     assert_eq!(one["group_ids"], json!([stays]));
 }
+
+/// A few of these fill an entry.
+#[test]
+fn aliases_of_large_entities_are_swept_too() {
+    let town = Town::new();
+    let policies: Vec<_> = (0..256).map(|at| format!("{at:0200}")).collect();
+    for at in 0..40 {
+        let id = entity(&town.log_in(&format!("e{at}"), &json!({})));
+        town.write(&format!("identity/entity/id/{id}"), &json!({"policies": policies})).unwrap();
+    }
+    town.delete("sys/auth/gate");
+    for _ in 0..10 {
+        finish(town.bench.core.maintain()).unwrap();
+    }
+    assert!(town.list("identity/entity-alias/id").is_empty());
+}
+
+#[test]
+fn a_merge_gives_nothing_back_to_who_is_disabled() {
+    let town = Town::new();
+    let (one, two) = (town.log_in("anna", &json!({})), town.log_in_at("side", "ann", &json!({})));
+    let (stays, goes) = (entity(&one), entity(&two.unwrap()));
+    let disable = |id| town.write(&format!("identity/entity/id/{id}"), &json!({"disabled": true}));
+    let merge = json!({"from_entity_ids": goes, "to_entity_id": stays});
+    disable(&goes).unwrap();
+    super::refused(town.write("identity/entity/merge", &merge));
+    disable(&stays).unwrap();
+    town.write("identity/entity/merge", &merge).unwrap();
+}

@@ -246,6 +246,15 @@ fn a_login_that_waits_gets_no_policy_that_its_user_has_lost_since() {
     town.write("sys/mfa/validate", &body).unwrap();
 }
 
+#[test]
+fn a_login_that_waits_gets_no_entity_that_has_lost_its_name_since() {
+    let guarded = Guarded::at_gate();
+    let id = guarded.begin("auth/gate/login/anna").unwrap();
+    let alias = alias_of(&guarded.town, &guarded.anna);
+    guarded.town.delete(&format!("identity/entity-alias/id/{}", alias.as_str().unwrap()));
+    refused(guarded.go_on(&guarded.town.gate, &id, &guarded.code(0)));
+}
+
 fn alias_of(town: &Town, entity_id: &str) -> Value {
     town.read(&format!("identity/entity/id/{entity_id}"))["aliases"][0]["id"].clone()
 }

@@ -16,6 +16,7 @@ use crate::mounts::{MountCache, Target};
 use crate::namespaces::{Namespaces, Place};
 use crate::policies::PolicyCache;
 use crate::quotas::Quotas;
+use crate::sweep::Round;
 use crate::turns::Turns;
 use crate::{
     Access, EngineRegistry, Error, ErrorCode, Operation, Operator, Request, errors, help, identity,
@@ -153,31 +154,32 @@ impl Core {
     /// turns. Harmless and refused elsewhere.
     ///
     /// # Errors
-    /// As a write.
+    /// As a write. A step that fails for reasons of its own is told after the others have had their turn.
     pub async fn maintain(&self) -> Result<(), Error> {
         self.barrier.maintain().await.map_err(errors::from_barrier)?;
-        sys::rotate_where_due(self).await?;
-        sys::note_version(self).await?;
-        token::sweep_step(self).await?;
-        oidc::sweep_codes(self).await?;
-        respelling::step(self).await?;
-        namespaces::sweep_step(self).await?;
-        self.maintain_namespace(NamespaceId::ROOT).await?;
+        let mut round = Round::default();
+        round.after(sys::rotate_where_due(self).await)?;
+        round.after(sys::note_version(self).await)?;
+        round.after(token::sweep_step(self).await)?;
+        round.after(oidc::sweep_codes(self).await)?;
+        round.after(respelling::step(self).await)?;
+        round.after(namespaces::sweep_step(self).await)?;
+        self.maintain_namespace(NamespaceId::ROOT, &mut round).await?;
         for namespace in self.namespaces.next_round(&self.barrier)? {
-            match self.maintain_namespace(namespace).await {
+            match self.maintain_namespace(namespace, &mut round).await {
                 // It was deleted meanwhile, or nobody may look into it now.
                 Err(Error { code: ErrorCode::NotFound | ErrorCode::Sealed, .. }) => {}
                 done => done?,
             }
         }
-        Ok(())
+        round.end()
     }
 
-    async fn maintain_namespace(&self, namespace: NamespaceId) -> Result<(), Error> {
-        sweep::step(self, namespace).await?;
-        identity::sweep_step(self, namespace).await?;
-        sweep::step_of_engines(self, namespace).await?;
-        oidc::upkeep(self, namespace).await
+    async fn maintain_namespace(&self, id: NamespaceId, round: &mut Round) -> Result<(), Error> {
+        round.after(sweep::step(self, id).await)?;
+        round.after(identity::sweep_step(self, id).await)?;
+        round.after(sweep::step_of_engines(self, id).await)?;
+        round.after(oidc::upkeep(self, id).await)
     }
 
     /// What kind of request this is, without any name: a label for metrics.

@@ -140,10 +140,10 @@ impl Core {
         }
         let pays = permit.charged().is_some() && !pays_ahead;
         if !target.writes_rows(request.operation) && !pays && !is_wrapped {
-            return without_entry(answer, &tx).map(|answer| Some(Done::from(answer).by(&target)));
+            return Ok(Some(Done::from(without_entry(answer, &tx)?).for_caller(&target)));
         }
         let done = self.settle(&call, answer, tx, progress, lent).await?;
-        Ok(done.map(|done| done.by(&target)))
+        Ok(done.map(|done| done.for_caller(&target)))
     }
 
     /// Where the request leads, and the proof that its caller may go there.

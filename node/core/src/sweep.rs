@@ -17,6 +17,30 @@ pub(crate) const ROWS_MAX: usize = 256;
 /// Entries by which one round goes on with the upgrade of a mount.
 const UPGRADE_ENTRIES: usize = 64;
 
+/// Steps of upkeep, one after the other. One that fails each time must not hold up the rest for ever.
+#[derive(Default)]
+pub(crate) struct Round {
+    first_failure: Option<Error>,
+}
+
+impl Round {
+    /// Keeps a failure that is the step's own for the end. Any other would meet the next step too.
+    pub(crate) fn after(&mut self, step: Result<(), Error>) -> Result<(), Error> {
+        use ErrorCode::{Busy, Internal, InvalidRequest, TooLarge};
+        match step {
+            Err(error) if matches!(error.code, Busy | Internal | InvalidRequest | TooLarge) => {
+                self.first_failure.get_or_insert(error);
+                Ok(())
+            }
+            other => other,
+        }
+    }
+
+    pub(crate) fn end(self) -> Result<(), Error> {
+        self.first_failure.map_or(Ok(()), Err)
+    }
+}
+
 /// Notes with the commit that nothing is mounted here any more. What the mount was stays known until
 /// its engine has taken back all that it lent.
 pub(crate) fn note(tx: &mut Transaction, mount: &MountRecord) -> Result<(), Error> {
@@ -42,25 +66,34 @@ pub(crate) async fn step_of_engines(core: &Core, namespace: NamespaceId) -> Resu
     core.enter(&mut tx, namespace)?;
     let mounts = core.mounts.at(&mut tx)?;
     drop(tx);
+    let mut round = Round::default();
     for mount in mounts.mounts() {
-        if mount.upgrading {
-            go_on_upgrading(core, namespace, &mount.id).await?;
-            continue;
-        }
-        let Some(engine) = core.engines.get(&mount.kind) else { continue };
-        let sweep = |tx: &mut Transaction, now_ms| {
-            core.enter(tx, namespace)?;
-            engine.sweep(now_ms, &mut MountStorage::new(tx, mount))
-        };
-        let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-        let now_ms = tx.view().stamped_ms();
-        sweep(&mut tx, now_ms)?;
-        if !tx.is_empty() {
-            drop(tx);
-            update(&core.barrier, sweep).await?;
-        }
+        round.after(step_of_engine(core, namespace, mount).await)?;
     }
-    Ok(())
+    round.end()
+}
+
+async fn step_of_engine(
+    core: &Core,
+    namespace: NamespaceId,
+    mount: &MountRecord,
+) -> Result<(), Error> {
+    if mount.upgrading {
+        return go_on_upgrading(core, namespace, &mount.id).await;
+    }
+    let Some(engine) = core.engines.get(&mount.kind) else { return Ok(()) };
+    let sweep = |tx: &mut Transaction, now_ms| {
+        core.enter(tx, namespace)?;
+        engine.sweep(now_ms, &mut MountStorage::new(tx, mount))
+    };
+    let mut tx = core.barrier.transaction(core.barrier.ledger().view());
+    let now_ms = tx.view().stamped_ms();
+    sweep(&mut tx, now_ms)?;
+    if tx.is_empty() {
+        return Ok(());
+    }
+    drop(tx);
+    update(&core.barrier, sweep).await
 }
 
 /// Upgrades a mount, in small entries, to its end or that of the round.

@@ -103,7 +103,7 @@ pub(super) struct Done {
 
 impl Done {
     /// The same with the type of the mount that answered, and without the id of a lease that is wrapped.
-    pub(super) fn by(mut self, target: &Target) -> Self {
+    pub(super) fn for_caller(mut self, target: &Target) -> Self {
         self.answer.mount_type = match target {
             Target::System { path, .. } => BuiltIn::at(path).kind.into(),
             Target::Mount { engine, .. } => engine.kind().into(),

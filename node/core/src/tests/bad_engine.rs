@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::testing::{Bench, code, finish};
 use crate::{Access, ErrorCode, Operation};
 
-/// Writes a row whatever it is asked for, and then fails where it is asked to write.
+/// Writes a row whatever it is asked for, and then fails where it is asked to write or to sweep.
 struct WritesAndFails;
 
 impl Engine for WritesAndFails {
@@ -27,6 +27,10 @@ impl Engine for WritesAndFails {
 
     fn access(&self, _: &MountOptions, operation: Operation, _: &str) -> Access {
         if operation == Operation::Write { Access::Write } else { Access::Read }
+    }
+
+    fn sweep(&self, _: u64, _: &mut dyn Storage) -> Result<(), EngineError> {
+        Err(EngineError::invalid("no"))
     }
 
     fn handle<'a>(
@@ -70,4 +74,22 @@ fn a_read_that_writes_is_a_fault() {
         code(bench.call(Operation::List, "secret/metadata", &json!({}))),
         ErrorCode::NotFound
     );
+}
+
+#[test]
+fn a_mount_whose_upkeep_fails_holds_up_no_other() {
+    let bench = Bench::new();
+    bench.write("sys/namespaces/a", &json!({})).unwrap();
+    for namespace in ["", "a/"] {
+        bench.write(&format!("{namespace}sys/mounts/z"), &json!({"type": "kv"})).unwrap();
+        bench.write(&format!("{namespace}z/name"), &json!({"x": 1})).unwrap();
+        let keep_versions = json!({"options": {"version": "2"}});
+        bench.write(&format!("{namespace}sys/mounts/z/tune"), &keep_versions).unwrap();
+    }
+    let core = bench.core_with(Arc::new(WritesAndFails));
+    assert_eq!(code(finish(core.maintain())), ErrorCode::InvalidRequest);
+    // Its upgrade has nothing to move; one that is not over refuses every request.
+    for path in ["z/data/name", "a/z/data/name"] {
+        assert_eq!(code(bench.read(path)), ErrorCode::NotFound, "{path}");
+    }
 }

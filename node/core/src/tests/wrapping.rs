@@ -133,6 +133,8 @@ fn what_says_nothing_is_not_wrapped_and_a_refusal_is_told() {
     assert!(bench.read("secret/data/app").unwrap_err().data.is_some());
     let deleted = bench.send(&bench.wrapped(Operation::Read, "secret/data/app", &json!({}), 60));
     assert!(deleted.is_err_and(|error| error.code == ErrorCode::NotFound && error.data.is_none()));
+    let hint = bench.send(&bench.wrapped(Operation::Read, "secret/app", &json!({}), 60));
+    assert!(hint.is_err_and(|error| error.data.is_some_and(|data| data == "null")));
     let missing = bench.wrapped(Operation::Read, "secret/data/none", &json!({}), 60);
     assert_eq!(code(bench.send(&missing)), ErrorCode::NotFound);
     let outside = bench.wrapped(Operation::Write, "sys/step-down", &json!({}), 60);

@@ -71,7 +71,8 @@ pub(crate) async fn conclude(
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
     let Some(mut wish) = call.request.wrap else { return answer };
-    // What is told of a secret that is deleted is not told in the open either.
+    // What is told of a secret that is deleted is not told in the open either. Data that is `null`
+    // tells nothing: it comes with the warning that a path lacks its `data/`.
     let answer = answer.map_err(|error| match error.code {
         ErrorCode::NotFound => Error { data: error.data.filter(|data| data == "null"), ..error },
         _ => error,

@@ -163,6 +163,11 @@ pub(crate) fn bounds<'a>(
     (std::ops::Bound::Included(from), std::ops::Bound::Excluded(to.max(from)))
 }
 
+/// The least byte string above `key`.
+pub(crate) fn successor(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
 /// What a record costs in memory beside its bytes: map node, two headers, reference counts.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 160;
 

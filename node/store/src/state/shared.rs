@@ -14,7 +14,7 @@ use super::engine::recent::RecentEngine;
 use super::epoch::EPOCH_FIRST;
 use super::hash::{SetHash, StateHash};
 use super::key_filter::KeyFilter;
-use super::overlay::Overlay;
+use super::overlay::{Overlay, successor};
 use super::record::{Generation, Head, LAYOUT, Meta, Record};
 use super::restore::{UnderWay, free_generation};
 use super::revisions::Revisions;
@@ -357,7 +357,7 @@ impl Shared {
             memory.check(ticket)?;
             (memory.overlay.page(from, to, limit), memory.generation)
         };
-        let mut end = overlaid.last.as_ref().map(successor);
+        let mut end = overlaid.last.as_deref().map(successor);
         let upper: &[u8] = end.as_deref().unwrap_or(to);
         let pairs = self.engine.range(&generation.head(from), &generation.head(upper), limit)?;
         if pairs.len() == limit
@@ -509,14 +509,6 @@ impl Memory {
         }
         self.checkpoints.push_back((index, self.position.hash.value()));
     }
-}
-
-/// The least byte string above `key`.
-fn successor(key: &Bytes) -> Bytes {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    Bytes::from(next)
 }
 
 /// Replicas compare their hashes at multiples of this index, unless a simulation wants it sooner.

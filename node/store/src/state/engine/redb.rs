@@ -14,6 +14,7 @@ mod tree;
 mod value_log;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -24,13 +25,13 @@ use self::held::{Held, Place};
 pub(super) use self::tree::FILE;
 use self::tree::Tree;
 use self::value_log::ValueLog;
-use super::super::overlay::bounds;
+use super::super::overlay::{bounds, successor};
 use super::{EngineError, StateEngine, Verified, Writes};
 
 /// redb and a value log in a directory of their own.
 ///
 /// Its invariant: what is gathered goes before what the tree holds, and neither has a place in a segment that was
-/// removed. No reader waits for a file that somebody else reads or writes.
+/// removed. No lock that a reader takes is held while a file is written.
 pub(crate) struct RedbEngine {
     tree: Tree,
     values: ValueLog,
@@ -133,7 +134,7 @@ impl RedbEngine {
         let mut pairs: Pairs = stored.into_iter().map(|(key, held)| (key, Some(held))).collect();
         pairs.append(&mut gathered);
         // The first `limit` keys of both are among the first `limit` of each.
-        let next = pairs.keys().nth(limit - 1).map(|last| [last, &[0][..]].concat());
+        let next = pairs.keys().nth(limit - 1).map(|last| Vec::from(successor(last)));
         if let Some(next) = &next {
             pairs.split_off(next);
         }
@@ -306,6 +307,10 @@ impl StateEngine for RedbEngine {
     fn size_bytes(&self) -> u64 {
         self.tree.file.allocated_bytes().unwrap_or(0) + self.values.bytes()
     }
+}
+
+fn open_or_make(path: &Path) -> std::io::Result<File> {
+    File::options().read(true).write(true).create(true).truncate(false).open(path)
 }
 
 fn failure(error: impl std::fmt::Display) -> EngineError {

@@ -3,7 +3,7 @@
 //! redb is a copy-on-write B-tree in one file. It keeps as much in memory as it is told to, however
 //! much there is. No commit waits for the disk, and a process that ends loses none.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::path::Path;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use rustix::io::Errno;
 use super::super::EngineError;
 use super::super::page_file::PageFile;
 use super::held::{Held, Place};
-use super::{Pairs, failure};
+use super::{Pairs, failure, open_or_make};
 
 /// A database of one table. **One at a time writes.**
 pub(super) struct Tree {
@@ -40,9 +40,7 @@ pub(super) struct Stretch {
 impl Tree {
     /// Opens or makes the database in `directory`, which is there. It keeps up to `cache_bytes` of it in memory.
     pub(super) fn open(directory: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
-        let file = options.open(directory.join(FILE)).map_err(failure)?;
+        let file = open_or_make(&directory.join(FILE)).map_err(failure)?;
         lock(&file)?;
         let file = Arc::new(PageFile::new(file).map_err(failure)?);
         let mut builder = Builder::new();
@@ -104,8 +102,9 @@ impl Tree {
                 None => pairs.remove(&key[..]),
             };
             let before = before.map_err(failure)?.map(|before| Place::decode(before.value()));
-            // A place where a value stood: redb joins pages that are nearly empty only when it removes a pair.
-            if let (Some(None), Some(Held::Long(_)), Some(encoded)) = (before, held, &encoded) {
+            let was_short = before.is_some_and(|place| place.is_none());
+            // A place is shorter, and redb joins pages that are nearly empty only when it removes a pair.
+            if let (true, Some(Held::Long(_)), Some(encoded)) = (was_short, held, &encoded) {
                 pairs.remove(&key[..]).map_err(failure)?;
                 pairs.insert(&key[..], &encoded[..]).map_err(failure)?;
             }
@@ -181,7 +180,7 @@ impl StorageBackend for Unsynced {
 
 const PAIRS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("held");
 pub(in super::super) const FILE: &str = "pairs.redb";
-/// A millisecond's worth, where their pages are in memory.
+/// Bounds how long a walk holds one state of the tree, and the places that it has in memory.
 const STRETCH_PAIRS: usize = 8_192;
 const LOCK_TRIES_MAX: u32 = 100;
 const LOCK_PAUSE: Duration = Duration::from_millis(20);

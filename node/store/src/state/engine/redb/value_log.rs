@@ -5,15 +5,15 @@
 //! removed once no value in it is *live*, that is: held by the tree.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, OpenOptions};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::{fs, io};
 
 use super::super::Verified;
 use super::super::page_file::{PAGE_BYTES, PageFile};
 use super::held::Place;
+use super::open_or_make;
 
 /// Its invariant: no place is given out twice while it is open. **One at a time appends, counts and removes**;
 /// anybody reads meanwhile.
@@ -199,9 +199,7 @@ impl ValueLog {
 
 impl Segment {
     fn open(path: &Path) -> io::Result<Arc<Self>> {
-        let mut options = OpenOptions::new();
-        let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
-        let file = PageFile::new(file)?;
+        let file = PageFile::new(open_or_make(path)?)?;
         let bytes = AtomicU64::new(file.len()?.next_multiple_of(PAGE_BYTES));
         Ok(Arc::new(Self { file, bytes, live_bytes: AtomicU64::new(0) }))
     }

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use super::demand::Demand;
 use crate::call::Call;
-use crate::identity::oidc;
+use crate::identity::{oidc, untold_holder};
 use crate::mounts::MountRecord;
 use crate::token::{self, CARRIED_BYTES_MAX, NewToken, TokenRecord, carried};
 use crate::{Core, Error, Response, errors};
@@ -36,6 +36,9 @@ struct PendingRecord {
     /// Whether its policies were a user's or role's: then they must be so still.
     #[prost(bool, tag = "5")]
     is_of_user: bool,
+    /// The name by which it came to its entity, which must have it still.
+    #[prost(string, tag = "6")]
+    alias: String,
 }
 
 /// The answer to a login that needs a second factor and brought none.
@@ -51,6 +54,7 @@ pub(crate) fn ask_for_more(
     let pending = PendingRecord {
         accessor: mount.accessor.clone(),
         is_of_user: token::is_given_now(core, tx, &token)?,
+        alias: alias_name(tx, &token.entity_id, &mount.accessor)?,
         token,
         expires_ms: call.now_ms + WAITS_MS,
         epoch: tx.view().epoch(),
@@ -112,7 +116,9 @@ impl Pending {
 
     /// What the token is to be. With the commit no other is given for this login.
     pub(super) fn redeem(self, core: &Core, tx: &mut Transaction) -> Result<NewToken, Error> {
-        if self.record.is_of_user && !token::is_given_now(core, tx, &self.record.token)? {
+        if (self.record.is_of_user && !token::is_given_now(core, tx, &self.record.token)?)
+            || self.record.alias != alias_name(tx, self.entity_id(), self.accessor())?
+        {
             return Err(errors::permission_denied());
         }
         oidc::spend(tx, &self.salt, self.record.expires_ms)?;
@@ -137,6 +143,13 @@ impl Pending {
             ..NewToken::default()
         })
     }
+}
+
+/// What an entity is called at a mount; empty where it has no name there.
+fn alias_name(tx: &mut Transaction, entity_id: &str, accessor: &str) -> Result<String, Error> {
+    let alias =
+        untold_holder(tx, entity_id)?.and_then(|mut holder| holder.view.aliases.remove(accessor));
+    Ok(alias.map(|alias| alias.name).unwrap_or_default())
 }
 
 /// All that a login says of its token.

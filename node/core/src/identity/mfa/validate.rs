@@ -30,10 +30,7 @@ pub(super) fn validate(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error
             table.by_accessor(pending.accessor()).ok_or_else(errors::permission_denied)?;
         let holder = match pending.entity_id() {
             "" => None,
-            id => identity::untold_holder(tx, id)?
-                .filter(|holder| holder.view.aliases.contains_key(pending.accessor()))
-                .map(Some)
-                .ok_or_else(errors::permission_denied)?,
+            id => Some(identity::untold_holder(tx, id)?.ok_or_else(errors::permission_denied)?),
         };
         let demand = Demand::of(core, tx, (pending.accessor(), mount_type), holder.as_ref())?;
         if let Some(demand) = demand {

@@ -253,6 +253,10 @@ fn a_login_that_waits_gets_no_entity_that_has_lost_its_name_since() {
     let alias = alias_of(&guarded.town, &guarded.anna);
     guarded.town.delete(&format!("identity/entity-alias/id/{}", alias.as_str().unwrap()));
     refused(guarded.go_on(&guarded.town.gate, &id, &guarded.code(0)));
+    let accessor = guarded.town.accessor("gate");
+    let other = json!({"name": "bob", "mount_accessor": accessor, "canonical_id": guarded.anna});
+    guarded.town.make("identity/entity-alias", &other);
+    refused(guarded.go_on(&guarded.town.gate, &id, &guarded.code(0)));
 }
 
 fn alias_of(town: &Town, entity_id: &str) -> Value {

@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use super::Failure;
@@ -19,9 +19,11 @@ pub(crate) fn replace_process<S: AsRef<OsStr>>(words: impl IntoIterator<Item = S
     ))
 }
 
-/// What `conclaved` says to these words; `None` where it is not installed.
-pub(crate) fn ask(words: &[OsString]) -> io::Result<Option<Output>> {
-    match Command::new(program()).args(words).output() {
+/// What `conclaved` says to these words; `None` where it is not installed. Its temporary files go into `room`
+/// unless the user has named a place: the machine's own may be small, or not to be written.
+pub(crate) fn ask(words: &[OsString], room: &Path) -> io::Result<Option<Output>> {
+    let room = std::env::var_os("TMPDIR").unwrap_or_else(|| room.into());
+    match Command::new(program()).args(words).env("TMPDIR", room).output() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         asked => asked.map(Some),
     }

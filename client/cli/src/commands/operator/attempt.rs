@@ -1,6 +1,7 @@
 //! An attempt at a key ceremony, and the share that a person gives to it.
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
 
 use conclave_sdk::Operation;
 use serde_json::{Value, json};
@@ -56,14 +57,14 @@ impl Attempt {
         context: &Context,
         key: Option<&str>,
     ) -> Result<Option<Value>, Failure> {
+        let ask = |nonce| context.ask(&format!("Operation nonce: {nonce}\n{PROMPT}"));
         let (nonce, key) = match (self, key) {
             (Self::Absent, _) => return Ok(None),
-            (Self::Named(nonce) | Self::Current(nonce), None) => {
-                (nonce, context.ask(&format!("Operation nonce: {nonce}\n{PROMPT}"))?)
-            }
+            (Self::Named(nonce), None) => (nonce, ask(nonce)?),
+            (Self::Current(nonce), None) if std::io::stdin().is_terminal() => (nonce, ask(nonce)?),
             (Self::Named(nonce), Some("-")) => (nonce, terminal::read_secret(PROMPT)?),
             (Self::Named(nonce), Some(key)) => (nonce, key.trim().to_owned()),
-            (Self::Current(_), Some(_)) => {
+            (Self::Current(_), _) => {
                 let message = "Missing nonce value: specify it via the -nonce flag";
                 return Err(Failure::local(message.into()));
             }

@@ -61,8 +61,8 @@ pub(crate) struct Rekey {
 /// Which key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Target {
-    #[value(alias = "hsm")]
     Barrier,
+    #[value(alias = "hsm")]
     Recovery,
 }
 
@@ -121,8 +121,11 @@ impl Rekey {
                         and the new keys are now active.";
             return Ok(Output::done(format, done));
         }
-        // How they were split is told before and behind, not beside them.
-        let plan = self.look(api).await.unwrap_or_default();
+        // The threshold is not told beside them. Shares that are in force already wait for nothing.
+        let plan = match text(&answer, "verification_required") == "true" {
+            true => self.look(api).await.unwrap_or_default(),
+            false => Answer::default(),
+        };
         Ok(render_keys(&answer, &plan, format))
     }
 
@@ -151,11 +154,14 @@ fn render_status(answer: &Answer, format: Format) -> Output {
     }
     let of = |name: &str| text(answer, name);
     let started = of("started") == "true";
-    let mut rows = vec![("Nonce", of("nonce")), ("Started", of("started"))];
+    // A verification tells no `required`: it has as many steps as the new threshold.
+    let (nonce, progress, steps) = match answer.data.get("required") {
+        Some(_) => ("Nonce", "Rekey Progress", of("required")),
+        None => ("Verification Nonce", "Verification Progress", of("t")),
+    };
+    let mut rows = vec![(nonce, of("nonce")), ("Started", of("started"))];
     if started {
-        // A verification has as many steps as the new threshold.
-        let required = if of("required").is_empty() { of("t") } else { of("required") };
-        rows.push(("Rekey Progress", format!("{}/{required}", of("progress"))));
+        rows.push((progress, format!("{}/{steps}", of("progress"))));
         rows.push(("New Shares", of("n")));
         rows.push(("New Threshold", of("t")));
     }
@@ -259,6 +265,7 @@ mod tests {
         assert_eq!(path("rekey -init").as_deref(), Some("sys/rekey/init"));
         let recovery = path("rekey -init -target=recovery -key-shares=1 -key-threshold=1");
         assert_eq!(recovery.as_deref(), Some("sys/rekey-recovery-key/init"));
+        assert_eq!(path("rekey -init -target=hsm"), recovery);
         assert_eq!(path("rekey -init -cancel"), None);
     }
 }

@@ -3,16 +3,17 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use conclave_sdk::Operator;
+use conclave_sdk::ErrorCode;
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 
 use super::{Context, Failure};
 use crate::commands::sibling;
 use crate::output::{self, Format, Output};
+use crate::style::Style;
 
 /// Save, check and restore backups of the whole cluster.
 #[derive(Debug, Subcommand)]
@@ -23,14 +24,15 @@ pub(crate) enum Snapshot {
     Restore(Restore),
     /// Check every byte of a backup, without any cluster
     Verify(Verify),
-    /// Show what a backup says of itself, unchecked
+    /// Show what a backup says of itself, unchecked unless called as vault or bao
     Inspect(Inspect),
 }
 
 /// Save a backup.
 #[derive(Debug, Args)]
 pub(crate) struct Save {
-    /// Where to; a file that is there is replaced once the new one is whole
+    /// Where to; a file that is there is replaced once the new one is whole. It is verified in
+    /// as much room again: in TMPDIR where that is set, else beside it
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
@@ -75,7 +77,9 @@ impl Snapshot {
                 Err(sibling::replace_process(verify_words(context.format()?, key.as_deref(), file)))
             }
             Self::Inspect(Inspect { file }) => {
-                Err(sibling::replace_process(words("inspect", context.format()?, file)))
+                // Scripts for the others take its success for a check of the sums.
+                let verb = if context.style == Style::Conclave { "inspect" } else { "verify" };
+                Err(sibling::replace_process(words(verb, context.format()?, file)))
             }
         }
     }
@@ -83,76 +87,80 @@ impl Snapshot {
 
 impl Save {
     /// The file gets its name once it is whole and, where `conclaved` is there to do it, verified
-    /// against the cluster's own key.
+    /// against the cluster's own key, if the token may read that.
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let operator = context.client().await?.operator();
-        let key = operator.membership().await?.backup_key;
-        let draft = Draft::create(&self.file).map_err(|error| unwritable(&self.file, &error))?;
-        download(&operator, &draft).await?;
-        let words = verify_words(Format::Json, Some(&key), &draft.path);
-        let checked = check(&words)?;
-        let bytes = draft.finish(&self.file).map_err(|error| unwritable(&self.file, &error))?;
-        Ok(told(&self.file, bytes, &key, checked.as_ref(), format))
+        let key = match operator.membership().await {
+            // The right to make a backup is enough to have one.
+            Err(error) if error.code() == Some(ErrorCode::PermissionDenied) => None,
+            membership => Some(membership?.backup_key),
+        };
+        let unwritable = |error: io::Error| {
+            let file = self.file.display();
+            Failure::local(format!("{file} cannot be written: {error}; choose another place"))
+        };
+        let mut draft = Draft::create(&self.file).map_err(unwritable)?;
+        let mut pieces = operator.save_snapshot().await?;
+        while let Some(piece) = pieces.next().await? {
+            draft.file.write_all(&piece).map_err(unwritable)?;
+        }
+        let checked = check(&draft, key.as_deref())?;
+        let bytes = draft.finish().map_err(unwritable)?;
+        Ok(told(&self.file, bytes, key.as_deref(), checked.as_ref(), format))
     }
 }
 
 /// A file under a temporary name beside its own. It is removed where it is dropped unfinished.
 struct Draft {
-    path: PathBuf,
-    file: File,
-    finished: bool,
+    file: NamedTempFile,
+    folder: PathBuf,
+    target: PathBuf,
 }
 
 impl Draft {
-    fn create(target: &Path) -> io::Result<Self> {
-        let name = target.file_name().ok_or(io::ErrorKind::IsADirectory)?;
-        let mut draft = OsString::from(".");
-        draft.push(name);
-        draft.push(format!(".{}.part", std::process::id()));
-        let path = target.with_file_name(draft);
+    fn create(path: &Path) -> io::Result<Self> {
+        let target = follow_links(&std::path::absolute(path)?)?;
+        let folder = target.parent().ok_or(io::ErrorKind::IsADirectory)?.to_owned();
         let file =
-            File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-        Ok(Self { path, file, finished: false })
+            tempfile::Builder::new().prefix(".backup").suffix(".part").tempfile_in(&folder)?;
+        Ok(Self { file, folder, target })
     }
 
     /// Makes it durable under its name.
-    fn finish(mut self, target: &Path) -> io::Result<u64> {
-        self.file.sync_all()?;
-        fs::rename(&self.path, target)?;
-        self.finished = true;
-        let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty());
-        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()?;
-        Ok(self.file.metadata()?.len())
+    fn finish(self) -> io::Result<u64> {
+        self.file.as_file().sync_all()?;
+        let file = self.file.persist(&self.target)?;
+        File::open(&self.folder)?.sync_all()?;
+        Ok(file.metadata()?.len())
     }
 }
 
-impl Drop for Draft {
-    fn drop(&mut self) {
-        if !self.finished {
-            // It may be gone already; there is nobody to tell.
-            let _ = fs::remove_file(&self.path);
-        }
+/// The regular file that a path leads to, or would: a rename replaces a link or a device itself.
+fn follow_links(path: &Path) -> io::Result<PathBuf> {
+    match fs::metadata(path) {
+        Ok(found) if !found.is_file() => Err(io::Error::other("it is no regular file")),
+        // Links that go round end here.
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => match fs::read_link(path) {
+            Ok(next) => follow_links(&path.with_file_name(next)),
+            Err(_) => Ok(path.to_owned()),
+        },
     }
-}
-
-async fn download(operator: &Operator, draft: &Draft) -> Result<(), Failure> {
-    let mut pieces = operator.save_snapshot().await?;
-    while let Some(piece) = pieces.next().await? {
-        (&draft.file).write_all(&piece).map_err(|error| unwritable(&draft.path, &error))?;
-    }
-    Ok(())
 }
 
 /// What `conclaved` found; `None` where it is not there to look.
-fn check(words: &[OsString]) -> Result<Option<Value>, Failure> {
-    let asked = sibling::ask(words).map_err(|error| {
+fn check(draft: &Draft, key: Option<&str>) -> Result<Option<Value>, Failure> {
+    let words = verify_words(Format::Json, key, draft.file.path());
+    let asked = sibling::ask(&words, &draft.folder).map_err(|error| {
         Failure::local(format!("conclaved cannot be started: {error}; check it"))
     })?;
     let Some(answer) = asked else { return Ok(None) };
     if !answer.status.success() {
         let why = String::from_utf8_lossy(&answer.stderr).trim().to_owned();
-        return Err(Failure::Server(format!("what the node sent is no good backup: {why}")));
+        return Err(Failure::Server(format!(
+            "the backup was not verified, and is not kept: {why}"
+        )));
     }
     let document = serde_json::from_slice(&answer.stdout).map_err(|_| {
         Failure::local("conclaved's answer cannot be read; install both of one version".into())
@@ -160,7 +168,13 @@ fn check(words: &[OsString]) -> Result<Option<Value>, Failure> {
     Ok(Some(document))
 }
 
-fn told(file: &Path, bytes: u64, key: &str, checked: Option<&Value>, format: Format) -> Output {
+fn told(
+    file: &Path,
+    bytes: u64,
+    key: Option<&str>,
+    checked: Option<&Value>,
+    format: Format,
+) -> Output {
     let text = |name: &str| checked.map(|found| output::plain(&found[name]));
     if !format.is_table() {
         let document = json!({
@@ -181,7 +195,7 @@ fn told(file: &Path, bytes: u64, key: &str, checked: Option<&Value>, format: For
         ("File", file.display().to_string()),
         ("Bytes", bytes.to_string()),
         ("Verified", verified.to_owned()),
-        ("Backup Key", key.to_owned()),
+        ("Backup Key", key.unwrap_or(KEY_UNKNOWN).to_owned()),
     ];
     for (title, name) in [("Epoch", "epoch"), ("Index", "index")] {
         rows.extend(text(name).map(|value| (title, value)));
@@ -224,9 +238,7 @@ fn words(verb: &str, format: Format, file: &Path) -> Vec<OsString> {
     all
 }
 
-fn unwritable(file: &Path, error: &io::Error) -> Failure {
-    Failure::local(format!("{} cannot be written: {error}; choose another place", file.display()))
-}
+const KEY_UNKNOWN: &str = "not compared: the token may not read sys/storage/raft/configuration";
 
 #[cfg(test)]
 mod tests {
@@ -239,7 +251,7 @@ mod tests {
         let key = "ab".repeat(32);
         for (name, checked) in [("snapshot-save", Some(&found)), ("snapshot-unverified", None)] {
             for (format, end) in [(Format::Table, "txt"), (Format::Json, "json")] {
-                let told = told(Path::new("b.tar.gz"), 4096, &key, checked, format);
+                let told = told(Path::new("b.tar.gz"), 4096, Some(&key), checked, format);
                 golden::check(&format!("output/{name}.{end}"), &told.text);
             }
         }
@@ -250,17 +262,41 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let target = folder.path().join("b.tar.gz");
         fs::write(&target, "old").expect("written");
-        let draft = Draft::create(&target).expect("created");
-        (&draft.file).write_all(b"half").expect("written");
-        assert_ne!(draft.path, target);
+        let mut draft = Draft::create(&target).expect("created");
+        draft.file.write_all(b"half").expect("written");
         drop(draft);
         let names = || fs::read_dir(folder.path()).expect("listed").count();
         assert_eq!((names(), fs::read(&target).expect("there")), (1, b"old".to_vec()));
-        let draft = Draft::create(&target).expect("created");
-        (&draft.file).write_all(b"whole").expect("written");
-        assert_eq!(draft.finish(&target).expect("finished"), 5);
+        let mut draft = Draft::create(&target).expect("created");
+        draft.file.write_all(b"whole").expect("written");
+        assert_eq!(draft.finish().expect("finished"), 5);
         assert_eq!((names(), fs::read(&target).expect("there")), (1, b"whole".to_vec()));
-        assert!(Draft::create(Path::new("/")).is_err());
+    }
+
+    #[test]
+    fn links_and_devices_stay_what_they_are() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let at = |name| folder.path().join(name);
+        for (link, to) in [("link", "file"), ("round", "round")] {
+            std::os::unix::fs::symlink(to, at(link)).expect("linked");
+        }
+        for text in ["first", "second"] {
+            let mut draft = Draft::create(&at("link")).expect("created");
+            draft.file.write_all(text.as_bytes()).expect("written");
+            draft.finish().expect("finished");
+            assert_eq!(fs::read_to_string(at("file")).expect("there"), text);
+        }
+        for path in [&at("round"), Path::new("/"), Path::new("/dev/null")] {
+            assert!(Draft::create(path).is_err(), "{}", path.display());
+        }
+    }
+
+    /// In a container every run has the same process id.
+    #[test]
+    fn what_a_killed_run_left_is_in_nobodys_way() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let _left = Draft::create(&folder.path().join("b")).expect("created");
+        Draft::create(&folder.path().join("b")).expect("created");
     }
 
     #[test]

@@ -3,10 +3,12 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use conclave_sdk::ErrorCode;
+use rustix::process::geteuid;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
@@ -120,7 +122,7 @@ struct Draft {
 
 impl Draft {
     fn create(path: &Path) -> io::Result<Self> {
-        let target = follow_links(&std::path::absolute(path)?)?;
+        let target = follow_links(std::path::absolute(path)?, geteuid().as_raw())?;
         let folder = target.parent().ok_or(io::ErrorKind::IsADirectory)?.to_owned();
         let file =
             tempfile::Builder::new().prefix(".backup").suffix(".part").tempfile_in(&folder)?;
@@ -137,17 +139,29 @@ impl Draft {
 }
 
 /// The regular file that a path leads to, or would: a rename replaces a link or a device itself.
-fn follow_links(path: &Path) -> io::Result<PathBuf> {
-    match fs::metadata(path) {
-        Ok(found) if !found.is_file() => Err(io::Error::other("it is no regular file")),
-        // Links that go round end here.
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => match fs::read_link(path) {
-            Ok(next) => follow_links(&path.with_file_name(next)),
-            Err(_) => Ok(path.to_owned()),
-        },
+/// Only links of `user` and of root count, or whoever may write to the folder would choose the file.
+fn follow_links(mut path: PathBuf, user: u32) -> io::Result<PathBuf> {
+    for _ in 0..MOST_LINKS {
+        let found = match fs::symlink_metadata(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(path),
+            found => found?,
+        };
+        if found.is_file() {
+            return Ok(path);
+        }
+        if !found.is_symlink() {
+            return Err(io::Error::other("it is no regular file"));
+        }
+        if ![user, 0].contains(&found.uid()) {
+            return Err(io::Error::other("it is another user's link"));
+        }
+        path.set_file_name(fs::read_link(&path)?);
     }
+    Err(io::Error::other("its links go round"))
 }
+
+/// As many as Linux follows (`path_resolution(7)`).
+const MOST_LINKS: usize = 40;
 
 /// What `conclaved` found; `None` where it is not there to look.
 fn check(draft: &Draft, key: Option<&str>) -> Result<Option<Value>, Failure> {
@@ -289,6 +303,19 @@ mod tests {
         for path in [&at("round"), Path::new("/"), Path::new("/dev/null")] {
             assert!(Draft::create(path).is_err(), "{}", path.display());
         }
+    }
+
+    #[test]
+    fn the_link_of_another_user_is_not_followed() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let link = folder.path().join("link");
+        std::os::unix::fs::symlink("precious", &link).expect("linked");
+        if geteuid().is_root() {
+            std::os::unix::fs::lchown(&link, Some(1), None).expect("given away");
+        }
+        let owner = fs::symlink_metadata(&link).expect("there").uid();
+        assert!(follow_links(link.clone(), owner + 1).is_err());
+        assert_eq!(follow_links(link, owner).expect("followed"), folder.path().join("precious"));
     }
 
     /// In a container every run has the same process id.

@@ -6,7 +6,7 @@
 //!
 //! # How to add an engine
 //!
-//! 1. A folder in `node/engines/src` (an auth method: `node/auth/src`), one file an operation.
+//! 1. A folder in `node/engines/kv/src` (an auth method: `node/auth/local/src`), one file an operation.
 //! 2. A record per kind of row: a `prost` message whose tags are never reused, with a golden test.
 //! 3. A table of [`Route`]s: help, OpenAPI, policy and metrics are made of it. A login is
 //!    [`Route::public`], and [`Engine::login_name`] says whom it claims to be.
@@ -23,7 +23,7 @@
 //! 7. Tests on [`testing::Mount`]: golden answers, the routes against what the engine does
 //!    ([`testing::check_routes`]), every field with every wrong type ([`testing::wrong_bodies`]), a
 //!    random comparison with a naive model.
-//! 8. One line in the registry of `node/server/src/node/mod.rs`.
+//! 8. One line in the registry of `node/runtime/src/node/mod.rs`.
 //!
 //! A whole engine, which counts:
 //!

@@ -1,23 +1,42 @@
-//! `conclaved`: the composition root.
-//!
-//! Owns configuration, TLS, the phases of a node, its listeners and the transport between nodes, and
-//! ties the two sides of the ciphertext line together. It is the one crate that may name all the
-//! others; what it adds is wiring, and the real clock, random source and tasks ([`system`]).
+//! `conclaved` as a library: the node runtime with every engine that Conclave ships.
 
-pub mod audit;
-pub mod backup;
-pub mod commands;
-pub mod config;
-pub mod dev;
-pub mod files;
-pub mod ledger;
-mod lingering;
-pub mod listener;
-pub mod logging;
-pub mod metrics;
-pub mod node;
-pub mod peer;
-mod strikes;
-pub mod system;
-pub mod tls;
-pub mod workers;
+pub use conclave_runtime::*;
+
+use std::sync::Arc;
+
+use conclave_mount::Engine;
+
+/// The engines and auth methods that `conclaved` adds to those built into the runtime.
+pub fn engines() -> Vec<Arc<dyn Engine>> {
+    vec![]
+}
+
+/// The subcommands of `conclaved`.
+pub mod commands {
+    pub use conclave_runtime::commands::*;
+
+    /// `conclaved server`: runs one node until a signal stops it.
+    pub mod server {
+        use std::sync::Arc;
+
+        use conclave_mount::Engine;
+        pub use conclave_runtime::commands::server::*;
+
+        /// Runs the node.
+        ///
+        /// # Errors
+        /// The node cannot start, or it stopped because of a failure.
+        pub fn run(arguments: Arguments) -> anyhow::Result<()> {
+            run_with(arguments, Vec::new())
+        }
+
+        /// Runs a node with additional engines. Every node of a cluster must have the same engines.
+        ///
+        /// # Errors
+        /// As [`run`].
+        pub fn run_with(arguments: Arguments, extra: Vec<Arc<dyn Engine>>) -> anyhow::Result<()> {
+            let engines = crate::engines().into_iter().chain(extra).collect();
+            conclave_runtime::commands::server::run_with(arguments, engines)
+        }
+    }
+}

@@ -74,7 +74,7 @@ fn campaign(arguments: &Arguments) -> bool {
         stop_at_failure: arguments.expect_found,
         threads,
     };
-    let clock = conclave_server::system::ports().clock;
+    let clock = conclave_runtime::system::ports().clock;
     let began = clock.monotonic();
     let report = plan.run(&|outcome| tell_failure(outcome, arguments.plant));
     let elapsed = clock.monotonic().saturating_sub(began);

@@ -9,7 +9,7 @@ use conclave_ports::Clock;
 use conclave_proto::v1::entry::Payload;
 use conclave_proto::v1::{AppendRequest, Command, Entry, Vote};
 use conclave_raft::Raft;
-use conclave_server::ledger::RaftLedger;
+use conclave_runtime::ledger::RaftLedger;
 use conclave_store::disk::{Disk, MemoryDisk};
 use conclave_store::log::{Log, LogConfig};
 use futures::StreamExt;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_server::node::recovery::{Recovery, Remains};
+use conclave_runtime::node::recovery::{Recovery, Remains};
 
 use super::Machine;
 use super::opened::{open_log, open_state};

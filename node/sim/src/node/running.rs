@@ -14,7 +14,7 @@ use conclave_memory::SecretKey;
 use conclave_mount::testing::{Inline, Lender};
 use conclave_ports::{Ports, Spawn};
 use conclave_raft::{Raft, Readiness};
-use conclave_server::ledger::RaftLedger;
+use conclave_runtime::ledger::RaftLedger;
 use conclave_store::disk::Disk;
 use conclave_store::identity::IdentityStore;
 use conclave_store::log::{Log, LogWriter};

@@ -1,0 +1,1 @@
+//! Outbound connections for engines.

@@ -47,7 +47,8 @@ const TABLE: &[(&str, &[&str])] = &[
         "conclave-benches",
         &["sdk", "proto", "store", "raft", "memory", "barrier", "seal", "mount", "engines", "core"],
     ),
-    ("xtask", &[]),
+    ("conclave-testkit", &[]),
+    ("xtask", &["testkit"]),
 ];
 
 /// Reports edges outside the table, and packages the table does not know.

@@ -1,0 +1,7 @@
+//! Finds, installs and runs the external programs that tests need.
+
+mod programs;
+mod service;
+
+pub use programs::{Package, find, install, package_of, program, tools_directory};
+pub use service::{Service, free_port, unprivileged, wait_for};

@@ -12,6 +12,7 @@ mod audit;
 mod error;
 mod headers;
 mod listener;
+mod seal;
 mod section;
 mod source;
 mod storage;
@@ -31,6 +32,7 @@ pub use address::{Address, ApiAddr, NodeName};
 pub use audit::AuditConfig;
 pub use error::ConfigError;
 pub use listener::{Listener, TlsFiles, TlsVersion};
+pub use seal::Seal;
 pub use source::Place;
 pub use storage::{RetryJoin, SpaceLimits, Storage};
 pub use timing::RaftTiming;
@@ -81,43 +83,6 @@ pub struct Config {
     pub warnings: Vec<String>,
 }
 
-/// What opens the barrier.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Seal {
-    /// Key shares, given by people.
-    Shamir,
-    /// A key in a file: the node opens by itself.
-    StaticFile(PathBuf),
-    /// A key in an environment variable: the node opens by itself.
-    StaticEnv(String),
-}
-
-impl Seal {
-    /// As `seal-status` names it.
-    #[must_use]
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Shamir => "shamir",
-            Self::StaticFile(_) | Self::StaticEnv(_) => "static",
-        }
-    }
-
-    /// As the seal crate takes it.
-    #[must_use]
-    pub fn to_provider(&self) -> conclave_seal::SealConfig {
-        use conclave_seal::SealConfig;
-        match self {
-            Self::Shamir => SealConfig::Shamir,
-            Self::StaticFile(file) => {
-                SealConfig::Static { key_file: Some(file.clone()), key_env: None }
-            }
-            Self::StaticEnv(name) => {
-                SealConfig::Static { key_file: None, key_env: Some(name.clone()) }
-            }
-        }
-    }
-}
-
 /// Whether and to whom an unsealed leader gives the root key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PeerUnseal {
@@ -164,7 +129,7 @@ impl Config {
         let api_addr = read_api_addr(&mut root, &listeners)?;
         let cluster_addr = read_cluster_addr(&mut root, &cluster_address)?;
         let config = Self {
-            seal: read_seal(&mut root, &mut warnings)?,
+            seal: seal::read(&mut root, &mut warnings)?,
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
             vault_compat: read_vault_compat(&mut root)?,
             audit: audit::read(&mut root, &mut warnings)?,
@@ -241,40 +206,6 @@ fn read_telemetry(root: &mut Section, warnings: &mut Vec<String>) -> Result<(), 
     let Some(mut section) = root.section("telemetry")? else { return Ok(()) };
     vault::ignore(&mut section, vault::TELEMETRY, warnings);
     section.finish(warnings)
-}
-
-fn read_seal(root: &mut Section, warnings: &mut Vec<String>) -> Result<Seal, ConfigError> {
-    let mut seals = root.labelled("seal")?;
-    let Some((label, mut section)) = seals.pop() else { return Ok(Seal::Shamir) };
-    if !seals.is_empty() {
-        return Err(section.unsupported("", "a node has one seal; keep one of them"));
-    }
-    let seal = match label.as_str() {
-        "shamir" => Seal::Shamir,
-        "static" => read_static_seal(&mut section)?,
-        _ => {
-            return Err(section.unsupported(
-                "",
-                "this version knows the seals \"shamir\" and \"static\"; use one of them",
-            ));
-        }
-    };
-    section.finish(warnings)?;
-    Ok(seal)
-}
-
-fn read_static_seal(section: &mut Section) -> Result<Seal, ConfigError> {
-    match (section.path("key_file")?, section.string("key_env")?) {
-        (Some(file), None) => Ok(Seal::StaticFile(file)),
-        (None, Some(variable)) => Ok(Seal::StaticEnv(variable)),
-        (None, None) => Err(section.missing(
-            "key_file",
-            "the path of the key's file, or set `key_env` to the name of a variable",
-        )),
-        (Some(_), Some(_)) => {
-            Err(section.unsupported("key_env", "`key_file` is set too; keep one of them"))
-        }
-    }
 }
 
 fn read_peer_unseal(

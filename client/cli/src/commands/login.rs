@@ -13,30 +13,30 @@ use crate::{flags, terminal, values};
 /// Log in, and keep the token for the next commands.
 #[derive(Args)]
 pub(crate) struct Login {
-    /// How: token, approle, userpass, ldap, radius or okta
+    /// Auth method: token, approle, userpass, ldap, radius or okta
     #[arg(long, default_value = TOKEN, value_name = "METHOD")]
     method: String,
-    /// Where the method is mounted; without it, under its own name
+    /// Mount path of the auth method [default: the method's name]
     #[arg(long, value_name = "MOUNT")]
     path: Option<String>,
-    /// A code of a second factor behind its method, by name or id: phone:123456. Where one is due and none
-    /// is given, it is asked for [env: CONCLAVE_MFA]
+    /// MFA method name or ID and passcode, such as phone:123456; prompted for if required and
+    /// missing [env: CONCLAVE_MFA]
     #[arg(long, value_name = "METHOD:CODE")]
     mfa: Vec<String>,
-    /// Do not keep the token
+    /// Do not store the token
     #[arg(long)]
     no_store: bool,
-    /// Show nothing of the answer
+    /// Do not print the response
     #[arg(long, conflicts_with = "token_only")]
     no_print: bool,
-    /// Print the token alone, and do not keep it
+    /// Print only the token and do not store it
     #[arg(long)]
     token_only: bool,
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// What the method takes: a token, or key=value: username=bob. What is missing is asked for,
-    /// without showing it. With lookup=false a token is kept without asking the node about it
+    /// A token, or the method's arguments as key=value, such as username=bob. Missing secrets are
+    /// prompted for. lookup=false stores a token without validating it
     #[arg(value_name = "DATA")]
     data: Vec<String>,
 }
@@ -84,7 +84,7 @@ impl Login {
         mut data: Map<String, Value>,
     ) -> Result<Answer, Failure> {
         if !data.contains_key("role_id") {
-            return Err(Failure::local("'role_id' must be specified: write role_id=ID".into()));
+            return Err(Failure::local("'role_id' must be specified, as role_id=ID".into()));
         }
         if !data.contains_key("secret_id") {
             let secret_id = context.ask("Secret ID (will be hidden): ")?;
@@ -128,7 +128,7 @@ impl Login {
         let own_name = || context.environment().plain("USER").map(Value::from);
         let name = data.remove("username").or_else(own_name);
         let name = name.as_ref().and_then(Value::as_str).ok_or_else(|| {
-            Failure::local("'username' must be specified: write username=NAME".into())
+            Failure::local("'username' must be specified, as username=NAME".into())
         })?;
         if !data.contains_key("password") {
             let password = context.ask("Password (will be hidden): ")?;
@@ -148,9 +148,8 @@ impl Login {
             return self.show(answer, format, "wrapping_token");
         }
         let token = answer.auth.as_ref().and_then(|auth| auth.get("client_token")?.as_str());
-        let token = token.ok_or_else(|| {
-            Failure::Server("the cluster answered without a token; look at the method".into())
-        })?;
+        let token =
+            token.ok_or_else(|| Failure::Server("the login response contains no token".into()))?;
         if self.no_store || self.token_only {
             return self.show_below(&not_kept(context.style), answer, format);
         }
@@ -192,8 +191,7 @@ async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Ans
     }
     let api = context.api_as(Some(token.clone())).await?;
     let found = api.read("auth/token/lookup-self", &std::collections::BTreeMap::new()).await;
-    let found =
-        found?.ok_or_else(|| Failure::Server("the token has ended; take another".into()))?;
+    let found = found?.ok_or_else(|| Failure::Server("the token is expired or revoked".into()))?;
     Ok(as_login(found, &token))
 }
 
@@ -216,7 +214,7 @@ fn as_login(found: Answer, token: &str) -> Answer {
 
 fn keep(token: &str, context: &Context) -> Result<(), Failure> {
     let store = Store::of(context.environment())?.ok_or_else(|| {
-        Failure::local("there is no home to keep the token in; set HOME or use -no-store".into())
+        Failure::local("cannot store the token; set HOME or use -no-store".into())
     })?;
     store.put(&context.addresses().join(","), token)
 }

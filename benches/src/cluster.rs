@@ -48,7 +48,7 @@ pub(crate) struct Cluster {
 /// How the nodes are run.
 #[derive(clap::Args, Clone, Copy, Default)]
 pub(crate) struct Tuning {
-    /// Runs our nodes as ops/OPERATING.md advises for throughput: `read_linger_ms = 1`, under `chrt --batch`.
+    /// Runs our nodes as docs/performance.md advises for throughput: `read_linger_ms = 1`, under `chrt --batch`.
     #[arg(long)]
     tuned: bool,
 }

@@ -72,6 +72,8 @@ impl Kind {
 pub struct BodyFields {
     shape: fn() -> Vec<(&'static str, Kind)>,
     words: &'static [Word],
+    /// Whether fields of any other name are read too.
+    open: bool,
 }
 
 /// What is said about one field.
@@ -107,13 +109,17 @@ impl BodyFields {
     /// What `T` reads, with a word about each field.
     #[must_use]
     pub const fn of<T: Deserialize<'static>>(words: &'static [Word]) -> Self {
-        Self { shape: shape::<T>, words }
+        Self { shape: shape::<T>, words, open: false }
     }
 
     /// What is read elsewhere than where its routes are told of: each word says what it holds.
     #[must_use]
     pub const fn elsewhere(words: &'static [Word]) -> Self {
-        Self { shape: Vec::new, words }
+        Self { shape: Vec::new, words, open: false }
+    }
+
+    pub(crate) const fn open(self) -> Self {
+        Self { open: true, ..self }
     }
 
     /// The fields in the order in which the type has them.
@@ -133,7 +139,7 @@ impl BodyFields {
     /// Whether a field with this name is read. Every field has its word, which is all that is looked at.
     #[must_use]
     pub fn reads(&self, name: &str) -> bool {
-        self.words.iter().any(|word| word.name == name)
+        self.open || self.words.iter().any(|word| word.name == name)
     }
 
     /// What tests must find empty: fields without words, and words about what no type reads.

@@ -37,6 +37,24 @@ impl Computed {
         Ok(result)
     }
 
+    /// Awaits `work` unless an earlier attempt did so for an equal `key`. Errors are kept too.
+    pub(crate) async fn remember<K, T>(
+        &self,
+        key: K,
+        work: impl Future<Output = Result<T, EngineError>>,
+    ) -> Result<T, EngineError>
+    where
+        K: PartialEq + Send + 'static,
+        T: Clone + Send + 'static,
+    {
+        if let Some(outcome) = self.find::<K, Result<T, EngineError>>(&key) {
+            return outcome;
+        }
+        let outcome = work.await;
+        self.all().push(Box::new((key, outcome.clone())));
+        outcome
+    }
+
     fn find<K: PartialEq + 'static, T: Clone + 'static>(&self, from: &K) -> Option<T> {
         let all = self.all();
         let mut alike = all.iter().filter_map(|one| one.downcast_ref::<(K, T)>());

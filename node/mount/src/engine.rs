@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use futures::future::{BoxFuture, FutureExt, ready};
 
 use crate::{
-    BodyFields, EngineError, Lease, MountOptions, Operation, Request, Response, Storage,
-    TokenFields,
+    BodyFields, Context, EngineError, ErrorCode, Lease, MountOptions, Operation, Request, Response,
+    Storage, TokenFields,
 };
 
 /// Whether an operation may run on any node or only on the leader.
@@ -187,9 +187,58 @@ pub trait Engine: Send + Sync + 'static {
     /// Whatever the caller is to be told.
     fn handle<'a>(
         &'a self,
-        request: &'a Request,
-        storage: &'a mut dyn Storage,
-    ) -> BoxFuture<'a, Result<Response, EngineError>>;
+        _request: &'a Request,
+        _storage: &'a mut dyn Storage,
+    ) -> BoxFuture<'a, Result<Response, EngineError>> {
+        let error = EngineError::new(ErrorCode::UnsupportedOperation, "unsupported operation");
+        ready(Err(error)).boxed()
+    }
+
+    /// Serves one request. The core calls this; an engine that needs only storage may implement
+    /// [`Engine::handle`] instead.
+    fn serve<'a>(&'a self, cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> {
+        self.handle(cx.request, cx.into_storage())
+    }
+
+    /// Whether its handlers use nothing but storage. Only then may the leader start a write before it
+    /// has confirmed its leadership, and repeat the work if that write commits nothing.
+    fn is_storage_only(&self) -> bool {
+        true
+    }
+
+    /// The path with its names in lower case, if the engine ignores their case and that changes it.
+    /// Policies are checked against the result.
+    fn fold_case(&self, _path: &str) -> Option<String> {
+        None
+    }
+
+    /// The OpenAPI schema of the `data` that a route returns.
+    fn response_schema(&self, _pattern: &str, _operation: Operation) -> Option<serde_json::Value> {
+        None
+    }
+
+    /// Runs the job named by the request's path. See [`Context::schedule`].
+    fn run_job<'a>(&'a self, _cx: Context<'a>) -> BoxFuture<'a, Result<(), EngineError>> {
+        ready(Ok(())).boxed()
+    }
+
+    /// [`Engine::renew`] with a context. The core calls this.
+    fn renew_lease<'a>(
+        &'a self,
+        cx: Context<'a>,
+        lease: &'a Lease,
+    ) -> BoxFuture<'a, Result<(), EngineError>> {
+        self.renew(lease, cx.into_storage())
+    }
+
+    /// [`Engine::revoke`] with a context. The core calls this.
+    fn revoke_lease<'a>(
+        &'a self,
+        cx: Context<'a>,
+        lease: &'a Lease,
+    ) -> BoxFuture<'a, Result<(), EngineError>> {
+        self.revoke(lease, cx.into_storage())
+    }
 
     /// Whether what its leases stand for lies outside its rows, so that taking it back may wait or
     /// fail. Where it does not, [`Engine::revoke`] must wait for nothing.

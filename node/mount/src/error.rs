@@ -49,7 +49,7 @@ pub enum ErrorCode {
 }
 
 /// An error with what the caller may read and, apart from it, what only the log may read.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 #[error("{message}")]
 pub struct EngineError {
     /// The kind.
@@ -82,7 +82,7 @@ impl EngineError {
     pub fn from_json(error: &serde_json::Error) -> Self {
         use serde_json::error::Category;
         let kind = match error.classify() {
-            Category::Data => "a field is missing or has the wrong type",
+            Category::Data => "the body is not an object of the expected fields",
             Category::Eof => "the body ends too early",
             Category::Syntax | Category::Io => "the body is not valid JSON",
         };
@@ -102,7 +102,7 @@ impl EngineError {
     pub fn internal(detail: impl Into<String>) -> Self {
         Self {
             code: ErrorCode::Internal,
-            message: "internal error; the node's log says more".into(),
+            message: "internal error; see the server log".into(),
             data: None,
             internal: Some(detail.into()),
             alarm: None,

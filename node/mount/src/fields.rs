@@ -7,7 +7,7 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use serde::de::value::MapAccessDeserializer;
-use serde::de::{Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{Error, Expected, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
@@ -80,7 +80,7 @@ fn texts<E: Error>(values: BTreeMap<String, Value>) -> Result<BTreeMap<String, S
     let text = |value: Value| match value {
         Value::String(text) => Ok(text),
         Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
-        _ => Err(E::custom("a value is no text, number or boolean")),
+        _ => Err(invalid(&PAIRS)),
     };
     values.into_iter().map(|(key, value)| Ok((key, text(value)?))).collect()
 }
@@ -105,7 +105,7 @@ impl Visitor<'_> for WholeVisitor {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<u64, E> {
-        text.parse().map_err(|_| E::custom("not a whole number"))
+        if text.is_empty() { Ok(0) } else { text.parse().map_err(|_| invalid(&self)) }
     }
 }
 
@@ -128,11 +128,15 @@ impl Visitor<'_> for FlagVisitor {
         Ok(flag)
     }
 
+    fn visit_u64<E: Error>(self, number: u64) -> Result<bool, E> {
+        if number <= 1 { Ok(number == 1) } else { Err(invalid(&self)) }
+    }
+
     fn visit_str<E: Error>(self, text: &str) -> Result<bool, E> {
         match text {
             "true" | "True" | "TRUE" | "t" | "T" | "1" => Ok(true),
-            "false" | "False" | "FALSE" | "f" | "F" | "0" => Ok(false),
-            _ => Err(E::custom("neither true nor false")),
+            "false" | "False" | "FALSE" | "f" | "F" | "0" | "" => Ok(false),
+            _ => Err(invalid(&self)),
         }
     }
 }
@@ -153,14 +157,14 @@ impl Visitor<'_> for DurationVisitor {
     }
 
     fn visit_u64<E: Error>(self, seconds: u64) -> Result<u64, E> {
-        seconds.checked_mul(1000).ok_or_else(|| E::custom("too long"))
+        seconds.checked_mul(1000).ok_or_else(|| invalid(&self))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<u64, E> {
         if text.is_empty() {
             return Ok(0);
         }
-        parse_duration(text).ok_or_else(|| E::custom("not a duration"))
+        parse_duration(text).ok_or_else(|| invalid(&self))
     }
 }
 
@@ -184,7 +188,7 @@ impl<'de> Visitor<'de> for WholeListVisitor {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Vec<u64>, E> {
-        let parse = |part: &str| part.trim().parse().map_err(|_| E::custom("not a whole number"));
+        let parse = |part: &str| part.trim().parse().map_err(|_| invalid(&self));
         text.split(',').filter(|part| !part.trim().is_empty()).map(parse).collect()
     }
 
@@ -210,6 +214,10 @@ impl<'de> Visitor<'de> for TextListVisitor {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(TEXT_LIST)
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Vec<String>, E> {
+        Ok(vec![number.to_string()])
     }
 
     fn visit_unit<E: Error>(self) -> Result<Vec<String>, E> {
@@ -268,7 +276,7 @@ impl<'de> Visitor<'de> for PairsVisitor {
 fn pair<E: Error>(text: &str) -> Result<(String, String), E> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err(E::custom("not written as name=value")),
+        _ => Err(invalid(&"an object, or strings of the form name=value")),
     }
 }
 
@@ -290,6 +298,11 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ObjectVisitor<T> {
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<T, A::Error> {
         T::deserialize(MapAccessDeserializer::new(map))
     }
+}
+
+/// An error that says what was expected and does not quote the value.
+fn invalid<E: Error>(expected: &dyn Expected) -> E {
+    E::invalid_value(Unexpected::Other("another value"), expected)
 }
 
 // What the types above expect, by which [`crate::BodyFields`] tells them apart.

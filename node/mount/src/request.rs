@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
-use crate::{Computed, EngineError, Login, NewLease, Page};
+use crate::fields::Object;
+use crate::{Computed, EngineError, Login, NewLease, Page, lenient};
 
 /// What is to be done. Values travel between nodes and are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -149,7 +151,31 @@ impl Request {
     /// `InvalidRequest`, naming the field but never echoing a value.
     pub fn parse<'a, T: Deserialize<'a>>(&'a self) -> Result<T, EngineError> {
         let body: &[u8] = if self.body.is_empty() { b"{}" } else { &self.body };
-        serde_json::from_slice(body).map_err(|error| EngineError::from_json(&error))
+        lenient::parse(body)
+    }
+
+    /// Parses the body, or the query if there is no body.
+    pub(crate) fn parameters<T: DeserializeOwned>(&self) -> Result<T, EngineError> {
+        if self.query.is_empty() || !self.body.is_empty() {
+            return self.parse::<Object<T>>().map(|Object(body)| body);
+        }
+        lenient::parse(&serde_json::to_vec(&self.query).unwrap_or_default())
+    }
+
+    /// The request that a job or lease hook sees. No client sent it.
+    pub fn internal(path: &str, now_ms: u64, mount: Arc<MountView>) -> Self {
+        Self {
+            operation: Operation::Write,
+            path: path.to_owned(),
+            body: Bytes::new(),
+            query: BTreeMap::new(),
+            page: Page::default(),
+            now_ms,
+            unique: [0; 16],
+            computed: Computed::default(),
+            caller: Caller::default(),
+            mount,
+        }
     }
 }
 

@@ -13,8 +13,10 @@ use crate::{
     MountView, Operation, Page, Request, Response, Rights, Storage, StorageError, Workers,
 };
 
+mod harness;
 mod lender;
 
+pub use harness::{Harness, block_on};
 pub use lender::{Lender, Outside};
 
 /// What [`Mount`]'s clock shows first: 2018-03-22T02:24:26.945Z.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use prost::Message;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::fields::{DurationMs, Flag, TextList, Whole, present};
@@ -52,26 +53,36 @@ pub struct TokenFields {
 }
 
 /// The fields as clients write them: those that are there replace what stood there.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 pub struct TokenFieldsBody {
+    /// Policies attached to issued tokens.
     #[serde(default, deserialize_with = "present")]
     token_policies: Option<TextList>,
+    /// Initial TTL of issued tokens.
     token_ttl: Option<DurationMs>,
+    /// Maximum TTL of issued tokens, including renewals.
     token_max_ttl: Option<DurationMs>,
+    /// If set, tokens are periodic: each renewal resets the TTL to this value.
     token_period: Option<DurationMs>,
+    /// Hard limit on the lifetime of issued tokens, periodic ones included.
     token_explicit_max_ttl: Option<DurationMs>,
+    /// Number of times a token can be used; 0 means unlimited.
     token_num_uses: Option<Whole>,
+    /// CIDR blocks from which clients can log in and use the token.
     #[serde(default, deserialize_with = "present")]
     token_bound_cidrs: Option<TextList>,
+    /// Do not attach the `default` policy.
     #[serde(default, deserialize_with = "present")]
     token_no_default_policy: Option<Flag>,
+    /// Token type: `service`, `batch` or `default`.
     token_type: Option<String>,
+    /// Bind each token to the IP address of its login.
     token_strictly_bind_ip: Option<Flag>,
 }
 
 /// The fields as clients read them back: seconds, and every field there. Goes into an answer with
 /// `#[serde(flatten)]`.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub struct TokenFieldsView<'a> {
     token_bound_cidrs: &'a [String],
     token_explicit_max_ttl: u64,
@@ -88,16 +99,22 @@ pub struct TokenFieldsView<'a> {
 impl TokenFieldsBody {
     /// What tools are told of them.
     pub const BODY: BodyFields = BodyFields::of::<Self>(&[
-        word("token_policies", "The policies of the tokens."),
-        word("token_ttl", "How long a token lives."),
-        word("token_max_ttl", "How long it lives at the most, renewals included."),
-        word("token_period", "What each renewal prolongs it to, for ever."),
-        word("token_explicit_max_ttl", "When it ends at the latest, whatever else is said."),
-        word("token_num_uses", "How often it can be used; 0 for no bound."),
-        word("token_bound_cidrs", "The networks that it is given to and works from."),
-        word("token_no_default_policy", "Whether the policy `default` is left out."),
-        word("token_type", "`service`, `batch` or `default`."),
-        word("token_strictly_bind_ip", "Whether it works from the address of its login alone."),
+        word("token_policies", "Policies attached to issued tokens."),
+        word("token_ttl", "Initial TTL of issued tokens."),
+        word("token_max_ttl", "Maximum TTL of issued tokens, including renewals."),
+        word(
+            "token_period",
+            "If set, tokens are periodic: each renewal resets the TTL to this value.",
+        ),
+        word(
+            "token_explicit_max_ttl",
+            "Hard limit on the lifetime of issued tokens, periodic ones included.",
+        ),
+        word("token_num_uses", "Number of times a token can be used; 0 means unlimited."),
+        word("token_bound_cidrs", "CIDR blocks from which clients can log in and use the token."),
+        word("token_no_default_policy", "Do not attach the `default` policy."),
+        word("token_type", "Token type: `service`, `batch` or `default`."),
+        word("token_strictly_bind_ip", "Bind each token to the IP address of its login."),
     ]);
 
     /// Changes what the body names and checks the whole.
@@ -159,8 +176,7 @@ impl TokenFields {
         check_texts("token_bound_cidrs", &networks, NETWORKS_MAX)?;
         if Networks::parse(&networks).is_err() {
             return Err(EngineError::invalid(
-                "'token_bound_cidrs' has a text that is neither an address nor a network; write \
-                 networks as 10.1.0.0/16",
+                "'token_bound_cidrs' must hold IP addresses or CIDR blocks, such as 10.1.0.0/16",
             ));
         }
         self.bound_cidrs = networks;
@@ -257,8 +273,7 @@ impl TokenFields {
 pub fn check_policy_name(name: &str) -> Result<(), EngineError> {
     crate::path::check(name).map_err(|_| {
         EngineError::invalid(
-            "a policy's name is written as in its path: no empty part, nothing hidden or encoded \
-             in it",
+            "invalid policy name: it must have no empty segment and no invisible character",
         )
     })
 }

@@ -31,7 +31,7 @@ pub(crate) async fn compute<T: Send + 'static>(
     if !started {
         return Err(EngineError::new(
             ErrorCode::Busy,
-            "too many passwords are being checked; try again",
+            "too many passwords or keys are being computed; try again",
         ));
     }
     result.await.map_err(|_| EngineError::internal("a computation ended without a result"))

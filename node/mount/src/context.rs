@@ -1,0 +1,271 @@
+//! Everything that a handler can use.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_ports::Ports;
+use prost::Message;
+use zeroize::Zeroizing;
+
+use crate::workers::compute;
+use crate::{
+    EngineError, MountKey, Network, Request, Response, RowCache, Storage, StorageError, Workers,
+    pattern,
+};
+
+/// How long one run of a job may take. It is cancelled then, and retried later.
+pub const JOB_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// The most names that one LIST returns.
+const LIST_NAMES_MAX: usize = 100_000;
+
+/// A handler's access to its request, its mount's rows and the node's services.
+///
+/// Writes and scheduled jobs are committed together after the handler returns `Ok`. If that commit
+/// loses a race, the handler runs again. So a handler reads other systems through
+/// [`once`](Self::once), and changes them only in a job or in [`NewLease::after`](crate::NewLease).
+pub struct Context<'a> {
+    /// The request. In a job or a lease hook, it has only a path, the time and the mount.
+    pub request: &'a Request,
+    /// The pattern of the route or job that matched.
+    pub(crate) pattern: &'static str,
+    services: &'a Services,
+    host: &'a mut dyn Host,
+}
+
+/// What a node shares among all mounts. It is dropped when the node seals.
+pub struct Services {
+    /// The clock, random source and task spawner.
+    pub ports: Ports,
+    /// Outbound connections.
+    pub network: Arc<dyn Network>,
+    /// Threads for key generation.
+    pub workers: Arc<dyn Workers>,
+    /// See [`Context::cached`].
+    pub cache: RowCache,
+}
+
+/// The transaction behind a [`Context`]. The core and the test harness implement it.
+pub trait Host: Storage {
+    /// The mount that the transaction is confined to.
+    fn mount_key(&self) -> MountKey;
+
+    /// A row's revision, without decrypting it: 0 if it is missing or written by this transaction.
+    ///
+    /// # Errors
+    /// As [`Storage::get`].
+    fn revision(&mut self, path: &str) -> Result<u64, StorageError>;
+
+    /// See [`Context::password`].
+    ///
+    /// # Errors
+    /// The policy does not exist.
+    fn password(&mut self, policy: &str) -> Result<Zeroizing<String>, EngineError>;
+
+    /// Sets when a job runs next.
+    ///
+    /// # Errors
+    /// As [`Storage::put`].
+    fn plan(&mut self, job: &str, plan: Plan) -> Result<(), EngineError>;
+
+    /// See [`Context::commit_on_error`].
+    fn commit_on_error(&mut self);
+}
+
+/// When a job runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Plan {
+    /// Directly after the commit, before the response is sent.
+    Effect,
+    /// After this delay.
+    After(Duration),
+    /// Never.
+    Cancel,
+}
+
+impl<'a> Context<'a> {
+    /// A context for one attempt at `request`.
+    pub fn new(request: &'a Request, services: &'a Services, host: &'a mut dyn Host) -> Self {
+        Self { request, pattern: "", services, host }
+    }
+
+    /// The path segment that matched `:name` or `*name`; empty if the pattern has no such name.
+    pub fn param(&self, name: &str) -> &'a str {
+        pattern::parameter(self.pattern, &self.request.path, name).unwrap_or_default()
+    }
+
+    /// The mount's rows.
+    pub fn storage(&mut self) -> &mut dyn Storage {
+        self.host
+    }
+
+    pub(crate) fn into_storage(self) -> &'a mut dyn Storage {
+        self.host
+    }
+
+    /// Reads and decodes a row.
+    ///
+    /// # Errors
+    /// The row cannot be read or decoded.
+    pub fn load<M: Message + Default>(&mut self, path: &str) -> Result<Option<M>, EngineError> {
+        self.host.get(path)?.map(|row| decode(row.value)).transpose()
+    }
+
+    /// Encodes and writes a row.
+    ///
+    /// # Errors
+    /// The record is too large, or the path is invalid.
+    pub fn store(&mut self, path: &str, record: &impl Message) -> Result<(), EngineError> {
+        Ok(self.host.put(path, record.encode_to_vec().into())?)
+    }
+
+    /// Deletes a row, if it exists.
+    ///
+    /// # Errors
+    /// The path is invalid.
+    pub fn delete(&mut self, path: &str) -> Result<(), EngineError> {
+        Ok(self.host.delete(path)?)
+    }
+
+    /// The response to a LIST of `directory`: the requested page of its names, as `keys`.
+    ///
+    /// # Errors
+    /// `NotFound` if there are none.
+    pub fn list(&mut self, directory: &str) -> Result<Response, EngineError> {
+        let wanted = &self.request.page;
+        let limit = wanted.names(LIST_NAMES_MAX);
+        let page = self.host.list(directory, wanted.after.as_deref(), limit)?;
+        if page.names.is_empty() {
+            return Err(EngineError::not_found());
+        }
+        let response = Response::json(&serde_json::json!({ "keys": page.names }))?;
+        Ok(Response { has_more: page.more, ..response })
+    }
+
+    /// Returns what `build` makes of a row, or `None` if the row is missing. This node keeps the value
+    /// until the row changes, so `build` must depend on that row alone. The cache is bounded and may
+    /// drop a value at any time.
+    ///
+    /// # Errors
+    /// The row cannot be read, or `build` fails. Errors are not cached.
+    pub fn cached<M: Message + Default, T: Any + Send + Sync>(
+        &mut self,
+        path: &str,
+        build: impl FnOnce(M) -> Result<T, EngineError>,
+    ) -> Result<Option<Arc<T>>, EngineError> {
+        let (cache, mount) = (&self.services.cache, self.host.mount_key());
+        let version = (self.host.epoch(), self.host.revision(path)?);
+        if let Some(value) = cache.get(mount, path, version) {
+            return Ok(Some(value));
+        }
+        let Some(row) = self.host.get(path)? else { return Ok(None) };
+        let bytes = row.value.len();
+        let value = Arc::new(build(decode(row.value)?)?);
+        let is_committed = version.1 != 0;
+        Ok(Some(if is_committed {
+            cache.insert(mount, path, version, bytes, value)
+        } else {
+            value
+        }))
+    }
+
+    /// Awaits `work` at most once for this request. Later attempts with an equal `key` get the same
+    /// result or error. `key` must hold whatever `work` takes from storage.
+    pub fn once<K, T, F>(
+        &self,
+        key: K,
+        work: F,
+    ) -> impl Future<Output = Result<T, EngineError>> + use<'a, K, T, F>
+    where
+        K: PartialEq + Send + 'static,
+        T: Clone + Send + 'static,
+        F: Future<Output = Result<T, EngineError>>,
+    {
+        self.request.computed.remember(key, work)
+    }
+
+    /// Runs CPU-heavy `work`, such as RSA key generation, on a worker thread. Wrap it in
+    /// [`once`](Self::once) to keep the result across attempts. Fails with `Busy` if the queue is full.
+    pub fn blocking<T, F>(
+        &self,
+        work: F,
+    ) -> impl Future<Output = Result<T, EngineError>> + use<'a, T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce() -> Result<T, EngineError> + Send + 'static,
+    {
+        let workers: &'a dyn Workers = &*self.services.workers;
+        async move { compute(workers, work).await? }
+    }
+
+    /// Schedules a durable job, replacing any earlier schedule of that name, even one that is being
+    /// retried. The leader runs the [`Router::job`](crate::Router::job) that matches the name, and
+    /// retries it with back-off until it succeeds. A job that repeats schedules itself again.
+    ///
+    /// # Errors
+    /// As a write.
+    pub fn schedule(&mut self, job: &str, delay: Duration) -> Result<(), EngineError> {
+        self.host.plan(job, Plan::After(delay))
+    }
+
+    /// Changes another system in a way that survives a crash. The handler's writes, its intent, are
+    /// committed first. Then `job` runs, and its own writes are committed. The caller gets the
+    /// handler's response if the job succeeded, and the job's error otherwise. After a failure or a
+    /// crash the leader runs the job again, so it must be idempotent.
+    ///
+    /// A job may call this too: its writes are committed, and `job` runs next.
+    ///
+    /// # Errors
+    /// As a write.
+    pub fn effect(&mut self, job: &str) -> Result<(), EngineError> {
+        self.host.plan(job, Plan::Effect)
+    }
+
+    /// Cancels a job, if it is scheduled.
+    ///
+    /// # Errors
+    /// As a write.
+    pub fn cancel(&mut self, job: &str) -> Result<(), EngineError> {
+        self.host.plan(job, Plan::Cancel)
+    }
+
+    /// Commits the writes even if the handler returns an error: to spend a single-use value, or to
+    /// undo an intent. A job that calls this is not retried.
+    pub fn commit_on_error(&mut self) {
+        self.host.commit_on_error();
+    }
+
+    /// Generates a password from the named password policy.
+    ///
+    /// # Errors
+    /// `InvalidRequest` if the policy does not exist.
+    pub fn password(&mut self, policy: &str) -> Result<Zeroizing<String>, EngineError> {
+        self.host.password(policy)
+    }
+
+    /// `N` cryptographically random bytes, different on every call and attempt.
+    pub fn random<const N: usize>(&self) -> [u8; N] {
+        self.services.ports.random()
+    }
+
+    /// This node's wall clock in Unix milliseconds, for times that other systems compare: JWT claims,
+    /// certificates, schedules. Leases use the cluster time in [`Request::now_ms`].
+    pub fn wall_time_ms(&self) -> u64 {
+        self.services.ports.clock.wall_ms()
+    }
+
+    /// Outbound connections.
+    pub fn network(&self) -> &'a Arc<dyn Network> {
+        &self.services.network
+    }
+
+    /// The clock, for time limits, and the random source and task spawner.
+    pub fn ports(&self) -> &'a Ports {
+        &self.services.ports
+    }
+}
+
+fn decode<M: Message + Default>(row: bytes::Bytes) -> Result<M, EngineError> {
+    M::decode(row).map_err(|error| EngineError::internal(format!("cannot decode a row: {error}")))
+}

@@ -1,0 +1,325 @@
+//! Parses request bodies as leniently as Vault's clients expect, with errors that name the field.
+//!
+//! A number or boolean is accepted for a string, and a string for a number or boolean. Most bodies
+//! need none of this, so the plain parser runs first.
+
+use std::cell::Cell;
+use std::fmt;
+
+use serde::de::value::SeqDeserializer;
+use serde::de::{DeserializeSeed, IntoDeserializer, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::Error;
+use serde_json::value::RawValue;
+
+use crate::EngineError;
+use crate::fields::{self, Flag};
+
+/// The most characters of a field name that an error repeats.
+const NAME_CHARACTERS_MAX: usize = 64;
+
+pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, EngineError> {
+    let strict = match serde_json::from_slice(body) {
+        Ok(value) => return Ok(value),
+        Err(error) => error,
+    };
+    let Ok(Members(members)) = serde_json::from_slice(body) else {
+        return Err(EngineError::from_json(&strict));
+    };
+    let attempt = |members: &[Member<'a>]| {
+        let failed = Cell::new(None);
+        let parsed = T::deserialize(Object { members, value: None, failed: &failed });
+        parsed.map_err(|error| (failed.get(), error))
+    };
+    let (field, error) = match attempt(&members) {
+        Ok(value) => return Ok(value),
+        Err(failure) => failure,
+    };
+    // Serde checks flattened fields only after the whole object, so find such a field by bisection.
+    let field = field.or_else(|| {
+        let fails = |count: usize| {
+            attempt(&members[..count])
+                .is_err_and(|(_, other)| other.to_string() == error.to_string())
+        };
+        let counts: Vec<usize> = (1..=members.len()).collect();
+        members.get(counts.partition_point(|count| !fails(*count))).map(|(name, _)| *name)
+    });
+    Err(EngineError::invalid(describe(field, &error)))
+}
+
+/// Keeps only the parts of serde's message that come from our types: the rest may quote the value.
+fn describe(field: Option<&RawValue>, error: &Error) -> String {
+    let text = error.to_string();
+    let text = text.rsplit_once(" at line ").filter(|_| error.line() > 0).map_or(&*text, |at| at.0);
+    for (prefix, problem) in
+        [("missing field `", "is required"), ("duplicate field `", "is repeated")]
+    {
+        if let Some(name) = text.strip_prefix(prefix) {
+            return format!("'{}' {problem}", name.trim_end_matches('`'));
+        }
+    }
+    let name = field.map_or("", RawValue::get).trim_matches('"');
+    let name: String = name.chars().take(NAME_CHARACTERS_MAX).collect();
+    let is_serdes = text.starts_with("invalid ") || text.starts_with("unknown variant ");
+    match text.rsplit_once(", expected ").filter(|_| is_serdes) {
+        Some((_, expected)) => format!("invalid value for '{name}': expected {}", plain(expected)),
+        None => format!("invalid value for '{name}'; see the help of this path"),
+    }
+}
+
+fn plain(expected: &str) -> &str {
+    match expected {
+        "u8" | "u16" | "u32" | "u64" | "usize" => fields::WHOLE,
+        "i32" | "i64" => "an integer",
+        "f64" => "a number",
+        "a boolean" => fields::FLAG,
+        "a borrowed string" => "a string",
+        "a sequence" => "a list",
+        other if other == "a map" || other.starts_with("struct ") => "an object",
+        other => other,
+    }
+}
+
+type Member<'a> = (&'a RawValue, &'a RawValue);
+
+/// An object's members in order, duplicates included.
+struct Members<'a>(Vec<Member<'a>>);
+
+impl<'a> Deserialize<'a> for Members<'a> {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'a> Visitor<'a> for Members<'a> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(member) = map.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(self)
+    }
+}
+
+/// Deserialises members, and notes the name of the one that fails.
+struct Object<'a, 'm> {
+    members: &'m [Member<'a>],
+    value: Option<Member<'a>>,
+    failed: &'m Cell<Option<&'a RawValue>>,
+}
+
+impl<'a> MapAccess<'a> for Object<'a, '_> {
+    type Error = Error;
+
+    fn next_key_seed<K: DeserializeSeed<'a>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Error> {
+        let Some((member, rest)) = self.members.split_first() else { return Ok(None) };
+        (self.members, self.value) = (rest, Some(*member));
+        seed.deserialize(Lenient(member.0)).map(Some)
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value, Error> {
+        let (name, value) = self.value.expect("serde asks for a key before its value");
+        seed.deserialize(Lenient(value)).inspect_err(|_| self.failed.set(Some(name)))
+    }
+}
+
+impl<'a> Deserializer<'a> for Object<'a, '_> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_map(self)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'a>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    serde::forward_to_deserialize_any! {
+        <V: Visitor<'a>>
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit
+        unit_struct seq tuple tuple_struct map struct enum identifier ignored_any
+    }
+}
+
+/// One value, converted to the type that is asked for where that is unambiguous.
+struct Lenient<'a>(&'a RawValue);
+
+impl Lenient<'_> {
+    fn integer(&self) -> Option<i64> {
+        let text = self.0.get().strip_prefix('"')?.strip_suffix('"')?;
+        if text.is_empty() { Some(0) } else { text.parse().ok() }
+    }
+}
+
+macro_rules! forward {
+    ($target:ident: $($method:ident)*) => {$(
+        fn $method<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+            self.$target(visitor)
+        }
+    )*};
+}
+
+impl<'a> Deserializer<'a> for Lenient<'a> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.0.deserialize_any(visitor)
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_unit()
+    }
+
+    fn deserialize_str<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0.get() {
+            text if text.starts_with(['"', '[', '{', 'n']) => self.0.deserialize_str(visitor),
+            scalar => visitor.visit_borrowed_str(scalar),
+        }
+    }
+
+    fn deserialize_bool<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_bool(Flag::deserialize(self.0)?.0)
+    }
+
+    fn deserialize_i64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.integer() {
+            Some(number) => visitor.visit_i64(number),
+            None => self.0.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        if self.0.get() == "null" { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    fn deserialize_seq<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        let items = Vec::<&RawValue>::deserialize(self.0)?;
+        SeqDeserializer::new(items.into_iter().map(Lenient)).deserialize_seq(visitor)
+    }
+
+    fn deserialize_map<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        let Members(members) = Members::deserialize(self.0)?;
+        visitor.visit_map(Object { members: &members, value: None, failed: &Cell::new(None) })
+    }
+
+    fn deserialize_struct<V: Visitor<'a>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.deserialize_map(visitor)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'a>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        // serde_json recognises its `RawValue` by a name that starts with `$`.
+        match name.starts_with('$') {
+            true => self.0.deserialize_newtype_struct(name, visitor),
+            false => visitor.visit_newtype_struct(self),
+        }
+    }
+
+    fn deserialize_enum<V: Visitor<'a>>(
+        self,
+        name: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.0.deserialize_enum(name, variants, visitor)
+    }
+
+    forward!(deserialize_str: deserialize_string);
+    forward!(deserialize_i64: deserialize_i32 deserialize_u8 deserialize_u16 deserialize_u32);
+    forward!(deserialize_i64: deserialize_u64 deserialize_f64);
+
+    serde::forward_to_deserialize_any! {
+        <V: Visitor<'a>>
+        i8 i16 f32 char bytes byte_buf unit unit_struct tuple tuple_struct identifier
+    }
+}
+
+impl<'a> IntoDeserializer<'a, Error> for Lenient<'a> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::TokenFieldsBody;
+    use crate::testing::{CANARY, wrong_bodies};
+
+    #[derive(Debug, Deserialize)]
+    struct Body {
+        password: String,
+        count: Option<u32>,
+        on: Option<bool>,
+        #[serde(default)]
+        items: Vec<Item>,
+        #[serde(flatten)]
+        _token: TokenFieldsBody,
+    }
+
+    #[derive(Debug, Deserialize)]
+    struct Item {
+        version: i64,
+    }
+
+    fn body(value: &serde_json::Value) -> Result<Body, String> {
+        parse(value.to_string().as_bytes()).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn scalars_are_converted() {
+        let sent = json!({"password": 1234, "count": "", "on": "true", "items": [{"version": "-1"}], "token_num_uses": ""});
+        let Body { password, count, on, items, .. } = body(&sent).unwrap();
+        assert_eq!((&*password, count, on, items[0].version), ("1234", Some(0), Some(true), -1));
+    }
+
+    #[test]
+    fn an_error_names_the_field_and_what_it_accepts() {
+        let refusal = |sent| body(&sent).unwrap_err();
+        assert_eq!(refusal(json!({})), "'password' is required");
+        assert_eq!(
+            refusal(json!({"password": []})),
+            "invalid value for 'password': expected a string"
+        );
+        assert_eq!(
+            refusal(json!({"password": "", "count": "-1"})),
+            "invalid value for 'count': expected a whole number"
+        );
+        assert_eq!(
+            refusal(json!({"a": 1, "password": "", "token_ttl": "2w", "z": 1})),
+            "invalid value for 'token_ttl': expected seconds or a duration such as 1h30m"
+        );
+    }
+
+    #[test]
+    fn an_error_never_repeats_a_value() {
+        for sent in wrong_bodies(&["password", "count", "on", "items", "token_ttl"]) {
+            let error = parse::<Body>(sent.as_bytes()).err();
+            assert!(error.is_none_or(|error| !error.message.contains(CANARY)), "{sent}");
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! An engine as a table of routes and typed handlers.
+
+mod endpoint;
+mod handler;
+mod reply;
+mod schema;
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use futures::future::{BoxFuture, FutureExt, ready};
+use serde_json::Value;
+
+pub use endpoint::{Endpoint, delete, get, list, patch, post};
+pub use handler::{Handler, LeaseHandler};
+pub use reply::{IntoResponse, Json, Reply};
+
+use crate::{
+    Access, Class, Context, Engine, EngineError, ErrorCode, Lease, MountOptions, Operation,
+    Request, Response, Route, Storage, TokenFields, pattern,
+};
+use handler::BoxedHandler;
+
+type Done<'a> = BoxFuture<'a, Result<(), EngineError>>;
+type LeaseHook = Box<dyn for<'a> Fn(Context<'a>, &'a Lease) -> Done<'a> + Send + Sync>;
+type TokenFieldsHook =
+    fn(&BTreeMap<String, String>, &mut dyn Storage) -> Result<Option<TokenFields>, EngineError>;
+
+/// An [`Engine`] made of a route table. Dispatch, 404 and 405 responses, help and OpenAPI follow from
+/// the table. The first route that matches the operation and path serves a request.
+#[must_use]
+pub struct Router {
+    kind: &'static str,
+    class: Class,
+    endpoints: Vec<Endpoint>,
+    /// Made at first use and never freed: a program builds each engine once.
+    routes: OnceLock<&'static [Route]>,
+    jobs: Vec<(&'static str, BoxedHandler)>,
+    renew: Option<LeaseHook>,
+    revoke: Option<LeaseHook>,
+    token_fields: Option<TokenFieldsHook>,
+}
+
+impl Router {
+    /// A secrets engine of type `kind`.
+    pub fn secrets(kind: &'static str) -> Self {
+        Self {
+            kind,
+            class: Class::Secret,
+            endpoints: Vec::new(),
+            routes: OnceLock::new(),
+            jobs: Vec::new(),
+            renew: None,
+            revoke: None,
+            token_fields: None,
+        }
+    }
+
+    /// An auth method of type `kind`.
+    pub fn auth(kind: &'static str) -> Self {
+        Self { class: Class::Auth, ..Self::secrets(kind) }
+    }
+
+    /// Adds routes.
+    pub fn serving(mut self, endpoints: impl IntoIterator<Item = Endpoint>) -> Self {
+        self.endpoints.extend(endpoints);
+        self
+    }
+
+    /// Runs the jobs whose names match `pattern`, such as `rotate/:name`. See [`Context::schedule`].
+    pub fn job(mut self, pattern: &'static str, run: impl for<'a> Handler<'a, (), ()>) -> Self {
+        self.jobs.push((pattern, handler::boxed(run)));
+        self
+    }
+
+    /// Sets the lease renewal hook. See [`Engine::renew`].
+    pub fn on_renew(self, hook: impl for<'a> LeaseHandler<'a>) -> Self {
+        Self { renew: Some(Box::new(move |cx, lease| hook.call(cx, lease))), ..self }
+    }
+
+    /// Sets the lease revocation hook. See [`Engine::revoke`].
+    pub fn on_revoke(self, hook: impl for<'a> LeaseHandler<'a>) -> Self {
+        Self { revoke: Some(Box::new(move |cx, lease| hook.call(cx, lease))), ..self }
+    }
+
+    /// Sets how an auth method finds a login's current token settings. See [`Engine::token_fields`].
+    pub fn with_token_fields(self, hook: TokenFieldsHook) -> Self {
+        Self { token_fields: Some(hook), ..self }
+    }
+
+    fn find(&self, operation: Operation, path: &str) -> Option<&Endpoint> {
+        self.endpoints.iter().find(|endpoint| {
+            endpoint.route.operations == [operation]
+                && pattern::matches(endpoint.route.pattern, path)
+        })
+    }
+
+    fn unmatched(&self, path: &str) -> EngineError {
+        if self.endpoints.iter().any(|endpoint| pattern::matches(endpoint.route.pattern, path)) {
+            return EngineError::new(ErrorCode::UnsupportedOperation, "unsupported operation");
+        }
+        EngineError::new(ErrorCode::NotFound, "unsupported path")
+    }
+}
+
+impl Engine for Router {
+    fn kind(&self) -> &'static str {
+        self.kind
+    }
+
+    fn class(&self) -> Class {
+        self.class
+    }
+
+    fn routes(&self, _: &MountOptions) -> &'static [Route] {
+        let describe = || self.endpoints.iter().map(Endpoint::describe).collect::<Vec<_>>();
+        self.routes.get_or_init(|| describe().leak())
+    }
+
+    fn access(&self, _: &MountOptions, operation: Operation, path: &str) -> Access {
+        self.find(operation, path).map_or(Access::Read, |endpoint| endpoint.access)
+    }
+
+    fn is_storage_only(&self) -> bool {
+        false
+    }
+
+    fn fold_case(&self, path: &str) -> Option<String> {
+        let mut folding = self.endpoints.iter().filter(|endpoint| endpoint.lowercase);
+        let folds = path.chars().any(char::is_uppercase)
+            && folding.any(|endpoint| pattern::matches(endpoint.route.pattern, path));
+        folds.then(|| path.to_lowercase())
+    }
+
+    fn response_schema(&self, pattern: &str, operation: Operation) -> Option<Value> {
+        let mut endpoints = self.endpoints.iter();
+        let endpoint = endpoints.find(|endpoint| {
+            endpoint.route.pattern == pattern && endpoint.route.operations == [operation]
+        })?;
+        (endpoint.response_schema)()
+    }
+
+    fn exists(&self, request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
+        let endpoint = self.find(request.operation, &request.path);
+        match endpoint.and_then(|endpoint| endpoint.created_row(&request.path)) {
+            Some(row) => Ok(storage.get(&row)?.is_some()),
+            None => Ok(true),
+        }
+    }
+
+    fn token_fields(
+        &self,
+        metadata: &BTreeMap<String, String>,
+        storage: &mut dyn Storage,
+    ) -> Result<Option<TokenFields>, EngineError> {
+        self.token_fields.map_or(Ok(None), |hook| hook(metadata, storage))
+    }
+
+    fn serve<'a>(&'a self, mut cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> {
+        let Some(endpoint) = self.find(cx.request.operation, &cx.request.path) else {
+            return ready(Err(self.unmatched(&cx.request.path))).boxed();
+        };
+        cx.pattern = endpoint.route.pattern;
+        (endpoint.handler)(cx)
+    }
+
+    fn run_job<'a>(&'a self, mut cx: Context<'a>) -> Done<'a> {
+        let job = self.jobs.iter().find(|(job, _)| pattern::matches(job, &cx.request.path));
+        let Some((pattern, run)) = job else {
+            return ready(Err(EngineError::internal("a job has no handler"))).boxed();
+        };
+        cx.pattern = pattern;
+        run(cx).map(|outcome| outcome.map(drop)).boxed()
+    }
+
+    fn lends_outside(&self) -> bool {
+        self.revoke.is_some()
+    }
+
+    fn renew_lease<'a>(&'a self, cx: Context<'a>, lease: &'a Lease) -> Done<'a> {
+        self.renew.as_ref().map_or_else(|| ready(Ok(())).boxed(), |hook| hook(cx, lease))
+    }
+
+    fn revoke_lease<'a>(&'a self, cx: Context<'a>, lease: &'a Lease) -> Done<'a> {
+        self.revoke.as_ref().map_or_else(|| ready(Ok(())).boxed(), |hook| hook(cx, lease))
+    }
+}

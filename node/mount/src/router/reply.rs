@@ -1,0 +1,90 @@
+//! What a handler can return.
+
+use std::marker::PhantomData;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::schema;
+use crate::{EngineError, Login, NewLease, Response};
+
+/// A handler's result: `()` for 204, [`Json`], [`Reply`], [`Login`] or an untyped [`Response`].
+pub trait IntoResponse: 'static {
+    /// Converts it.
+    ///
+    /// # Errors
+    /// The data cannot be serialised.
+    fn into_response(self) -> Result<Response, EngineError>;
+
+    /// The JSON schema of the response's `data`.
+    fn schema() -> Option<Value> {
+        None
+    }
+}
+
+/// The response's `data`.
+pub struct Json<T>(pub T);
+
+/// A response with data of type `T` and perhaps a lease or warnings.
+#[must_use]
+pub struct Reply<T>(Response, PhantomData<fn() -> T>);
+
+impl<T: Serialize> Reply<T> {
+    /// A response with this data.
+    ///
+    /// # Errors
+    /// The data cannot be serialised.
+    pub fn new(data: &T) -> Result<Self, EngineError> {
+        Ok(Self(Response::json(data)?, PhantomData))
+    }
+
+    /// Attaches a lease.
+    pub fn with_lease(self, lease: NewLease) -> Self {
+        Self(self.0.lend(lease), PhantomData)
+    }
+
+    /// Adds warnings.
+    pub fn with_warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
+        self.0.warnings.extend(warnings);
+        self
+    }
+}
+
+impl IntoResponse for () {
+    fn into_response(self) -> Result<Response, EngineError> {
+        Ok(Response::empty())
+    }
+}
+
+impl IntoResponse for Response {
+    fn into_response(self) -> Result<Response, EngineError> {
+        Ok(self)
+    }
+}
+
+impl IntoResponse for Login {
+    fn into_response(self) -> Result<Response, EngineError> {
+        Ok(Response { login: Some(Box::new(self)), ..Response::default() })
+    }
+}
+
+impl<T: Serialize + JsonSchema + 'static> IntoResponse for Json<T> {
+    fn into_response(self) -> Result<Response, EngineError> {
+        Response::json(&self.0)
+    }
+
+    fn schema() -> Option<Value> {
+        Some(schema::of::<T>())
+    }
+}
+
+impl<T: JsonSchema + 'static> IntoResponse for Reply<T> {
+    fn into_response(self) -> Result<Response, EngineError> {
+        Ok(self.0)
+    }
+
+    fn schema() -> Option<Value> {
+        Some(schema::of::<T>())
+    }
+}

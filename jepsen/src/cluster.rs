@@ -59,8 +59,8 @@ impl Node {
 
 /// A running development cluster; dropping it ends every process and removes every file.
 pub(crate) struct Cluster {
-    /// `conclaved`, or what stands for it.
-    program: PathBuf,
+    /// The program that nodes are restarted with.
+    pub(crate) program: PathBuf,
     pub(crate) ready: Ready,
     /// Dropped before the directory, whose logs it keeps.
     remains: Remains,
@@ -86,6 +86,11 @@ impl Cluster {
     pub(crate) async fn start_lenders(arguments: &[&str]) -> anyhow::Result<Self> {
         let lender = sibling("examples/lender")?;
         Self::start_program(lender, new_directory()?, arguments).await
+    }
+
+    /// The same with another `conclaved`.
+    pub(crate) async fn start_with(program: &Path, arguments: &[&str]) -> anyhow::Result<Self> {
+        Self::start_program(program.to_owned(), new_directory()?, arguments).await
     }
 
     /// The same in a directory that an earlier start may have filled.

@@ -18,10 +18,14 @@ mod shim;
 mod wall_clocks;
 mod workloads;
 
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
+use futures::StreamExt as _;
 
+use report::Report;
 use rows::AtScale;
 use workloads::{Effort, Workload};
 
@@ -30,10 +34,11 @@ use workloads::{Effort, Workload};
 #[derive(Parser)]
 #[command(name = "conclave-jepsen", version)]
 struct Arguments {
-    /// `ci`: what every change must pass; `timed` and `untimed` are its halves, and only beside the
-    /// second may something else run. `all`: the same in full. `rows-at-scale`: six known failures
-    /// at their whole counts, for a release build; `JEPSEN_CONCLAVED` names another `conclaved` than
-    /// the one beside this program. Else one workload.
+    /// `short`: one short run of each kind of fault, without wall-clock thresholds. `timed` and
+    /// `untimed`: the longer runs with and without thresholds; `timed` needs an idle machine. `ci`:
+    /// both. `all`: both at full length. `rolling-upgrade`: an upgrade from the release given by
+    /// `--old`. `rows-at-scale`: six abuse scenarios at full scale, for a release build. Or the name
+    /// of one workload. `JEPSEN_CONCLAVED` overrides the `conclaved` beside this program.
     #[arg(value_parser = parse_selection)]
     what: Selection,
     /// Lengthens what is counted or timed by this factor.
@@ -42,13 +47,24 @@ struct Arguments {
     /// Runs one workload as `all` would.
     #[arg(long)]
     full: bool,
-    /// Of everything that is chosen.
+    /// Runs one workload as `short` would.
+    #[arg(long, conflicts_with = "full")]
+    short: bool,
+    /// How many workloads `short` runs at a time.
+    #[arg(long, default_value = "3")]
+    jobs: NonZeroUsize,
+    /// The `conclaved` of the release that `rolling-upgrade` starts from.
+    #[arg(long, value_name = "PATH", required_if_eq("what", "rolling-upgrade"))]
+    old: Option<PathBuf>,
+    /// The seed of all random choices.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Selection {
+    Short,
+    RollingUpgrade,
     Ci,
     Timed,
     Untimed,
@@ -59,8 +75,12 @@ enum Selection {
 
 fn parse_selection(text: &str) -> Result<Selection, String> {
     let known = Workload::ALL.into_iter().chain(AtScale::ALL.map(Workload::Row));
-    let one = known.clone().find(|workload| workload.name() == text);
+    let is_alias =
+        |workload: &Workload| matches!(workload, Workload::Row(row) if row.alias() == text);
+    let one = known.clone().find(|workload| workload.name() == text || is_alias(workload));
     match (text, one) {
+        ("short", _) => Ok(Selection::Short),
+        ("rolling-upgrade", _) => Ok(Selection::RollingUpgrade),
         ("ci", _) => Ok(Selection::Ci),
         ("timed", _) => Ok(Selection::Timed),
         ("untimed", _) => Ok(Selection::Untimed),
@@ -69,7 +89,9 @@ fn parse_selection(text: &str) -> Result<Selection, String> {
         (_, Some(workload)) => Ok(Selection::One(workload)),
         _ => {
             let names = known.map(Workload::name).collect::<Vec<_>>().join(", ");
-            Err(format!("give ci, timed, untimed, all, rows-at-scale or one of {names}"))
+            Err(format!(
+                "give short, ci, timed, untimed, all, rolling-upgrade, rows-at-scale or one of {names}"
+            ))
         }
     }
 }
@@ -78,6 +100,9 @@ impl Selection {
     fn workloads(self) -> Vec<Workload> {
         let all = Workload::ALL.into_iter();
         match self {
+            // The longest come last in the list, and had better start first.
+            Self::Short => all.rev().filter(|workload| workload.is_short()).collect(),
+            Self::RollingUpgrade => Vec::new(),
             Self::Ci | Self::All => all.collect(),
             Self::Timed => all.filter(|workload| workload.judges_times()).collect(),
             Self::Untimed => all.filter(|workload| !workload.judges_times()).collect(),
@@ -89,28 +114,29 @@ impl Selection {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let Arguments { what, scale, full, seed } = Arguments::parse();
-    let effort = Effort { scale, full: full || what == Selection::All, seed };
-    let (mut passed, mut failed) = (0, Vec::new());
-    for workload in what.workloads() {
-        println!("-- {}", workload.name());
-        let begun = pace::now();
-        match run(workload, effort).await {
-            Ok(figures) => {
-                passed += 1;
-                println!("   ok: {figures} ({} s)", begun.elapsed().as_secs());
-            }
-            Err(error) => {
-                failed.push(format!("{}: {}", workload.name(), one_line(&format!("{error:#}"))));
-                let full = if effort.full { " --full" } else { "" };
-                println!("   FAILED: {error:#}");
-                println!(
-                    "   again: cargo run -p conclave-jepsen -- {} --scale {scale} --seed {seed}{full}",
-                    workload.name()
-                );
-            }
-        }
+    let Arguments { what, scale, full, short, jobs, old, seed } = Arguments::parse();
+    let short = short || what == Selection::Short;
+    let effort = Effort { scale, full: full || what == Selection::All, short, seed };
+    if short {
+        pace::disable_thresholds();
     }
+    let length = match (effort.full, short) {
+        (true, _) => " --full",
+        (false, true) => " --short",
+        (false, false) => "",
+    };
+    let options = format!("--scale {scale} --seed {seed}{length}");
+    let runs = what.workloads().into_iter();
+    // Boxed: the futures of whole workloads are large.
+    let runs = runs.map(|workload| run(workload.name(), &options, Box::pin(workload.run(effort))));
+    let jobs = if what == Selection::Short { jobs.get() } else { 1 };
+    let mut outcomes: Vec<_> = futures::stream::iter(runs).buffer_unordered(jobs).collect().await;
+    if let (Selection::RollingUpgrade, Some(old)) = (what, old) {
+        let upgrade = Box::pin(workloads::rolling_upgrade::run(&old));
+        outcomes.push(run("rolling-upgrade", &format!("--old {}", old.display()), upgrade).await);
+    }
+    let passed = outcomes.iter().filter(|outcome| outcome.is_ok()).count();
+    let failed: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
     println!("jepsen: {passed} passed, {} failed", failed.len());
     // Once more and last: whoever keeps only the end of this output still learns what it was.
     for line in &failed {
@@ -133,11 +159,26 @@ fn one_line(error: &str) -> String {
     format!("{first} […] {last}")
 }
 
-async fn run(workload: Workload, effort: Effort) -> anyhow::Result<String> {
-    // On a heap: the states of whole workloads are large.
-    let report = Box::pin(workload.run(effort)).await?;
-    report::note_rows(&report.rows)?;
-    Ok(report.figures)
+/// Runs one workload and prints its result. The error is a line for the summary.
+async fn run(
+    name: &str,
+    options: &str,
+    work: impl Future<Output = anyhow::Result<Report>>,
+) -> Result<(), String> {
+    println!("-- {name}");
+    let begun = pace::now();
+    let noted = |report: Report| report::note_rows(&report.rows).map(|()| report.figures);
+    match work.await.and_then(noted) {
+        Ok(figures) => {
+            println!("   ok: {name}: {figures} ({} s)", begun.elapsed().as_secs());
+            Ok(())
+        }
+        Err(error) => {
+            println!("   FAILED: {name}: {error:#}");
+            println!("   again: cargo run -p conclave-jepsen -- {name} {options}");
+            Err(format!("{name}: {}", one_line(&format!("{error:#}"))))
+        }
+    }
 }
 
 const LINE_CHARS_MAX: usize = 600;

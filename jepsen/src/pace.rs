@@ -1,6 +1,24 @@
 //! Time, in the one place of these tests that reads it.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
+
+static THRESHOLDS: AtomicBool = AtomicBool::new(true);
+
+/// Turns wall-clock thresholds off for this process, so that results hold on a busy machine.
+pub(crate) fn disable_thresholds() {
+    THRESHOLDS.store(false, Ordering::Relaxed);
+}
+
+/// Whether to check what holds only on an idle machine, such as that no election happens unprovoked.
+pub(crate) fn has_thresholds() -> bool {
+    THRESHOLDS.load(Ordering::Relaxed)
+}
+
+/// `limit`, or without thresholds a limit that only a hang exceeds.
+pub(crate) fn threshold(limit: Duration) -> Duration {
+    if has_thresholds() { limit } else { limit.max(HANG) }
+}
 
 /// Now, for measuring.
 #[expect(clippy::disallowed_methods, reason = "black-box tests measure real time")]
@@ -70,4 +88,5 @@ pub(crate) async fn apart<T: Send + 'static>(
     outcome.await?
 }
 
+const HANG: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);

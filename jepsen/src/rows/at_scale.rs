@@ -1,4 +1,4 @@
-//! Rows 19, 47, 48, 50, 51 and 56 with the counts and criteria that THREATS states. They take minutes,
+//! Six of the abuse scenarios at their full counts. They take minutes,
 //! and mean something only with a release build on a quiet machine; every change passes their short
 //! forms in `times` and `floods`. A row tells its figures whether it is met or missed.
 
@@ -35,6 +35,18 @@ impl AtScale {
 
     /// Its name on the command line.
     pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Logins => "logins-at-scale",
+            Self::Joins => "joins-at-scale",
+            Self::Bodies => "bodies-at-scale",
+            Self::Refusals => "refusals-at-scale",
+            Self::Decisions => "decisions-at-scale",
+            Self::Floods => "floods-at-scale",
+        }
+    }
+
+    /// Its former name, which is still accepted.
+    pub(crate) fn alias(self) -> &'static str {
         match self {
             Self::Logins => "row-19",
             Self::Joins => "row-47",

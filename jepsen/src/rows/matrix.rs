@@ -61,7 +61,7 @@ impl Matrix {
                     Some(Err(seen)) => seen.as_str(),
                     None => "missing: it did not run",
                 };
-                faults.push(format!("{} at the {}: {seen}", row.name, place.title()));
+                faults.push(format!("{} at the {}: {seen}", title(row), place.title()));
             }
         }
         faults
@@ -70,7 +70,7 @@ impl Matrix {
     /// As Markdown, with what waits below.
     pub(crate) fn table(&self) -> String {
         let titles = Place::ALL.map(Place::title).join(" | ");
-        let mut text = format!("| row | what | {titles} |\n|---|---|---|---|---|---|\n");
+        let mut text = format!("| check | {titles} |\n|---|---|---|---|---|\n");
         for row in sorted() {
             let cell = |place| match self.cells.get(&(row.number(), place)) {
                 Some(Ok(())) => "ok",
@@ -78,15 +78,19 @@ impl Matrix {
                 None => "MISSING",
             };
             let cells = Place::ALL.map(cell).join(" | ");
-            let what = row.name[8..].replace('_', " ");
-            let _ = writeln!(text, "| {} | {what} | {cells} |", row.number());
+            let _ = writeln!(text, "| {} | {cells} |", title(row));
         }
-        text.push_str("\n| row | waits for | until |\n|---|---|---|\n");
+        text.push_str("\n| not checked yet | until |\n|---|---|\n");
         for waiting in WAITING {
-            let _ = writeln!(text, "| {} | {} | {} |", waiting.row, waiting.lacks, waiting.until);
+            let _ = writeln!(text, "| {} | {} |", waiting.lacks, waiting.until);
         }
         text
     }
+}
+
+/// What a row checks, without its number.
+fn title(row: Row) -> String {
+    row.name[8..].replace('_', " ")
 }
 
 fn sorted() -> Vec<Row> {
@@ -112,7 +116,7 @@ mod tests {
         assert!(matrix.faults().is_empty());
         assert!(!matrix.table().contains("MISSING"));
         matrix.note(rows[0], Place::Leader, Err("seen".into()));
-        assert_eq!(matrix.faults(), [format!("{} at the leader: seen", rows[0].name)]);
+        assert_eq!(matrix.faults(), [format!("{} at the leader: seen", title(rows[0]))]);
         assert!(matrix.table().contains("FAILED"));
     }
 }

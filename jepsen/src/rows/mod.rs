@@ -1,4 +1,4 @@
-//! The rows of the table of known failures (THREATS §1) that the request core answers for, each as
+//! The rows of the table of known failures that the request core answers for, each as
 //! one function over HTTP. It runs at the leader, at a follower, and at both kinds of node after the
 //! leader was killed.
 //!
@@ -57,6 +57,7 @@ impl Row {
 
 /// A row, or a part of one, that cannot be shown yet.
 pub(crate) struct Waiting {
+    #[cfg_attr(not(test), expect(dead_code, reason = "only the test of completeness reads it"))]
     pub(crate) row: u16,
     /// What there is not.
     pub(crate) lacks: &'static str,
@@ -172,8 +173,8 @@ pub(crate) fn all() -> impl Iterator<Item = Row> {
 
 /// The one list of what cannot be shown yet. A row stands here and above where a part of it can.
 pub(crate) const WAITING: &[Waiting] = &[
-    Waiting { row: 53, lacks: "the transit engine", until: "the issue that brings transit" },
-    Waiting { row: 99, lacks: "logins by a cloud's word", until: "the issue that brings them" },
+    Waiting { row: 53, lacks: "the transit engine", until: "its check is written" },
+    Waiting { row: 99, lacks: "cloud auth methods", until: "they exist" },
 ];
 
 #[cfg(test)]

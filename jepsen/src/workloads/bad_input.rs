@@ -35,7 +35,11 @@ pub(crate) async fn run() -> anyhow::Result<String> {
                 answer.body
             );
             ensure!(answer.body.contains("errors"), "{name}: no errors in {:?}", answer.body);
-            ensure!(begun.elapsed() < ANSWER_MAX, "{name} took {:?}", begun.elapsed());
+            ensure!(
+                begun.elapsed() < pace::threshold(ANSWER_MAX),
+                "{name} took {:?}",
+                begun.elapsed()
+            );
             sent += 1;
         }
         let nobody = Raw::new(&cluster.ready.ca_file, &node.api_addr, "hvs.nobody")?;
@@ -130,7 +134,7 @@ async fn without_quorum(cluster: &mut Cluster) -> anyhow::Result<u128> {
     }
     let took = begun.elapsed().as_millis();
     // A load balancer must learn that this node cannot serve.
-    pace::until(ANSWER_MAX, "an unhealthy health", async || {
+    pace::until(pace::threshold(ANSWER_MAX), "an unhealthy health", async || {
         let health = raw.send("GET", "/v1/sys/health", b"").await;
         health.is_ok_and(|answer| answer.status != 200 && answer.status != 429)
     })

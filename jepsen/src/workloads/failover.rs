@@ -31,7 +31,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     write_csv(&times)?;
     times.sort();
     let longest = *times.last().context("nobody was killed")?;
-    ensure!(longest < OUTAGE_MAX, "writes stopped for {longest:?}");
+    ensure!(longest < pace::threshold(OUTAGE_MAX), "writes stopped for {longest:?}");
     cluster.stop().await?;
     let figures = format!(
         "{kills} leader kills: first acknowledged write after p50 {} ms, p99 {} ms, max {} ms; {} \

@@ -30,7 +30,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         }
         ids += round.ids;
     }
-    ensure!(gap <= GAP_MAX, "writes stopped for {gap:?}, during: {gap_in}");
+    ensure!(gap <= pace::threshold(GAP_MAX), "writes stopped for {gap:?}, during: {gap_in}");
     let figures = format!(
         "{steps} membership changes under load and kills, {acknowledged} acknowledged, 0 lost, 0 \
          wrong, writes stopped for at most {} ms (during: {gap_in}); {ids} ids, none twice",
@@ -94,7 +94,7 @@ impl Fire {
         self.steps.push((pace::now(), step));
         let kv = self.client.kv("secret");
         let put = kv.put("probe", json!({"step": step}), None);
-        pace::within(WRITE_MAX, &format!("a write after: {step}"), put).await??;
+        pace::within(pace::threshold(WRITE_MAX), &format!("a write after: {step}"), put).await??;
         self.ids.look(&self.client).await?;
         Ok(())
     }

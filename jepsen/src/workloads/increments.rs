@@ -19,13 +19,14 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
     let observer = cluster.client().await?;
     let (proxies, config) = through_proxies(&cluster).await?;
 
-    let each = effort.count(INCREMENTS_CI, INCREMENTS_ALL) / CLIENTS;
+    let each = effort.count_or(INCREMENTS_SHORT, INCREMENTS_CI, INCREMENTS_ALL) / CLIENTS;
     let mut tasks = Vec::new();
     for counter in 0..CLIENTS {
         let client = Client::connect(config.clone()).await?;
         tasks.push(pace::task(count(client, counter % COUNTERS, each)));
     }
-    for _ in 0..KILLS {
+    let kills = if effort.short { 1 } else { KILLS };
+    for _ in 0..kills {
         pace::pause(BETWEEN_KILLS).await;
         let place = cluster.leader(&observer).await?;
         cluster.kill(place).await?;
@@ -46,7 +47,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
     let dropped: u64 = proxies.iter().map(Proxy::dropped).sum();
     ensure!(dropped > expected / 100, "only {dropped} answers were lost: the run is void");
     cluster.stop().await?;
-    Ok(format!("{total} of {expected} increments, {dropped} answers lost, {KILLS} leader kills"))
+    Ok(format!("{total} of {expected} increments, {dropped} answers lost, {kills} leader kills"))
 }
 
 async fn count(client: Client, counter: u64, times: u64) -> anyhow::Result<()> {
@@ -76,6 +77,7 @@ async fn through_proxies(cluster: &Cluster) -> anyhow::Result<(Vec<Proxy>, concl
     Ok((proxies, config))
 }
 
+const INCREMENTS_SHORT: u64 = 480;
 const INCREMENTS_CI: u64 = 3_200;
 const INCREMENTS_ALL: u64 = 10_000;
 const CLIENTS: u64 = 16;

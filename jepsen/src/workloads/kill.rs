@@ -26,7 +26,10 @@ pub(crate) async fn leader(scale: u32) -> anyhow::Result<String> {
     let index = cluster.committed(&observer).await;
     cluster.wait_caught_up(&observer, place, index).await?;
     history.check(&cluster, &[0, 1, 2]).await?;
-    ensure!(outage <= OUTAGE_MAX, "writes stopped for {outage:?}, at most {OUTAGE_MAX:?}");
+    ensure!(
+        outage <= pace::threshold(OUTAGE_MAX),
+        "writes stopped for {outage:?}, at most {OUTAGE_MAX:?}"
+    );
     cluster.stop().await?;
     Ok(format!(
         "{} acknowledged, 0 lost, 0 wrong, {} unknown, outage {} ms",

@@ -109,7 +109,10 @@ async fn hand_over(cluster: &mut Cluster) -> anyhow::Result<Duration> {
     pace::pause(Duration::from_secs(2)).await;
     let history = writers.stop().await?;
     let gap = history.longest_gap();
-    ensure!(gap < HAND_OVER_MAX, "a planned stop of the leader stopped writes for {gap:?}");
+    ensure!(
+        gap < pace::threshold(HAND_OVER_MAX),
+        "a planned stop of the leader stopped writes for {gap:?}"
+    );
     cluster.wait_ended(leader).await?;
     cluster.restart(leader)?;
     cluster.wait_caught_up(&observer, leader, 1).await?;

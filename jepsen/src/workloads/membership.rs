@@ -72,7 +72,7 @@ async fn removed_while_running(cluster: &Cluster, client: &Client) -> anyhow::Re
     let write = raw.send("POST", "/v1/secret/data/k1", b"{\"data\":{\"i\":0}}").await?;
     ensure!(write.status == 503, "a removed node takes a write: {}", write.status);
     let held = sent.elapsed();
-    ensure!(held < HELD_MAX, "a removed node held a write for {held:?}");
+    ensure!(held < pace::threshold(HELD_MAX), "a removed node held a write for {held:?}");
     pace::until(JOIN_MAX, "the end of a removed node's service", async || {
         let read = raw.send("GET", "/v1/secret/data/k1", b"").await;
         read.is_ok_and(|answer| answer.status == 503)
@@ -97,7 +97,7 @@ async fn starts_no_more(node: &Node) -> anyhow::Result<()> {
         .output();
     let output = pace::within(JOIN_MAX, "the refusal", started).await??;
     let words = String::from_utf8_lossy(&output.stderr);
-    ensure!(!output.status.success() && words.contains("log/mark is gone"), "{words}");
+    ensure!(!output.status.success() && words.contains("log/mark is missing"), "{words}");
     Ok(())
 }
 

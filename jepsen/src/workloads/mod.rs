@@ -20,6 +20,7 @@ mod once;
 mod recover;
 mod revocation;
 mod rollback;
+pub(crate) mod rolling_upgrade;
 mod rotation;
 mod rows;
 mod scrub;
@@ -38,6 +39,8 @@ pub(crate) struct Effort {
     pub(crate) scale: u32,
     /// Not only what every change must pass.
     pub(crate) full: bool,
+    /// The least that exercises each fault.
+    pub(crate) short: bool,
     /// Of all choices.
     pub(crate) seed: u64,
 }
@@ -46,6 +49,11 @@ impl Effort {
     /// How often something is done, for every change and in full.
     pub(crate) fn count(self, ci: u64, full: u64) -> u64 {
         u64::from(self.scale) * if self.full { full } else { ci }
+    }
+
+    /// The same, with a count of its own for a short run.
+    pub(crate) fn count_or(self, short: u64, ci: u64, full: u64) -> u64 {
+        self.count(if self.short { short } else { ci }, full)
     }
 }
 
@@ -176,6 +184,18 @@ impl Workload {
                 | Self::SlowDisk
                 | Self::Clocks
                 | Self::Rotation
+        )
+    }
+
+    /// Whether `short` runs it. The others repeat a fault that it has, or check requests at length.
+    pub(crate) fn is_short(self) -> bool {
+        !matches!(
+            self,
+            Self::Failover
+                | Self::MembershipUnderFire
+                | Self::Rows
+                | Self::Row(_)
+                | Self::CrashRows
         )
     }
 

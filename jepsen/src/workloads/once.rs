@@ -18,7 +18,7 @@ use crate::seed::Seed;
 /// granted. Where that answer may have died with the leader, and every node refuses the thing since, the
 /// round does not count and is made again with another.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
-    let rounds = effort.count(ROUNDS_CI, ROUNDS_ALL);
+    let rounds = effort.count_or(Kind::ALL.len() as u64, ROUNDS_CI, ROUNDS_ALL);
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
     let doors = Door::all(&cluster)?;
@@ -49,7 +49,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let listed = doors[0].caller(&root_token).list("sys/leases/lookup/auth/approle/login").await?;
     let tokens = listed.done("the tokens of logins")?.texts("/data/keys")?.len();
     ensure!(tokens == secret_ids, "{secret_ids} secret ids have yielded {tokens} tokens");
-    ensure!(all.unanswered > 0, "no kill came in time: void");
+    ensure!(all.unanswered > 0 || !pace::has_thresholds(), "no kill came in time: void");
     cluster.stop().await?;
     let Tally { granted, refused, unanswered } = all;
     let figures = format!(

@@ -107,7 +107,7 @@ impl Rolled {
     }
 
     async fn stays_out(&mut self, place: usize) -> anyhow::Result<()> {
-        wait_words(&self.cluster, place, &["went back in time", "conclaved rejoin"]).await?;
+        wait_words(&self.cluster, place, &["was rolled back", "conclaved rejoin"]).await?;
         serves_nothing(&self.cluster, place).await?;
         // Also after another start, which finds its own mark.
         self.cluster.end(place).await?;

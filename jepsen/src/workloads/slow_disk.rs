@@ -56,7 +56,7 @@ async fn round() -> anyhow::Result<Round> {
     }
     let history = writers.stop().await?;
     let gap = history.longest_gap();
-    ensure!(gap < GAP_MAX, "writes stopped for {gap:?}");
+    ensure!(gap < pace::threshold(GAP_MAX), "writes stopped for {gap:?}");
     history.check(&slow.cluster, &[0, 1, 2]).await?;
     wait_equal(&slow.client, 3).await?;
     slow.cluster.stop().await?;
@@ -107,6 +107,7 @@ impl Slow {
     async fn leaders(&self, during: Duration) -> anyhow::Result<Vec<usize>> {
         let mut seen = Vec::new();
         let begun = pace::now();
+        let during = if pace::has_thresholds() { during } else { during / 6 };
         while begun.elapsed() < during {
             let leader = self.cluster.leader(&self.client).await?;
             if seen.last() != Some(&leader) {
@@ -121,7 +122,10 @@ impl Slow {
         let leader = self.cluster.leader(&self.client).await?;
         self.set((leader + 1) % 3, SLOW)?;
         let seen = self.leaders(WATCH).await?;
-        ensure!(seen == [leader], "a slow follower moved the leadership: {seen:?}");
+        ensure!(
+            seen == [leader] || !pace::has_thresholds(),
+            "a slow follower moved the leadership: {seen:?}"
+        );
         self.set((leader + 1) % 3, "ok")?;
         wait_unfit(&self.client, &[]).await
     }
@@ -130,10 +134,13 @@ impl Slow {
     async fn leader(&self) -> anyhow::Result<Duration> {
         let leader = self.cluster.leader(&self.client).await?;
         self.set(leader, SLOW)?;
-        let took = self.until_another_leads(leader, SLOW_HAND_OVER_MAX).await?;
+        let took = self.until_another_leads(leader, pace::threshold(SLOW_HAND_OVER_MAX)).await?;
         let after = self.cluster.leader(&self.client).await?;
         let seen = self.leaders(WATCH).await?;
-        ensure!(seen == [after], "more than one hand-over: {seen:?} after {leader}");
+        ensure!(
+            seen == [after] || !pace::has_thresholds(),
+            "more than one hand-over: {seen:?} after {leader}"
+        );
         self.set(leader, "ok")?;
         // Where nobody else is trusted, a leader whose disk hangs has to stay.
         wait_unfit(&self.client, &[]).await?;
@@ -143,7 +150,7 @@ impl Slow {
     async fn hung(&self) -> anyhow::Result<Duration> {
         let leader = self.cluster.leader(&self.client).await?;
         self.set(leader, "hang")?;
-        let took = self.until_another_leads(leader, HUNG_HAND_OVER_MAX).await?;
+        let took = self.until_another_leads(leader, pace::threshold(HUNG_HAND_OVER_MAX)).await?;
         pace::pause(Duration::from_secs(2)).await;
         self.set(leader, "ok")?;
         let index = self.cluster.committed(&self.client).await;

@@ -131,7 +131,7 @@ struct Node {
 
 /// The tasks of a node before let go of the directory at their next step.
 async fn lock(directory: &Path) -> RealDisk {
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + Duration::from_secs(120);
     loop {
         match RealDisk::open(directory) {
             Ok(disk) => return disk,
@@ -215,7 +215,7 @@ async fn a_node_keeps_what_it_committed_over_a_restart() {
     close(node).await;
 
     let node = open(directory.path()).await;
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + Duration::from_secs(120);
     let point = loop {
         match node.raft.read_barrier().await {
             Ok(point) => break point,

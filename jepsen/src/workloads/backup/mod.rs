@@ -25,7 +25,7 @@ use tamper::Archive;
 /// Saves on a follower under load, refuses what was tampered with, restores through a follower, and
 /// kills leaders amid restores. In between it does as operators do, by `conclave operator snapshot`.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
-    let kills = effort.count(KILLS_CI, KILLS_ALL);
+    let kills = effort.count_or(1, KILLS_CI, KILLS_ALL);
     let mut seed = Seed::new(effort.seed, 0xba);
     let mut saved = Saved::start().await?;
     let loaded = saved.save_under_load().await?;

@@ -50,7 +50,9 @@ impl Life {
             true => ("lived longer", asked.saturating_duration_since(self.told + TTL)),
             false => ("ended earlier", (self.asked + TTL).saturating_duration_since(told)),
         };
-        ensure!(off < OFF_MAX, "{} {what} than was said, by {} ms", self.what, off.as_millis());
+        // Without thresholds, a life that ends at the jump of the clock must still fail.
+        let off_max = if pace::has_thresholds() { OFF_MAX } else { TTL / 2 };
+        ensure!(off < off_max, "{} {what} than was said, by {} ms", self.what, off.as_millis());
         Ok(off)
     }
 }

@@ -22,7 +22,7 @@ use lives::{Life, Seen};
 
 /// In each round a clock jumps while some lives are watched; others begin behind the jump.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
-    let rounds = effort.count(Event::ALL.len() as u64, ROUNDS_ALL);
+    let rounds = effort.count_or(1, Event::ALL.len() as u64, ROUNDS_ALL);
     let mut clocks = Clocks::start().await?;
     let (mut seed, mut seen) = (Seed::new(effort.seed, 1), Seen::default());
     for round in 0..rounds {

@@ -30,7 +30,7 @@ type Rows = BTreeMap<(Target, Fault), Row>;
 /// Damages one node after the other, every kind of fault on every kind of file, on two clusters at a
 /// time. Leaves the table in `damage.md`.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
-    let count = effort.count(DAMAGES_CI, DAMAGES_ALL);
+    let count = effort.count_or(DAMAGES_SHORT, DAMAGES_CI, DAMAGES_ALL);
     let share = count / CLUSTERS;
     let work = (0..CLUSTERS).map(|number| damage_cluster(effort.seed, number, share));
     let mut rows = Rows::new();
@@ -331,7 +331,7 @@ fn names_damage(words: &str, what: &str) -> bool {
     let mut ways_out = words.lines().filter(|line| line.contains("conclaved rejoin"));
     ways_out.any(|line| {
         let mut folders = FOLDERS.iter().filter(|folder| what.contains(**folder));
-        line.contains("back in time") || folders.any(|folder| line.contains(folder))
+        line.contains("was rolled back") || folders.any(|folder| line.contains(folder))
     })
 }
 
@@ -354,6 +354,7 @@ fn tail(words: &str) -> String {
     lines[lines.len().saturating_sub(WORDS_LINES)..].join("\n     ")
 }
 
+const DAMAGES_SHORT: u64 = 4;
 const DAMAGES_CI: u64 = 30;
 const DAMAGES_ALL: u64 = 400;
 const CLUSTERS: u64 = 2;

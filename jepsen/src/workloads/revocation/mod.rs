@@ -52,7 +52,8 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     if failed.is_ok() {
         // On a slow machine the faults may be over before there is much to look at.
         let enough = async || history.is_enough() || !history.violations().is_empty();
-        failed = pace::until(ENOUGH_MAX, "what makes this run count", enough).await;
+        failed =
+            pace::until(pace::threshold(ENOUGH_MAX), "what makes this run count", enough).await;
     }
     let made = crowd.stop().await?;
     failed?;

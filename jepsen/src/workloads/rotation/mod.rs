@@ -25,7 +25,7 @@ use turns::Turn;
 /// turn at a time, so the second day is that of one mount's.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let clusters = effort.count(1, CLUSTERS_ALL);
-    let days = if effort.full { DAYS_ALL } else { 2 };
+    let days = Effort { scale: 1, ..effort }.count_or(1, 2, DAYS_ALL);
     let (mut kills, mut acknowledged, mut reads) = (0, 0, 0);
     let (mut gap, mut put_off) = (Duration::ZERO, Duration::ZERO);
     for number in 0..clusters {
@@ -42,8 +42,8 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         kills += rotation.kills;
         rotation.cluster.stop().await?;
     }
-    ensure!(gap <= OUTAGE_MAX, "writes stopped for {gap:?}");
-    ensure!(put_off <= OUTAGE_MAX, "a node put its readers off for {put_off:?}");
+    ensure!(gap <= pace::threshold(OUTAGE_MAX), "writes stopped for {gap:?}");
+    ensure!(put_off <= pace::threshold(OUTAGE_MAX), "a node put its readers off for {put_off:?}");
     let figures = format!(
         "{kills} kills of the leader amid turns of data keys, names, the root key with its shares, \
          a tenant's shares and its seal, {} nights: \

@@ -21,7 +21,7 @@ where
         Err(error) if error.kind() != io::ErrorKind::Unsupported => Err(error),
         Ok(None) | Err(_) => match take(&slot) {
             Some(work) => Ok(work()),
-            None => Err(io::Error::other("blocking work was lost")),
+            None => Err(io::Error::other("a blocking task was cancelled")),
         },
     }
 }

@@ -67,14 +67,14 @@ async fn campaign<R: AsyncRuntime>(node: &Node<R>) {
     if !node.voters().contains(&node.config.node_id) {
         return;
     }
-    tracing::info!("nobody leads; this node offers to be caretaker");
+    tracing::info!("no leader; this sealed or degraded node starts an election");
     // A Raft that has ended is noticed by the observer, not here.
     drop(node.raft.trigger().elect(true).await);
 }
 
 async fn hand_over<R: AsyncRuntime>(node: &Node<R>) {
     if let Err(error) = node.transfer_to_fitter().await {
-        tracing::debug!(%error, "the caretaker stays");
+        tracing::debug!(%error, "no healthier voter to transfer leadership to");
     }
 }
 

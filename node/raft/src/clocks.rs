@@ -90,8 +90,8 @@ fn warn<R: AsyncRuntime>(node: &Node<R>, discord: &Discord, warned_at: &mut Opti
     tracing::warn!(
         clocks,
         needed = discord.needed,
-        "no majority of voters has clocks that agree, so nothing can be written; set the clocks \
-         of these nodes, or start those that are missing"
+        "writes are blocked because no majority of voters has clocks that agree; synchronize the \
+         clocks or start the missing nodes"
     );
 }
 

@@ -85,10 +85,10 @@ pub struct Proposed {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
     /// Nothing was appended: another node may be asked.
-    #[error("this node does not lead, ask the leader")]
+    #[error("this node is not the leader; send the request to the leader")]
     NotLeader,
     /// Nothing was appended: it may be asked again later.
-    #[error("too many commands wait, try again")]
+    #[error("too many pending writes; try again")]
     Busy,
     /// It may or may not take effect: only a request id makes another try safe.
     #[error("the outcome is unknown, try again with the same request id")]
@@ -105,7 +105,7 @@ pub enum ProposeError {
     #[error("{0}")]
     Invalid(String),
     /// Nothing was appended: this leader's disk is at its reserve, and no other node can lead.
-    #[error("the disk is full: free space on the nodes that vote")]
+    #[error("the disk is full: free space on the voters")]
     Full,
     /// Nothing was appended.
     #[error("raft has stopped: {0}")]
@@ -116,7 +116,7 @@ pub enum ProposeError {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReadError {
     /// No leader was found, or its quorum did not confirm in time, or this node lags behind.
-    #[error("no quorum answered in time, try again")]
+    #[error("timed out waiting for a quorum; try again")]
     Unavailable,
     /// This node takes part no more.
     #[error("raft has stopped: {0}")]
@@ -127,13 +127,13 @@ pub enum ReadError {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum MembershipError {
     /// Another node decides.
-    #[error("this node does not lead, ask the leader")]
+    #[error("this node is not the leader; send the request to the leader")]
     NotLeader,
     /// It cannot be done, for the reason named.
     #[error("{0}")]
     Refused(String),
     /// It may or may not have taken effect.
-    #[error("no quorum answered in time, look at the members and try again")]
+    #[error("timed out waiting for a quorum; check the member list and try again")]
     Unavailable,
 }
 
@@ -252,6 +252,18 @@ pub trait Consensus: Send + Sync + 'static {
     /// Makes a voter a learner that stays one. A leader that is to demote itself hands over and
     /// answers `NotLeader`.
     fn demote_member(&self, node_id: u64) -> BoxFuture<'_, Result<(), MembershipError>>;
+
+    /// Stores a member's addresses in the membership; does nothing if they are unchanged. Fails as
+    /// `Unavailable` while another membership change is in progress.
+    fn set_addresses(
+        &self,
+        _node_id: u64,
+        _cluster_addr: String,
+        _api_addr: String,
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        let refused = MembershipError::Refused("address changes are not supported".to_owned());
+        Box::pin(std::future::ready(Err(refused)))
+    }
 
     /// Hands leadership to a live, caught-up, unsealed voter; waits until another leads.
     fn transfer_leadership(&self) -> BoxFuture<'_, Result<(), MembershipError>>;

@@ -31,9 +31,13 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
         if node.flags.set_slow_disk(slow) {
             if slow {
                 let waiting = log.asked - log.answered;
-                tracing::warn!(waiting, log.full, "the disk is too slow for this node to lead");
+                tracing::warn!(
+                    waiting,
+                    log.full,
+                    "the disk is too slow; this node avoids leadership"
+                );
             } else {
-                tracing::info!("the disk is fast enough again for this node to lead");
+                tracing::info!("disk latency has recovered; this node is eligible for leadership");
             }
             node.note_fitness();
         }

@@ -104,9 +104,8 @@ pub(crate) enum Unheard {
     #[error(transparent)]
     Malformed(#[from] Malformed),
     #[error(
-        "the sender is no member and does not know of this cluster's recovery: it belongs to the \
-         cluster as it was before. Run `conclaved rejoin --config FILE` there to set its data aside \
-         and to join anew"
+        "the sender is not a member: it belongs to the cluster from before the recovery. Run \
+         `conclaved rejoin --config FILE` on it to move its data aside and join again"
     )]
     OldCluster,
 }

@@ -44,9 +44,9 @@ pub(crate) async fn snapshot<R: AsyncRuntime>(
     let peers = Greeter::new(config, parts).peers();
     if peers.is_empty() {
         return Err(io::Error::other(
-            "the log begins after the newest usable snapshot, and nothing says who the members \
-             are that could send one. Run `conclaved rejoin --config FILE` to set this node's \
-             data aside and to join anew",
+            "the log begins after the newest usable snapshot, and no member is known that could \
+             send one. Run `conclaved rejoin --config FILE` to move this node's data aside and \
+             join again",
         ));
     }
     let mut pause = config.election_timeout_max;
@@ -61,7 +61,7 @@ pub(crate) async fn snapshot<R: AsyncRuntime>(
                     node_id = target.node_id,
                     reach,
                     why,
-                    "this node's snapshots are damaged and this peer sent none; asking on"
+                    "this node's snapshots are damaged and this peer sent none; trying other peers"
                 ),
             }
         }
@@ -78,16 +78,16 @@ async fn fetch_from<R: AsyncRuntime>(
 ) -> Result<SnapshotReader, String> {
     let request = v1::FetchSnapshotRequest { from: config.node_id, reach_index: reach };
     let asked = parts.transport.fetch_snapshot(target, request);
-    let within = |_| "it fell silent".to_owned();
+    let within = |_| "the peer stopped responding".to_owned();
     let mut stream: Parts =
         parts.ports.within(SILENCE_MAX, asked).await.map_err(within)?.map_err(text)?;
     let Some(Part::Start(start)) = next(parts, &mut stream).await? else {
-        return Err("a snapshot begins with its header".to_owned());
+        return Err("a snapshot must begin with its header".to_owned());
     };
     let header = checked(config, *start, reach).map_err(text)?;
     let mut receiver = parts.snapshots.receive(header).map_err(text)?;
     while let Some(part) = next(parts, &mut stream).await? {
-        let Part::Chunk(chunk) = part else { return Err("a snapshot has one header".to_owned()) };
+        let Part::Chunk(chunk) = part else { return Err("duplicate snapshot header".to_owned()) };
         let pushed = blocking::run::<R, _>(move || {
             receiver.push(chunk)?;
             Ok::<_, SnapshotError>(receiver)
@@ -100,7 +100,7 @@ async fn fetch_from<R: AsyncRuntime>(
 
 async fn next(parts: &RaftParts, stream: &mut Parts) -> Result<Option<Part>, String> {
     let part = parts.ports.within(SILENCE_MAX, stream.next()).await;
-    match part.map_err(|_| "it fell silent".to_owned())? {
+    match part.map_err(|_| "the peer stopped responding".to_owned())? {
         None => Ok(None),
         Some(part) => part.map_err(text)?.part.map(Some).ok_or_else(|| "an empty part".to_owned()),
     }

@@ -131,12 +131,13 @@ impl Greeter {
         let node_id = self.shared.node_id;
         let refused = |reason: String| PeerError::Refused { node_id, reason };
         let permit = self.shared.serving.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| refused("others are being sent snapshots".to_owned()))?;
+        let permit = permit
+            .map_err(|_| refused("too many snapshot transfers are in progress".to_owned()))?;
         let newest = self.shared.snapshots.latest().map_err(|error| refused(error.to_string()))?;
         let reader = newest.ok_or_else(|| refused("it has no snapshot".to_owned()))?;
         // The state, by which this node judges its callers, may be lost, or older than this.
         if was_removed(reader.header().membership.as_ref(), request.from) {
-            return Err(refused("the caller was removed; let it join again".to_owned()));
+            return Err(refused("the caller was removed and must rejoin".to_owned()));
         }
         let last = reader.header().last_log_id.map_or(0, |id| id.index);
         if last < request.reach_index {
@@ -295,9 +296,9 @@ pub(crate) fn fenced(node_id: u64, epoch: u64) -> StaysOut {
     StaysOut {
         why: Out::Fenced,
         text: format!(
-            "node {node_id} says that this node is no member any more (epoch {epoch}): it was \
+            "node {node_id} reports that this node is no longer a member (epoch {epoch}): it was \
              removed, or the cluster was recovered without it. Run `conclaved rejoin --config \
-             FILE` to set its data aside and to join anew"
+             FILE` to move its data aside and join again"
         ),
     }
 }
@@ -326,10 +327,10 @@ impl Known {
             let members: Vec<u64> = self.members.keys().copied().collect();
             tracing::warn!(
                 ?members,
-                "neither state/ nor snapshots/ in this node's data names the voters, and none of the members that let it in answers; if the cluster runs, set this node's data aside and join it again with `conclaved rejoin --config FILE`"
+                "neither state/ nor snapshots/ in this node's data names the voters, and no member from its join responds; if the cluster is running, rejoin it with `conclaved rejoin --config FILE`"
             );
         } else {
-            tracing::warn!(?answered, voters = ?self.configs, "waiting for a quorum to greet");
+            tracing::warn!(?answered, voters = ?self.configs, "waiting for a quorum to complete the start-up handshake");
         }
     }
 

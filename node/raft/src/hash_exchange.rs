@@ -49,8 +49,8 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
                     tracing::error!(
                         node_id,
                         index,
-                        "a member's state differs from the majority's; it stops by itself, then \
-                         remove it and let it join again with an empty data directory"
+                        "a member's state differs from the majority's; it will quarantine itself; \
+                         run `conclaved rejoin` on it"
                     );
                 }
             }
@@ -191,8 +191,8 @@ async fn fence<R: AsyncRuntime>(node: &Node<R>, node_id: u64, epoch: u64) {
 async fn quarantine<R: AsyncRuntime>(node: &Node<R>, index: u64) {
     tracing::error!(
         index,
-        "this node's state differs from the majority's: it takes no part any more. Remove it from \
-         the cluster, set its data directory aside and let it join again"
+        "this node's state differs from the majority's: it is quarantined. Run `conclaved rejoin \
+         --config FILE` and restart it"
     );
     node.flags.quarantine();
     node.changes.bump();

@@ -100,7 +100,10 @@ impl Hold {
     fn stands(&mut self, node_id: u64, look: &Look<'_>) -> bool {
         let bytes_max = self.begun.bytes.saturating_mul(HELD_SNAPSHOTS_MAX).max(HELD_BYTES_MIN);
         if look.full || look.written.saturating_sub(self.begun.written) > bytes_max {
-            tracing::warn!(node_id, "what follows a snapshot under way is no longer held");
+            tracing::warn!(
+                node_id,
+                "the log is no longer retained for a snapshot transfer in progress"
+            );
             return false;
         }
         if self.under_way.strong_count() > 0 {

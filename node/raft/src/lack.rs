@@ -63,8 +63,8 @@ impl OnDisk<'_> {
 /// What is said of a node that lacks something.
 pub(crate) fn rolled_back(node_id: u64, lack: &str) -> String {
     format!(
-        "node {node_id} saw {lack} of this node, which its data directory no longer holds: it went \
-         back in time. Run `conclaved rejoin --config FILE` to set it aside and to join anew under \
-         the same name"
+        "node {node_id} saw {lack} of this node, which its data directory no longer holds: the \
+         directory was rolled back. Run `conclaved rejoin --config FILE` to move it aside and \
+         join again under the same name"
     )
 }

@@ -20,9 +20,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, ServerState};
 
 use crate::cluster_time::ClusterTime;
+use crate::commits::Told;
 use crate::observe::{self, MetricsReceiver};
 use crate::progress::Progress;
-use crate::thrift::Told;
 use crate::types::Membership;
 use crate::{PeerError, PeerTransport, Target};
 

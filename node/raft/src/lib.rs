@@ -18,7 +18,9 @@ mod reconcile;
 mod start;
 
 // What a node does when it is asked, and by itself.
+mod addresses;
 mod caretaker;
+mod clock_skew;
 mod clocks;
 mod compaction;
 mod disk_watch;
@@ -39,12 +41,12 @@ mod vacancy;
 mod witness;
 
 // What openraft is given: storage, network, types.
+mod commits;
 mod convert;
 mod log_storage;
 mod network;
 mod snapshot;
 mod state_machine;
-mod thrift;
 mod transport;
 mod types;
 

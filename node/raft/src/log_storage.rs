@@ -24,7 +24,7 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 /// request stays well below the 4 MiB that gRPC accepts. openraft takes up to 64 requests of a
 /// stream before the first is on disk, and all of their entries are in memory until they are: so
 /// much is what a follower that catches up takes for it.
-pub(crate) const APPEND_BYTES: usize = 256 * 1024;
+const APPEND_BYTES: usize = 256 * 1024;
 /// How much of the log is read at once for applying. What is kept of an entry holds on
 /// to all that was read with it.
 const APPLY_READ_BYTES: usize = 1024 * 1024;
@@ -222,7 +222,7 @@ async fn settled(on_disk: oneshot::Receiver<io::Result<()>>) -> io::Result<()> {
 }
 
 fn writer_ended() -> io::Error {
-    io::Error::other("the log's writer ended before the operation was on disk")
+    io::Error::other("the log writer stopped before the operation was on disk")
 }
 
 #[cfg(test)]

@@ -17,19 +17,18 @@ use openraft::{AsyncRuntime, ChangeMembers, Instant, ServerState, alias};
 use crate::convert::decode;
 use crate::node::Node;
 use crate::observe::{MetricsOf, peers};
-use crate::thrift::HELD_ENTRIES_MAX;
 use crate::types::{MemberInfo, Membership, TypeConfig};
 use crate::{AddMember, Consensus, MembershipError, Newcomer, ProposeError, Target};
 
 /// A log that is at most this many entries behind the leader's has caught up.
-pub(crate) const LAG_ENTRIES_MAX: u64 = 64 + HELD_ENTRIES_MAX;
+pub(crate) const LAG_ENTRIES_MAX: u64 = 64;
 /// How long an addition waits for the joiner to catch up, in election timeouts. After that the
 /// promotion goes on in the background.
 const CATCH_UP_ELECTIONS: u32 = 12;
 /// How long a removal waits for the remaining voters to show that they live, in election timeouts.
 const QUORUM_CHECK_ELECTIONS: u32 = 2;
 /// How long a change may wait for its quorum, in election timeouts.
-const CHANGE_ELECTIONS: u32 = 6;
+pub(crate) const CHANGE_ELECTIONS: u32 = 6;
 
 type Change = ChangeMembers<u64, MemberInfo>;
 pub(crate) type Changed<T> = Result<T, MembershipError>;
@@ -54,7 +53,7 @@ impl<R: AsyncRuntime> Node<R> {
         let (node_id, mut info) = decode::member(&member);
         info.voter_wanted = true;
         if node_id != self.config.node_id {
-            return refused("a node bootstraps a cluster of itself only");
+            return refused("a node can bootstrap a cluster only with itself as the member");
         }
         match self.raft.initialize(BTreeMap::from([(node_id, info)])).await {
             Ok(()) => {}
@@ -172,7 +171,7 @@ impl<R: AsyncRuntime> Node<R> {
         let step = next_step(&self.metrics.borrow_watched(), limit);
         let Some((step, keep)) = step else { return };
         if let Err(error) = self.bounded(CHANGE_ELECTIONS, self.commit(step, keep)).await {
-            tracing::debug!(%error, "the membership is not yet as wanted");
+            tracing::debug!(%error, "a membership change is still pending");
         }
     }
 
@@ -229,7 +228,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// Whether the cluster can do without this voter. A leader that is to go hands over first.
     async fn may_go(&self, node_id: u64) -> Changed<()> {
         if self.voters().len() == 1 {
-            return refused("the last voter must stay; add another one first");
+            return refused("the last voter cannot be removed or demoted; add another one first");
         }
         if node_id == self.config.node_id {
             // Whoever leads next takes this node's vote: the caller asks it.
@@ -241,7 +240,9 @@ impl<R: AsyncRuntime> Node<R> {
         let own = self.config.node_id;
         let keeps = |metrics: &MetricsOf<R>| keeps_quorum_without(metrics, node_id, own, age_max);
         if self.bounded(QUORUM_CHECK_ELECTIONS, self.until(keeps)).await.is_err() {
-            return refused("too few of the remaining voters answer; bring them back first");
+            return refused(
+                "too few of the remaining voters respond to keep a quorum; restore them first",
+            );
         }
         Ok(())
     }
@@ -332,7 +333,7 @@ fn applied_index<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> u64 {
 }
 
 /// Whether the last change of membership has ended.
-fn is_settled<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> bool {
+pub(crate) fn is_settled<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> bool {
     let stored = &metrics.membership_config;
     is_committed(metrics) && stored.membership().get_joint_config().len() == 1
 }

@@ -26,11 +26,11 @@ use openraft::raft::{
 use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory};
 
 use crate::cluster_time::ClusterTime;
+use crate::commits::{Told, with_entries};
 use crate::convert::{decode, encode};
 use crate::epoch::Epoch;
 use crate::holds::{Begun, Holds};
 use crate::snapshot::{Snapshot, StoredSnapshot, read_chunk};
-use crate::thrift::{Need, Told, thrifty};
 use crate::types::{MemberInfo, TypeConfig, Vote};
 use crate::{PeerError, PeerTransport, Target};
 
@@ -145,7 +145,7 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for Client<R> {
         let requests = if heartbeat {
             encoded
         } else {
-            thrifty(encoded, standing.need.clone(), self.told.clone(), self.ports.clock.clone())
+            with_entries(encoded, self.told.clone(), self.ports.clock.clone())
         };
         let requests = self.noted(requests, standing.sent.clone());
         async move {
@@ -170,13 +170,12 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for Client<R> {
 /// How a stream to a peer fares.
 struct Standing {
     sent: Arc<AtomicU64>,
-    need: Arc<Need>,
     failures: Arc<AtomicU32>,
 }
 
 impl Standing {
     fn new(failures: Arc<AtomicU32>) -> Self {
-        Self { sent: Arc::default(), need: Arc::default(), failures }
+        Self { sent: Arc::default(), failures }
     }
 
     /// openraft waits before it hands out the first request of a stream that follows an error.
@@ -187,8 +186,7 @@ impl Standing {
         }
     }
 
-    fn answered(&self, reply: &v1::AppendReply) {
-        self.need.hear(reply);
+    fn answered(&self) {
         self.failures.store(0, Ordering::Release);
     }
 }
@@ -236,9 +234,9 @@ impl Acks {
         reply: Option<Result<v1::AppendReply, PeerError>>,
     ) -> Option<RpcResult<R, StreamAppendResult<TypeConfig<R>>>> {
         match &reply {
-            Some(Ok(reply)) => {
+            Some(Ok(_)) => {
                 self.received += 1;
-                self.standing.answered(reply);
+                self.standing.answered();
             }
             Some(Err(_)) | None => self.standing.failed(),
         }
@@ -445,7 +443,7 @@ fn snapshot_parts<R: AsyncRuntime>(
                 Some((part, (reader, store)))
             }
             Err(error) => {
-                tracing::error!(%error, "a stored snapshot cannot be read; the peer gets another");
+                tracing::error!(%error, "cannot read a stored snapshot; another one will be sent to the peer");
                 store.distrust();
                 None
             }
@@ -469,5 +467,5 @@ fn garbled<R: AsyncRuntime>(node_id: u64, error: &decode::Malformed) -> RPCError
 }
 
 fn silent<R: AsyncRuntime>(node_id: u64) -> RPCError<TypeConfig<R>> {
-    Unreachable::from_string(format!("peer {node_id} does not answer")).into()
+    Unreachable::from_string(format!("peer {node_id} does not respond")).into()
 }

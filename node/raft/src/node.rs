@@ -108,13 +108,11 @@ impl<R: AsyncRuntime> Node<R> {
 
     pub(crate) fn stopped_because(&self) -> Option<&'static str> {
         if self.flags.quarantined() {
-            Some(
-                "its state differs from its peers', let it join again with an empty data directory",
-            )
+            Some("its state differs from its peers'; run `conclaved rejoin`")
         } else if self.flags.fenced() {
-            Some("the cluster goes on without this node, let it join again as a new one")
+            Some("this node is no longer a member; run `conclaved rejoin`")
         } else if self.flags.rolled_back() {
-            Some("its data directory went back in time, let it join again as a new one")
+            Some("its data directory was rolled back; run `conclaved rejoin`")
         } else if self.flags.stopping() {
             Some("it was shut down")
         } else {
@@ -221,7 +219,7 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
         status.recovery = self.epoch.recovery();
         status.applied_index = status.applied_index.max(self.applied.get());
         if self.flags.died() {
-            let silent = || "its core ended without a word; the log says more".to_owned();
+            let silent = || "the Raft core exited unexpectedly; see the server log".to_owned();
             status.fatal = Some(status.fatal.unwrap_or_else(silent));
             status.is_leader = false;
         }
@@ -273,6 +271,15 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
 
     fn demote_member(&self, node_id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
         self.demote(node_id).boxed()
+    }
+
+    fn set_addresses(
+        &self,
+        node_id: u64,
+        cluster_addr: String,
+        api_addr: String,
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        self.change_addresses(node_id, cluster_addr, api_addr).boxed()
     }
 
     fn transfer_leadership(&self) -> BoxFuture<'_, Result<(), MembershipError>> {

@@ -57,7 +57,7 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     }
     node.changes.bump();
     if let Some(fatal) = node.status().fatal {
-        tracing::error!(fatal, "raft has ended by itself; the process must end and be looked at");
+        tracing::error!(fatal, "Raft stopped with a fatal error; the process will exit");
     }
 }
 

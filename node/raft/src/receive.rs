@@ -162,7 +162,7 @@ impl<R: AsyncRuntime> Node<R> {
                 let leader = self.metrics.borrow_watched().current_leader;
                 Outcome::NotLeader(leader.filter(|id| *id != self.config.node_id).unwrap_or(0))
             }
-            Err(RoundError::Unavailable) => return Err(self.refused(&"no quorum answered")),
+            Err(RoundError::Unavailable) => return Err(self.refused(&"no quorum responded")),
             Err(RoundError::Stopped(why)) => return Err(self.refused(&why)),
         };
         Ok(v1::ReadIndexReply { outcome: Some(outcome), term: self.vote_saved.get() })
@@ -222,7 +222,7 @@ impl<R: AsyncRuntime> Node<R> {
             return Ok(v1::SnapshotReply { vote: Some(encode::vote(&own)) });
         }
         let Some(turn) = self.receiving.enter(vote).await else {
-            return Err(self.refused(&"another snapshot is under way"));
+            return Err(self.refused(&"another snapshot transfer is in progress"));
         };
         let receiver = self.snapshots.receive(header).map_err(|error| self.refused(&error))?;
         let storing = std::pin::pin!(self.store_parts(receiver, parts));
@@ -241,7 +241,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     async fn snapshot_start(&self, parts: &mut Parts) -> Answer<(Vote, v1::SnapshotHeader)> {
         let Some(Part::Start(start)) = self.next_part(parts).await? else {
-            return Err(self.refused(&"a snapshot begins with its header"));
+            return Err(self.refused(&"a snapshot must begin with its header"));
         };
         let decoded = || {
             not_from(self.config.node_id, start.from)?;
@@ -267,7 +267,7 @@ impl<R: AsyncRuntime> Node<R> {
         while let Some(part) = self.next_part(&mut parts).await? {
             self.flags.hear(self.ports.clock.monotonic());
             let Part::Chunk(chunk) = part else {
-                return Err(self.refused(&"a snapshot has one header"));
+                return Err(self.refused(&"duplicate snapshot header"));
             };
             let pushed = blocking::run::<R, _>(move || {
                 receiver.push(chunk)?;
@@ -286,7 +286,7 @@ impl<R: AsyncRuntime> Node<R> {
             Ok(None) => Ok(None),
             Ok(Some(v1::SnapshotPart { part: Some(part) })) => Ok(Some(part)),
             Ok(Some(v1::SnapshotPart { part: None })) => Err(self.refused(&"an empty part")),
-            Err(Elapsed) => Err(self.refused(&"the sender fell silent")),
+            Err(Elapsed) => Err(self.refused(&"the sender stopped responding")),
         }
     }
 

@@ -108,7 +108,7 @@ async fn settle_log<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> 
     let Some(applied) = applied(parts) else { return Ok(()) };
     tracing::warn!(
         index = applied.index,
-        "the log does not hold what was applied; it begins anew there"
+        "the log lacks applied entries; resetting it to the applied index"
     );
     // The log may be dropped only behind a snapshot of this node's own.
     save_at_least::<R>(config, parts, &applied).await?;

@@ -114,7 +114,7 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder<R> 
             match blocking::run::<R, _>(move || store(&snapshots, export, &cluster_id)).await? {
                 Ok(reader) => return StoredSnapshot::into_snapshot(reader),
                 Err(error) if passes(&error) => {
-                    tracing::warn!(%error, "the snapshot is begun anew");
+                    tracing::warn!(%error, "restarting the snapshot");
                     pause::<R>(pauses, &self.life).await?;
                     pauses = BUILD_PAUSES_MAX.min(2 * pauses);
                 }
@@ -130,7 +130,7 @@ async fn pause<R: AsyncRuntime>(pauses: u32, life: &Weak<()>) -> io::Result<()> 
     for _ in 0..pauses {
         R::sleep(BUILD_PAUSE).await;
         if life.strong_count() == 0 {
-            return Err(io::Error::other("the node ended before the snapshot was built"));
+            return Err(io::Error::other("the node stopped before the snapshot was built"));
         }
     }
     Ok(())

@@ -13,6 +13,7 @@ use openraft::{AsyncRuntime, Config, SnapshotPolicy};
 use tokio::sync::Semaphore;
 
 use crate::cluster_time::ClusterTime;
+use crate::commits::Told;
 use crate::epoch::Epoch;
 use crate::flags::Flags;
 use crate::holds::Holds;
@@ -27,11 +28,11 @@ use crate::propose::{ProposalQueue, run_proposer};
 use crate::read_barrier::{Reader, Rounds, Waiting, leader_round, run_rounds};
 use crate::receiving::Receiving;
 use crate::state_machine::StateMachine;
-use crate::thrift::Told;
 use crate::types::RaftOf;
 use crate::{MembershipError, Raft, RaftConfig, RaftParts};
 use crate::{
-    caretaker, clocks, compaction, disk_watch, hash_exchange, reconcile, vacancy, witness,
+    caretaker, clock_skew, clocks, compaction, disk_watch, hash_exchange, reconcile, vacancy,
+    witness,
 };
 
 /// openraft's queue to the state machine. Where it is short, slow applies hold up heartbeats and
@@ -141,6 +142,7 @@ fn watch<R: AsyncRuntime>(node: &Arc<Node<R>>) {
     let ports = &node.ports;
     spawn(ports, "raft observer", observer::run(node.clone()));
     spawn(ports, "raft clocks", clocks::run(node.clone()));
+    spawn(ports, "raft clock skew", clock_skew::run(node.clone()));
     spawn(ports, "raft caretaker", caretaker::run(node.clone()));
     spawn(ports, "raft vacancy", vacancy::run(node.clone()));
     spawn(ports, "raft members", caretaker::tend(node.clone()));

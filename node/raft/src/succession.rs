@@ -62,7 +62,7 @@ impl<R: AsyncRuntime> Node<R> {
         self.must_lead()?;
         let successor = self.successor(least).await?;
         let node_id = self.config.node_id;
-        tracing::info!(to = successor.node_id, "handing leadership over");
+        tracing::info!(to = successor.node_id, "transferring leadership");
         let handing = async {
             let asked = self.raft.trigger().transfer_leader(successor.node_id).await;
             asked.map_err(|_| MembershipError::Unavailable)?;

@@ -62,7 +62,7 @@ async fn succeed<R: AsyncRuntime>(node: &Node<R>, gone: u64) {
     let heard = node.ports.clock.monotonic().saturating_sub(node.flags.heard());
     let follows_it = followed(node).is_some_and(|leader| leader.node_id == gone);
     if follows_it && heard > node.config.election_timeout_max {
-        tracing::debug!(leader = gone, "the leader is gone; this node offers to lead");
+        tracing::debug!(leader = gone, "the leader is unreachable; starting an election");
         // A Raft that has ended is noticed by the observer, not here.
         drop(node.raft.trigger().elect(true).await);
         node.pause(node.config.election_timeout_max).await;

@@ -38,7 +38,7 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
             Ok(Ok(())) => {}
             // It is a guard less, for others; the log's writer decides whether this disk is lost.
             Ok(Err(error)) | Err(error) => {
-                tracing::warn!(%error, "what was seen of the peers was not saved");
+                tracing::warn!(%error, "failed to save the peer progress file");
             }
         }
     }

@@ -8,17 +8,20 @@ use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, Share
 
 use crate::support::{HEARTBEAT, simulate};
 
-/// Keeps one gauge: whether the node leads.
-#[derive(Default)]
-struct Leads(Arc<AtomicU64>);
+/// Keeps the gauge of one name.
+struct OneGauge(Arc<AtomicU64>, &'static str);
 
-impl Leads {
+impl OneGauge {
+    fn named(name: &'static str) -> Self {
+        Self(Arc::default(), name)
+    }
+
     fn shown(&self) -> f64 {
         f64::from_bits(self.0.load(Ordering::Relaxed))
     }
 }
 
-impl Recorder for Leads {
+impl Recorder for OneGauge {
     fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 
     fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
@@ -30,10 +33,7 @@ impl Recorder for Leads {
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        match key.name() {
-            "conclave_raft_leader" => Gauge::from_arc(self.0.clone()),
-            _ => Gauge::noop(),
-        }
+        if key.name() == self.1 { Gauge::from_arc(self.0.clone()) } else { Gauge::noop() }
     }
 
     fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
@@ -44,7 +44,7 @@ impl Recorder for Leads {
 /// Its process may live on: one that is quarantined tells why, one whose disk is full waits for space.
 #[test]
 fn a_leader_that_has_stopped_is_shown_as_none() {
-    let leads = Leads::default();
+    let leads = OneGauge::named("conclave_raft_leader");
     metrics::with_local_recorder(&leads, || {
         simulate(504, async |mut cluster| {
             cluster.form(1).await;
@@ -53,6 +53,22 @@ fn a_leader_that_has_stopped_is_shown_as_none() {
             cluster.raft(1).shutdown().await;
             cluster.sleep(HEARTBEAT * 2).await;
             assert_eq!(leads.shown(), 0.0);
+        });
+    });
+}
+
+#[test]
+fn a_clock_that_is_corrected_after_the_start_shows_as_skew() {
+    let skew = OneGauge::named("conclave_clock_skew_seconds");
+    metrics::with_local_recorder(&skew, || {
+        simulate(505, async |mut cluster| {
+            cluster.skew(1, 3_600_000);
+            cluster.form(1).await;
+            cluster.sleep(HEARTBEAT * 20).await;
+            assert!(skew.shown().abs() < 1.0, "{}", skew.shown());
+            cluster.skew(1, 0);
+            cluster.sleep(HEARTBEAT * 20).await;
+            assert!((skew.shown() + 3600.0).abs() < 1.0, "{}", skew.shown());
         });
     });
 }

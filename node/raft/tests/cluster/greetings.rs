@@ -342,7 +342,7 @@ fn a_directory_that_was_put_back_stays_out_and_says_why() {
             let out = cluster.greet_and_start([id]).await;
             let why = out.get(&id).expect("it stays out");
             assert_eq!(why.why, Out::RolledBack);
-            assert!(why.text.contains("went back in time"), "{why}");
+            assert!(why.text.contains("was rolled back"), "{why}");
             assert!(why.text.contains("conclaved rejoin"), "{why}");
             cluster.write("a", "the others go on").await;
         });

@@ -61,7 +61,7 @@ fn a_voter_becomes_a_learner_that_stays_one_and_a_voter_again() {
 }
 
 #[test]
-fn a_spare_learner_is_promoted_while_writes_go_on() {
+fn a_slow_learner_is_promoted_while_writes_go_on() {
     simulate(820, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -296,4 +296,28 @@ fn a_node_that_is_removed_while_it_runs_stops() {
             cluster.write("a", "the others go on").await;
         });
     }
+}
+
+#[test]
+fn changed_addresses_are_replicated_and_add_no_member() {
+    simulate(821, async |mut cluster| {
+        cluster.form(3).await;
+        let leader = cluster.leader().await;
+        let raft = cluster.raft(leader);
+        let set = |id| raft.set_addresses(id, format!("new-{id}:1"), format!("https://new-{id}"));
+        for id in 1..=3 {
+            set(id).await.expect("it is committed");
+        }
+        let index = raft.status().membership_index;
+        set(1).await.expect("nothing changes");
+        assert!(matches!(set(9).await, Err(MembershipError::Refused(_))));
+        cluster.write("a", "1").await;
+        cluster.read(1 + leader % 3, "a").await;
+        let status = cluster.raft(1 + leader % 3).status();
+        assert_eq!((status.membership_index, status.members.len()), (index, 3));
+        for view in status.members {
+            assert!(view.voter);
+            assert_eq!(view.member.cluster_addr, format!("new-{}:1", view.member.node_id));
+        }
+    });
 }

@@ -66,31 +66,3 @@ fn who_answers_writes_gets_no_heartbeats() {
         assert!(idle - busy >= 5, "{} heartbeats in a silent second", idle - busy);
     });
 }
-
-#[test]
-fn the_slower_follower_gets_fewer_messages_until_it_is_needed() {
-    simulate(504, async |mut cluster| {
-        let (_, slower) = leader_and_follower(&mut cluster).await;
-        cluster.slow_down(slower, Duration::from_millis(3));
-        let (spare, _) = hundred_writes(&cluster, slower).await;
-        assert!(spare < 50, "{spare} messages to a spare follower");
-
-        cluster.stop(1 + slower % 3).await;
-        let (needed, took) = hundred_writes(&cluster, slower).await;
-        assert!(needed >= 100, "{needed} messages to the only follower");
-        assert!(took < Duration::from_millis(800), "its entries are still held: {took:?}");
-    });
-}
-
-/// Answers with the messages that took entries to this follower, and with how long it took.
-async fn hundred_writes(cluster: &Cluster, follower: u64) -> (u64, Duration) {
-    let (before, began) =
-        (cluster.router.requests_with_entries(follower), cluster.ports.clock.monotonic());
-    for n in 0..100 {
-        cluster.write("a", &n.to_string()).await;
-    }
-    (
-        cluster.router.requests_with_entries(follower) - before,
-        cluster.ports.clock.monotonic() - began,
-    )
-}

@@ -270,3 +270,37 @@ fn a_leader_whose_stored_snapshots_turn_out_bad_builds_another() {
         });
     }
 }
+
+/// openraft acknowledges a snapshot at once if its entries are known to be committed, even while
+/// they wait for the disk. The stored snapshot must then be what survives a power failure.
+#[test]
+fn an_acknowledged_snapshot_is_durable_while_the_log_is_not_flushed() {
+    simulate(960, async |mut cluster| {
+        cluster.form(3).await;
+        let leader = cluster.leader().await;
+        let (id, other) = (1 + leader % 3, 1 + (leader + 1) % 3);
+        cluster.hang(id);
+        let revision = cluster.write("a", "1").await.revision;
+        cluster.raft(leader).trigger_snapshot().await;
+        cluster.sleep(HEARTBEAT * 2).await;
+        assert!(cluster.raft(id).status().committed_index >= revision);
+
+        let request = v1::FetchSnapshotRequest { from: id, reach_index: revision };
+        let greeter = cluster.router.greeter(leader).expect("it runs");
+        let vote = cluster.nodes[&leader].log.vote();
+        let parts = greeter.on_fetch_snapshot(&request).expect("it has one").map(move |part| {
+            let mut part = part.expect("it is read");
+            if let Some(Part::Start(start)) = &mut part.part {
+                (start.from, start.vote) = (leader, vote);
+            }
+            part
+        });
+        cluster.raft(id).on_snapshot(parts.boxed()).await.expect("it is acknowledged");
+        assert!(cluster.nodes[&id].log.synced().is_some_and(|last| last.index < revision));
+
+        cluster.router.isolate(id, [leader, other]);
+        cluster.cut_power(id).await;
+        cluster.slow_down(id, Duration::from_micros(200));
+        assert!(cluster.start(id).await.status().applied_index >= revision);
+    });
+}

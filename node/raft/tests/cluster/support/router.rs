@@ -37,7 +37,6 @@ struct Inner {
     heartbeats: BTreeMap<u64, u64>,
     /// Requests without entries on those streams, likewise.
     empty_requests: BTreeMap<u64, u64>,
-    requests_with_entries: BTreeMap<u64, u64>,
     read_index_calls: u64,
     snapshot_calls: u64,
     /// How long each part of a snapshot takes, on top.
@@ -118,16 +117,9 @@ impl Router {
         self.lock().empty_requests.get(&id).copied().unwrap_or(0)
     }
 
-    /// Requests with entries that were sent to `id` so far.
-    pub(crate) fn requests_with_entries(&self, id: u64) -> u64 {
-        self.lock().requests_with_entries.get(&id).copied().unwrap_or(0)
-    }
-
     fn count_request(&self, to: u64, request: &v1::AppendRequest) {
         if request.entries.is_empty() {
             *self.lock().empty_requests.entry(to).or_default() += 1;
-        } else {
-            *self.lock().requests_with_entries.entry(to).or_default() += 1;
         }
     }
 

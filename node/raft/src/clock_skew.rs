@@ -1,0 +1,36 @@
+//! Reports how far this node's wall clock is from the cluster time.
+//!
+//! The cluster time never goes back and ignores clock adjustments, so that leases keep their lengths.
+//! After a cluster has started with wrong clocks, the two differ for good.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::AsyncRuntime;
+
+use crate::node::Node;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A larger skew is logged.
+const SKEW_SECONDS_MAX: f64 = 5.0;
+const WARN_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// Runs until the node stops.
+pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
+    let mut warn_at = Duration::ZERO;
+    while !node.flags.stopping() {
+        node.pause(CHECK_INTERVAL).await;
+        let Some(cluster_ms) = node.time.now() else { continue };
+        let skew_seconds = (node.ports.clock.wall_ms() as f64 - cluster_ms as f64) / 1000.0;
+        metrics::gauge!("conclave_clock_skew_seconds").set(skew_seconds);
+        let now = node.ports.clock.monotonic();
+        if skew_seconds.abs() > SKEW_SECONDS_MAX && now >= warn_at {
+            warn_at = now + WARN_INTERVAL;
+            tracing::warn!(
+                skew_seconds,
+                "clock skew: this node's clock differs from the cluster time; check time \
+                 synchronization. Leases keep their lengths, but reported expiry times are shifted"
+            );
+        }
+    }
+}

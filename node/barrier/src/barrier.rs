@@ -160,7 +160,7 @@ impl Barrier {
         let OpenKeyring { record: opened, root, .. } = self.open_keyring(view)?;
         let newer = Keyring::new(&opened, row.revision, view.epoch(), self.cluster_id)?;
         if newer.term < known.term && newer.epoch <= known.epoch {
-            return Err(damaged("an old keyring was put back; restore a backup"));
+            return Err(damaged("the keyring was rolled back; restore a backup"));
         }
         let mut held = self.in_force.write().unwrap_or_else(PoisonError::into_inner);
         // Another task may have read a still newer one meanwhile.
@@ -256,7 +256,7 @@ impl Barrier {
         place: &Place<'_>,
         record: &[u8],
     ) -> Result<Bytes, BarrierError> {
-        let wrong = || damaged("it was moved or changed; restore it from a backup");
+        let wrong = || damaged("authentication failed; restore it from a backup");
         let term = aead::term_of(record).map_err(|_| wrong())?;
         let mut key = self.keyring().data_key(term, home);
         if key.is_none() {

@@ -195,7 +195,7 @@ impl Barrier {
         mut batch: Batch,
     ) -> Result<Option<u32>, BarrierError> {
         let newest = record.data_keys.iter().map(|key| key.term).max().unwrap_or(0);
-        let term = newest.checked_add(1).ok_or_else(|| damaged("there is no term left"))?;
+        let term = newest.checked_add(1).ok_or_else(|| damaged("the key terms are exhausted"))?;
         let epoch = view.epoch();
         record.data_keys.push(keyring::make_data_key(&self.ports, term, view.stamped_ms(), epoch));
         drop(view);
@@ -280,7 +280,9 @@ fn applied(committed: Committed) -> Result<bool, BarrierError> {
         Committed::Replayed { .. }
         | Committed::RequestConflict
         | Committed::SessionUnknown
-        | Committed::SessionLimit => Err(damaged("the ledger answered another request")),
+        | Committed::SessionLimit => {
+            Err(damaged("the ledger returned the result of another request"))
+        }
     }
 }
 

@@ -9,16 +9,16 @@ pub enum BarrierError {
     #[error(transparent)]
     Ledger(#[from] LedgerError),
     /// The key given does not open the root key or the keyring.
-    #[error("the key does not open this cluster")]
+    #[error("the key does not unseal this cluster")]
     WrongKey,
     /// There is no seal record yet.
-    #[error("this cluster is not initialised")]
+    #[error("this cluster is not initialized")]
     NotInitialized,
     /// There is a seal record, or at least some data.
-    #[error("this cluster is initialised already")]
+    #[error("this cluster is already initialized")]
     AlreadyInitialized,
     /// A record does not open in its place: it was moved, damaged or written under a lost key.
-    #[error("a record cannot be opened: {0}")]
+    #[error("cannot decrypt a record: {0}")]
     Damaged(String),
     /// An empty, over-long or otherwise impossible name.
     #[error("{0}")]

@@ -337,7 +337,7 @@ pub(crate) fn secret(bytes: &[u8]) -> Result<SecretKey<32>, BarrierError> {
 }
 
 pub(crate) fn wrong_keyring() -> BarrierError {
-    damaged("the keyring opens but makes no sense; restore a backup")
+    damaged("the keyring is malformed; restore a backup")
 }
 
 #[cfg(test)]

@@ -145,7 +145,7 @@ pub enum Committed {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LedgerError {
     /// This node does not lead; nothing was proposed.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// Too much waits already; nothing was proposed.
     #[error("too many requests are waiting")]

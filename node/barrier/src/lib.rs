@@ -70,6 +70,7 @@ mod hand_over;
 mod new_barrier;
 mod rekey;
 mod respelling;
+mod rewrap;
 
 mod envelope;
 
@@ -89,6 +90,7 @@ pub use new_barrier::NewBarrier;
 pub use path::{MountId, NamespaceId, Owner, Path};
 pub use rekey::{NewRoot, Rekeyed};
 pub use respelling::{Beginning, Respelling};
+pub use rewrap::BackupSeal;
 pub use seal_record::{
     NewRecipient, Recipient, RootKey, SealKey, SealRecord, make_recipient, seal_record,
     unwrap_root_key,

@@ -83,7 +83,7 @@ impl NameKey {
             return Err(damaged("a name under another key"));
         }
         let padded = self.siv().decrypt([self.associated_data(parent)], sealed);
-        let padded = padded.map_err(|_| damaged("a name that was not sealed in its directory"))?;
+        let padded = padded.map_err(|_| damaged("a name that fails authentication"))?;
         let name = unpad(padded).ok_or_else(|| damaged("a name with wrong padding"))?;
         check_name(&name).map_err(|_| damaged("a name that could not be written"))?;
         Ok(name)
@@ -107,7 +107,9 @@ impl NameKey {
 fn check_name(name: &str) -> Result<(), BarrierError> {
     let refuse = |why: String| Err(BarrierError::BadName(why));
     if name.is_empty() {
-        return refuse("a name must not be empty; give every segment at least one letter".into());
+        return refuse(
+            "a name must not be empty; every segment needs at least one character".into(),
+        );
     }
     if name.contains(['/', '\0']) {
         return refuse("a segment must not contain '/' or a NUL byte; split it or rename".into());

@@ -17,7 +17,7 @@ pub(crate) struct Root {
     pub(crate) key: RootKey,
     pub(crate) keyring_key: KeyringKey,
     /// Those before it, newest first.
-    former: Vec<RootKey>,
+    pub(crate) former: Vec<RootKey>,
 }
 
 impl Root {

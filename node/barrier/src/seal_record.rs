@@ -78,6 +78,11 @@ impl SealKey {
     pub fn new(key: SecretKey<32>) -> Self {
         Self(key)
     }
+
+    /// Identifies the key within one cluster without revealing it.
+    pub fn fingerprint(&self, cluster_id: &[u8; 16]) -> [u8; 16] {
+        *derive_key(&self.0, cluster_id, "conclave v1 seal key fingerprint", &[]).expose()
+    }
 }
 
 /// One independent way to the root key, as the seal record stores it (readable without any key).
@@ -221,7 +226,7 @@ pub(crate) fn encode(
     row.encode_to_vec().into()
 }
 
-fn decode(value: &[u8], revision: u64) -> Result<SealRecord, BarrierError> {
+pub(crate) fn decode(value: &[u8], revision: u64) -> Result<SealRecord, BarrierError> {
     let wrong = || damaged("the seal record; restore a backup or remove this node and join again");
     let row = SealRow::decode(value).map_err(|_| wrong())?;
     if row.format != FORMAT.into() {

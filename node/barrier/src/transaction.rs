@@ -376,7 +376,7 @@ impl Transaction {
         }
         let home = self.home_of(path).map(Arc::as_ref);
         let key = self.keyring()?.name_key(key_id, home, path.mount);
-        let key = key.ok_or_else(|| damaged("the keyring lacks a secret of names"))?;
+        let key = key.ok_or_else(|| damaged("the keyring lacks a name encryption key"))?;
         self.barrier.spellings.of(&key, &path.segments)
     }
 

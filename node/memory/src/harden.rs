@@ -12,17 +12,17 @@ fn no_core_dumps() -> Option<String> {
     use rustix::process::{Resource, Rlimit, setrlimit};
     let none = Rlimit { current: Some(0), maximum: Some(0) };
     let error = setrlimit(Resource::Core, none).err()?;
-    Some(format!("core dumps cannot be switched off ({error}); set the limit of core files to 0"))
+    Some(format!("cannot disable core dumps ({error}); set RLIMIT_CORE to 0"))
 }
 
 #[cfg(target_os = "linux")]
 fn not_traceable() -> Option<String> {
     use rustix::process::{DumpableBehavior, set_dumpable_behavior};
     let error = set_dumpable_behavior(DumpableBehavior::NotDumpable).err()?;
-    Some(format!("the process can be traced ({error}); run it under a user of its own"))
+    Some(format!("the process can be traced ({error}); run it as a dedicated user"))
 }
 
 #[cfg(not(target_os = "linux"))]
 fn not_traceable() -> Option<String> {
-    Some("this system has no dumpable flag; run the process under a user of its own".to_owned())
+    Some("this system has no dumpable flag; run the process as a dedicated user".to_owned())
 }

@@ -14,10 +14,12 @@
 
 mod pages;
 
+mod allocator;
 mod harden;
 mod locked;
 mod secret;
 
+pub use allocator::WipeOnFree;
 pub use harden::harden_process;
 pub use locked::Locked;
 pub use pages::allocations_unlocked;

@@ -233,7 +233,11 @@ impl Attempts {
 
 /// Takes a share that was not given before.
 pub(crate) fn add_new(given: &mut Given, share: Share) -> Result<(), SealError> {
-    if given.add(share)? { Ok(()) } else { invalid("this share was given already; give another") }
+    if given.add(share)? {
+        Ok(())
+    } else {
+        invalid("this share was already provided; provide another")
+    }
 }
 
 /// Compares in constant time: who knows the nonce takes part.
@@ -243,7 +247,7 @@ pub(crate) fn check_nonce(nonce: &str, given: &str) -> Result<(), SealError> {
     if nonce.len() == given.len() && differ == 0 {
         return Ok(());
     }
-    invalid("incorrect nonce supplied; ask whoever started the attempt for its nonce")
+    invalid("incorrect nonce supplied; use the nonce returned when the attempt was started")
 }
 
 fn no_rekey() -> SealError {

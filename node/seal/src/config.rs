@@ -1,5 +1,6 @@
 //! The configured seal, and the static key.
 
+use std::fmt;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
@@ -13,8 +14,8 @@ use crate::error::{SealError, invalid};
 
 /// How the seal record names this kind of recipient.
 const KIND: &str = "static";
-const ANOTHER_KEY: &str =
-    "it is not the key this cluster was initialised with; configure the right one";
+const WRONG_KEY: &str = "the configured static key is not this cluster's; configure the right key, \
+    add it as `previous_key`, or unseal with the recovery shares";
 const KEY_BYTES: usize = 32;
 /// More than any spelling of a key takes.
 const KEY_FILE_BYTES_MAX: usize = 1024;
@@ -31,19 +32,79 @@ pub enum SealConfig {
         /// The variable that holds it.
         key_env: Option<String>,
     },
+    /// A static key and, during a rotation, the key that it replaces.
+    StaticKeys {
+        /// The key that is to wrap the root key.
+        current: KeySource,
+        /// Unseals until the root key is wrapped by the current key.
+        previous: Option<KeySource>,
+    },
 }
 
-/// The recipient of the static key, for `Barrier::initialise`.
+/// Where a static key is read from: 32 bytes, raw or in base64 or hex.
+#[derive(Clone, PartialEq, Eq)]
+pub enum KeySource {
+    /// A file.
+    File(PathBuf),
+    /// An environment variable of this name.
+    Env(String),
+    /// The configuration itself.
+    Literal(Zeroizing<String>),
+}
+
+/// Names the source, never the key.
+impl fmt::Debug for KeySource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => write!(f, "the key file {}", path.display()),
+            Self::Env(name) => write!(f, "the variable {name}"),
+            Self::Literal(_) => f.write_str("the key in the configuration"),
+        }
+    }
+}
+
+/// Which of the configured static keys opens a seal record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StaticKeyMatch {
+    /// The current key.
+    Current,
+    /// Only the previous key.
+    Previous,
+    /// Neither, although the record has a static recipient.
+    Neither,
+    /// The configuration or the record has no static seal.
+    NotStatic,
+}
+
+impl SealConfig {
+    /// Whether this is a static seal.
+    pub fn is_static(&self) -> bool {
+        !matches!(self, Self::Shamir)
+    }
+
+    /// Whether a previous static key is configured.
+    pub fn has_previous_key(&self) -> bool {
+        matches!(self, Self::StaticKeys { previous: Some(_), .. })
+    }
+
+    fn current_key(&self) -> Result<SealKey, SealError> {
+        match self {
+            Self::Shamir => provider("no static seal is configured"),
+            Self::Static { key_file: Some(path), .. } => read_key(&KeySource::File(path.clone())),
+            Self::Static { key_env: Some(name), .. } => read_key(&KeySource::Env(name.clone())),
+            Self::Static { .. } => provider("neither a key file nor a variable is configured"),
+            Self::StaticKeys { current, .. } => read_key(current),
+        }
+    }
+}
+
+/// The recipient of the current static key, for `Barrier::initialise`.
 ///
 /// # Errors
 /// `Provider` where the configuration names no static key or the key cannot be read. The text never
 /// has any of the key.
 pub fn static_recipient(config: &SealConfig) -> Result<NewRecipient, SealError> {
-    let SealConfig::Static { key_file, key_env } = config else {
-        return provider("the configured seal is not static; configure a key file or variable");
-    };
-    let key = read_key(key_file.as_deref(), key_env.as_deref())?;
-    Ok(NewRecipient { kind: KIND.to_owned(), shares: 1, threshold: 1, key })
+    config.current_key().map(recipient)
 }
 
 /// The static recipient of a cluster, to wrap another root key for; None where it has none.
@@ -55,27 +116,65 @@ pub fn static_recipient_of(
     config: &SealConfig,
     record: &SealRecord,
 ) -> Result<Option<NewRecipient>, SealError> {
-    let Some(index) = record.recipients.iter().position(|one| one.kind == KIND) else {
-        return Ok(None);
-    };
-    let recipient = static_recipient(config)?;
-    unwrap_root_key(record, index, &recipient.key).or_else(|_| provider(ANOTHER_KEY))?;
-    Ok(Some(recipient))
-}
-
-/// Opens the root key with the static key; None where the configuration or the record has none.
-///
-/// # Errors
-/// `Provider` where the key cannot be read, or is not the key of any static recipient.
-pub fn auto_unseal(config: &SealConfig, record: &SealRecord) -> Result<Option<RootKey>, SealError> {
-    let SealConfig::Static { key_file, key_env } = config else {
-        return Ok(None);
-    };
-    if !record.recipients.iter().any(|recipient| recipient.kind == KIND) {
+    if !has_static_recipient(record) {
         return Ok(None);
     }
-    let key = read_key(key_file.as_deref(), key_env.as_deref())?;
-    open(record, &key)?.map_or_else(|| provider(ANOTHER_KEY), |root_key| Ok(Some(root_key)))
+    find_key(config, record)?
+        .map_or_else(|| provider(WRONG_KEY), |found| Ok(Some(recipient(found.key))))
+}
+
+/// Opens the root key with the current or the previous static key; None where the configuration or
+/// the record has none.
+///
+/// # Errors
+/// `Provider` where a key cannot be read, or neither is the key of a static recipient.
+pub fn auto_unseal(config: &SealConfig, record: &SealRecord) -> Result<Option<RootKey>, SealError> {
+    if !config.is_static() || !has_static_recipient(record) {
+        return Ok(None);
+    }
+    find_key(config, record)?.map_or_else(|| provider(WRONG_KEY), |found| Ok(Some(found.root_key)))
+}
+
+/// Which configured key opens the record.
+///
+/// # Errors
+/// `Provider` where a key cannot be read.
+pub fn match_static_key(
+    config: &SealConfig,
+    record: &SealRecord,
+) -> Result<StaticKeyMatch, SealError> {
+    if !config.is_static() || !has_static_recipient(record) {
+        return Ok(StaticKeyMatch::NotStatic);
+    }
+    Ok(find_key(config, record)?.map_or(StaticKeyMatch::Neither, |found| found.which))
+}
+
+/// The configured key that opens a record.
+struct Found {
+    which: StaticKeyMatch,
+    key: SealKey,
+    root_key: RootKey,
+}
+
+/// The previous key is read only if the current one does not open the record.
+fn find_key(config: &SealConfig, record: &SealRecord) -> Result<Option<Found>, SealError> {
+    let attempt = |which, key: SealKey| {
+        Ok(open(record, &key)?.map(|root_key| Found { which, key, root_key }))
+    };
+    match (attempt(StaticKeyMatch::Current, config.current_key()?)?, config) {
+        (None, SealConfig::StaticKeys { previous: Some(previous), .. }) => {
+            attempt(StaticKeyMatch::Previous, read_key(previous)?)
+        }
+        (found, _) => Ok(found),
+    }
+}
+
+fn has_static_recipient(record: &SealRecord) -> bool {
+    record.recipients.iter().any(|recipient| recipient.kind == KIND)
+}
+
+fn recipient(key: SealKey) -> NewRecipient {
+    NewRecipient { kind: KIND.to_owned(), shares: 1, threshold: 1, key }
 }
 
 /// The root key, by a static key that a person gives in the place of shares.
@@ -103,25 +202,18 @@ fn open(record: &SealRecord, key: &SealKey) -> Result<Option<RootKey>, SealError
     Ok(None)
 }
 
-fn read_key(key_file: Option<&Path>, key_env: Option<&str>) -> Result<SealKey, SealError> {
-    let (source, bytes) = match (key_file, key_env) {
-        (Some(path), _) => {
-            let source = format!("the key file {}", path.display());
-            let bytes = read_file(path)
-                .map_err(|error| SealError::Provider(format!("{source}: {}", error.kind())))?;
-            (source, bytes)
-        }
-        (None, Some(name)) => {
-            let source = format!("the variable {name}");
-            let Some(value) = std::env::var_os(name) else {
-                return provider(&format!("{source} is not set"));
-            };
-            (source, Zeroizing::new(value.into_encoded_bytes()))
-        }
-        (None, None) => return provider("neither a key file nor a variable is configured"),
+fn read_key(source: &KeySource) -> Result<SealKey, SealError> {
+    let bytes = match source {
+        KeySource::File(path) => read_file(path)
+            .map_err(|error| SealError::Provider(format!("{source:?}: {}", error.kind())))?,
+        KeySource::Env(name) => match std::env::var_os(name) {
+            Some(value) => Zeroizing::new(value.into_encoded_bytes()),
+            None => return provider(&format!("{source:?} is not set")),
+        },
+        KeySource::Literal(text) => Zeroizing::new(text.as_bytes().to_vec()),
     };
     let Some(key) = parse_key(&bytes) else {
-        return provider(&format!("{source} does not hold 32 bytes as base64 or hex"));
+        return provider(&format!("{source:?} does not hold 32 bytes as base64 or hex"));
     };
     Ok(SealKey::new(key))
 }
@@ -146,7 +238,7 @@ fn parse_key(bytes: &[u8]) -> Option<SecretKey<KEY_BYTES>> {
     if bytes.len() == KEY_BYTES && !bytes.iter().all(u8::is_ascii_hexdigit) {
         return secret_key(bytes);
     }
-    let text = bytes.trim_ascii();
+    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
     let mut decoded = Zeroizing::new([0; KEY_BYTES]);
     if hex::decode_to_slice(text, decoded.as_mut_slice()).is_ok() {
         return secret_key(decoded.as_slice());

@@ -7,10 +7,10 @@ pub enum SealError {
     #[error("{0}")]
     Invalid(String),
     /// Enough shares, but together they are not the key; progress was reset.
-    #[error("the shares given do not open this cluster; the attempt was reset")]
+    #[error("the provided shares do not unseal this cluster; the attempt was reset")]
     WrongShares,
     /// A configured key is absent, unreadable or not the cluster's.
-    #[error("the seal key cannot be read: {0}")]
+    #[error("cannot use the seal key: {0}")]
     Provider(String),
 }
 

@@ -63,7 +63,7 @@ impl Given {
 /// The share in locked memory, if it can be one.
 pub(crate) fn checked(share: Share) -> Result<SecretBytes, SealError> {
     if share.len() != SHARE_BYTES || share[KEY_BYTES] == 0 {
-        return invalid("this is not a share of an unseal key; give it as handed out");
+        return invalid("invalid key share; provide it exactly as issued");
     }
     Ok(SecretBytes::new(share))
 }
@@ -73,8 +73,6 @@ pub(crate) fn shamir_recipient(record: &SealRecord) -> Result<(usize, &Recipient
     let recipients = record.recipients.iter().enumerate();
     match recipients.into_iter().find(|(_, recipient)| recipient.kind == KIND) {
         Some((index, recipient)) if recipient.threshold > 0 => Ok((index, recipient)),
-        _ => invalid(
-            "this cluster has no shares to give; it unseals by the key it is configured with",
-        ),
+        _ => invalid("this cluster has no key shares; it unseals with its configured static key"),
     }
 }

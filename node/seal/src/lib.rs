@@ -30,7 +30,10 @@ mod testing;
 
 pub use attempts::{Attempts, RootStep, Seat};
 pub use ceremony::{Ceremony, Progress, make_shamir};
-pub use config::{SealConfig, auto_unseal, static_recipient, static_recipient_of};
+pub use config::{
+    KeySource, SealConfig, StaticKeyMatch, auto_unseal, match_static_key, static_recipient,
+    static_recipient_of,
+};
 pub use error::SealError;
 pub use rekey_attempt::{RekeyPlan, RekeyStatus, RekeyStep};
 pub use shamir::Share;

@@ -152,10 +152,12 @@ impl RekeyAttempt {
     /// The new set is made. Whoever allowed it may ask again for it to be put in force.
     fn give_again(&self, made: &Made, share: Share) -> Result<RekeyStep, SealError> {
         if made.verification.is_some() {
-            return invalid("the new shares wait for their verification; give them there");
+            return invalid(
+                "the rekey is awaiting verification; submit the new shares to the verify endpoint",
+            );
         }
         if !self.given.has(&checked(share)?) {
-            return invalid("enough shares were given; send the last of them again");
+            return invalid("the threshold was reached; submit the last share again");
         }
         Ok(self.replace(made))
     }
@@ -177,7 +179,7 @@ impl RekeyAttempt {
         check_nonce(&verification.nonce, nonce)?;
         if verification.passed {
             if !verification.given.has(&checked(share)?) {
-                return invalid("enough shares were given; send the last of them again");
+                return invalid("the threshold was reached; submit the last share again");
             }
         } else {
             add_new(&mut verification.given, share)?;
@@ -197,7 +199,7 @@ impl RekeyAttempt {
         let made = self.made.as_mut();
         match made.and_then(|made| Some((made.recipient.clone(), made.verification.as_mut()?))) {
             Some(found) => Ok(found),
-            None => invalid("no rekey verification in progress; give the shares in force first"),
+            None => invalid("no rekey verification in progress; submit the current shares first"),
         }
     }
 

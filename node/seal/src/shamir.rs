@@ -80,13 +80,15 @@ pub(crate) fn combine_slices(shares: &[&[u8]]) -> Result<Zeroizing<Vec<u8>>, Sea
 
 pub(crate) fn check_numbers(shares: u8, threshold: u8) -> Result<(), SealError> {
     if shares == 0 || threshold == 0 {
-        return invalid("shares and threshold are at least 1");
+        return invalid("shares and threshold must be at least 1");
     }
     if threshold > shares {
         return invalid("the threshold cannot be above the number of shares; lower it");
     }
     if threshold == 1 && shares > 1 {
-        return invalid("a threshold of 1 needs a single share, as all would be the key itself");
+        return invalid(
+            "a threshold of 1 needs a single share, because every share would be the whole key",
+        );
     }
     Ok(())
 }
@@ -97,16 +99,18 @@ fn check_shares(shares: &[&[u8]]) -> Result<Vec<u8>, SealError> {
         return invalid("there are no shares to combine");
     };
     if first.len() < 2 || shares.iter().any(|share| share.len() != first.len()) {
-        return invalid("the shares have wrong or different lengths; give them as handed out");
+        return invalid(
+            "the shares have wrong or different lengths; provide them exactly as issued",
+        );
     }
     let mut xs = Vec::with_capacity(shares.len());
     for share in shares {
         let x = share[share.len() - 1];
         if x == 0 {
-            return invalid("a share is malformed; give it as handed out");
+            return invalid("a share is malformed; provide it exactly as issued");
         }
         if xs.contains(&x) {
-            return invalid("a share was given twice; give different ones");
+            return invalid("duplicate share; provide distinct shares");
         }
         xs.push(x);
     }

@@ -3,10 +3,13 @@
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use conclave_memory::WipeOnFree;
 use conclave_server::commands::{audit, dev, recover, rejoin, server, snapshot};
+use tikv_jemallocator::Jemalloc;
 
+/// Freed memory is wiped, so that a sealed node keeps no secrets from the requests that it served.
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: WipeOnFree<Jemalloc> = WipeOnFree(Jemalloc);
 
 /// A node of a Conclave secrets cluster.
 #[derive(Parser)]

@@ -46,7 +46,7 @@ fn busy(file: &File, shown: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::ResourceBusy,
         format!(
-            "data directory {shown} is in use by another process{holder}: stop it, or give this node a directory of its own"
+            "data directory {shown} is in use by another process{holder}: stop it, or configure another directory for this node"
         ),
     )
 }

@@ -90,7 +90,7 @@ pub enum IdentityError {
     Io(#[from] io::Error),
     /// A file is not what was written.
     #[error(
-        "{file} is damaged: {what}: set the node's data aside and join it again with `conclaved rejoin`, or, where most nodes are lost, see `conclaved recover`"
+        "{file} is damaged: {what}: rejoin the node with `conclaved rejoin` or, if the quorum is lost, see `conclaved recover`"
     )]
     Damaged {
         /// The path in the data directory.
@@ -100,7 +100,7 @@ pub enum IdentityError {
     },
     /// A newer program wrote a file.
     #[error(
-        "{file} has format {found:?}, which this program does not know: start the newer program"
+        "{file} has format {found:?}, which this version does not support: run a newer version"
     )]
     NewerFile {
         /// The path in the data directory.
@@ -110,7 +110,7 @@ pub enum IdentityError {
     },
     /// A newer program wrote the directory.
     #[error(
-        "the data directory has format {found} and this program knows {FORMAT_VERSION}: start the newer program"
+        "the data directory has format {found} and this version supports {FORMAT_VERSION}: run a newer version"
     )]
     Newer {
         /// Its format.
@@ -189,7 +189,7 @@ impl IdentityStore {
         let mut known = self.known();
         let counter = known.boot_counter.checked_add(1).ok_or(IdentityError::Damaged {
             file: BOOT.path,
-            what: "no node was started that often",
+            what: "the boot counter is out of range",
         })?;
         BOOT.write(self.disk.as_ref(), &Boot { counter })?;
         known.boot_counter = counter;
@@ -270,7 +270,7 @@ impl Out {
 fn read_out(disk: &dyn Disk) -> io::Result<Option<(Out, String)>> {
     let unreadable = |what: &str| {
         let text = format!(
-            "{} is there and cannot be read ({what}), so this node was put out for a reason that is lost",
+            "{} exists but cannot be read ({what}); this node was excluded from the cluster for an unknown reason",
             OUT.path
         );
         Some((Out::Quarantined, text))
@@ -280,12 +280,12 @@ fn read_out(disk: &dyn Disk) -> io::Result<Option<(Out, String)>> {
         Ok(Some(record)) => record,
         Err(IdentityError::Io(error)) => return Err(error),
         Err(IdentityError::Damaged { what, .. }) => return Ok(unreadable(what)),
-        Err(_) => return Ok(unreadable("a newer program wrote it")),
+        Err(_) => return Ok(unreadable("a newer version wrote it")),
     };
     let why = Out::ALL.into_iter().find(|why| why.number() == record.reason);
     Ok(match why {
         Some(why) => Some((why, record.text)),
-        None => unreadable("a newer program wrote it"),
+        None => unreadable("a newer version wrote it"),
     })
 }
 

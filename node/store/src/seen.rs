@@ -52,7 +52,7 @@ impl SeenStore {
             Err(error @ IdentityError::Damaged { .. }) => {
                 tracing::warn!(
                     %error,
-                    "what was seen of the peers is forgotten, and it is noted anew"
+                    "the peer progress file is unreadable and will be rebuilt"
                 );
                 SeenPeers::default()
             }

@@ -41,7 +41,7 @@ fn reserved(barrier: &Barrier, ledger: &MemoryLedger, term: u32) -> u64 {
     barrier.read_count(&*ledger.view(), &barrier.in_force().1, term).unwrap().0
 }
 
-/// THREATS, crypto pitfalls: the limit forced to 1,000 shows that rotation fires before it, however
+/// The limit forced to 1,000 shows that rotation fires before it, however
 /// often the node falls and whatever it had reserved.
 #[test]
 fn rotation_fires_before_the_limit_under_crashes() {

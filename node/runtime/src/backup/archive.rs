@@ -88,11 +88,11 @@ impl<R: Read> Members<R> {
         let bytes = parse_number(&found[124..136]);
         let mtime = self.mtime_seconds.or_else(|| parse_number(&found[136..148]));
         let (Some(bytes), Some(mtime)) = (bytes, mtime) else {
-            return Err(layout(format!("{name} does not stand where it should")));
+            return Err(layout(format!("expected {name} at this position in the archive")));
         };
         self.mtime_seconds = Some(mtime);
         if found != header(name, bytes, mtime) {
-            return Err(layout(format!("{name} does not stand where it should")));
+            return Err(layout(format!("expected {name} at this position in the archive")));
         }
         if bytes > bytes_max {
             return Err(layout(format!("{name} claims {bytes} bytes of at most {bytes_max}")));
@@ -130,7 +130,7 @@ impl<R: Read> Members<R> {
         self.read_zeros(END_BYTES)?;
         match self.inner.read(&mut [0]) {
             Ok(0) => Ok(self.inner),
-            Ok(_) => Err(layout("something follows its end")),
+            Ok(_) => Err(layout("unexpected data after the end of the archive")),
             Err(error) => Err(from_read(&error)),
         }
     }
@@ -141,7 +141,7 @@ impl<R: Read> Members<R> {
         if zeros.iter().all(|byte| *byte == 0) {
             return Ok(());
         }
-        Err(layout("something stands where nothing should"))
+        Err(layout("unexpected data in the archive's padding"))
     }
 
     fn read_exact(&mut self, buffer: &mut [u8]) -> Result<(), BackupError> {
@@ -152,7 +152,7 @@ impl<R: Read> Members<R> {
 /// The decoder's complaints about its input, and the end of it, are the file's fault.
 pub(super) fn from_read(error: &std::io::Error) -> BackupError {
     match error.kind() {
-        ErrorKind::UnexpectedEof => layout("it ends too early"),
+        ErrorKind::UnexpectedEof => layout("it is truncated"),
         ErrorKind::InvalidInput | ErrorKind::InvalidData => layout("its compression is damaged"),
         kind => BackupError::Io(std::io::Error::new(kind, error.to_string())),
     }

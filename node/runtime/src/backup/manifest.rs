@@ -94,7 +94,7 @@ impl Manifest {
 
     pub(super) fn decode(json: &[u8]) -> Result<Self, BackupError> {
         let manifest: Self = serde_json::from_slice(json)
-            .map_err(|_| layout("its meta.json is not what this version writes"))?;
+            .map_err(|_| layout("its meta.json has an unsupported format"))?;
         if manifest.format != FORMAT {
             return Err(layout(format!(
                 "it has the format {}, this version knows {FORMAT}",
@@ -113,7 +113,7 @@ impl Manifest {
             && self.members == peers_of(header)
             && self.state_hash == hex::encode(&header.state_hash)
             && self.record_count == header.record_count;
-        if agrees { Ok(()) } else { Err(changed("meta.json speaks of another state")) }
+        if agrees { Ok(()) } else { Err(changed("meta.json does not match the state")) }
     }
 }
 

@@ -38,14 +38,14 @@ pub enum BackupError {
     #[error("{0}; free space or check the disk, and try again")]
     Io(#[from] std::io::Error),
     /// It is not laid out as a backup is.
-    #[error("it is no whole backup: {0}; take another copy of the file")]
+    #[error("it is not a complete backup: {0}; use another copy of the file")]
     Layout(String),
     /// What it holds is not what was signed.
-    #[error("it was changed: {0}; take another copy of the file")]
+    #[error("it was changed: {0}; use another copy of the file")]
     Changed(String),
     /// Another key signed it.
     #[error(
-        "it was signed by the key {found}, not by {wanted}: it is of another cluster, or a forgery"
+        "it was signed by the key {found}, not by {wanted}: it is from another cluster, or a forgery"
     )]
     OtherKey {
         /// That did sign it.

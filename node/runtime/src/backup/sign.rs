@@ -59,7 +59,7 @@ pub(super) fn signer(sealed: &[u8], sums: &[u8]) -> Result<PublicKey, BackupErro
     let mut words = text.unwrap_or_default().split(' ');
     let parts = (words.next(), words.next(), words.next(), words.next());
     let (Some(WORD), Some(key), Some(signature), None) = parts else {
-        return Err(layout("its signature is not what this version writes"));
+        return Err(layout("its signature has an unsupported format"));
     };
     let key: PublicKey = key.parse().map_err(layout)?;
     let signature = hex::decode(signature).map_err(|_| layout("its signature is not hex"))?;

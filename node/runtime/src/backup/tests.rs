@@ -242,12 +242,12 @@ fn nothing_may_follow() {
     let backup = save(&state(5), SEED);
     for rest in [&b"\0"[..], b"x", &backup, &gzip(b""), &gzip(b"more")] {
         let text = refused(&[&backup[..], rest].concat());
-        assert!(text.contains("something follows its end"), "{text}");
+        assert!(text.contains("unexpected data after the end of the archive"), "{text}");
     }
     let tar = tar(&members(&backup));
     for rest in [&[0; 512][..], &tar] {
         let text = refused(&gzip(&[&tar[..], rest].concat()));
-        assert!(text.contains("something follows its end"), "{text}");
+        assert!(text.contains("unexpected data after the end of the archive"), "{text}");
     }
 }
 
@@ -304,7 +304,7 @@ fn who_signs_must_be_known() {
     verified.check_signer(None).unwrap();
     verified.check_signer(Some(key([8; 32]).public())).unwrap();
     let text = verified.check_signer(Some(key(SEED).public())).unwrap_err().to_string();
-    assert!(text.contains("of another cluster, or a forgery"), "{text}");
+    assert!(text.contains("from another cluster, or a forgery"), "{text}");
     // A forger who signs anew cannot keep the key's name.
     let mut forged = members(&save(&state(5), SEED));
     resign(&mut forged, [8; 32]);
@@ -325,7 +325,10 @@ fn a_state_is_checked_even_where_its_signature_is_right() {
     wrong[1].1 = other[1].1.clone();
     resign(&mut wrong, SEED);
     let text = refused(&gzip(&tar(&wrong)));
-    assert!(text.contains("another length") || text.contains("another state"), "{text}");
+    assert!(
+        text.contains("length does not match") || text.contains("does not match the state"),
+        "{text}"
+    );
     let mut wrong = whole;
     let middle = wrong[1].1.len() / 2;
     wrong[1].1[middle] ^= 1;

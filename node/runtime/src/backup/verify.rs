@@ -88,7 +88,7 @@ fn unpack_state(
     let bytes_max = archive_bytes.saturating_mul(EXPANSION_MAX).saturating_add(SLACK_BYTES);
     let bytes = members.begin(STATE, bytes_max)?;
     if bytes != manifest.state_bytes {
-        return Err(changed("meta.json speaks of a state of another length"));
+        return Err(changed("the state's length does not match meta.json"));
     }
     fs::create_dir_all(path.parent().expect("the state lies in a directory"))?;
     let mut file = File::create_new(path)?;
@@ -110,7 +110,7 @@ fn check_end(members: Members<GzDecoder<BufReader<File>>>) -> Result<(), BackupE
     if io::Read::read(&mut rest, &mut [0])? == 0 {
         return Ok(());
     }
-    Err(layout("something follows its end"))
+    Err(layout("unexpected data after the end of the archive"))
 }
 
 /// The store verifies what it has not seen before, set hash included.
@@ -133,7 +133,7 @@ pub(super) fn find_state(dir: &Path) -> io::Result<PathBuf> {
             return Ok(path);
         }
     }
-    Err(io::Error::new(io::ErrorKind::NotFound, "the snapshot just written is gone"))
+    Err(io::Error::new(io::ErrorKind::NotFound, "the snapshot just written is missing"))
 }
 
 /// What compression may have saved. Ours saves nothing, since ciphertext cannot be compressed; a

@@ -9,10 +9,10 @@ use crate::node::recovery::{Found, Survivor};
 /// `conclaved recover`
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The node's configuration, as `conclaved server` takes it.
+    /// The node's configuration file or directory, as for `conclaved server`.
     #[arg(long, value_name = "PATH", required = true)]
     config: Vec<PathBuf>,
-    /// Does it. Without this, only what is there is shown.
+    /// Performs the recovery. Without this flag, the node's state is only shown.
     #[arg(long)]
     confirm: bool,
 }
@@ -43,10 +43,10 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     );
     println!("  conclaved server{}", config_words(&arguments.config));
     println!(
-        "It is sealed and unsealed as before. Nodes of the old epoch that come back are refused; on each:"
+        "Unseal it as usual. Nodes of the old epoch are rejected if they return; on each of them run:"
     );
     println!("  conclaved rejoin --config FILE");
-    println!("and start it: it joins as a new node. What was done is noted in node/recoveries.");
+    println!("and start it: it joins as a new node. The recovery is recorded in node/recoveries.");
     Ok(())
 }
 

@@ -18,14 +18,14 @@ use crate::peer::JoinToken;
 /// `conclaved rejoin`
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The node's configuration, as `conclaved server` takes it.
+    /// The node's configuration file or directory, as for `conclaved server`.
     #[arg(long, value_name = "PATH", required = true)]
     config: Vec<PathBuf>,
-    /// A join token of the cluster (`conclave operator join-token` on a member makes one), where
-    /// the configuration has neither `join_secret_file` nor `retry_join`, or its peers are gone.
+    /// A join token of the cluster (create one with `conclave operator join-token`). Needed if
+    /// the configuration has neither `join_secret_file` nor `retry_join`, or those peers are gone.
     #[arg(long, value_name = "TOKEN")]
     token: Option<String>,
-    /// Does not ask.
+    /// Skips the confirmation prompt.
     #[arg(long)]
     yes: bool,
 }
@@ -45,7 +45,10 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     let _lock = RealDisk::open(data_dir).context("stop the node first")?;
     let moved = parts_in(data_dir);
     if moved.is_empty() && arguments.token.is_none() {
-        println!("{} holds nothing of a node: starting it joins anew.", data_dir.display());
+        println!(
+            "{} holds no node data: the node will join as a new member when it starts.",
+            data_dir.display()
+        );
         return Ok(());
     }
     if !arguments.yes {
@@ -67,7 +70,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
 
 /// What was set aside stays in the data directory, and so in its account.
 fn print_deletion(config: &Config, aside: &Path) {
-    println!("Delete what was set aside once the node is a member again:");
+    println!("Delete the old data once the node is a member again:");
     println!("  rm -r -- '{}'", aside.display());
     if config.storage.space.data_bytes_max.is_some() {
         println!("Until then it counts against storage.raft.data_bytes_max.");
@@ -101,13 +104,13 @@ fn print_next(config: &Config, arguments: &Arguments) {
 
 fn confirm(data_dir: &Path) -> anyhow::Result<()> {
     eprint!(
-        "All data of the node in {} is set aside, and it joins its cluster anew. Where it is the only node, or most nodes are lost, this is the wrong command: see `conclaved recover`. Go on? [yes/no] ",
+        "All data of the node in {} will be moved aside, and the node will rejoin its cluster. If it is the only node or the quorum is lost, use `conclaved recover` instead. Continue? [yes/no] ",
         data_dir.display()
     );
     io::stderr().flush()?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
-    anyhow::ensure!(answer.trim() == "yes", "nothing was changed; say yes, or give --yes");
+    anyhow::ensure!(answer.trim() == "yes", "nothing was changed; enter yes, or pass --yes");
     Ok(())
 }
 

@@ -148,7 +148,7 @@ pub(super) fn from_membership(error: conclave_raft::MembershipError) -> Error {
         MembershipError::NotLeader => super::dispatch::no_leader(),
         MembershipError::Refused(why) => Error::invalid(why),
         MembershipError::Unavailable => {
-            Error::new(ErrorCode::Unavailable, "no quorum answered in time; try again")
+            Error::new(ErrorCode::Unavailable, "timed out waiting for a quorum; try again")
         }
     }
 }

@@ -52,8 +52,8 @@ impl Node {
         let sent = self.anchor(&running, &core, &heads);
         match self.ports.within(ANCHOR_WAIT_MAX, sent).await {
             Ok(Ok(())) => anchored.seqs = seqs(&heads),
-            Ok(Err(error)) => tracing::debug!(%error, "no anchor of the audit log"),
-            Err(_) => tracing::debug!("the leader did not take an anchor of the audit log in time"),
+            Ok(Err(error)) => tracing::debug!(%error, "failed to anchor the audit log"),
+            Err(_) => tracing::debug!("timed out sending an audit log anchor to the leader"),
         }
     }
 
@@ -77,7 +77,9 @@ impl Node {
         match self.ports.within(ANCHOR_WAIT_MAX, sent).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::info!(%error, "the end of the audit log has no anchor"),
-            Err(_) => tracing::info!("the end of the audit log has no anchor: no leader took it"),
+            Err(_) => {
+                tracing::info!("the end of the audit log has no anchor: no leader was available")
+            }
         }
     }
 

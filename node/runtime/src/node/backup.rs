@@ -47,7 +47,10 @@ impl Backups {
     /// One restore at a time: held for as long as it lasts.
     fn begin_restore(&self) -> Result<SemaphorePermit<'_>, Error> {
         self.restores.try_acquire().map_err(|_| {
-            Error::new(ErrorCode::Busy, "another restore is under way; try again when it ended")
+            Error::new(
+                ErrorCode::Busy,
+                "another restore is in progress; try again when it has finished",
+            )
         })
     }
 }
@@ -76,7 +79,7 @@ impl Node {
                         io::Error::other(end.reach(Ok(Response::empty())).await.err()?)
                     }
                     Err(error) => {
-                        let told = Error::new(ErrorCode::Unavailable, "the backup broke off");
+                        let told = Error::new(ErrorCode::Unavailable, "the backup was interrupted");
                         let _ = end.fail(told).await;
                         error
                     }
@@ -106,7 +109,7 @@ impl Node {
         revision: u64,
     ) -> Result<(BackupWriter, OwnedSemaphorePermit), Error> {
         let turn = Arc::clone(&self.backups.saves).try_acquire_owned().map_err(|_| {
-            Error::new(ErrorCode::Busy, "enough backups are being read from this node; try again")
+            Error::new(ErrorCode::Busy, "too many backups are in progress on this node; try again")
         })?;
         Ok((self.begin_backup(running, core, revision).await?, turn))
     }
@@ -119,7 +122,7 @@ impl Node {
     ) -> Result<BackupWriter, Error> {
         let seed = core.cluster_secret(BACKUP_SEED)?;
         let key = seed.as_deref().and_then(|seed| BackupKey::from_seed(seed));
-        let key = key.ok_or_else(|| Error::internal("the cluster has no key for its backups"))?;
+        let key = key.ok_or_else(|| Error::internal("the cluster has no backup signing key"))?;
         let state = running.state.clone();
         self.require_free_bytes(state.engine_bytes())?;
         debug_assert!(state.applied_id().is_some_and(|id| id.index >= revision));
@@ -181,7 +184,7 @@ impl Node {
                 Err(no_leader())
             }
             Err(error @ ForwardError::Lost { .. }) => {
-                tracing::debug!(%error, "a forwarded restore has no answer");
+                tracing::debug!(%error, "a forwarded restore got no response");
                 Err(outcome_unknown())
             }
         }
@@ -233,6 +236,12 @@ impl Node {
         let backup = self.take_in(bytes).await?;
         if !force {
             check_own(&backup, running, core)?;
+            let check = || self.restore_would_seal(running, core, &backup.state);
+            if let Some(why) = tokio::task::block_in_place(check)? {
+                return Err(Error::invalid(format!(
+                    "the backup was refused and nothing changed: restoring it would seal every node, because {why}; configure its static key as `previous_key`, or use -force if you have its unseal or recovery shares"
+                )));
+            }
         }
         // Each byte goes through the log, into the state beside the one in force, and with that into
         // the next snapshot.
@@ -246,10 +255,13 @@ impl Node {
         let revision = restore(&running.raft, &self.ports, id, &mut state).await?;
         let epoch = running.state.applied().epoch;
         tracing::warn!(revision, epoch, "a backup was restored");
+        if force {
+            self.approve_seal_key(running);
+        }
         // The message counts went back with the state. Who does not hold the restored keys seals
         // itself, and whoever unseals the leader then goes on here.
         if let Err(error) = core.maintain().await {
-            tracing::warn!(%error, "no fresh data key was made after the restore yet");
+            tracing::warn!(%error, "the data key has not been rotated after the restore yet");
         }
         let data = Bytes::from(format!("{{\"epoch\":{epoch}}}"));
         Ok(Response { data: Some(data), revision, ..Response::default() })
@@ -311,7 +323,7 @@ impl Node {
         };
         if let Err(error) = followed() {
             let detail = error.internal.unwrap_or_default();
-            tracing::warn!(detail, "this node has no certificate of the cluster's authority");
+            tracing::warn!(detail, "this node has no certificate from the cluster CA");
         }
     }
 }
@@ -319,7 +331,7 @@ impl Node {
 /// Whether the backup is this cluster's own.
 fn check_own(backup: &Verified, running: &Running, core: &Core) -> Result<(), Error> {
     if backup.manifest.cluster_id != hex::encode(running.cluster_id) {
-        return Err(not_own("it is of another cluster"));
+        return Err(not_own("it is from another cluster"));
     }
     let own = core.cluster_secret(conclave_core::BACKUP_PUBLIC_KEY)?;
     let own = own.as_deref().and_then(|key| PublicKey::from_bytes(key));
@@ -331,7 +343,7 @@ fn check_own(backup: &Verified, running: &Running, core: &Core) -> Result<(), Er
 
 fn not_own(why: &str) -> Error {
     Error::invalid(format!(
-        "the backup was refused and nothing changed: {why}; look at it with `conclave operator snapshot inspect`, and use -force only where you know where it is from"
+        "the backup was refused and nothing changed: {why}; check it with `conclave operator snapshot inspect`, and use -force only if you trust its origin"
     ))
 }
 
@@ -366,7 +378,7 @@ fn from_upload(error: io::Error) -> Error {
         io::ErrorKind::FileTooLarge => ErrorCode::TooLarge,
         _ => ErrorCode::InvalidRequest,
     };
-    Error::new(code, format!("the backup did not arrive whole and nothing changed: {error}"))
+    Error::new(code, format!("the backup upload was incomplete and nothing changed: {error}"))
 }
 
 fn from_io(error: io::Error) -> Error {
@@ -377,7 +389,10 @@ fn from_io(error: io::Error) -> Error {
 }
 
 pub(super) fn disk_full(why: String) -> Error {
-    Error::new(ErrorCode::DiskFull, format!("there is no room for the backup: {why}; free space"))
+    Error::new(
+        ErrorCode::DiskFull,
+        format!("not enough disk space for the backup: {why}; free space"),
+    )
 }
 
 /// The cluster secret that holds the seed of the backup key.

@@ -150,7 +150,7 @@ impl Node {
                 Err(no_member())
             }
             Err(error @ ForwardError::Lost { .. }) => {
-                tracing::debug!(%error, "a forwarded request has no answer");
+                tracing::debug!(%error, "a forwarded request got no response");
                 Err(outcome_unknown())
             }
         }
@@ -182,7 +182,7 @@ pub(super) fn leader_of(running: &Running) -> Option<Target> {
 pub(super) fn no_leader() -> Error {
     Error::new(
         ErrorCode::NoLeader,
-        "no leader is known; nothing was executed: try again, and check that a majority of the nodes runs",
+        "no leader is known; nothing was executed: try again, and check that a majority of the nodes is running",
     )
 }
 
@@ -191,7 +191,7 @@ pub(super) fn no_leader() -> Error {
 fn no_member() -> Error {
     Error::new(
         ErrorCode::Quarantined,
-        "the leader does not count this node among the members: it was removed, or was let in a moment ago; nothing was executed: ask another node",
+        "the leader does not list this node as a member: it was removed or has only just joined; nothing was executed: use another node",
     )
 }
 

@@ -13,7 +13,7 @@ pub(super) fn check(disk: &dyn Disk, identities: &IdentityStore) -> anyhow::Resu
     if identities.load().is_some() {
         anyhow::ensure!(
             disk.open(NODE_KEY, Open::Existing).is_ok(),
-            "{NODE_KEY} is gone, and the peers know this node by that key: put the file back, or {WAY_OUT}"
+            "{NODE_KEY} is missing, and the peers identify this node by that key: restore the file, or {WAY_OUT}"
         );
         return Ok(());
     }
@@ -21,7 +21,7 @@ pub(super) fn check(disk: &dyn Disk, identities: &IdentityStore) -> anyhow::Resu
         let left = disk.list(directory).unwrap_or_default();
         anyhow::ensure!(
             left.is_empty(),
-            "node/identity is gone, but {directory}/ is there, so this node belongs to a cluster: put the file back, or {WAY_OUT}"
+            "node/identity is missing, but {directory}/ exists, so this node belongs to a cluster: restore the file, or {WAY_OUT}"
         );
     }
     Ok(())
@@ -35,7 +35,7 @@ pub(super) fn check_certificate(tls: &NodeIdentity, opened: &Opened) -> anyhow::
     let signed_for = tls.signed_for();
     anyhow::ensure!(
         signed_for == Some(opened.node_id) || (signed_for.is_none() && alone),
-        "node/identity says that this is node {} of its cluster, and tls/node.crt and tls/ca.crt do not: put the right files back, or {WAY_OUT}",
+        "node/identity names node {}, which does not match tls/node.crt and tls/ca.crt: restore the right files, or {WAY_OUT}",
         opened.node_id
     );
     Ok(())

@@ -33,7 +33,7 @@ pub(super) fn seal_request(
     if plaintext.len() > MESSAGE_BYTES_MAX - ENVELOPE_BYTES_MAX {
         return Err(Error::new(
             ErrorCode::TooLarge,
-            "the request is too large to be handed to the leader; send less at once",
+            "the request is too large to forward to the leader; send a smaller one",
         ));
     }
     let (sealed, id) = sealer
@@ -148,7 +148,7 @@ pub(super) fn open_reply(
 ) -> Result<Response, Error> {
     let plaintext = sealer
         .open_reply(route, request, &reply.sealed)
-        .inspect_err(|error| tracing::warn!(%error, "the leader's answer was dropped"))
+        .inspect_err(|error| tracing::warn!(%error, "the leader's response was dropped"))
         .map_err(|_| outcome_unknown())?;
     let reply = v1::ForwardedReply::decode(plaintext.as_slice()).map_err(|_| outcome_unknown())?;
     from_wire_reply(reply)
@@ -165,7 +165,7 @@ pub(super) fn check_wrapping(request: &Request, response: Response) -> Result<Re
     }
     Err(Error::new(
         ErrorCode::OutcomeUnknown,
-        "the leader cannot wrap answers, so this one is withheld; upgrade that node",
+        "the leader does not support response wrapping, so the response is withheld; upgrade that node",
     ))
 }
 
@@ -173,7 +173,7 @@ pub(super) fn check_wrapping(request: &Request, response: Response) -> Result<Re
 pub(super) fn outcome_unknown() -> Error {
     Error::new(
         ErrorCode::OutcomeUnknown,
-        "the leader did not answer: the request may or may not have been executed; read before you repeat it",
+        "the leader did not respond: the request may or may not have been executed; check the result before retrying",
     )
 }
 

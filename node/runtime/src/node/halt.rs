@@ -55,10 +55,10 @@ impl Node {
             match opening.await {
                 Ok(Ok(opened)) => self.set_phase(Phase::Greeting(opened)),
                 Ok(Err(error)) => return drop(self.end_for(&error)),
-                Err(_) => return self.end_with("opening the files again panicked".to_owned()),
+                Err(_) => return self.end_with("reopening the data directory panicked".to_owned()),
             }
         }
-        tracing::info!("there is space again: this node goes on");
+        tracing::info!("disk space is available again; resuming");
         self.spawn_greeting();
     }
 

@@ -8,7 +8,7 @@ use conclave_barrier::{NewBarrier, NewRecipient};
 use conclave_core::{BACKUP_PUBLIC_KEY, Core, Error, ErrorCode};
 use conclave_gateway::{InitRequest, InitResponse};
 use conclave_proto::v1;
-use conclave_seal::{SealConfig, Share, make_shamir, static_recipient};
+use conclave_seal::{Share, make_shamir, static_recipient};
 use conclave_store::identity::Identity;
 use serde_json::json;
 
@@ -86,7 +86,7 @@ impl Node {
     ) -> Result<(Vec<NewRecipient>, Vec<Share>), Error> {
         let mut recipients = Vec::new();
         let mut shares = Vec::new();
-        if matches!(self.seal, SealConfig::Static { .. }) {
+        if self.seal.is_static() {
             recipients.push(static_recipient(&self.seal).map_err(invalid)?);
         }
         if request.shares > 0 || request.threshold > 0 || recipients.is_empty() {
@@ -135,7 +135,7 @@ impl Node {
         self.ports.within(FIRST_ELECTION_MAX, leads).await.map_err(|_| {
             Error::new(
                 ErrorCode::Unavailable,
-                "the new cluster elected no leader; the node's log says why",
+                "the new cluster elected no leader; see the server log",
             )
         })
     }

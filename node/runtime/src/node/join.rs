@@ -48,9 +48,7 @@ impl Node {
     async fn join_cluster(&self, request: JoinRequest, origin: Origin) -> Result<(), Error> {
         let _one = self.transition.lock().await;
         if !matches!(self.phase(), Phase::Alone) {
-            return Err(Error::invalid(
-                "this node belongs to a cluster already; to move it, remove it there and wipe its data directory",
-            ));
+            return self.join_again();
         }
         let Some(invitation) = self.invitation(&request, origin)? else {
             self.be_invited_by(self.addresses_for(&request)?, request.non_voter).await?;
@@ -62,6 +60,22 @@ impl Node {
         self.become_member(reply.map_err(refusal)?).await
     }
 
+    /// A repeated join succeeds and changes nothing, as provisioning scripts expect. A node that was
+    /// initialized as a cluster of its own has joined nothing, and is told so.
+    fn join_again(&self) -> Result<(), Error> {
+        let phase = self.phase();
+        if let Phase::Out(outside) = &phase {
+            return Err(outside.refusal());
+        }
+        let has_joined = self.identities.load().is_some_and(|identity| identity.joined.is_some());
+        if has_joined || phase.running().is_some_and(|one| one.raft.status().members.len() > 1) {
+            return Ok(());
+        }
+        Err(Error::invalid(
+            "this node belongs to a cluster already: it was initialized as a cluster of its own; to join another cluster, start it with an empty data directory",
+        ))
+    }
+
     /// Joins by the token that `conclaved rejoin --token` left, for as long as it may be good for.
     async fn join_by_left_token(&self) {
         let path = self.config.storage.path.join(TOKEN_FILE);
@@ -71,7 +85,7 @@ impl Node {
             match self.join_cluster(request, Origin::Files).await {
                 Ok(()) => break,
                 Err(error) if error.code == ErrorCode::PermissionDenied => {
-                    tracing::error!(%error, "the join token that was left for this start is no good");
+                    tracing::error!(%error, "the stored join token was rejected");
                     break;
                 }
                 Err(error) => tracing::warn!(%error, "not joined yet"),
@@ -79,7 +93,7 @@ impl Node {
             self.ports.clock.sleep(TOKEN_RETRY_INTERVAL).await;
         }
         if let Err(error) = std::fs::remove_file(&path) {
-            tracing::warn!(%error, "the join token that was used cannot be removed");
+            tracing::warn!(%error, "cannot remove the used join token");
         }
     }
 
@@ -105,7 +119,7 @@ impl Node {
                     tracing::debug!(%error, "not joined yet");
                 } else {
                     report_at = now + REPORT_INTERVAL;
-                    tracing::warn!(%error, "not joined yet; this node keeps trying");
+                    tracing::warn!(%error, "not joined yet; retrying");
                 }
             }
             self.ports.clock.sleep(RETRY_INTERVAL).await;
@@ -116,7 +130,7 @@ impl Node {
     pub(super) async fn refuse_if_a_peer_is_initialised(&self) -> Result<(), Error> {
         if let Some(name) = self.cluster_waited_for() {
             return Err(Error::invalid(format!(
-                "this node is to join the cluster {name}: unseal it with that cluster's shares, or start it again without retry_join to initialise another"
+                "this node is waiting to join the cluster {name}: unseal it with that cluster's shares, or restart it without retry_join to initialize a new cluster"
             )));
         }
         for address in self.retry_join_addresses() {
@@ -124,13 +138,13 @@ impl Node {
                 Standing::Alone => {}
                 Standing::Initialised => {
                     return Err(Error::invalid(format!(
-                        "the configured peer {address} is initialised already: this node is to join it, not to start a cluster of its own"
+                        "the configured peer {address} is already initialized: join its cluster instead of initializing a new one"
                     )));
                 }
                 // The founder of a cluster is often the first to start.
                 Standing::Silent => tracing::warn!(
                     address,
-                    "a configured peer does not answer: if it belongs to a cluster, this one is a second one"
+                    "a configured peer does not respond: if it is already initialized, this creates a second cluster"
                 ),
             }
         }
@@ -190,9 +204,11 @@ impl Node {
 
     /// Keeps what the cluster answered and begins to take part. The caller holds the transition lock.
     pub(super) async fn become_member(&self, reply: v1::JoinReply) -> Result<(), Error> {
-        let cluster_id: [u8; 16] = reply.cluster_id.as_ref().try_into().map_err(|_| {
-            Error::internal("the cluster answered the join with a malformed cluster id")
-        })?;
+        let cluster_id: [u8; 16] = reply
+            .cluster_id
+            .as_ref()
+            .try_into()
+            .map_err(|_| Error::internal("the join response has a malformed cluster id"))?;
         self.tls
             .install(&reply.certificate, &reply.ca_certificate)
             .map_err(|error| Error::internal(error.to_string()))?;

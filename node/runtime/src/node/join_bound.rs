@@ -28,7 +28,7 @@ impl JoinBound {
         named.truncate(NAMED_MAX);
         // It may be a secret in the wrong field: neither the resolver nor the log gets it.
         if named.iter().any(|text| Address::parse(text).is_none()) {
-            return Err(Error::invalid("a member's address is not host:port; write node1:8201"));
+            return Err(Error::invalid("a member's address is not host:port, such as node1:8201"));
         }
         Ok(named)
     }
@@ -71,10 +71,10 @@ fn withhold(error: &JoinError, instead: &str) -> String {
 /// As many as `retry_join` may have.
 const NAMED_MAX: usize = 32;
 const BOUND: &str =
-    "no request adds to the peers of `storage.raft.retry_join`: name a member there";
-const NOT_ACCEPTED: &str = "the cluster did not accept this node; make a new join token, or unseal with its present shares";
-const REFUSED: &str = "this node cannot join there; see its log for the reason";
-const NO_MEMBER: &str = "no member let this node in, and its log says why; try again, or name a \
+    "a join request may only name peers listed in `storage.raft.retry_join`: add the member there";
+const NOT_ACCEPTED: &str = "the cluster did not accept this node; create a new join token, or unseal with its current shares";
+const REFUSED: &str = "this node cannot join that cluster; see its log for the reason";
+const NO_MEMBER: &str = "no member let this node in; see this node's log and try again, or list a \
                          member in `storage.raft.retry_join`";
 const LATER: &[u8] = conclave_proto::ErrorCode::JOIN_LATER;
 

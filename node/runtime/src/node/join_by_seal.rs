@@ -83,7 +83,7 @@ impl Node {
                 && now >= report_at
             {
                 report_at = now + REPORT_INTERVAL;
-                tracing::warn!(%error, "not joined yet; this node keeps trying");
+                tracing::warn!(%error, "not joined yet; retrying");
             }
             self.ports.clock.sleep(ASK_INTERVAL).await;
         }

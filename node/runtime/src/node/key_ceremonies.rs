@@ -120,14 +120,14 @@ impl Node {
         let (_, core) = phase.serving()?;
         match core.barrier().replace_root_key(&new).await.map_err(from_rekey_error)? {
             Rekeyed::InForce => Ok(()),
-            Rekeyed::Overtaken => {
-                Err(Error::invalid("the seal was changed meanwhile; start again"))
-            }
+            Rekeyed::Overtaken => Err(Error::invalid(
+                "the seal configuration changed during the operation; start again",
+            )),
             Rekeyed::Lacks(kind) => {
                 let set = if unseals_alone(record) { "recovery" } else { "root" };
                 Err(Error::invalid(format!(
-                    "the {kind} seal would not open a new root key; have the holders of shares \
-                     replace both, beginning at sys/rotate/{set}/init"
+                    "the {kind} seal could not unseal a new root key; rotate the root key and the \
+                     shares together at sys/rotate/{set}/init"
                 )))
             }
         }
@@ -135,7 +135,7 @@ impl Node {
 
     fn own_recipient(&self, record: &SealRecord) -> Result<Option<NewRecipient>, Error> {
         static_recipient_of(&self.seal, record).map_err(|error| {
-            tracing::warn!(%error, "no new root key can be wrapped for the static seal");
+            tracing::warn!(%error, "cannot wrap a new root key with the static seal key");
             Error::invalid(
                 "a new root key needs the cluster's static key, which the leader lacks; see its log",
             )
@@ -199,7 +199,9 @@ impl Node {
         if let Phase::Sealed(running) = self.phase() {
             let newest = running.ledger.read_barrier();
             if self.ports.within(CATCH_UP_MAX, newest).await.is_err() {
-                tracing::info!("a share is taken without a quorum to ask about the seal");
+                tracing::info!(
+                    "accepting an unseal share without a quorum to confirm the seal configuration"
+                );
             }
         }
     }
@@ -218,9 +220,9 @@ pub(super) fn warn_of_lost_shares(path: &str, error: Error) -> Error {
     }
     Error::new(
         error.code,
-        "the answer was lost: if this was the last share of a rekey without verification, new shares \
-         may be in force that nobody has; stop no node, send it again, and if that is refused see \
-         \"A rekey whose answer is lost\" in OPERATING.md",
+        "the response was lost: if this was the last share of a rekey without verification, new \
+         shares that nobody has may be active; do not stop any node, submit the share again, and \
+         if that fails see \"Lost rekey response\" in docs/sealing.md",
     )
 }
 
@@ -230,7 +232,7 @@ fn from_rekey_error(error: BarrierError) -> Error {
         BarrierError::Ledger(LedgerError::NotLeader) => no_leader(),
         BarrierError::Ledger(error) => Error::new(
             ErrorCode::Unavailable,
-            format!("the old keys are in force still ({error}); send this request again"),
+            format!("the old keys are still active ({error}); send this request again"),
         ),
         error => from_barrier(error),
     }
@@ -241,10 +243,10 @@ fn check_set(set: ShareSet, record: &SealRecord) -> Result<(), Error> {
     match (set, unseals_alone(record)) {
         (ShareSet::Unseal, false) | (ShareSet::Recovery, true) => Ok(()),
         (ShareSet::Unseal, true) => Err(Error::invalid(
-            "the nodes unseal by a configured key; replace the shares by sys/rekey-recovery-key",
+            "the cluster uses auto-unseal; replace its recovery shares with sys/rekey-recovery-key",
         )),
         (ShareSet::Recovery, false) => Err(Error::invalid(
-            "this seal has no recovery shares; replace the unseal shares by sys/rekey",
+            "this seal has no recovery shares; replace the unseal shares with sys/rekey",
         )),
     }
 }

@@ -8,6 +8,7 @@
 
 mod admit;
 mod anchors;
+mod announce;
 mod backup;
 mod ceremony_log;
 mod dispatch;
@@ -27,6 +28,7 @@ mod peers;
 mod phase;
 pub mod recovery;
 pub mod restore;
+mod rewrap;
 mod running;
 mod seal;
 mod service;
@@ -73,6 +75,8 @@ use threads::Damaged;
 pub struct Node {
     config: Config,
     seal: SealConfig,
+    /// Fingerprint of a static key that an operator approved to replace the cluster's.
+    approved_seal_key: Mutex<Option<[u8; 16]>>,
     join_secret: Option<Zeroizing<Vec<u8>>>,
     ports: Ports,
     boot_id: [u8; 16],
@@ -138,20 +142,22 @@ impl Node {
         let data_dir = &config.storage.path;
         let real_disk = Arc::new(RealDisk::open(data_dir).context("this node cannot start")?);
         let space = Space::new(real_disk.clone(), config.storage.space);
-        space.watch().context("the thread that watches the disk")?;
+        space.watch().context("starting the disk monitor thread")?;
         let disk: Arc<dyn Disk> = real_disk;
-        let identities = IdentityStore::open(disk.clone()).context("the node's identity")?;
+        let identities =
+            IdentityStore::open(disk.clone()).context("reading the node's identity")?;
         files::check(disk.as_ref(), &identities)?;
         let tls = NodeIdentity::load_or_make(data_dir, config.storage.node_name.as_str())
-            .with_context(|| format!("the node's key and certificates in tls/ (if they cannot be put back, {WAY_OUT})"))?;
+            .with_context(|| format!("the node's key and certificates in tls/ (if they cannot be restored, {WAY_OUT})"))?;
         let transport = TonicTransport::new(tls.clone(), ports.clone());
         let seal = config.seal.to_provider();
         let join_secret = match &config.join_secret_file {
             Some(file) => Some(read_join_secret(file)?),
             None => None,
         };
-        let backups = backup::Backups::open(data_dir).context("the room for backups")?;
-        let workers = WorkerThreads::start().context("the threads for long computations")?;
+        let backups =
+            backup::Backups::open(data_dir).context("preparing the backup spool directory")?;
+        let workers = WorkerThreads::start().context("starting the worker threads")?;
         let (end, _) = watch_channel::channel(None);
         let (phases, _) = watch_channel::channel(0);
         let ceremony = Mutex::new(Ceremony::new(ports.rng.clone()));
@@ -165,6 +171,7 @@ impl Node {
         let node = Arc::new_cyclic(|this| Self {
             config,
             seal,
+            approved_seal_key: Mutex::default(),
             join_secret,
             ports,
             boot_id,
@@ -245,7 +252,7 @@ impl Node {
         if running.raft.status().is_leader
             && let Err(error) = running.raft.transfer_leadership().await
         {
-            tracing::info!(%error, "leadership was not handed over before stopping");
+            tracing::info!(%error, "leadership was not transferred before shutdown");
         }
     }
 
@@ -294,11 +301,11 @@ impl Node {
         let (note, node) = (self.config.storage.path.join(DAMAGE_NOTE), self.this.clone());
         Arc::new(move |what| {
             if let Err(error) = write_private(&note, what.as_bytes()) {
-                tracing::error!(%error, "the note that the state is damaged was not written");
+                tracing::error!(%error, "failed to write the state damage marker");
             }
             if let Some(node) = node.upgrade() {
                 node.end_with(format!(
-                    "{what}: start this node again, and the state is rebuilt from snapshot and log"
+                    "{what}: restart this node to rebuild the state from snapshot and log"
                 ));
             }
         })

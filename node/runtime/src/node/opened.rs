@@ -58,22 +58,22 @@ impl Opened {
     /// snapshot and log; damage to log or vote is an error that names the file. Counts the start.
     pub(super) fn open(parts: OpenParts<'_>) -> anyhow::Result<Arc<Self>> {
         let cluster_id = parts.identity.cluster_id.as_ref();
-        let cluster_id = cluster_id.try_into().context("the cluster id has not 16 bytes")?;
+        let cluster_id = cluster_id.try_into().context("the cluster id is not 16 bytes long")?;
         // The log is made by the start that saves the identity, and that start is counted once the
         // log is there.
         anyhow::ensure!(
             parts.identities.boot_counter() == 0
                 || parts.disk.open(LOG_MARK, Open::Existing).is_ok(),
-            "{LOG_MARK} is gone, and with it what this node promised: {WAY_OUT}"
+            "{LOG_MARK} is missing, so this node's votes and acknowledged entries are unknown: {WAY_OUT}"
         );
         let (log, writer) = open_log(&parts.disk, parts.boot_id)?;
         let boot_counter = parts
             .identities
             .begin_boot()
-            .context("this start cannot be counted; where the disk is full, free space there")?;
+            .context("cannot update the boot counter; if the disk is full, free space")?;
         let snapshots =
             SnapshotStore::open(parts.disk.clone()).context("the snapshots cannot be opened")?;
-        let seen = SeenStore::open(parts.disk.clone()).context("what was seen of peers")?;
+        let seen = SeenStore::open(parts.disk.clone()).context("opening the peer progress file")?;
         let state = open_state(parts.storage, parts.boot_id)?;
         let threads = Threads::start(Work {
             writer,
@@ -131,8 +131,13 @@ impl Opened {
     /// The member that `wanted` picks, by the entries that were applied: before consensus runs nothing
     /// else is known to be committed.
     pub(super) fn member(&self, wanted: impl Fn(&v1::Member) -> bool) -> Option<u64> {
-        let members = self.state.applied().membership?.membership?.members;
-        members.iter().find(|member| wanted(member)).map(|member| member.node_id)
+        self.applied_members().iter().find(|member| wanted(member)).map(|member| member.node_id)
+    }
+
+    /// The members in the applied state.
+    pub(super) fn applied_members(&self) -> Vec<v1::Member> {
+        let membership = self.state.applied().membership.and_then(|stored| stored.membership);
+        membership.unwrap_or_default().members
     }
 
     /// Whether the newest attempt to write the state failed.
@@ -154,7 +159,7 @@ impl Opened {
             }
         }
         if let Err(error) = self.seen.save() {
-            tracing::warn!(%error, "what was seen of the peers was not saved");
+            tracing::warn!(%error, "failed to save the peer progress file");
         }
     }
 }
@@ -233,7 +238,7 @@ const LOG_MARK: &str = "log/mark";
 /// Says that the state is to be set aside at the next start.
 pub(super) const DAMAGE_NOTE: &str = "state.damage";
 /// How a node comes back whose own files no longer tell what it promised.
-pub(super) const WAY_OUT: &str = "set the node's data aside and join it again with `conclaved rejoin --config FILE`, or, where most nodes are lost, see `conclaved recover`";
+pub(super) const WAY_OUT: &str = "rejoin the node with `conclaved rejoin --config FILE` or, if the quorum is lost, see `conclaved recover`";
 /// A start reads segments whole, one at a time, so this much memory goes into it.
 const SEGMENT_BYTES: u64 = 16 << 20;
 const LOG_CACHE_BYTES_MAX: usize = 4 << 20;

@@ -20,6 +20,11 @@ impl Operator for Node {
         Box::pin(async move {
             let phase = self.phase();
             let (running, _) = phase.serving()?;
+            // The only voter would be elected again at once.
+            let status = running.raft.status();
+            if status.is_leader && status.members.iter().filter(|view| view.voter).count() == 1 {
+                return Ok(());
+            }
             running.raft.transfer_leadership().await.map_err(from_membership)
         })
     }

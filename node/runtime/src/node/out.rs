@@ -50,7 +50,7 @@ impl Node {
     /// transition lock, and stops what writes.
     pub(super) fn stay_out(&self, cluster_id: [u8; 16], node_id: u64, why: Out, text: &str) {
         if let Err(error) = self.identities.set_out(why, text) {
-            tracing::error!(%error, "the mark that this node stays out was not saved");
+            tracing::error!(%error, "failed to save this node's exclusion marker");
         }
         // The first reason stands, also over restarts.
         let (why, text) = self.identities.out().unwrap_or((why, text.to_owned()));
@@ -61,11 +61,11 @@ impl Node {
     /// Says in the log why this node stays out, where it does.
     pub(super) fn report_out(&self) {
         if let Phase::Out(outside) = self.phase() {
-            tracing::error!(why = ?outside.why, "this node takes no part: {}", outside.text);
+            tracing::error!(why = ?outside.why, "this node is excluded from the cluster: {}", outside.text);
         }
     }
 }
 
-const QUARANTINED: &str = "the state of this node differs from that of a majority of its peers, so it takes no part any more: run `conclaved rejoin --config FILE` on its machine and start it again, then it joins anew; until then ask another node";
-const FENCED: &str = "the cluster goes on without this node: it was removed, or the cluster was recovered or restored without it; run `conclaved rejoin --config FILE` on its machine and start it again, then it joins anew; until then ask another node";
-const ROLLED_BACK: &str = "a peer saw more of this node than its data directory holds: it went back in time, so it takes no part any more: run `conclaved rejoin --config FILE` on its machine and start it again, then it joins anew; until then ask another node";
+const QUARANTINED: &str = "the state of this node differs from that of a majority of its peers, so it is quarantined: run `conclaved rejoin --config FILE` on its host and restart it; until then use another node";
+const FENCED: &str = "this node is no longer a member: it was removed, or the cluster was recovered or restored without it; run `conclaved rejoin --config FILE` on its host and restart it; until then use another node";
+const ROLLED_BACK: &str = "this node's data directory was rolled back: it lacks data that a peer has seen, so it is quarantined: run `conclaved rejoin --config FILE` on its host and restart it; until then use another node";

@@ -64,14 +64,14 @@ impl PeerHandler for Node {
         let opened = phase.opened();
         // What a node that is out saw of others may be as wrong as the rest it has.
         opened.map(|opened| opened.greeter.on_greet(request)).ok_or_else(|| {
-            Status::unavailable("this node takes no part in a cluster; ask another one")
+            Status::unavailable("this node is not an active cluster member; use another node")
         })
     }
 
     fn fetch_snapshot(&self, request: &v1::FetchSnapshotRequest) -> Result<SnapshotParts, Status> {
         let phase = self.phase();
         let opened = phase.opened().ok_or_else(|| {
-            Status::unavailable("this node takes no part in a cluster; ask another one")
+            Status::unavailable("this node is not an active cluster member; use another node")
         })?;
         let parts = opened.greeter.on_fetch_snapshot(request);
         if parts.is_err()
@@ -112,12 +112,16 @@ impl PeerHandler for Node {
         })
     }
 
+    fn announce(&self, request: v1::AnnounceRequest) -> v1::AnnounceReply {
+        self.on_announce(request)
+    }
+
     fn show_seal(&self) -> Result<SealRecord, JoinRefusal> {
         let phase = self.phase();
         let Some(running) = phase.running() else {
             return match phase {
                 Phase::Alone => Err(JoinRefusal::Refused(JoinRefusal::ALONE.into())),
-                _ => Err(JoinRefusal::NotReady("it takes no part in its cluster".into())),
+                _ => Err(JoinRefusal::NotReady("it is not an active cluster member".into())),
             };
         };
         self.seal_record(running).map_err(|error| JoinRefusal::NotReady(error.to_string()))
@@ -248,10 +252,10 @@ impl Node {
         self.phase().serving()?;
         let members = running.raft.status().members;
         let Some(taker) = members.iter().find(|view| view.member.node_id == request.from) else {
-            return Err(denied("only members are unsealed by peers"));
+            return Err(denied("peer unseal is only for members"));
         };
         if !taker.member.approved && !self.config.peer_unseal.allow_join_secret_members {
-            return Err(denied("peer unseal is for members that an operator let in by a token"));
+            return Err(denied("peer unseal is only for members that joined with a join token"));
         }
         let said = json!({"by": "peer unseal", "node_id": request.from});
         let trail = self.begin_ceremony_of(&taker.member.name, "sys/unseal", said).await?;
@@ -282,7 +286,7 @@ impl Node {
         let mut given = self.peer_unseals.lock().expect("no code panics while it holds this");
         match given.get(&taker) {
             Some((boot, before)) if *boot == boot_id && before != key => {
-                Err(denied("this node was given the key once since it started"))
+                Err(denied("this node has already received the key since it started"))
             }
             _ => {
                 given.insert(taker, (boot_id, key.to_vec()));
@@ -322,7 +326,9 @@ impl Node {
         };
         let opened = key
             .open(&place, &reply)
-            .inspect_err(|error| tracing::warn!(%error, "the leader's root key does not open"))
+            .inspect_err(
+                |error| tracing::warn!(%error, "cannot decrypt the root key from the leader"),
+            )
             .ok()?;
         let bytes: &[u8; 32] = opened.as_slice().try_into().ok()?;
         Some(RootKey::new(SecretKey::fill_with(|key| key.copy_from_slice(bytes))))
@@ -338,7 +344,7 @@ fn unseal_place(
         .boot_id
         .as_ref()
         .try_into()
-        .map_err(|_| Error::invalid("the boot id has not 16 bytes"))?;
+        .map_err(|_| Error::invalid("the boot id is not 16 bytes long"))?;
     Ok(UnsealPlace { cluster_id: running.cluster_id.to_vec(), boot_id, giver, taker: request.from })
 }
 

@@ -69,7 +69,7 @@ impl Phase {
 pub(super) fn not_initialized() -> Error {
     Error::new(
         ErrorCode::NotInitialized,
-        "this node belongs to no cluster; initialise one with `conclave operator init` or join one",
+        "this node belongs to no cluster; initialize one with `conclave operator init` or join one",
     )
 }
 
@@ -81,13 +81,13 @@ pub(super) fn sealed() -> Error {
 pub(super) fn starting() -> Error {
     Error::new(
         ErrorCode::Sealed,
-        "this node has just started and waits for a majority of its peers; check that they run",
+        "this node has just started and waits for a majority of its peers; check that they are running",
     )
 }
 
 pub(super) fn halted() -> Error {
     Error::new(
         ErrorCode::DiskFull,
-        "this node waits for disk space and goes on by itself when there is some; ask another one",
+        "this node is out of disk space and resumes when space is freed; use another node",
     )
 }

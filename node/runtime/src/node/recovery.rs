@@ -140,7 +140,7 @@ impl Survivor {
             file.sync_all()
         };
         written().with_context(|| format!("writing {}", path.display()))?;
-        self.disk.sync_dir("node").context("writing the record of recoveries")
+        self.disk.sync_dir("node").context("writing the recovery history")
     }
 }
 

@@ -133,14 +133,14 @@ impl Restore<'_> {
                 Poll::Pending => return Ok(proposal),
             }
         }
-        Err(Error::new(ErrorCode::Busy, "too many requests wait; nothing changed, try again"))
+        Err(Error::new(ErrorCode::Busy, "too many pending requests; nothing changed, try again"))
     }
 
     /// What was staged ends by itself after a while, too.
     async fn abort(&self) {
         let abort = v1::RestoreAbort { restore_id: self.id() };
         if let Err(error) = self.propose(Kind::RestoreAbort(abort)).await {
-            tracing::info!(error = error.message, "a failed restore was not ended at once");
+            tracing::info!(error = error.message, "failed to abort a restore; it will expire");
         }
     }
 }
@@ -148,7 +148,7 @@ impl Restore<'_> {
 /// Where an answer was lost before the commit was proposed, it is known what became of the restore.
 fn unless_unknown(error: Error) -> Error {
     match error.code {
-        ErrorCode::OutcomeUnknown => unchanged("an answer of the quorum was lost"),
+        ErrorCode::OutcomeUnknown => unchanged("a response from the quorum was lost"),
         _ => error,
     }
 }
@@ -163,13 +163,13 @@ fn settle(proposed: Result<Proposed, ProposeError>) -> Result<u64, Error> {
         Ok(Proposed { outcome: Outcome::Applied { .. } | Outcome::Nothing, revision }) => {
             Ok(revision)
         }
-        Ok(_) => Err(unchanged("the restore was given up, or another one began")),
-        Err(ProposeError::NotLeader) => Err(unchanged("another node leads now")),
-        Err(ProposeError::Busy) => Err(unchanged("too many requests wait")),
-        Err(ProposeError::Full) => Err(disk_full("no node that could lead has room".into())),
+        Ok(_) => Err(unchanged("the restore was aborted or superseded")),
+        Err(ProposeError::NotLeader) => Err(unchanged("the leader changed")),
+        Err(ProposeError::Busy) => Err(unchanged("too many pending requests")),
+        Err(ProposeError::Full) => Err(disk_full("no voter has enough space".into())),
         Err(ProposeError::Unknown) => Err(Error::new(
             ErrorCode::OutcomeUnknown,
-            "the restore may or may not have taken place; look at the epoch (`conclave operator members`)",
+            "the restore may or may not have taken place; check the epoch (`conclave operator members`)",
         )),
         Err(error) => Err(Error::internal(error.to_string())),
     }

@@ -26,7 +26,7 @@ impl Running {
         let parts = opened.raft_parts();
         let raft = conclave_raft::start(opened.config.clone(), parts)
             .await
-            .context("consensus cannot be started")?;
+            .context("cannot start Raft")?;
         let state = opened.state.clone();
         let ledger = Arc::new(RaftLedger::new(raft.clone(), state.clone()));
         let (cluster_id, node_id) = (opened.cluster_id, opened.node_id);

@@ -58,6 +58,7 @@ impl Node {
         let root_key = self.ceremony().give(&record, share).map_err(from_seal_error)?;
         if let Some(root_key) = root_key {
             self.open_barrier(&running, root_key)?;
+            self.approve_seal_key(&running);
             self.identities.set_sealed_on_purpose(false).map_err(from_disk_error)?;
         }
         Ok(self.node_status())
@@ -73,10 +74,10 @@ impl Node {
         if running.raft.status().is_leader
             && let Err(error) = running.raft.transfer_leadership().await
         {
-            tracing::warn!(%error, "this node seals while it leads: it stays caretaker");
+            tracing::warn!(%error, "leadership was not transferred; this node remains the leader while sealed");
         }
         drop(core);
-        self.seal_now(running, "an operator asked for it");
+        self.seal_now(running, "requested by an operator");
         Ok(())
     }
 
@@ -111,14 +112,14 @@ impl Node {
             Ok(None) if self.config.peer_unseal.allow => self.fetch_root_key(&running).await,
             Ok(None) => None,
             Err(error) => {
-                tracing::warn!(%error, "the static seal did not open this node");
+                tracing::warn!(%error, "auto-unseal with the static key failed");
                 None
             }
         };
         if let Some(root_key) = root_key
             && let Err(error) = self.open_barrier(&running, root_key)
         {
-            tracing::warn!(%error, "a root key was found but it does not open this node");
+            tracing::warn!(%error, "auto-unseal obtained a root key that does not decrypt the keyring");
         }
     }
 
@@ -193,9 +194,9 @@ impl Node {
 
 pub(super) fn from_barrier(error: BarrierError) -> Error {
     match error {
-        BarrierError::WrongKey => {
-            Error::invalid("the key does not open this cluster; check that the shares belong to it")
-        }
+        BarrierError::WrongKey => Error::invalid(
+            "the key does not unseal this cluster; check that the shares belong to it",
+        ),
         BarrierError::NotInitialized => not_initialized(),
         BarrierError::AlreadyInitialized => Error::invalid("Vault is already initialized"),
         other => Error::internal(other.to_string()),

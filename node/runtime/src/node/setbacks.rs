@@ -15,10 +15,10 @@ impl Setbacks {
             return;
         }
         match outcome {
-            Ok(_) => tracing::info!("{what} goes on"),
+            Ok(_) => tracing::info!("{what} has resumed"),
             Err(error) => tracing::warn!(
                 %error,
-                "{what} has to wait; it is tried until it works, and the log says when it goes on"
+                "{what} failed; retrying until it succeeds"
             ),
         }
     }

@@ -69,7 +69,7 @@ impl Space {
             (false, true) => tracing::error!(
                 free_bytes,
                 reserve_bytes,
-                "the disk is full: this node takes no writes and leads only where no other can; free space there, or raise storage.raft.data_bytes_max"
+                "the disk is full: this node rejects writes and avoids leadership; free space or raise storage.raft.data_bytes_max"
             ),
             (true, false) => tracing::info!(free_bytes, "the disk has space again"),
             _ => {}

@@ -45,7 +45,9 @@ impl StreamEnd {
     pub(super) async fn fail(&mut self, error: Error) -> Error {
         match self.reach(Err(error)).await {
             Err(error) => error,
-            Ok(_) => Error::internal("the audit log made an answer of a refusal"),
+            Ok(_) => {
+                Error::internal("the request failed because the audit log could not be written")
+            }
         }
     }
 }
@@ -54,7 +56,10 @@ impl Drop for StreamEnd {
     fn drop(&mut self) {
         let (Some(admitted), request) = (self.open.take(), self.request.clone()) else { return };
         let record = async move {
-            let gone = Error::new(ErrorCode::Unavailable, "the client went away before the end");
+            let gone = Error::new(
+                ErrorCode::Unavailable,
+                "the client disconnected before the end of the stream",
+            );
             // Nobody is left to be told where no device takes it; the node's log has that.
             let _ = admitted.conclude(&request, Err(gone)).await;
         };

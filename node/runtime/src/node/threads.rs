@@ -120,7 +120,7 @@ fn flush_until_stopped(state: &State, space: &Space, stopping: &AtomicBool, fail
                 }
                 Err(error) => {
                     if !fails.swap(true, Ordering::AcqRel) {
-                        tracing::error!(%error, "the state machine cannot be flushed; the overlay grows");
+                        tracing::error!(%error, "cannot flush the state machine; applied entries accumulate in memory");
                     }
                     break;
                 }

@@ -19,13 +19,15 @@ impl Node {
 
         self.spawn_greeting();
         self.spawn_anchoring();
+        self.spawn_announcing();
 
         let node = Arc::downgrade(self);
         let clock = self.ports.clock.clone();
         let housekeeping = async move {
-            let mut setbacks = Setbacks::default();
+            let (mut setbacks, mut mlock_reported) = (Setbacks::default(), false);
             while let Some(node) = node.upgrade() {
                 node.keep_house(&mut setbacks).await;
+                report_mlock_failures(&mut mlock_reported);
                 drop(node);
                 clock.sleep(HOUSEKEEPING_INTERVAL).await;
             }
@@ -58,7 +60,7 @@ impl Node {
             }
         };
         let outcome = core.tend_leases().await;
-        setbacks.tell("taking back what was lent", &outcome);
+        setbacks.tell("lease revocation", &outcome);
         outcome.unwrap_or(false)
     }
 
@@ -88,7 +90,7 @@ impl Node {
                 self.follow_space(&running);
                 let view = running.ledger.view();
                 if let Err(error) = core.barrier().follow(view.as_ref()) {
-                    tracing::error!(%error, "the keyring no longer opens with this node's root key");
+                    tracing::error!(%error, "this node's root key no longer decrypts the keyring");
                     let _one = self.transition.lock().await;
                     if matches!(self.phase(), Phase::Unsealed(_, now) if Arc::ptr_eq(&now, &core)) {
                         self.seal_now(running, "its root key is no longer the cluster's");
@@ -99,7 +101,7 @@ impl Node {
                     tracing::warn!(%error, "the namespaces cannot be read");
                 }
                 if running.raft.status().is_leader {
-                    setbacks.tell("upkeep of the cluster's rows", &core.maintain().await);
+                    setbacks.tell("storage maintenance", &core.maintain().await);
                 }
             }
         }
@@ -124,7 +126,7 @@ impl Node {
         let status = running.raft.status();
         self.leads_since(&status);
         if let Some(reason) = status.fatal {
-            self.halt_or_end(running, format!("consensus has stopped: {reason}")).await;
+            self.halt_or_end(running, format!("Raft has stopped: {reason}")).await;
         } else if running.opened.state_fails() && !self.space.is_full() {
             self.halt_or_end(running, "the state machine cannot be written".to_owned()).await;
         }
@@ -135,6 +137,18 @@ impl Node {
         self.metrics.upkeep();
         metrics::gauge!("conclave_core_sealed").set(f64::from(u8::from(sealed)));
         metrics::gauge!("conclave_state_engine_bytes").set(running.state.engine_bytes() as f64);
+    }
+}
+
+/// Counts the keys that could not be locked in memory, and logs the first failure.
+fn report_mlock_failures(reported: &mut bool) {
+    let failures = conclave_memory::allocations_unlocked();
+    metrics::counter!("conclave_mlock_failures_total").absolute(failures);
+    if failures > 0 && !std::mem::replace(reported, true) {
+        tracing::warn!(
+            "mlock failed, so keys may be written to swap; raise RLIMIT_MEMLOCK (`LimitMEMLOCK=` in \
+             systemd), grant CAP_IPC_LOCK, or disable swap"
+        );
     }
 }
 

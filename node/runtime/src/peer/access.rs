@@ -48,7 +48,7 @@ impl Caller {
         let certificate = session
             .peer_certificates()
             .and_then(|chain| chain.first())
-            .ok_or_else(|| TlsError::Certificate("none was shown".to_owned()))?;
+            .ok_or_else(|| TlsError::Certificate("none was presented".to_owned()))?;
         let exporter = session
             .export_keying_material([0; EXPORTER_BYTES], EXPORTER_LABEL, None)
             .map_err(|error| TlsError::Configuration(error.to_string()))?;

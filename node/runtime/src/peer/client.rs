@@ -27,11 +27,13 @@ use super::failure::{Failure, ForwardError};
 use super::line::{Line, ReplyStream};
 use crate::tls::{Expect, NodeIdentity, SpkiPin};
 
-/// [`PeerTransport`] over tonic, and the two calls to peers that are not Raft's.
+/// [`PeerTransport`] over tonic, and the calls to peers that are not Raft's.
 pub struct TonicTransport {
     identity: Arc<NodeIdentity>,
     ports: Ports,
     peers: Mutex<BTreeMap<u64, Peer>>,
+    /// The addresses that members announced. They take precedence over the membership's.
+    announced: Mutex<BTreeMap<u64, String>>,
 }
 
 /// A peer's connections, good for this address and key only.
@@ -56,7 +58,7 @@ impl TonicTransport {
     /// Connects with `identity`.
     #[must_use]
     pub fn new(identity: Arc<NodeIdentity>, ports: Ports) -> Arc<Self> {
-        Arc::new(Self { identity, ports, peers: Mutex::default() })
+        Arc::new(Self { identity, ports, peers: Mutex::default(), announced: Mutex::default() })
     }
 
     /// Hands a client's request to `target`. It is sent once: [`ForwardError::Lost`] leaves open
@@ -112,10 +114,42 @@ impl TonicTransport {
         )
     }
 
+    /// Sends this node's addresses to a member.
+    pub fn announce(
+        &self,
+        target: &Target,
+        request: v1::AnnounceRequest,
+    ) -> BoxFuture<'static, Result<v1::AnnounceReply, PeerError>> {
+        self.ask(
+            target,
+            CONTROL_LIMIT,
+            |channels| &channels.control,
+            move |mut client| async move { client.announce(request).await },
+        )
+    }
+
+    /// The same over a connection of its own to `address`. It is sent only if the member's key
+    /// answers there.
+    pub async fn announce_at(&self, target: &Target, address: &str, request: v1::AnnounceRequest) {
+        let Some(pin) = SpkiPin::from_bytes(&target.member.spki_pin) else { return };
+        let mut client = client(lazy_channel(&self.identity, address, Expect::Pin(pin)));
+        let sent = self.ports.within(CONTROL_LIMIT, client.announce(request).boxed()).await;
+        let found = matches!(sent, Ok(Ok(_)));
+        tracing::debug!(node_id = target.node_id, address, found, "searched for a member");
+    }
+
+    /// Dials this member at `address` from now on, whatever the membership says.
+    pub fn set_address(&self, node_id: u64, address: &str) {
+        let mut announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
+        announced.insert(node_id, address.to_owned());
+    }
+
     /// Closes the connections to everyone whose id is not in `members`.
     pub fn retain(&self, members: &[u64]) {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         peers.retain(|node_id, _| members.contains(node_id));
+        let mut announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
+        announced.retain(|node_id, _| members.contains(node_id));
     }
 
     /// As [`Self::call`], with the failure as Raft sees it.
@@ -167,13 +201,15 @@ impl TonicTransport {
     fn channels(&self, target: &Target) -> Option<Arc<Channels>> {
         let pin = SpkiPin::from_bytes(&target.member.spki_pin)?;
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
+        let address = announced.get(&target.node_id).unwrap_or(&target.member.cluster_addr);
         if let Some(peer) = peers.get(&target.node_id)
             && peer.pin == pin
-            && peer.address == target.member.cluster_addr
+            && peer.address == *address
         {
             return Some(peer.channels.clone());
         }
-        let address = target.member.cluster_addr.clone();
+        let address = address.clone();
         let channels = Arc::new(Channels::open(&self.identity, &address, pin));
         peers.insert(target.node_id, Peer { address, pin, channels: channels.clone() });
         Some(channels)
@@ -215,7 +251,7 @@ impl Channels {
             .boxed()
         };
         let reply = self.read_points.ask(request, open).await?;
-        reply.ok_or_else(|| failed(Status::aborted("the stream ended without an answer")))
+        reply.ok_or_else(|| failed(Status::aborted("the stream ended without a response")))
     }
 }
 
@@ -451,7 +487,7 @@ impl Replies {
                 None if watch.due && watch.received == self.received => {
                     return Some(Err(PeerError::Unreachable {
                         node_id: self.node_id,
-                        reason: "its acknowledgements are overdue".to_owned(),
+                        reason: "timed out waiting for its acknowledgements".to_owned(),
                     }));
                 }
                 None => {}

@@ -9,7 +9,7 @@ use tonic::{Code, ConnectError, Status};
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ForwardError {
     /// No connection stood, so no byte of it left this node. Nothing was executed.
-    #[error("node {node_id} cannot be connected to: {reason}")]
+    #[error("cannot connect to node {node_id}: {reason}")]
     NotSent {
         /// Which.
         node_id: u64,
@@ -33,7 +33,7 @@ pub enum ForwardError {
         reason: String,
     },
     /// It may have arrived: it may or may not have been executed.
-    #[error("node {node_id} did not answer: {reason}")]
+    #[error("node {node_id} did not respond: {reason}")]
     Lost {
         /// Which.
         node_id: u64,
@@ -131,4 +131,4 @@ fn reason_of(status: &Status) -> String {
 }
 
 const NO_PIN: &str = "the membership has no key for it";
-const OVERDUE: &str = "no answer in time";
+const OVERDUE: &str = "timed out";

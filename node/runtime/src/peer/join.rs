@@ -101,7 +101,7 @@ impl Join for JoinService {
         if request.token_id == SEAL_ANSWER_ID && caller.seal_answered.swap(true, Ordering::Relaxed)
         {
             return Err(Status::unauthenticated(
-                "this challenge was answered before; ask for a new one over a new connection",
+                "this challenge was already used; request a new one on a new connection",
             ));
         }
         let secret = self.secret(&request.token_id).await?;
@@ -139,13 +139,7 @@ fn check_request(request: &v1::JoinRequest, pin: SpkiPin) -> Result<(), Status> 
     if NodeName::parse(&request.name).is_none() {
         return invalid("the node's name is not valid; use letters, digits, `-`, `_` or `.`");
     }
-    let reachable = Address::parse(&request.cluster_addr).filter(|addr| !addr.is_unspecified());
-    if reachable.is_none() {
-        return invalid("the node's cluster address is not host:port; set `cluster_addr`");
-    }
-    if ApiAddr::parse(&request.api_addr).is_none() {
-        return invalid("the node's API address is not an https URL; set `api_addr`");
-    }
+    check_addresses(&request.cluster_addr, &request.api_addr)?;
     match request_pin(&request.csr) {
         Ok(csr_pin) if csr_pin == pin => Ok(()),
         Ok(_) => invalid("the certificate request is for another key than the connection's"),
@@ -153,8 +147,20 @@ fn check_request(request: &v1::JoinRequest, pin: SpkiPin) -> Result<(), Status> 
     }
 }
 
+/// Checks the addresses that a node advertises.
+pub(super) fn check_addresses(cluster_addr: &str, api_addr: &str) -> Result<(), Status> {
+    let invalid = |what: &str| Err(Status::invalid_argument(what.to_owned()));
+    if Address::parse(cluster_addr).is_none_or(|address| address.is_unspecified()) {
+        return invalid("the node's cluster address is not host:port; set `cluster_addr`");
+    }
+    if ApiAddr::parse(api_addr).is_none() {
+        return invalid("the node's API address is not a URL; set `api_addr`");
+    }
+    Ok(())
+}
+
 fn nonce_of(bytes: &[u8]) -> Result<Nonce, Status> {
-    bytes.try_into().map_err(|_| Status::invalid_argument("a nonce has 32 bytes"))
+    bytes.try_into().map_err(|_| Status::invalid_argument("a nonce must be 32 bytes long"))
 }
 
 fn refusal_status(refusal: JoinRefusal) -> Status {
@@ -164,11 +170,11 @@ fn refusal_status(refusal: JoinRefusal) -> Status {
             if let Some(Ok(address)) = leader.map(|address| address.parse()) {
                 metadata.insert(LEADER_KEY, address);
             }
-            let text = "this node does not lead; ask the leader";
+            let text = "this node is not the leader; send the request to the leader";
             Status::with_metadata(Code::FailedPrecondition, text, metadata)
         }
         JoinRefusal::UnknownToken => {
-            Status::unauthenticated("the join token is unknown, used or too old")
+            Status::unauthenticated("the join token is unknown, used or expired")
         }
         JoinRefusal::NotReady(reason) => Status::unavailable(reason),
         JoinRefusal::Refused(reason) => Status::permission_denied(reason),
@@ -203,7 +209,7 @@ pub struct JoinParams {
 pub enum JoinError {
     /// A join token cannot be read.
     #[error(
-        "the join token is not usable: {0}; make a new one with `conclave operator join-token`"
+        "the join token is not usable: {0}; create a new one with `conclave operator join-token`"
     )]
     Token(&'static str),
     /// The join secret cannot be read.
@@ -220,7 +226,9 @@ pub enum JoinError {
     #[error("there is no address to join; give one, or set `retry_join`")]
     NoAddress,
     /// Nobody answered there.
-    #[error("{address} cannot be reached ({reason}); check the address, and that its node runs")]
+    #[error(
+        "{address} cannot be reached ({reason}); check the address, and that its node is running"
+    )]
     Unreachable {
         /// Whom.
         address: String,
@@ -237,7 +245,7 @@ pub enum JoinError {
     },
     /// The other side did not accept the secret or token.
     #[error(
-        "the node at {address} did not accept this node ({reason}); make a new join token, or check the join secret"
+        "the node at {address} did not accept this node ({reason}); create a new join token, or check the join secret"
     )]
     NotAccepted {
         /// Whom.
@@ -254,7 +262,7 @@ pub enum JoinError {
         reason: String,
     },
     /// The other side cannot let this node in now.
-    #[error("the node at {address} cannot admit anyone now ({reason}); try again")]
+    #[error("the node at {address} cannot admit nodes now ({reason}); try again")]
     NotReady {
         /// Whom.
         address: String,
@@ -262,14 +270,14 @@ pub enum JoinError {
         reason: String,
     },
     /// The leader could not be found.
-    #[error("{address} does not lead, and no leader was found; try again once one is elected")]
+    #[error("{address} is not the leader, and no leader was found; try again once one is elected")]
     NoLeader {
         /// The last one asked.
         address: String,
     },
     /// What the cluster answered cannot be right.
     #[error(
-        "the node at {address} sent an answer that cannot be used ({reason}); check that it runs the same version"
+        "the node at {address} sent an invalid response ({reason}); check that it runs the same version"
     )]
     BadAnswer {
         /// Whom.
@@ -367,10 +375,10 @@ impl<'a> Attempt<'a> {
             .ports
             .within(CONNECT_TIMEOUT * 3, dialled)
             .await
-            .map_err(|_| unreachable("no answer in time".to_owned()))?
+            .map_err(|_| unreachable("timed out".to_owned()))?
             .map_err(|error| unreachable(error.to_string()))?;
         let session = session_of(connection.get_ref().1, params.identity.pin())
-            .ok_or_else(|| unreachable("it shows no certificate".to_owned()))?;
+            .ok_or_else(|| unreachable("it presented no certificate".to_owned()))?;
         let client = JoinClient::new(single_channel(connection));
         Ok(Self { params, address, session, client })
     }
@@ -474,7 +482,7 @@ fn session_of(tls: &rustls::ClientConnection, joiner_pin: SpkiPin) -> Option<Ses
 }
 
 fn overdue() -> Status {
-    Status::deadline_exceeded("no answer in time")
+    Status::deadline_exceeded("timed out")
 }
 
 /// Metadata of a refusal: the leader's peer listener, as `host:port`.

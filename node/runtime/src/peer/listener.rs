@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use conclave_ports::Ports;
+use conclave_ports::{Ports, yield_once};
 use conclave_proto::v1::join_server::JoinServer;
 use conclave_proto::v1::peer_server::PeerServer as PeerGrpc;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, select};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::StreamExt as _;
@@ -26,6 +26,7 @@ use super::access::{Access, Caller};
 use super::connect::{
     CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
 };
+use super::handshakes::{Handshake, Handshakes};
 use super::join::JoinService;
 use super::recorder::FrameRecorder;
 use super::service::PeerService;
@@ -39,7 +40,7 @@ pub enum PeerServerError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// gRPC.
-    #[error("the peer port ended: {0}; restart the node")]
+    #[error("the peer listener stopped: {0}; restart the node")]
     Ended(String),
 }
 
@@ -87,7 +88,7 @@ impl PeerServer {
         let acceptor = Acceptor {
             tls: TlsAcceptor::from(peer_server_config(&self.identity)?),
             access: Arc::clone(&self.access),
-            handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+            handshakes: Handshakes::default(),
             strangers: Arc::new(Semaphore::new(STRANGERS_MAX)),
             ports: self.ports.clone(),
             recorder: self.recorder.clone(),
@@ -138,7 +139,7 @@ impl PeerServer {
 struct Acceptor {
     tls: TlsAcceptor,
     access: Arc<Access>,
-    handshakes: Arc<Semaphore>,
+    handshakes: Handshakes,
     strangers: Arc<Semaphore>,
     ports: Ports,
     recorder: Option<Arc<FrameRecorder>>,
@@ -156,12 +157,13 @@ impl Acceptor {
 
     async fn accept_all(&self, listener: TcpListener) {
         loop {
-            // Taken before accepting: what waits longer waits in the kernel's bounded queue.
-            let Ok(permit) = Arc::clone(&self.handshakes).acquire_owned().await else { return };
             match listener.accept().await {
                 Ok((tcp, remote)) => {
-                    let task = self.clone().shake_hands(tcp, remote, permit);
+                    let task =
+                        self.clone().shake_hands(tcp, remote, self.handshakes.begin(remote.ip()));
                     self.ports.spawn.spawn("peer handshake", task.boxed());
+                    // Lets handshakes progress, and evicted ones close, during a burst.
+                    yield_once().await;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a peer connection could not be accepted");
@@ -171,10 +173,23 @@ impl Acceptor {
         }
     }
 
-    async fn shake_hands(self, tcp: TcpStream, remote: SocketAddr, permit: OwnedSemaphorePermit) {
-        let outcome = match self.ports.within(HANDSHAKE_LIMIT, self.connection(tcp, remote)).await {
+    async fn shake_hands(
+        self,
+        tcp: TcpStream,
+        remote: SocketAddr,
+        (handshake, evicted): (Handshake, oneshot::Receiver<()>),
+    ) {
+        let connecting = Box::pin(self.connection(tcp, remote, &handshake));
+        let unless_evicted = async {
+            match select(connecting, evicted).await {
+                Either::Left((connection, _)) => connection,
+                Either::Right(_) => Err(io::Error::other("too many handshakes are in progress")),
+            }
+        };
+        let result = self.ports.within(HANDSHAKE_LIMIT, unless_evicted).await;
+        drop(handshake);
+        let outcome = match result {
             Ok(Ok(connection)) => {
-                drop(permit);
                 // An error means that the server ends; the connection is dropped with it.
                 let _ended = self.connections.send(connection).await;
                 "ok"
@@ -184,15 +199,22 @@ impl Acceptor {
                 "failed"
             }
             Err(_) => {
-                tracing::debug!(%remote, "a peer handshake took too long");
+                tracing::debug!(%remote, "a peer handshake timed out");
                 "timeout"
             }
         };
         metrics::counter!("conclave_peer_handshakes_total", "outcome" => outcome).increment(1);
     }
 
-    async fn connection(&self, tcp: TcpStream, remote: SocketAddr) -> io::Result<Connection> {
+    async fn connection(
+        &self,
+        tcp: TcpStream,
+        remote: SocketAddr,
+        handshake: &Handshake,
+    ) -> io::Result<Connection> {
         tcp.set_nodelay(true)?;
+        tcp.peek(&mut [0]).await?;
+        handshake.received_data();
         let tls = self.tls.accept(tcp).await?;
         let caller = Caller::of_session(tls.get_ref().1, remote).map_err(io::Error::other)?;
         let stranger = if self.access.is_stranger(&caller) { Some(self.stranger()?) } else { None };
@@ -329,7 +351,6 @@ impl AsyncWrite for Connection {
 
 /// From the first byte of TCP to the last of TLS.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-const HANDSHAKES_MAX: usize = 64;
 /// Connections that shook hands and were not yet taken up.
 const WAITING_CONNECTIONS_MAX: usize = 16;
 const STRANGERS_MAX: usize = 64;

@@ -12,6 +12,7 @@ mod access;
 mod client;
 mod connect;
 mod failure;
+mod handshakes;
 mod join;
 mod line;
 mod listener;
@@ -96,6 +97,11 @@ pub trait PeerHandler: Send + Sync + 'static {
         &self,
         request: v1::PeerUnsealRequest,
     ) -> BoxFuture<'_, Result<v1::PeerUnsealReply, Status>>;
+
+    /// Takes note of a member's addresses. The connection proved the member's key.
+    fn announce(&self, _request: v1::AnnounceRequest) -> v1::AnnounceReply {
+        v1::AnnounceReply::default()
+    }
 
     /// The seal record, for a node that is to join by the seal's answer. It is not secret.
     ///

@@ -75,7 +75,7 @@ pub async fn seal_record_of(
     let reply = ports
         .within(CONNECT_TIMEOUT, asked)
         .await
-        .unwrap_or_else(|_| Err(unreachable("no answer in time".to_owned())))?;
+        .unwrap_or_else(|_| Err(unreachable("timed out".to_owned())))?;
     from_reply(reply).ok_or_else(|| JoinError::BadAnswer {
         address: address.to_owned(),
         reason: "its seal record is malformed".to_owned(),

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::PeerHandler;
 use super::access::{Access, Caller, Kind};
+use super::join::check_addresses;
 
 #[derive(Clone)]
 pub(super) struct PeerService {
@@ -27,7 +28,7 @@ type Refusal = Arc<OnceLock<Status>>;
 impl PeerService {
     fn raft(&self) -> Result<Raft, Status> {
         self.handler.consensus().ok_or_else(|| {
-            Status::unavailable("raft does not run on this node; try again once it started")
+            Status::unavailable("Raft is not running on this node; try again once it has started")
         })
     }
 
@@ -85,7 +86,7 @@ impl Peer for PeerService {
         let mut parts = request.into_inner();
         let first = parts.message().await?.and_then(|message| message.part);
         let Some(RestorePart::Request(request)) = first else {
-            return Err(Status::invalid_argument("a restore begins with its request"));
+            return Err(Status::invalid_argument("a restore must begin with its request"));
         };
         self.access.check(&caller, request.from, Kind::Member)?;
         let parts = parts.map(|message| match message {
@@ -186,6 +187,16 @@ impl Peer for PeerService {
         self.handler.forward(request.into_inner()).await.map(Response::new)
     }
 
+    async fn announce(
+        &self,
+        request: Request<v1::AnnounceRequest>,
+    ) -> Result<Response<v1::AnnounceReply>, Status> {
+        self.check(&request, request.get_ref().from, Kind::Member)?;
+        let request = request.into_inner();
+        check_addresses(&request.cluster_addr, &request.api_addr)?;
+        Ok(Response::new(self.handler.announce(request)))
+    }
+
     async fn peer_unseal(
         &self,
         request: Request<v1::PeerUnsealRequest>,
@@ -217,7 +228,7 @@ fn check_part(
             access.check(caller, start.from, Kind::Raft)
         }
         Some(Part::Chunk(_)) if *started => Ok(()),
-        _ => Err(Status::invalid_argument("a snapshot begins with its header; send it first")),
+        _ => Err(Status::invalid_argument("a snapshot must begin with its header")),
     }
 }
 

@@ -42,13 +42,13 @@ impl UnsealPlace {
 #[derive(Debug, thiserror::Error)]
 pub enum UnsealError {
     /// The taker's public key is unusable.
-    #[error("the public key of the peer that asks is not usable; it must ask again")]
+    #[error("the requesting peer's public key is invalid; it must retry")]
     PublicKey,
     /// What arrived was not sealed to this key for this place.
-    #[error("the sealed root key cannot be opened here; ask the leader again")]
+    #[error("cannot decrypt the root key; request it from the leader again")]
     Open,
     /// The random source failed.
-    #[error("no key could be made for peer unseal; try again")]
+    #[error("cannot generate a key for peer unseal; try again")]
     Make,
 }
 

@@ -148,7 +148,7 @@ fn wrong_shares_reset_the_attempt_without_naming_one() {
     }
     assert_eq!(table.root(&nonce, &shares[1]).err(), Some(SealError::WrongShares));
     assert_eq!(table.root_given(), Progress { given: 0, nonce: nonce.clone() });
-    assert!(refused(table.root(&nonce, &Zeroizing::new(vec![1; 5]))).contains("not a share"));
+    assert!(refused(table.root(&nonce, &Zeroizing::new(vec![1; 5]))).contains("invalid key share"));
     for share in [0, 1] {
         assert!(matches!(table.root(&nonce, &shares[share]).unwrap(), RootStep::More));
     }
@@ -164,7 +164,7 @@ fn wrong_shares_reset_the_attempt_without_naming_one() {
     table.shares[1] = right;
 }
 
-/// THREATS: rekey is not rotate; old shares fail afterwards, and at each step exactly one set is
+/// Rekey is not rotate; old shares fail afterwards, and at each step exactly one set is
 /// valid.
 #[test]
 fn at_every_step_of_a_rekey_one_set_opens() {

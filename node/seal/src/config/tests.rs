@@ -45,6 +45,7 @@ fn every_spelling_of_a_key_unseals() {
         hex.clone(),
         hex.to_uppercase(),
         format!("  {hex}\r\n"),
+        format!("\u{feff}{hex}\r\n"),
     ];
     for spelling in spellings {
         let file = KeyFile::new(spelling.as_bytes());
@@ -141,5 +142,26 @@ fn another_clusters_key_is_told() {
     let (record, _) = initialised(vec![static_recipient(&KeyFile::new(&key()).config()).unwrap()]);
     let other = KeyFile::new(&[9; 32]);
     let why = provider_error(auto_unseal(&other.config(), &record));
-    assert!(why.contains("not the key this cluster"), "{why}");
+    assert!(why.contains("not this cluster's"), "{why}");
+}
+
+#[test]
+fn the_previous_key_unseals_until_the_current_one_does() {
+    let literal = |byte: &str| KeySource::Literal(byte.repeat(32).into());
+    let keys = |current, previous: Option<&str>| SealConfig::StaticKeys {
+        current: literal(current),
+        previous: previous.map(literal),
+    };
+    let (record, root_key) = initialised(vec![static_recipient(&keys("01", None)).unwrap()]);
+    for (config, expected) in [
+        (keys("01", Some("unreadable")), StaticKeyMatch::Current),
+        (keys("02", Some("01")), StaticKeyMatch::Previous),
+    ] {
+        assert_eq!(match_static_key(&config, &record), Ok(expected));
+        assert_eq!(auto_unseal(&config, &record).unwrap().unwrap().danger_expose(), &root_key);
+        let in_force = static_recipient_of(&config, &record).unwrap().unwrap();
+        assert!(unwrap_root_key(&record, 0, &in_force.key).is_ok());
+    }
+    assert_eq!(match_static_key(&keys("02", Some("03")), &record), Ok(StaticKeyMatch::Neither));
+    assert!(!format!("{:?}", literal("01")).contains("01"));
 }

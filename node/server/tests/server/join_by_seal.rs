@@ -104,7 +104,7 @@ async fn nodes_join_by_the_shares_that_unseal_them() -> anyhow::Result<()> {
     // It is the node's to join, not to found a second cluster.
     let second_client = second.client().await?;
     let refused = second_client.operator().init(&second.url, 1, 1).await.err().expect("invited");
-    assert!(refused.to_string().contains("is to join the cluster"), "{refused}");
+    assert!(refused.to_string().contains("is waiting to join the cluster"), "{refused}");
 
     for (node, pair) in [(&second, [0, 1]), (&third, [1, 2])] {
         for (given, number) in pair.into_iter().enumerate() {

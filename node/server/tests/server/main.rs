@@ -5,12 +5,14 @@
 // Tests begin in the order of their names, and this one takes longest.
 mod all_types;
 
+mod addresses;
 mod allocator;
 mod audited;
 mod canary_sinks;
 mod cross_origin;
 mod format_1;
 mod headers;
+mod host;
 mod idempotency_keys;
 mod join_bound;
 mod join_by_seal;
@@ -23,11 +25,13 @@ mod recoveries;
 mod restarts;
 mod restores;
 mod sdk;
+mod seal_keys;
 mod static_seal;
 
 // What they stand on.
 mod cluster;
 mod node;
+mod operator;
 mod plain;
 mod receiver;
 mod redis;

@@ -92,7 +92,7 @@ async fn a_node_whose_state_could_not_grow_opens_its_files_anew() -> anyhow::Res
     node.wait("sys/health", |_| says(FAILS)).await?;
     ensure!(written.len() > VALUES_BEFORE, "{} writes", written.len());
     limit(&node, None)?;
-    let goes_on = |health: &Value| says("this node goes on") && health["sealed"] == false;
+    let goes_on = |health: &Value| says("available again; resuming") && health["sealed"] == false;
     node.wait("sys/health", goes_on).await?;
     for number in written {
         let (status, answer) = node.ask("GET", &format!("secret/{number}"), &auth, "").await?;
@@ -198,7 +198,7 @@ fn limit(node: &Process, bytes: Option<u64>) -> anyhow::Result<()> {
 const LOG_BYTES: usize = 128 << 20;
 const HAND_OVER_POLLS: u32 = 50;
 const VOTE_POLLS: u32 = 300;
-const FAILS: &str = "the state machine cannot be flushed";
+const FAILS: &str = "cannot flush the state machine";
 /// Before there is a limit.
 const VALUES_BEFORE: usize = 40;
 /// The log holds them below [`FILE_BYTES_MAX`]; the engine, which begins halfway there, does not.

@@ -32,6 +32,17 @@ impl Process {
         extra: &Value,
         variables: &[(&str, &str)],
     ) -> anyhow::Result<Self> {
+        Self::start_under("", base, name, extra, variables)
+    }
+
+    /// The same, run by the command line `wrapper`.
+    pub(crate) fn start_under(
+        wrapper: &str,
+        base: &Path,
+        name: &str,
+        extra: &Value,
+        variables: &[(&str, &str)],
+    ) -> anyhow::Result<Self> {
         let (api, cluster) = (free_address()?, free_address()?);
         let folder = base.join(name);
         std::fs::create_dir_all(&folder)?;
@@ -49,7 +60,7 @@ impl Process {
         std::fs::write(&file, config.to_string())?;
         // A file that may not grow beyond a limit is an error to the node, not its end.
         let child = Command::new("sh")
-            .args(["-c", "trap '' XFSZ; exec \"$0\" server --config \"$1\""])
+            .args(["-c", &format!("trap '' XFSZ; exec {wrapper} \"$0\" server --config \"$1\"")])
             .arg(env!("CARGO_BIN_EXE_conclaved"))
             .arg(&file)
             .envs(variables.iter().copied())

@@ -36,8 +36,8 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// Makes the directory where it is absent (mode 0700), takes away what group and others may
-    /// do there, and locks it.
+    /// Makes the directory where it is absent (mode 0700), removes the permissions of group
+    /// and others if this user owns it, and locks it.
     ///
     /// # Errors
     /// `ResourceBusy` where another process uses it, else the operating system's; the text names
@@ -178,7 +178,15 @@ fn open_root(root: &Path) -> io::Result<fs::File> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let directory = fs::File::from(rustix::fs::open(root, flags, Mode::empty())?);
     if Mode::from_raw_mode(fstat(&directory)?.st_mode) != DIRECTORY_MODE {
-        fchmod(&directory, DIRECTORY_MODE)?;
+        match fchmod(&directory, DIRECTORY_MODE) {
+            // A mounted volume often belongs to root. What the node creates in it is still private.
+            Err(Errno::PERM) => tracing::warn!(
+                directory = %root.display(),
+                "the data directory belongs to another user, so its mode cannot be set to 0700; \
+                 make sure that no untrusted user can write to it"
+            ),
+            changed => changed?,
+        }
     }
     Ok(directory)
 }
@@ -327,7 +335,7 @@ mod tests {
         assert_eq!(error.kind(), io::ErrorKind::ResourceBusy);
         let text = error.to_string();
         assert!(text.contains(&format!("pid {}", std::process::id())), "{text}");
-        assert!(text.contains("stop it, or give this node a directory of its own"), "{text}");
+        assert!(text.contains("stop it, or configure another directory for this node"), "{text}");
         drop(first);
         RealDisk::open(place.path()).unwrap();
     }

@@ -78,7 +78,7 @@ impl Usage {
         Err(io::Error::new(
             io::ErrorKind::StorageFull,
             format!(
-                "the data directory would take more than the {most} bytes it may: raise storage.raft.data_bytes_max or delete data"
+                "the data directory would exceed its limit of {most} bytes: raise storage.raft.data_bytes_max or delete data"
             ),
         ))
     }
@@ -108,7 +108,8 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// The blocks of everything below `directory`. What disappears meanwhile takes nothing.
+/// The blocks of everything below `directory`. Files that disappear meanwhile are not counted, nor
+/// are the contents of directories that this user cannot read, such as `lost+found`.
 fn walk_directory(directory: &fs::File, depth: usize) -> io::Result<u64> {
     let mut bytes = 0_u64;
     for entry in Dir::read_from(directory)? {
@@ -118,7 +119,7 @@ fn walk_directory(directory: &fs::File, depth: usize) -> io::Result<u64> {
             continue;
         }
         let found = match statat(directory, name, AtFlags::SYMLINK_NOFOLLOW) {
-            Err(Errno::NOENT) => continue,
+            Err(Errno::NOENT | Errno::ACCESS) => continue,
             found => found?,
         };
         let blocks = u64::try_from(found.st_blocks).unwrap_or(0);
@@ -126,7 +127,7 @@ fn walk_directory(directory: &fs::File, depth: usize) -> io::Result<u64> {
         if FileType::from_raw_mode(found.st_mode) == FileType::Directory && depth > 0 {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC | OFlags::NOFOLLOW;
             match openat(directory, name, flags, Mode::empty()) {
-                Err(Errno::NOENT) => {}
+                Err(Errno::NOENT | Errno::ACCESS) => {}
                 opened => bytes = bytes.saturating_add(walk_directory(&opened?.into(), depth - 1)?),
             }
         }

@@ -39,7 +39,7 @@ impl Place {
             Ok(Some(bytes)) => bytes,
             Ok(None) => return Ok(None),
             Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
-                return Err(self.damaged("it is longer than any that was written"));
+                return Err(self.damaged("it is too long"));
             }
             Err(error) => return Err(error.into()),
         };

@@ -68,7 +68,7 @@ fn a_newer_format_is_refused_with_the_way_out() {
     let newer = Identity { format_version: FORMAT_VERSION + 1, ..identity() };
     IDENTITY.write(&disk, &newer).unwrap();
     let error = IdentityStore::open(Arc::new(disk)).err().unwrap();
-    assert!(error.to_string().ends_with("start the newer program"), "{error}");
+    assert!(error.to_string().ends_with("run a newer version"), "{error}");
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn a_newer_frame_of_any_file_stops_this_program_or_keeps_the_node_out() {
         disk.open(place.path, Open::New).unwrap().write_at(0, &bytes).unwrap();
         let text = IdentityStore::open(Arc::new(disk)).err().unwrap().to_string();
         assert!(text.contains(&format!("{} has format '2'", place.path)), "{text}");
-        assert!(text.ends_with("start the newer program"), "{text}");
+        assert!(text.ends_with("run a newer version"), "{text}");
     }
     for (format, body) in [(b'2', &b""[..]), (b'1', &b"\x08\x63"[..])] {
         let disk = MemoryDisk::new();
@@ -113,7 +113,7 @@ fn a_newer_frame_of_any_file_stops_this_program_or_keeps_the_node_out() {
         let bytes = OUT.to_bytes(format, body);
         disk.open(OUT.path, Open::New).unwrap().write_at(0, &bytes).unwrap();
         let (_, text) = open(&disk).out().unwrap();
-        assert!(text.contains("a newer program wrote it"), "{text}");
+        assert!(text.contains("a newer version wrote it"), "{text}");
     }
 }
 

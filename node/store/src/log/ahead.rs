@@ -150,7 +150,7 @@ fn prepare(disk: &dyn Disk, bytes: u64) -> io::Result<Arc<dyn File>> {
         && let Err(error) = disk.remove(NEXT_PATH)
         && error.kind() != io::ErrorKind::NotFound
     {
-        tracing::warn!(%error, "a half-made log segment takes space until the next one is made");
+        tracing::warn!(%error, "an incomplete log segment stays on disk until the next one is created");
     }
     prepared
 }
@@ -186,10 +186,10 @@ fn remove_all(disk: &dyn Disk, paths: &[String]) {
         }
     }
     if let Err(error) = disk.sync_dir(DIRECTORY) {
-        tracing::warn!(%error, "removed log segments may come back after a power cut");
+        tracing::warn!(%error, "removed log segments may reappear after a power failure");
     }
 }
 
 fn gone() -> io::Error {
-    io::Error::other("the thread that prepares log segments has ended: restart this node")
+    io::Error::other("the thread that prepares log segments has stopped: restart this node")
 }

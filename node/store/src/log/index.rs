@@ -203,8 +203,7 @@ impl Piece {
             .filter(|entry| entry.id.is_some_and(|id| id.index == index))
             .ok_or_else(|| self.damage(index))?;
         if entry.encoded_len() != length {
-            let what =
-                "has a part that this program does not know: start the newer program that wrote it";
+            let what = "has a part that this version does not support: run the newer version that wrote it";
             return Err(invalid(format!("{}: entry {index} {what}", self.segment.path)));
         }
         Ok(entry)

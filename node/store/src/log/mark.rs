@@ -85,7 +85,7 @@ impl MarkFile {
         let newest = marks.max_by_key(|mark| mark.sequence);
         if let Some(format) = newest.as_ref().map(|mark| mark.format).filter(|found| *found > 0) {
             let what = format!(
-                "it has format {format}, which this program does not know: start the newer program that wrote it"
+                "it has format {format}, which this version does not support: run the newer version that wrote it"
             );
             return Err(LogError::Damaged { file: PATH.to_owned(), what });
         }
@@ -107,7 +107,7 @@ impl MarkFile {
 
 /// What to say where a log exists and its mark does not.
 pub(super) fn missing() -> LogError {
-    damaged(PATH, "it is missing or not valid, so nobody knows what was acknowledged")
+    damaged(PATH, "it is missing or not valid, so the acknowledged entries are unknown")
 }
 
 fn to_bytes(mark: &Mark) -> Vec<u8> {

@@ -99,7 +99,7 @@ pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
 /// Where the log is kept.
 const DIRECTORY: &str = "log";
-const WAY_OUT: &str = "this node must not vote on it: set its data aside and join it again with `conclaved rejoin`, or, where most nodes are lost, see `conclaved recover`";
+const WAY_OUT: &str = "this node cannot vote with a damaged log: rejoin it with `conclaved rejoin` or, if the quorum is lost, see `conclaved recover`";
 
 /// How the log is kept.
 #[derive(Debug, Clone)]

@@ -277,7 +277,7 @@ fn parse_step(path: &str, record: &ReadRecord<'_>) -> Result<Step, LogError> {
     let garbled = |_| damaged(path, "a record does not decode");
     let Some(kind) = Kind::from_byte(record.kind) else {
         let what = format!(
-            "it holds a record of kind {}, which this program does not know: start the newer program that wrote it",
+            "it holds a record of kind {}, which this version does not support: run the newer version that wrote it",
             record.kind
         );
         return Err(LogError::Damaged { file: path.to_owned(), what });
@@ -317,7 +317,7 @@ fn torn_tail(
     }
     tracing::warn!(
         file = %newest.path, offset = end, bytes = last + 1,
-        "dropped the unfinished end of the log, which nobody was told about"
+        "discarded an incomplete, unacknowledged write at the end of the log"
     );
     Ok(last + 1)
 }

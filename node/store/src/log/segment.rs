@@ -77,7 +77,7 @@ impl SegmentHeader {
         let version = number_u32(bytes, 8).unwrap_or(0);
         if version != VERSION {
             let what = format!(
-                "it has format {version} and this program knows {VERSION} only: start the program that wrote it"
+                "it has format {version} and this version supports only {VERSION}: run the version that wrote it"
             );
             return Err(LogError::Damaged { file: path.to_owned(), what });
         }

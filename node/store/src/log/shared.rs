@@ -368,7 +368,7 @@ impl Ending {
         Self {
             kind: error.kind(),
             text: format!(
-                "the log failed and what is on disk is unknown; restart this node: {error}"
+                "a log write failed and the state on disk is unknown; restart this node: {error}"
             ),
         }
     }
@@ -376,7 +376,7 @@ impl Ending {
     pub(super) fn writer_gone() -> Self {
         Self {
             kind: io::ErrorKind::BrokenPipe,
-            text: "the log's writer has ended: restart this node".to_owned(),
+            text: "the log writer has stopped: restart this node".to_owned(),
         }
     }
 

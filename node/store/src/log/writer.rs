@@ -122,14 +122,14 @@ impl LogWriter {
         match missing {
             Some(error) => tracing::error!(
                 %error,
-                "the log waits for disk space and nothing is acknowledged meanwhile: free some, or raise storage.raft.data_bytes_max"
+                "the Raft log is out of disk space and writes are blocked: free space, or raise storage.raft.data_bytes_max"
             ),
-            None => tracing::info!("the log has disk space again and goes on"),
+            None => tracing::info!("the Raft log has disk space again; writes resume"),
         }
     }
 
     fn fail(&mut self, group: Vec<Queued>, error: &io::Error) {
-        tracing::error!(%error, "the log cannot be written: this node must end");
+        tracing::error!(%error, "cannot write the Raft log; the process will exit");
         self.failed = true;
         let ending = Ending::after(error);
         let rest = self.shared.fail(ending.clone());

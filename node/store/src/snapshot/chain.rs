@@ -33,7 +33,7 @@ impl Chain {
     /// Takes the next chunk, or says why it cannot be the next.
     pub(super) fn push(&mut self, chunk: &SnapshotChunk) -> Result<(), String> {
         if chunk.number != self.chunks {
-            return Err(format!("chunk {} stands in the place of {}", chunk.number, self.chunks));
+            return Err(format!("chunk {} found where {} was expected", chunk.number, self.chunks));
         }
         let digest = if self.derives {
             derive_chunk_digest(&self.digest, &chunk.records)

@@ -80,7 +80,7 @@ pub(super) fn encode(kind: Kind, message: &impl Message, offset: u64) -> Option<
 pub(super) fn check_file_header(file: &dyn File, path: &str) -> Result<(), SnapshotError> {
     let bytes = read(file, path, 0, FILE_HEADER_BYTES)?;
     if bytes[..8] != MAGIC || bytes[12..] != crc32fast::hash(&bytes[..12]).to_le_bytes() {
-        return Err(damaged(path, "it is no snapshot"));
+        return Err(damaged(path, "it is not a snapshot"));
     }
     match u32::from_le_bytes(bytes[8..12].try_into().expect("four bytes")) {
         VERSION => Ok(()),

@@ -60,9 +60,7 @@ pub enum SnapshotError {
         what: String,
     },
     /// It is whole, but of a format that came later.
-    #[error(
-        "{file} has format {format}, which this program does not know: start the newer program"
-    )]
+    #[error("{file} has format {format}, which this version does not support: run a newer version")]
     Newer {
         /// The path in the data directory.
         file: String,
@@ -173,7 +171,7 @@ impl SnapshotStore {
             match self.open_verified(name) {
                 Ok(reader) => return Ok(Some(reader)),
                 Err(error @ SnapshotError::Damaged { .. }) => {
-                    tracing::error!(%error, "set a damaged snapshot aside");
+                    tracing::error!(%error, "moved a damaged snapshot aside");
                     self.set_aside(name)?;
                     damage = Some(error);
                 }

@@ -1,7 +1,9 @@
 //! Reading a snapshot file.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use prost::Message;
 
 use super::chain::Chain;
@@ -94,6 +96,25 @@ impl SnapshotReader {
         Ok(None)
     }
 
+    /// The values of the unread records with these keys. The reader's position does not change.
+    ///
+    /// # Errors
+    /// As [`Self::next_chunk`], except that the chain of digests is not checked.
+    pub fn find_values(&self, keys: &[Bytes]) -> Result<BTreeMap<Bytes, Bytes>, SnapshotError> {
+        let (mut found, mut offset) = (BTreeMap::new(), self.offset);
+        while !self.ended && found.len() < keys.len() {
+            let Frame { kind, body, end } = frame::decode(self.file.as_ref(), &self.path, offset)?;
+            if kind != Kind::Chunk as u8 {
+                break;
+            }
+            let chunk: SnapshotChunk = parse(&self.path, body)?;
+            let wanted = chunk.records.into_iter().filter(|record| keys.contains(&record.key));
+            found.extend(wanted.map(|record| (record.key, record.value)));
+            offset = end;
+        }
+        Ok(found)
+    }
+
     /// The same for who compares the chunks' digests, as an import does; from the beginning.
     #[must_use]
     pub fn danger_unchecked(self) -> Self {
@@ -133,7 +154,7 @@ impl SnapshotReader {
             return Err(damaged(&self.path, "its trailer does not match its chunks"));
         }
         if self.file.len()? != self.offset {
-            return Err(damaged(&self.path, "something follows its trailer"));
+            return Err(damaged(&self.path, "unexpected data after the trailer"));
         }
         self.chain.finish(&self.header).map_err(|what| damaged(&self.path, what))
     }

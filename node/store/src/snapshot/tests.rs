@@ -175,7 +175,7 @@ fn an_unfinished_snapshot_leaves_nothing() {
 fn what_a_peer_sends_wrong_is_not_stored() {
     let good = sent(4, &[10, 20]);
     let spoilt: [(&str, Spoil); 7] = [
-        ("stands in the place of", |sent| sent.chunks.swap(0, 1)),
+        ("found where", |sent| sent.chunks.swap(0, 1)),
         ("does not match its digest", |sent| sent.chunks[1].records[0].revision += 1),
         ("does not match its digest", |sent| sent.chunks[0].digest = Bytes::new()),
         ("records of", |sent| drop(sent.chunks.pop())),
@@ -238,7 +238,7 @@ fn a_flipped_or_cut_byte_is_noticed() {
         refuse(&damaged, &format!("flipped at {offset}"));
         refuse(&bytes[..offset], &format!("cut at {offset}"));
     }
-    refuse(&[&bytes[..], b"x"].concat(), "something follows");
+    refuse(&[&bytes[..], b"x"].concat(), "unexpected data");
 }
 
 #[test]
@@ -321,7 +321,7 @@ fn a_newer_format_asks_for_the_newer_program() {
     let mut later = sent(5, &[10]);
     later.header.format = 2;
     let error = receive(&store(&disk), &later).unwrap_err();
-    assert!(error.to_string().ends_with("start the newer program"), "{error}");
+    assert!(error.to_string().ends_with("run a newer version"), "{error}");
     let mut head = frame::file_header();
     head[8] = 2;
     let checksum = crc32fast::hash(&head[..12]);

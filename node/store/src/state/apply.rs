@@ -42,7 +42,7 @@ impl Shared {
                 Ok(Outcome::Nothing)
             }
             Some(Payload::Command(_)) if id.index == 0 => {
-                Err(unknown("revision 0 stands for an absent row"))
+                Err(unknown("revision 0 is reserved for absent rows"))
             }
             Some(Payload::Command(bytes)) => {
                 let command = decode(bytes).map_err(|what| unknown(&what))?;

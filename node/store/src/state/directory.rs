@@ -54,7 +54,7 @@ fn open_or_set_aside<T>(
     open: impl Fn() -> Result<T, StateError>,
 ) -> Result<(T, Option<Rebuilt>), StateError> {
     let because = if directory.join(MARKER).exists() {
-        "the process ended while it opened the state the last time".to_owned()
+        "the process exited while opening the state at the last start".to_owned()
     } else {
         match open_marked(directory, &open)? {
             Ok(opened) => return Ok((opened, None)),
@@ -132,7 +132,7 @@ fn watch(limit: Duration, expired: impl FnOnce() + Send + 'static) -> io::Result
 
 fn end_process() {
     tracing::error!(
-        "opening the state machine hangs: this process ends; start it again, and the state is rebuilt from snapshot and log"
+        "opening the state machine timed out and the process will exit; restart it to rebuild the state from snapshot and log"
     );
     std::process::exit(1);
 }

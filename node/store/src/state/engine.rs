@@ -153,7 +153,7 @@ impl EngineKind {
         cache_bytes: u64,
     ) -> Result<Arc<dyn StateEngine>, EngineError> {
         if Self::found_in(directory).is_some_and(|kind| kind != self) {
-            return Err(EngineError("another engine kept the state so far".to_owned()));
+            return Err(EngineError("the state was written by another storage engine".to_owned()));
         }
         Ok(match self {
             Self::Redb => Arc::new(RedbEngine::open(directory, cache_bytes)?),

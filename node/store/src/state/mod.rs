@@ -60,7 +60,7 @@ pub use record::SNAPSHOT_FORMAT;
 pub use restore::RESTORE_IDLE_MS_MAX;
 pub use scrub::Scrub;
 pub use shared::CHECKPOINT_ENTRIES;
-pub use tree::{directory_condition, row_condition};
+pub use tree::{directory_condition, row_condition, row_record_key};
 pub use types::{Applied, Child, Outcome, Row, StateConfig, StateError};
 pub use view::View;
 

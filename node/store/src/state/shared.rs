@@ -335,7 +335,7 @@ impl Shared {
             }
             // Every one holds something; what is left of replaced states is in the way.
             if !self.read().garbage {
-                return Err(StateError::Snapshot("too many imports are under way".into()));
+                return Err(StateError::Snapshot("too many imports are in progress".into()));
             }
             self.flush_in(&mut flusher)?;
             self.sweep_garbage()?;

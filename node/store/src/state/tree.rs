@@ -15,11 +15,17 @@ use super::types::StateError;
 use crate::v1::condition::Kind;
 use crate::v1::{Condition, RecordCondition, Write};
 
+/// The key of a row's record in a snapshot; empty for a path without segments.
+#[must_use]
+pub fn row_record_key(segments: &[Bytes], flat: bool) -> Bytes {
+    key::row_at(segments, flat).unwrap_or_default()
+}
+
 /// That a row has this revision; 0 for absent.
 #[must_use]
 pub fn row_condition(segments: &[Bytes], flat: bool, revision: u64) -> Condition {
     // A path without a segment names no row, and the limits refuse a condition without a key.
-    record_condition(key::row_at(segments, flat).unwrap_or_default(), revision)
+    record_condition(row_record_key(segments, flat), revision)
 }
 
 /// That no child of a directory appeared or went after this revision; 0 for "has no child".

@@ -87,7 +87,7 @@ pub enum StateError {
     #[error("the view is too old; open a new one")]
     ViewExpired,
     /// A restore is staged: a copy would lack what its later entries build on.
-    #[error("a restore is under way; try again when it has ended")]
+    #[error("a restore is in progress; try again when it has finished")]
     Restoring,
     /// A chunk or its header does not fit.
     #[error("the snapshot is not valid: {0}; fetch it again from another peer")]

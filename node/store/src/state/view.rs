@@ -169,7 +169,7 @@ impl View {
             // Its other parts may have been replaced since the page was read.
             Found::Head(head) if head.is_long() => self
                 .record(key)?
-                .ok_or_else(|| StateError::Damaged("a long record has gone".into())),
+                .ok_or_else(|| StateError::Damaged("a large record is missing".into())),
             Found::Head(head) => head.into_record(key),
         }
     }

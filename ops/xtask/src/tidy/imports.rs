@@ -32,7 +32,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "core", "gateway", "hcl", "network",
         ],
     ),
-    ("conclave-server", &["runtime", "mount", "database", "transit", "jwt"]),
+    ("conclave-server", &["runtime", "memory", "mount", "database", "transit", "jwt"]),
     (
         "conclave-sim",
         &[

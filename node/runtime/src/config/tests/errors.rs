@@ -182,8 +182,7 @@ const GOLDEN: [(In, &str, &str); 33] = [
     (
         In::Root,
         "seal \"static\" {}",
-        ":2:6: `seal.static.key_file` is missing; set it to the path of the key's file, or set \
-         `key_env` to the name of a variable",
+        ":2:6: `seal.static.current_key` is missing; set it to `file://PATH`, `env://NAME` or the key",
     ),
     (
         In::Root,

@@ -70,9 +70,10 @@ impl Remains {
         disk: Arc<dyn Disk>,
         open: impl FnOnce() -> anyhow::Result<(Log, LogWriter, State)>,
     ) -> anyhow::Result<Self> {
-        let identities = IdentityStore::open(disk.clone()).context("the node's identity")?;
+        let identities =
+            IdentityStore::open(disk.clone()).context("reading the node's identity")?;
         let identity = identities.load().context(
-            "this node belongs to no cluster, so there is nothing to recover; start it, and initialise or join it",
+            "this node belongs to no cluster, so there is nothing to recover; start it, and initialize or join it",
         )?;
         let (log, writer, state) = open()?;
         let snapshots =
@@ -110,7 +111,7 @@ impl Remains {
         let last = self.found.last.context("the log of this node is empty: recover another one")?;
         anyhow::ensure!(
             !(self.lacks_snapshot() && self.state.is_restoring()),
-            "the log ends before the state, and a restore was under way: recover another survivor; where there is none, delete `state` in the data directory, which loses every write after the end of log and snapshot, acknowledged ones too, and run this again"
+            "the log ends before the state, and a restore was under way: recover another survivor; if there is none, delete `state` in the data directory, which loses every write after the end of log and snapshot, acknowledged ones too, and run this again"
         );
         let term = vote_term.max(last.term).saturating_add(TERMS_AHEAD);
         let index = last.index.saturating_add(2);
@@ -128,7 +129,7 @@ impl Remains {
         if self.lacks_snapshot() {
             let export = self.state.export().context("the state cannot be copied")?;
             let saved = self.snapshots.save(export, &self.identity.cluster_id);
-            saved.context("no snapshot can be saved; where the disk is full, free space there")?;
+            saved.context("no snapshot can be saved; if the disk is full, free space")?;
         }
         let log_id = recovery.log_id;
         let vote = v1::Vote { term: log_id.term, node_id: self.identity.node_id, committed: false };
@@ -186,7 +187,7 @@ impl Remains {
         let mut members = self.found.members.iter();
         let own = members.find(|member| member.node_id == self.identity.node_id);
         let own = own.cloned().context(
-            "this node is no member of the cluster as far as its own data says: recover another one",
+            "according to its own data, this node is not a cluster member: recover another one",
         )?;
         Ok(v1::Member { voter_wanted: true, ..own })
     }

@@ -167,7 +167,7 @@ async fn a_stream_ends_at_the_first_message_of_another_sender() {
     assert_eq!(replies.len(), 2);
     let headless = snapshot_parts(2, 2).split_off(1);
     let reply = transport.snapshot(&target, stream::iter(headless).boxed()).await;
-    assert!(refusal(reply).contains("begins with its header"));
+    assert!(refusal(reply).contains("begin with its header"));
     let foreign = snapshot_parts(3, 1);
     let reply = transport.snapshot(&target, stream::iter(foreign).boxed()).await;
     assert!(refusal(reply).contains("the member it claims"));
@@ -296,7 +296,7 @@ async fn a_fetched_snapshot_arrives_part_by_part() {
 async fn a_node_without_raft_says_so() {
     let server = serve(Host { echo: None, ..host() }).await;
     let (transport, target) = (server.member(2), server.target());
-    assert!(refusal(vote(&transport, &target, 2).await).contains("raft does not run"));
+    assert!(refusal(vote(&transport, &target, 2).await).contains("Raft is not running"));
 }
 
 #[tokio::test]
@@ -407,7 +407,7 @@ async fn overdue_acknowledgements_end_a_stream_but_idling_does_not() {
     let busy = stream::iter([append(2, 1), append(2, 2)]).chain(stream::pending()).boxed();
     let mut busy = transport.append(&target, busy).await.expect("it opens");
     let error = busy.next().await.expect("an end").expect_err("nothing was acknowledged");
-    assert!(error.to_string().contains("overdue"), "{error}");
+    assert!(error.to_string().contains("timed out"), "{error}");
     assert!(busy.next().await.is_none());
     assert!(idle.next().now_or_never().is_none(), "an idle stream stays open");
 }
@@ -456,4 +456,38 @@ async fn stopping_ends_the_server_even_while_a_stream_is_open() {
     server.stop.send(()).expect("it runs");
     assert!(server.ended.await.expect("it reports").is_ok());
     assert!(TcpStream::connect(server.address).await.is_err(), "the port is closed");
+}
+
+#[tokio::test]
+async fn idle_connections_do_not_keep_a_member_waiting() {
+    let server = serve(host()).await;
+    let mut idle = Vec::new();
+    for _ in 0..crate::peer::handshakes::HANDSHAKES_MAX + 64 {
+        idle.push(tokio::net::TcpStream::connect(server.address).await.expect("it connects"));
+    }
+    let (transport, target) = (server.member(2), server.target());
+    assert!(vote(&transport, &target, 2).await.expect("answered").granted);
+    let newest = idle.last().expect("there are some").try_read(&mut [0]);
+    let still_open = newest.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
+    assert!(still_open, "the member was served only after the idle connections timed out");
+}
+
+#[tokio::test]
+async fn only_a_member_announces_its_own_valid_addresses() {
+    let server = serve(host()).await;
+    let (transport, mut target) = (server.member(2), server.target());
+    let _other = server.member(3);
+    let request = |from, cluster_addr: &str| v1::AnnounceRequest {
+        from,
+        cluster_addr: cluster_addr.to_owned(),
+        api_addr: "https://node.example:8200".to_owned(),
+        wants_seal_key_fingerprint: false,
+    };
+    // An announced address takes precedence over the membership's.
+    transport.set_address(SERVER_ID, &std::mem::take(&mut target.member.cluster_addr));
+    transport.announce(&target, request(2, "node.example:8201")).await.expect("answered");
+    let for_another = transport.announce(&target, request(3, "node.example:8201")).await;
+    assert!(refusal(for_another).contains("key"));
+    let unspecified = transport.announce(&target, request(2, "0.0.0.0:8201")).await;
+    assert!(refusal(unspecified).contains("cluster_addr"));
 }

@@ -79,7 +79,7 @@ fn check(files: &[(String, Vec<u8>)], what: &str) -> usize {
                     files.iter().any(|(path, _)| *path == file) || file == mark::PATH,
                     "{file}"
                 );
-                assert!(what.contains("join it again") || what.contains("start the"), "{what}");
+                assert!(what.contains("rejoin") || what.contains("run the"), "{what}");
                 refused += 1;
             }
             Err(error) => panic!("{what}: {error}"),
@@ -255,13 +255,13 @@ fn a_newer_segment_or_mark_stops_this_program_and_says_so() {
     disk.replace(&path, &bytes).unwrap();
     let text = open(&disk, 1).err().unwrap().to_string();
     assert!(text.starts_with(&format!("{path} is damaged: it has format 2")), "{text}");
-    assert!(text.contains("start the program that wrote it"), "{text}");
+    assert!(text.contains("run the version that wrote it"), "{text}");
 
     let disk = copy_of(&rig.disk.contents());
     mark::write_format(&disk, 2);
     let text = open(&disk, 1).err().unwrap().to_string();
     assert!(text.contains("log/mark is damaged: it has format 2"), "{text}");
-    assert!(text.contains("start the newer program"), "{text}");
+    assert!(text.contains("run the newer version"), "{text}");
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn an_entry_with_an_unknown_part_is_not_read_without_it() {
         let (log, _writer) = open(&disk, 1).unwrap();
         let read = log.read(0..1, usize::MAX).map_err(|error| error.to_string());
         assert_eq!(read.is_ok(), known, "{read:?}");
-        assert!(known || read.unwrap_err().contains("start the newer program that wrote it"));
+        assert!(known || read.unwrap_err().contains("run the newer version that wrote it"));
     }
 }
 
@@ -423,5 +423,5 @@ fn a_record_of_a_later_version_stops_this_one() {
     bytes[record + 4..record + 8].copy_from_slice(&checksum.to_le_bytes());
     rig.disk.open(&path, Open::Existing).unwrap().write_at(0, &bytes).unwrap();
     let text = open(&rig.disk, 1).err().unwrap().to_string();
-    assert!(text.contains("kind 200") && text.contains("start the newer program"), "{text}");
+    assert!(text.contains("kind 200") && text.contains("run the newer version"), "{text}");
 }

@@ -78,7 +78,7 @@ fn what_another_engine_kept_is_set_aside() {
     let place = Place::filled();
     for kind in [EngineKind::Sled, EngineKind::Redb] {
         let (state, rebuilt) = place.open_with(kind);
-        assert!(rebuilt.is_some_and(|rebuilt| rebuilt.because.contains("another engine")));
+        assert!(rebuilt.is_some_and(|rebuilt| rebuilt.because.contains("another storage engine")));
         assert_eq!(applied(&state), None);
     }
 }
@@ -103,7 +103,7 @@ fn an_opening_that_never_returned_leads_to_a_rebuild() {
     };
     catch_unwind(AssertUnwindSafe(|| open_or_set_aside(&place.directory, panics))).unwrap_err();
     let (state, rebuilt) = place.open();
-    assert!(rebuilt.expect("it was marked").because.contains("the process ended"));
+    assert!(rebuilt.expect("it was marked").because.contains("the process exited"));
     assert_eq!(applied(&state), None);
     drop(state);
     assert_eq!(place.open().1, None, "the new one is good");

@@ -128,7 +128,7 @@ impl PageFile {
             let before = known.compare_exchange(0, found, Ordering::Relaxed, Ordering::Relaxed);
             if before.is_err_and(|known| known != found) {
                 self.damaged.store(true, Ordering::Release);
-                return Some(format!("the engine's page {page} is not what was written"));
+                return Some(format!("the engine's page {page} is corrupt"));
             }
         }
         None

@@ -89,7 +89,7 @@ impl SledFiles {
         let file = match File::open(self.directory.join(FILE)) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Verified::Damaged("the engine's file has gone".into()));
+                return Ok(Verified::Damaged("the engine's file is missing".into()));
             }
             Err(error) => return Err(error),
         };
@@ -178,14 +178,14 @@ impl Progress {
     fn objection(&self, before: Option<Segment>, now: Option<Segment>) -> Option<&'static str> {
         match (before, now) {
             (None, None) => None,
-            (Some(_), None) => Some("its header has gone"),
+            (Some(_), None) => Some("its header is missing"),
             (Some(before), Some(now)) if now.lsn < before.lsn => Some("it is an older one"),
             (Some(before), Some(now)) if now.lsn == before.lsn && now.good < before.good => {
-                Some("a message has gone")
+                Some("a message is missing")
             }
             (_, Some(now)) => {
                 let full = now.lsn.checked_add(SEGMENT_BYTES as i64)? <= self.stable_lsn;
-                (full && !now.whole).then_some("a message is not good")
+                (full && !now.whole).then_some("a message is corrupt")
             }
         }
     }

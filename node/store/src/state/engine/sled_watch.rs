@@ -75,7 +75,7 @@ impl Drop for Writing<'_> {
 /// What a stuck write leads to.
 pub(super) fn end_process() {
     tracing::error!(
-        "the state engine does not come back from a write: this process ends; start it again, and the state is opened or rebuilt"
+        "a write to the state engine timed out and the process will exit; restart it to reopen or rebuild the state"
     );
     std::process::exit(1);
 }

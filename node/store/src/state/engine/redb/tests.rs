@@ -255,7 +255,7 @@ fn it_is_not_opened_without_a_segment_that_it_needs() {
     let (_, first) = filled(&directory);
     fs::remove_file(first).unwrap();
     let refusal = open(&directory).err().unwrap().to_string();
-    assert!(refusal.contains("0000000000.values is not what was written"), "{refusal}");
+    assert!(refusal.contains("0000000000.values is corrupt"), "{refusal}");
 }
 
 #[test]

@@ -51,7 +51,7 @@ impl Tree {
         let transaction = db.begin_write().map_err(failure)?;
         transaction.open_table(PAIRS).map_err(failure)?;
         if transaction.list_tables().map_err(failure)?.count() > 1 {
-            return Err(failure("another version of this program laid the state out"));
+            return Err(failure("the state has the layout of another version"));
         }
         transaction.commit().map_err(failure)?;
         let pairs = RwLock::new(Arc::new(newest(&db)?));

@@ -153,7 +153,7 @@ impl ValueLog {
     /// Remembers that a segment is not what was written, and says so.
     pub(super) fn note_damage(&self, number: u32) -> String {
         self.damaged.store(true, Ordering::Release);
-        format!("the engine's file {} is not what was written", path("".as_ref(), number).display())
+        format!("the engine's file {} is corrupt", path("".as_ref(), number).display())
     }
 
     pub(super) fn is_damaged(&self) -> bool {

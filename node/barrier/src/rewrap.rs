@@ -1,0 +1,104 @@
+//! Replaces a seal key while the root key stays, and checks which keys open a backup.
+
+use bytes::Bytes;
+
+use crate::barrier::Barrier;
+use crate::error::BarrierError;
+use crate::keyring::{self, KeyringKey};
+use crate::ledger::{Batch, Committed, Condition, Key, Row, Write};
+use crate::places;
+use crate::seal_record::{self, NewRecipient, SealRecord, make_recipient, seal_record};
+
+/// How a backup is sealed.
+pub struct BackupSeal {
+    /// The seal record that a restore would put in force.
+    pub record: SealRecord,
+    /// Whether unsealed nodes hold the backup's root key, and so stay unsealed until they restart.
+    pub root_key_known: bool,
+}
+
+impl BackupSeal {
+    /// The rows whose values [`Barrier::backup_seal`] takes.
+    pub fn rows() -> [Key; 2] {
+        [places::seal(), places::keyring()]
+    }
+}
+
+impl Barrier {
+    /// Wraps the root key for `new` in place of the recipients of the same kind. Returns false, and
+    /// changes nothing, if the seal record no longer has this `revision`.
+    ///
+    /// # Errors
+    /// `Ledger`, `NotInitialized`, `WrongKey`, `Damaged`.
+    pub async fn rewrap_root_key(
+        &self,
+        new: &NewRecipient,
+        revision: u64,
+    ) -> Result<bool, BarrierError> {
+        let view = self.ledger.view();
+        let mut seal = seal_record(&*view)?.ok_or(BarrierError::NotInitialized)?;
+        if seal.revision != revision {
+            return Ok(false);
+        }
+        let root = self.open_keyring(&*view)?.root;
+        drop(view);
+        seal.recipients.retain(|old| old.kind != new.kind);
+        let wrapped = make_recipient(&root.key, &seal.cluster_id, new, &*self.ports.rng);
+        seal.recipients.insert(0, wrapped);
+        let row = seal_record::encode(&seal.cluster_id, &seal.cluster_name, seal.recipients);
+        let batch = Batch {
+            conditions: vec![Condition::Key { key: places::seal(), revision }],
+            writes: vec![Write { key: places::seal(), value: Some(row) }],
+            ..Batch::default()
+        };
+        Ok(matches!(self.ledger.commit(batch).await?, Committed::Applied { .. }))
+    }
+
+    /// Reads a backup's seal from the values of [`BackupSeal::rows`].
+    ///
+    /// # Errors
+    /// `Damaged` if the first is not a seal record.
+    pub fn backup_seal(&self, [seal, keyring]: [Bytes; 2]) -> Result<BackupSeal, BarrierError> {
+        let (id, root) = (&self.cluster_id, self.in_force().1);
+        let row = Row { value: keyring, revision: 0 };
+        let opens = |key| keyring::decode(&KeyringKey::derive(key, id), id, &row).is_ok();
+        let root_key_known = std::iter::once(&root.key).chain(&root.former).any(opens);
+        Ok(BackupSeal { record: seal_record::decode(&seal, 0)?, root_key_known })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::seal_record::unwrap_root_key;
+    use crate::testing::{MemoryLedger, block_on, initialised, ports, static_recipient};
+
+    #[test]
+    fn only_the_new_key_opens_the_same_root_key() {
+        let ledger = MemoryLedger::new();
+        let barrier = initialised(&ledger);
+        let record = || seal_record(&*ledger.port().view()).unwrap().unwrap();
+        let (old, new) = (static_recipient(200), static_recipient(201));
+        assert!(block_on(barrier.rewrap_root_key(&old, record().revision)).unwrap());
+        let before = record();
+        assert!(block_on(barrier.rewrap_root_key(&new, before.revision)).unwrap());
+        assert!(!block_on(barrier.rewrap_root_key(&old, before.revision)).unwrap());
+        assert_eq!(record().recipients.len(), before.recipients.len());
+        assert!(unwrap_root_key(&record(), 0, &old.key).is_err());
+        let root_key = unwrap_root_key(&record(), 0, &new.key).unwrap();
+        assert_eq!(root_key.danger_expose(), barrier.root_key().danger_expose());
+    }
+
+    #[test]
+    fn a_backup_under_another_root_key_is_recognized() {
+        let (ledger, other) = (MemoryLedger::new(), MemoryLedger::new());
+        let barrier = initialised(&ledger);
+        let recipients = vec![static_recipient(1)];
+        let id = barrier.cluster_id();
+        block_on(Barrier::initialise(other.port(), ports(77), id, "other", recipients)).unwrap();
+        for (backup, known) in [(&ledger, true), (&other, false)] {
+            let seal = barrier.backup_seal(BackupSeal::rows().map(|key| backup.value(&key)));
+            assert_eq!(seal.unwrap().root_key_known, known);
+        }
+    }
+}

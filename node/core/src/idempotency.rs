@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! session as stored = HMAC(session key, 1 ‖ len ‖ session ‖ len ‖ token)[..16]
-//! owner of it       = HMAC(session key, 2 ‖ len ‖ token)
+//! owner of it       = HMAC(session key, 2 ‖ len ‖ share ‖ len ‖ token)
 //! session of a key  = HMAC(session key, 3 ‖ len ‖ key ‖ len ‖ token)[..16]
 //! owner of it       = HMAC(session key, 4 ‖ len ‖ share ‖ len ‖ token)
 //! fingerprint       = HMAC(fingerprint key, operation ‖ len ‖ path ‖ len ‖ query ‖ len ‖ body)
@@ -18,7 +18,8 @@
 //! [`KEY_TTL_MS`] of stamped time after it was sent last, and a request that carries one is given up
 //! long before: what was sent again may not meet a first run that is still under way and whose key
 //! has ended. The share is the first byte of the key's session modulo [`KEY_SHARES`]: keys of a
-//! token are counted by shares, as the state machine bounds the sessions of one owner.
+//! token are counted by shares, as the state machine bounds the sessions of one owner. Sessions
+//! are spread in the same way over [`SESSION_SHARES`] owners.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +45,10 @@ const KEYED_TIME_MAX: Duration = Duration::from_secs(60);
 /// How many owners the keys of one token are counted under. Each may have 64, so a token has about
 /// two thousand keys at a time.
 const KEY_SHARES: u8 = 32;
+
+/// How many owners the sessions of one token are counted under. Each may have 64, so a token has up
+/// to 8,192 sessions. An SDK client holds up to three, because it replaces its session early.
+pub(crate) const SESSION_SHARES: u8 = 128;
 
 /// The longest key.
 const KEY_BYTES_MAX: usize = 255;
@@ -214,17 +219,24 @@ pub(crate) fn conclude(
 }
 
 fn session_limit(keyed: bool) -> Error {
-    Error::new(
-        ErrorCode::Busy,
-        if keyed {
+    if keyed {
+        return Error::new(
+            ErrorCode::Busy,
             "too many Idempotency-Keys of this token in the last two minutes; nothing was executed: \
-             wait, or leave the key out"
-        } else {
-            "too many open sessions of this token, or too many requests in this session whose \
-             answers were not acknowledged; close or acknowledge some, or wait"
-        },
-    )
+             wait, or omit the key",
+        );
+    }
+    let mut error = Error::new(
+        ErrorCode::Busy,
+        "too many open sessions of this token, or too many unacknowledged requests in this session; \
+         close some sessions or wait",
+    );
+    error.data = Some(Bytes::from_static(SESSION_LIMIT));
+    error
 }
+
+/// Part of the API: the SDK sends a write without a request ID if it cannot open a session.
+const SESSION_LIMIT: &[u8] = br#"{"session_limit":true}"#;
 
 /// The id under which a client's session is remembered.
 pub(crate) fn stored_session(barrier: &Barrier, session: &[u8], token: &Token) -> Bytes {
@@ -250,8 +262,10 @@ fn key_owner(barrier: &Barrier, session: &[u8], token: &Token) -> [u8; 32] {
 }
 
 /// Whom sessions are counted for.
-pub(crate) fn session_owner(barrier: &Barrier, token: &Token) -> [u8; 32] {
-    barrier.keyed_hash(HashPurpose::Session, &frame(2, &[token.expose().as_bytes()]))
+pub(crate) fn session_owner(barrier: &Barrier, session: &[u8], token: &Token) -> [u8; 32] {
+    let share = [session.first().copied().unwrap_or_default() % SESSION_SHARES];
+    let parts = [&share[..], token.expose().as_bytes()];
+    barrier.keyed_hash(HashPurpose::Session, &frame(2, &parts))
 }
 
 fn fingerprint(barrier: &Barrier, call: &Call<'_>) -> [u8; 32] {

@@ -31,7 +31,8 @@ pub(super) fn open(ask: &mut Ask<'_>) -> Result<Response, Error> {
     };
     let session: [u8; SESSION_BYTES] = core.ports.random();
     let stored = stored_session(&core.barrier, &session, ask.token);
-    ask.tx.open_session(stored, session_owner(&core.barrier, ask.token), ttl_ms);
+    let owner = session_owner(&core.barrier, &stored, ask.token);
+    ask.tx.open_session(stored, owner, ttl_ms);
     Response::json(&OpenView { session: hex::encode(session), ttl_ms })
 }
 
@@ -41,14 +42,14 @@ pub(super) fn close(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(CloseBody { session }) = ask.request.parse()?;
     let session: Option<Vec<u8>> = hex::decode(session).ok().filter(|s| s.len() == SESSION_BYTES);
     let session = session
-        .ok_or_else(|| Error::invalid("'session' must be what 'sys/sessions/open' answered"))?;
+        .ok_or_else(|| Error::invalid("'session' must be an ID returned by 'sys/sessions/open'"))?;
     ask.tx.close_session(stored_session(&core.barrier, &session, ask.token));
     Ok(Response::empty())
 }
 
 pub(super) const OPEN: BodyFields = BodyFields::of::<OpenBody>(&[word(
     "ttl_ms",
-    "How long the session lives without a request, in milliseconds.",
+    "Idle time after which the session expires, in milliseconds.",
 )]);
 
 #[derive(Deserialize)]
@@ -64,7 +65,7 @@ struct OpenView {
 }
 
 pub(super) const CLOSE: BodyFields =
-    BodyFields::of::<CloseBody>(&[word("session", "The session.").required()]);
+    BodyFields::of::<CloseBody>(&[word("session", "ID of the session.").required()]);
 
 #[derive(Deserialize)]
 struct CloseBody {

@@ -111,10 +111,15 @@ fn a_session_is_worth_nothing_without_its_token_or_after_its_end() {
 #[test]
 fn sessions_are_counted_by_token() {
     let bench = Bench::new();
-    for _ in 0..SESSIONS_MAX {
-        bench.open_session();
-    }
-    assert_eq!(code(bench.write("sys/sessions/open", &json!({}))), ErrorCode::Busy);
+    let open = |_| bench.write("sys/sessions/open", &json!({})).err();
+    let limit = usize::from(crate::idempotency::SESSION_SHARES) * SESSIONS_MAX;
+    let full = (0..=limit).find_map(open).unwrap();
+    assert_eq!(full.code, ErrorCode::Busy);
+    assert_eq!(full.data.as_deref(), Some(&br#"{"session_limit":true}"#[..]));
+    assert!(
+        bench.ledger.session_count() > SESSIONS_MAX,
+        "the limit of one owner is not the token's"
+    );
 }
 
 #[test]

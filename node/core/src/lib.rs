@@ -75,6 +75,7 @@ mod initialise;
 mod join_tokens;
 pub mod key_ceremonies;
 mod operator;
+mod pgp;
 
 #[cfg(test)]
 mod api_inventory;
@@ -95,6 +96,7 @@ pub use identity::mfa::PassCodes;
 pub use join_tokens::JoinToken;
 pub use namespaces::check_name as check_namespace;
 pub use operator::{Member, MemberHealth, MemberList, Operator};
+pub use pgp::PgpKey;
 pub use pipeline::Admitted;
 pub use quotas::Standing;
 pub use registry::EngineRegistry;

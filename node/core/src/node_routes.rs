@@ -43,9 +43,14 @@ const INIT: BodyFields = BodyFields::elsewhere(&[
     )
     .holds(Kind::Whole),
     word("recovery_threshold", "How many of them are the recovery key.").holds(Kind::Whole),
-    word("pgp_keys", "Not supported: must be empty.").holds(Kind::Texts),
-    word("recovery_pgp_keys", "Not supported: must be empty.").holds(Kind::Texts),
-    word("root_token_pgp_key", "Not supported: must be empty.").holds(Kind::Text),
+    word("pgp_keys", "PGP public keys that encrypt the unseal key shares, one per share.")
+        .holds(Kind::Texts),
+    word(
+        "recovery_pgp_keys",
+        "PGP public keys that encrypt the recovery key shares, one per share.",
+    )
+    .holds(Kind::Texts),
+    word("root_token_pgp_key", "PGP public key that encrypts the root token.").holds(Kind::Text),
 ]);
 
 const UNSEAL: BodyFields = BodyFields::elsewhere(&[

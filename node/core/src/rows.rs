@@ -28,6 +28,7 @@
 //! lock-outs/<bucket>  flat      names whose logins failed lately, some of them locked out
 //! quotas                        rate quotas, and how they are applied
 //! versions                      which versions have led, and since when
+//! rekey-backups/<kind>          PGP-encrypted shares of the last rekey that requested a backup
 //! cors                          which origins of web pages may call
 //! audit-anchors/<name>  flat    where the chains of a node's audit devices were
 //! spent-codes/<salt>  flat      an authorization code, or a login that waited, that was redeemed
@@ -164,6 +165,10 @@ pub(crate) fn lock_out(bucket: u16) -> Path {
 
 pub(crate) fn lock_outs() -> Path {
     cluster(&["lock-outs"], true)
+}
+
+pub(crate) fn rekey_backup(kind: &str) -> Path {
+    cluster(&["rekey-backups", kind], false)
 }
 
 pub(crate) fn quotas() -> Path {

@@ -1,10 +1,10 @@
 //! `sys/generate-root/{attempt,update}`: holders of shares make a root token together.
 //!
 //! The token is answered XORed with a one-time pad that only whoever began the attempt has, so the
-//! holder of the last share does not learn it.
+//! holder of the last share does not learn it. With `pgp_key` it is encrypted to that key instead.
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use conclave_ports::Ports;
@@ -14,22 +14,23 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::key_shares::{
-    PgpKeys, charge, given, may_know_nonce, nonce_to_cancel, secret_json, share_and_nonce,
+    Encryption, charge, given, may_know_nonce, nonce_to_cancel, secret_json, share_and_nonce,
 };
 use crate::key_ceremonies::{RootProgress, RootStep};
 use crate::routes::Anybody;
 use crate::update::update;
-use crate::{Error, Response, token};
+use crate::{Error, PgpKey, Response, token};
 
 /// How far the attempt is.
 pub(super) fn look<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
     let answer = || {
         let mut progress = ask.core.operator.root_step(RootStep::Look)?;
         let started = !progress.nonce.is_empty();
+        let encryption = ask.core.recipients.root.of(&progress.nonce).unwrap_or_default();
         if !may_know_nonce(&ask) {
             progress.nonce.clear();
         }
-        secret_json(&View { started, ..View::of(&progress) })
+        secret_json(&View { started, ..View::of(&progress, &encryption) })
     };
     futures::future::ready(answer()).boxed()
 }
@@ -38,20 +39,28 @@ pub(super) fn look<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error
 pub(super) fn start<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
     let answer = || {
         let Object(StartBody { otp, pgp_key }) = ask.request.parse()?;
-        pgp_key.refuse()?;
         charge(&ask)?;
         let given = otp.filter(|otp| !otp.is_empty()).map(Zeroizing::new);
-        let made = given.is_none();
+        let pgp_key = pgp_key.filter(|key| !key.is_empty());
+        if given.is_some() && pgp_key.is_some() {
+            return Err(Error::invalid("specify only one of 'otp' and 'pgp_key'"));
+        }
+        let now_ms = ask.core.ports.clock.wall_ms();
+        let key = pgp_key.map(|key| PgpKey::parse("pgp_key", &key, now_ms)).transpose()?;
+        let made = given.is_none() && key.is_none();
         let otp = given.unwrap_or_else(|| make_pad(&ask.core.ports));
         if otp.len() != TOKEN_BYTES {
             return Err(Error::invalid(format!(
-                "OTP string is wrong length; give {} characters, or none to have one made",
+                "OTP string is wrong length; specify {} characters, or omit 'otp' to generate one",
                 TOKEN_BYTES
             )));
         }
         let progress = ask.core.operator.root_step(RootStep::Start { otp: otp.clone() })?;
+        let recipients = &ask.core.recipients.root;
+        recipients.set(&progress.nonce, Encryption { keys: Vec::from_iter(key), backup: false });
+        let encryption = recipients.of(&progress.nonce)?;
         let shown = if made { otp.as_str() } else { "" };
-        secret_json(&View { otp: shown, ..View::of(&progress) })
+        secret_json(&View { otp: shown, ..View::of(&progress, &encryption) })
     };
     futures::future::ready(answer()).boxed()
 }
@@ -72,20 +81,26 @@ pub(super) fn give<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error
     async move {
         let (share, nonce) = share_and_nonce(ask.request)?;
         let operator = &ask.core.operator;
+        let encryption = ask.core.recipients.root.of(&operator.root_step(RootStep::Look)?.nonce)?;
         let step = operator.root_step(RootStep::Give { nonce: nonce.clone(), share });
         let progress = given(&ask, step)?;
-        let Some(otp) = &progress.granted else { return secret_json(&View::of(&progress)) };
+        let Some(otp) = &progress.granted else {
+            return secret_json(&View::of(&progress, &encryption));
+        };
         let (barrier, ports) = (&ask.core.barrier, &ask.core.ports);
         let made =
             update(barrier, |tx, now_ms| token::create_root(barrier, ports, tx, now_ms)).await?;
         operator.root_step(RootStep::End { nonce })?;
-        let encoded = encode(&made, otp);
-        tracing::warn!("holders of shares have made a root token");
+        let encoded = match encryption.keys.first() {
+            Some(key) => Zeroizing::new(STANDARD.encode(key.encrypt(made.as_bytes())?)),
+            None => encode(&made, otp),
+        };
+        tracing::warn!("a root token was generated from key shares");
         secret_json(&View {
             complete: true,
             encoded_token: &encoded,
             encoded_root_token: &encoded,
-            ..View::of(&progress)
+            ..View::of(&progress, &encryption)
         })
     }
     .boxed()
@@ -108,8 +123,8 @@ fn encode(token: &str, pad: &str) -> Zeroizing<String> {
 }
 
 pub(super) const START_ROOT: BodyFields = BodyFields::of::<StartBody>(&[
-    word("otp", "What the new token is hidden with; made by the cluster where nothing is given."),
-    word("pgp_key", "Not supported: must be empty."),
+    word("otp", "One-time password that encodes the new token. Generated if omitted."),
+    word("pgp_key", "PGP public key that encrypts the new token, instead of a one-time password."),
 ]);
 
 #[derive(Deserialize)]
@@ -117,7 +132,7 @@ struct StartBody {
     #[serde(default)]
     otp: Option<String>,
     #[serde(default)]
-    pgp_key: PgpKeys,
+    pgp_key: Option<String>,
 }
 
 /// Every field is always there: clients read them without asking.
@@ -130,13 +145,13 @@ struct View<'a> {
     complete: bool,
     encoded_token: &'a str,
     encoded_root_token: &'a str,
-    pgp_fingerprint: &'a str,
+    pgp_fingerprint: String,
     otp: &'a str,
     otp_length: usize,
 }
 
 impl<'a> View<'a> {
-    fn of(progress: &'a RootProgress) -> Self {
+    fn of(progress: &'a RootProgress, encryption: &Encryption) -> Self {
         Self {
             nonce: &progress.nonce,
             started: !progress.nonce.is_empty(),
@@ -145,7 +160,7 @@ impl<'a> View<'a> {
             complete: false,
             encoded_token: "",
             encoded_root_token: "",
-            pgp_fingerprint: "",
+            pgp_fingerprint: encryption.keys.first().map(PgpKey::fingerprint).unwrap_or_default(),
             otp: "",
             otp_length: TOKEN_BYTES,
         }

@@ -6,7 +6,7 @@
 
 use conclave_mount::Operation::{Delete, Read, Write};
 
-use super::{generate_root, key_shares, rekey, rotate, route};
+use super::{generate_root, key_shares, rekey, rekey_backup, rotate, route};
 use crate::respelling;
 use crate::routes::CoreRoute;
 use crate::routes::Handler::{Anybody, Now, Waits};
@@ -155,11 +155,13 @@ const fn verification_restart(pattern: &'static str) -> CoreRoute {
 }
 
 const fn backup_read(pattern: &'static str) -> CoreRoute {
-    route(pattern, Read, Reads, Now(rekey::read_backup), "Shares are never kept: there are none.")
+    let help = "Returns the backup of the PGP-encrypted key shares.";
+    route(pattern, Read, Reads, Now(rekey_backup::read), help)
 }
 
 const fn backup_delete(pattern: &'static str) -> CoreRoute {
-    route(pattern, Delete, Reads, Now(rekey::delete_backup), "There is nothing to delete.")
+    let help = "Deletes the backup of the PGP-encrypted key shares.";
+    route(pattern, Delete, WritesRows, Now(rekey_backup::delete), help)
 }
 
 const fn rotation(pattern: &'static str) -> CoreRoute {

@@ -1,5 +1,7 @@
 //! What the steps of every key ceremony share: their fields, and who may take them.
 
+use std::sync::{Arc, Mutex, PoisonError};
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
@@ -10,7 +12,7 @@ use zeroize::Zeroizing;
 
 use crate::key_ceremonies::Share;
 use crate::routes::Anybody;
-use crate::{Error, ErrorCode, Response};
+use crate::{Error, ErrorCode, PgpKey, Response};
 
 /// Whether the caller may read the nonce of an attempt: who knows it takes part.
 pub(super) fn may_know_nonce(ask: &Anybody<'_>) -> bool {
@@ -70,8 +72,8 @@ pub(super) fn secret_json(value: &impl Serialize) -> Result<Response, Error> {
 }
 
 pub(super) const GIVE: BodyFields = BodyFields::of::<GiveBody>(&[
-    word("key", "A share, in hex or base64.").required(),
-    word("nonce", "Of the attempt that the share is for."),
+    word("key", "A key share, in hex or base64.").required(),
+    word("nonce", "Nonce of the attempt."),
 ]);
 
 #[derive(Deserialize)]
@@ -83,7 +85,7 @@ struct GiveBody {
 }
 
 pub(super) const CANCEL: BodyFields =
-    BodyFields::of::<CancelBody>(&[word("nonce", "Of the attempt that is to end.")]);
+    BodyFields::of::<CancelBody>(&[word("nonce", "Nonce of the attempt to cancel.")]);
 
 #[derive(Deserialize)]
 struct CancelBody {
@@ -91,17 +93,54 @@ struct CancelBody {
     nonce: String,
 }
 
-/// Keys to encrypt shares with: a list, or one text of several. Absent, null and empty are none.
+/// PGP public keys as a list or a comma-separated string. Absent, null and empty mean none.
 #[derive(Deserialize, Default)]
 #[serde(transparent)]
 pub(super) struct PgpKeys(Option<TextList>);
 
 impl PgpKeys {
-    /// Where a client asks for what this server does not do, it must not take the answer for it.
-    pub(super) fn refuse(&self) -> Result<(), Error> {
-        if self.0.as_ref().is_some_and(|TextList(keys)| !keys.is_empty()) {
-            return Err(Error::invalid("PGP keys are not supported; leave them out"));
+    pub(super) fn texts(&self) -> &[String] {
+        self.0.as_ref().map_or(&[], |TextList(keys)| keys)
+    }
+}
+
+/// How the leader's current attempts encrypt their results.
+#[derive(Default)]
+pub(crate) struct Recipients {
+    pub(super) root: AttemptEncryption,
+    pub(super) rekey: AttemptEncryption,
+}
+
+#[derive(Default)]
+pub(super) struct Encryption {
+    /// Empty if the result is not encrypted.
+    pub(super) keys: Vec<PgpKey>,
+    pub(super) backup: bool,
+}
+
+impl Encryption {
+    pub(super) fn fingerprints(&self) -> Option<Vec<String>> {
+        (!self.keys.is_empty()).then(|| self.keys.iter().map(PgpKey::fingerprint).collect())
+    }
+}
+
+/// Set for every attempt, with or without keys. An attempt that has no entry accepts no share, so a
+/// result that should be encrypted is never returned in clear.
+#[derive(Default)]
+pub(super) struct AttemptEncryption(Mutex<Option<(String, Arc<Encryption>)>>);
+
+impl AttemptEncryption {
+    pub(super) fn set(&self, nonce: &str, encryption: Encryption) {
+        let entry = (nonce.to_owned(), Arc::new(encryption));
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(entry);
+    }
+
+    /// `current` is the nonce of the attempt in progress, or empty if there is none.
+    pub(super) fn of(&self, current: &str) -> Result<Arc<Encryption>, Error> {
+        match &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            _ if current.is_empty() => Ok(Arc::default()),
+            Some((nonce, encryption)) if nonce == current => Ok(Arc::clone(encryption)),
+            _ => Err(Error::invalid("the attempt was interrupted; cancel it and start again")),
         }
-        Ok(())
     }
 }

@@ -11,17 +11,19 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::key_shares::{
-    PgpKeys, charge, given, may_know_nonce, nonce_to_cancel, secret_json, share_and_nonce,
+    Encryption, PgpKeys, charge, given, may_know_nonce, nonce_to_cancel, secret_json,
+    share_and_nonce,
 };
+use super::rekey_backup;
 use crate::key_ceremonies::{RekeyPlan, RekeyProgress, RekeyStep, Share, ShareSet};
 use crate::routes::{Anybody, Ask};
-use crate::{Error, Response};
+use crate::{Error, PgpKey, Response};
 
 /// How far the attempt is.
 pub(super) fn look<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
     async move {
         let progress = step(&ask, RekeyStep::Look).await?;
-        StatusView::answer(&progress, is_told_nonce(&ask))
+        status(&ask, &progress)
     }
     .boxed()
 }
@@ -30,10 +32,12 @@ pub(super) fn look<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error
 pub(super) fn start<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
     async move {
         let Object(body) = ask.request.parse::<Object<StartBody>>()?;
-        let plan = body.plan()?;
+        let plan = body.numbers()?;
         charge(&ask)?;
+        let encryption = body.encryption(plan, ask.core.ports.clock.wall_ms())?;
         let progress = step(&ask, RekeyStep::Start(plan)).await?;
-        StatusView::answer(&progress, is_told_nonce(&ask))
+        ask.core.recipients.rekey.set(&progress.nonce, encryption);
+        status(&ask, &progress)
     }
     .boxed()
 }
@@ -49,8 +53,7 @@ pub(super) fn cancel<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Err
             && !ask.core.operator.are_open()
         {
             return Err(Error::invalid(
-                "'nonce' is missing; give that of the attempt to be cancelled, as \
-                 `conclave operator rekey -cancel` does",
+                "'nonce' is required; specify the nonce of the rekey to cancel",
             ));
         }
         charge(&ask)?;
@@ -64,13 +67,22 @@ pub(super) fn cancel<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Err
 pub(super) fn give<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
     async move {
         let (share, nonce) = share_and_nonce(ask.request)?;
+        let current = step(&ask, RekeyStep::Look).await?.nonce;
+        let encryption = ask.core.recipients.rekey.of(&current)?;
         let taken = step(&ask, RekeyStep::Give { nonce: nonce.clone(), share }).await;
-        let progress = given(&ask, taken)?;
+        let mut progress = given(&ask, taken)?;
         if progress.new_shares.is_empty() {
-            return StatusView::answer(&progress, is_told_nonce(&ask));
+            return status(&ask, &progress);
         }
-        tracing::warn!(replaced = progress.replaced, "holders of shares have made new ones");
-        KeysView::answer(&nonce, &progress)
+        tracing::warn!(replaced = progress.replaced, "a rekey generated new key shares");
+        progress.new_shares = PgpKey::encrypt_shares(&encryption.keys, progress.new_shares)?;
+        // The response must deliver the shares even if the backup cannot be stored.
+        let backup = encryption.backup
+            && rekey_backup::store(&ask, &nonce, &encryption.keys, &progress.new_shares)
+                .await
+                .inspect_err(|error| tracing::error!(%error, "cannot back up the new key shares"))
+                .is_ok();
+        KeysView::encrypted(&nonce, &progress, encryption.fingerprints(), backup)
     }
     .boxed()
 }
@@ -81,7 +93,7 @@ pub(super) fn look_at_verification<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result
         let progress = step(&ask, RekeyStep::Look).await?;
         if progress.verification_nonce.is_empty() {
             return Err(Error::invalid(
-                "no rekey verification in progress; give the shares in force first",
+                "no rekey verification in progress; submit the current key shares first",
             ));
         }
         VerificationView::answer(&progress, is_told_nonce(&ask))
@@ -108,7 +120,7 @@ pub(super) fn verify<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Err
         if !progress.replaced {
             return VerificationView::answer(&progress, is_told_nonce(&ask));
         }
-        tracing::warn!("the new shares came back and are in force");
+        tracing::warn!("the new key shares were verified and are in effect");
         secret_json(&Verified { nonce: &nonce, complete: true })
     }
     .boxed()
@@ -119,14 +131,9 @@ pub(super) fn rotate_root_key<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<
     async { ask.core.operator.rotate_root_key().await.map(|()| Response::empty()) }.boxed()
 }
 
-/// Shares are handed out to people, never kept.
-pub(super) fn read_backup(_: &mut Ask<'_>) -> Result<Response, Error> {
-    Err(Error::invalid("no backed-up keys found"))
-}
-
-/// There is nothing to delete, which is what was asked for.
-pub(super) fn delete_backup(_: &mut Ask<'_>) -> Result<Response, Error> {
-    Ok(Response::empty())
+fn status(ask: &Anybody<'_>, progress: &RekeyProgress) -> Result<Response, Error> {
+    let encryption = ask.core.recipients.rekey.of(&progress.nonce).unwrap_or_default();
+    StatusView::encrypted(progress, is_told_nonce(ask), &encryption)
 }
 
 async fn step(ask: &Anybody<'_>, step: RekeyStep) -> Result<RekeyProgress, Error> {
@@ -138,13 +145,16 @@ async fn step(ask: &Anybody<'_>, step: RekeyStep) -> Result<RekeyProgress, Error
 }
 
 pub(super) const START_REKEY: BodyFields = BodyFields::of::<StartBody>(&[
-    word("secret_shares", "How many shares to make."),
-    word("secret_threshold", "How many of them are enough."),
-    word("require_verification", "Whether the new shares must come back before they take force."),
-    word("pgp_keys", "Not supported: must be empty."),
+    word("secret_shares", "Number of new key shares."),
+    word("secret_threshold", "Number of new key shares required to unseal."),
+    word(
+        "require_verification",
+        "Whether the new shares must be verified before they take effect.",
+    ),
+    word("pgp_keys", "PGP public keys that encrypt the new shares, one per share."),
+    word("backup", "Whether to store a copy of the PGP-encrypted shares."),
 ]);
 
-/// `stored_shares` and `backup` say nothing where shares are never kept.
 #[derive(Deserialize)]
 pub(super) struct StartBody {
     secret_shares: Option<Whole>,
@@ -152,14 +162,35 @@ pub(super) struct StartBody {
     require_verification: Option<Flag>,
     #[serde(default)]
     pgp_keys: PgpKeys,
+    backup: Option<Flag>,
 }
 
 impl StartBody {
+    /// The plan for a namespace's seal, whose shares cannot be encrypted.
     pub(super) fn plan(&self) -> Result<RekeyPlan, Error> {
-        self.pgp_keys.refuse()?;
+        if !self.pgp_keys.texts().is_empty() {
+            return Err(Error::invalid("'pgp_keys' is not supported for a namespace's seal"));
+        }
+        self.numbers()
+    }
+
+    fn encryption(&self, plan: RekeyPlan, now_ms: u64) -> Result<Encryption, Error> {
+        let keys =
+            PgpKey::parse_for_shares("pgp_keys", self.pgp_keys.texts(), plan.shares, now_ms)?;
+        let backup = self.backup.is_some_and(|Flag(backup)| backup);
+        if backup && keys.is_empty() {
+            return Err(Error::invalid(
+                "cannot request a backup of the new keys without providing PGP keys for encryption",
+            ));
+        }
+        Ok(Encryption { keys, backup })
+    }
+
+    fn numbers(&self) -> Result<RekeyPlan, Error> {
         let number = |name: &str, field: Option<Whole>| {
             let number = field.map_or(0, |Whole(number)| number);
-            u8::try_from(number).map_err(|_| Error::invalid(format!("'{name}' is at most 255")))
+            u8::try_from(number)
+                .map_err(|_| Error::invalid(format!("'{name}' must be at most 255")))
         };
         Ok(RekeyPlan {
             shares: number("secret_shares", self.secret_shares)?,
@@ -182,7 +213,7 @@ pub(super) struct StatusView<'a> {
     n: u8,
     progress: u8,
     required: u8,
-    pgp_fingerprints: Option<()>,
+    pgp_fingerprints: Option<Vec<String>>,
     backup: bool,
     verification_required: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -191,6 +222,14 @@ pub(super) struct StatusView<'a> {
 
 impl StatusView<'_> {
     pub(super) fn answer(progress: &RekeyProgress, with_nonce: bool) -> Result<Response, Error> {
+        Self::encrypted(progress, with_nonce, &Encryption::default())
+    }
+
+    fn encrypted(
+        progress: &RekeyProgress,
+        with_nonce: bool,
+        encryption: &Encryption,
+    ) -> Result<Response, Error> {
         let shown = |nonce| if with_nonce { nonce } else { "" };
         secret_json(&StatusView {
             nonce: shown(&progress.nonce),
@@ -199,8 +238,8 @@ impl StatusView<'_> {
             n: progress.plan.shares,
             progress: progress.given,
             required: progress.required,
-            pgp_fingerprints: None,
-            backup: false,
+            pgp_fingerprints: encryption.fingerprints(),
+            backup: encryption.backup,
             verification_required: progress.plan.verify,
             verification_nonce: shown(&progress.verification_nonce),
         })
@@ -213,7 +252,7 @@ pub(super) struct KeysView<'a> {
     complete: bool,
     keys: Vec<&'a str>,
     keys_base64: Vec<&'a str>,
-    pgp_fingerprints: Option<()>,
+    pgp_fingerprints: Option<Vec<String>>,
     backup: bool,
     verification_required: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -222,6 +261,15 @@ pub(super) struct KeysView<'a> {
 
 impl KeysView<'_> {
     pub(super) fn answer(nonce: &str, progress: &RekeyProgress) -> Result<Response, Error> {
+        Self::encrypted(nonce, progress, None, false)
+    }
+
+    fn encrypted(
+        nonce: &str,
+        progress: &RekeyProgress,
+        pgp_fingerprints: Option<Vec<String>>,
+        backup: bool,
+    ) -> Result<Response, Error> {
         let keys = written(progress, |share| hex::encode(share.as_slice()));
         let keys_base64 = written(progress, |share| BASE64.encode(share.as_slice()));
         secret_json(&KeysView {
@@ -229,8 +277,8 @@ impl KeysView<'_> {
             complete: true,
             keys: keys.iter().map(|key| key.as_str()).collect(),
             keys_base64: keys_base64.iter().map(|key| key.as_str()).collect(),
-            pgp_fingerprints: None,
-            backup: false,
+            pgp_fingerprints,
+            backup,
             verification_required: progress.plan.verify,
             verification_nonce: &progress.verification_nonce,
         })

@@ -252,7 +252,7 @@ fn new_shares_come_back_before_they_take_force() {
 }
 
 #[test]
-fn shares_are_never_backed_up() {
+fn there_is_no_backup_unless_a_rekey_requested_one() {
     let bench = Bench::new();
     for path in ["sys/rekey/backup", "sys/rekey/recovery-key-backup"] {
         let error = bench.read(path).unwrap_err();

@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
+use conclave_core::PgpKey;
 use http::{Method, Request, StatusCode};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -25,12 +26,23 @@ impl HttpDoor {
         }
         require_method(request.method(), &WRITES)?;
         let (body, permit) = self.read_object(request).await?;
-        let are_recovery_keys = opens_by_itself(&self.caller.service.status());
-        let shares = parse::<InitBody>(&body)?.shares(are_recovery_keys)?;
+        let status = self.caller.service.status();
+        let are_recovery_keys = opens_by_itself(&status);
+        let body = parse::<InitBody>(&body)?;
+        let shares = body.shares(are_recovery_keys);
+        // An initialized node refuses the request below; it does no cryptography for strangers.
+        let recipients = (!status.initialized)
+            .then(|| body.recipients(are_recovery_keys, self.ports.clock.wall_ms()))
+            .transpose()?;
         let response = self
             .caller
             .detached(permit, move |service| Box::pin(async move { service.init(shares).await }))
             .await?;
+        let response = match recipients {
+            Some(recipients) => recipients,
+            None => body.recipients(are_recovery_keys, self.ports.clock.wall_ms())?,
+        }
+        .encrypt(response)?;
         Ok(json_answer(StatusCode::OK, init_json(&response, are_recovery_keys)?))
     }
 
@@ -144,9 +156,9 @@ struct InitBody {
     #[serde(default, deserialize_with = "lenient::number")]
     recovery_threshold: Option<u8>,
     #[serde(default)]
-    pgp_keys: Option<Vec<serde::de::IgnoredAny>>,
+    pgp_keys: Option<Vec<String>>,
     #[serde(default)]
-    recovery_pgp_keys: Option<Vec<serde::de::IgnoredAny>>,
+    recovery_pgp_keys: Option<Vec<String>>,
     #[serde(default)]
     root_token_pgp_key: Option<Box<str>>,
 }
@@ -154,20 +166,45 @@ struct InitBody {
 impl InitBody {
     /// The pair that is about this cluster's shares; the other only where that one asks for none, for
     /// clients send both.
-    fn shares(self, are_recovery_keys: bool) -> Result<InitRequest, Refusal> {
-        let wants_pgp =
-            self.pgp_keys.iter().chain(&self.recovery_pgp_keys).any(|keys| !keys.is_empty())
-                || self.root_token_pgp_key.is_some_and(|key| !key.is_empty());
-        if wants_pgp {
-            // Answering with plain shares would break what the operator relies on.
-            return Err(Refusal::invalid("PGP keys are not supported; leave them out"));
-        }
+    fn shares(&self, are_recovery_keys: bool) -> InitRequest {
         let secret = [self.secret_shares, self.secret_threshold].map(Option::unwrap_or_default);
         let recovery =
             [self.recovery_shares, self.recovery_threshold].map(Option::unwrap_or_default);
         let (own, other) = if are_recovery_keys { (recovery, secret) } else { (secret, recovery) };
         let [shares, threshold] = if own == [0, 0] { other } else { own };
-        Ok(InitRequest { shares, threshold })
+        InitRequest { shares, threshold }
+    }
+
+    /// Validates the PGP keys. As with the counts, either field applies to the one set of shares, so
+    /// a request for encryption never yields shares in clear.
+    fn recipients(&self, are_recovery_keys: bool, now_ms: u64) -> Result<Recipients, Refusal> {
+        let secret = ("pgp_keys", self.pgp_keys.as_deref().unwrap_or_default());
+        let recovery = ("recovery_pgp_keys", self.recovery_pgp_keys.as_deref().unwrap_or_default());
+        let (own, other) = if are_recovery_keys { (recovery, secret) } else { (secret, recovery) };
+        let (field, keys) = if own.1.is_empty() { other } else { own };
+        let count = self.shares(are_recovery_keys).shares;
+        let root_key = self.root_token_pgp_key.as_deref().filter(|key| !key.is_empty());
+        let root_key = root_key.map(|key| PgpKey::parse("root_token_pgp_key", key, now_ms));
+        Ok(Recipients {
+            shares: PgpKey::parse_for_shares(field, keys, count, now_ms)?,
+            root_token: root_key.transpose()?,
+        })
+    }
+}
+
+/// The PGP keys that encrypt the results of `sys/init`.
+struct Recipients {
+    shares: Vec<PgpKey>,
+    root_token: Option<PgpKey>,
+}
+
+impl Recipients {
+    fn encrypt(&self, response: InitResponse) -> Result<InitResponse, Refusal> {
+        let InitResponse { keys, mut root_token } = response;
+        if let Some(key) = &self.root_token {
+            root_token = Zeroizing::new(BASE64.encode(key.encrypt(root_token.as_bytes())?));
+        }
+        Ok(InitResponse { keys: PgpKey::encrypt_shares(&self.shares, keys)?, root_token })
     }
 }
 
@@ -204,7 +241,9 @@ mod tests {
     use super::*;
 
     fn split(body: &Value, are_recovery_keys: bool) -> Option<[u8; 2]> {
-        let asked = InitBody::deserialize(body).unwrap().shares(are_recovery_keys).ok()?;
+        let body = InitBody::deserialize(body).unwrap();
+        body.recipients(are_recovery_keys, 0).ok()?;
+        let asked = body.shares(are_recovery_keys);
         Some([asked.shares, asked.threshold])
     }
 

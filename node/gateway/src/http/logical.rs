@@ -6,7 +6,7 @@ use conclave_core::{CanonicalPath, Operation};
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
-use super::{Answer, HttpDoor, ceremony, json_answer};
+use super::{Answer, HttpDoor, ceremony, json_answer, sdk};
 use crate::gateway::Peer;
 use crate::head;
 use crate::inbound::Inbound;
@@ -68,7 +68,11 @@ impl HttpDoor {
         let token = head::token(headers)?;
         let namespace = head::namespace(headers)?.to_owned();
         let read_level = head::read_level(headers)?;
-        let idempotency = head::idempotency(headers, operation)?;
+        let idempotency = match sdk::request_number(headers) {
+            None => head::idempotency(headers, operation)?,
+            number => number,
+        };
+        let kv_mount = sdk::kv_mount(headers);
         let audited = head::audited(headers, self.caller.service.audited_headers());
         let stays = head::refuses_forwarding(headers)?.then(|| request.uri().clone());
         let takes_body = match operation {
@@ -100,7 +104,7 @@ impl HttpDoor {
             read_level,
             wrap,
             codes,
-            kv_mount: String::new(),
+            kv_mount,
             time_limit: self.caller.time_limit,
         };
         if let Some(uri) = stays

@@ -7,6 +7,7 @@ mod form;
 mod logical;
 mod metrics;
 mod openid;
+mod sdk;
 mod snapshot;
 mod status;
 
@@ -64,12 +65,17 @@ impl HttpDoor {
         let method = head::method_label(request.method());
         let (mut route, mut standing) = ("none", None);
         let origin = Origin::of(&*self.caller.service, request.headers());
+        let is_sdk = sdk::is_client(request.headers());
         let answer = self.answer(request, peer, &origin, &mut route, &mut standing).await;
+        let code = answer.as_ref().err().filter(|_| is_sdk).map(|refusal| refusal.code as u32);
         let mut response = match answer {
             Ok(response) => finish(response, peer),
             Err(refusal) => self.refuse(refusal, peer),
         };
         origin.mark(response.headers_mut());
+        if let Some(code) = code {
+            response.headers_mut().insert(sdk::ERROR_CODE, code.into());
+        }
         if let Some(standing) = standing {
             pace::mark(&standing, response.headers_mut());
         }
@@ -118,7 +124,7 @@ impl HttpDoor {
         standing: &mut Option<Standing>,
     ) -> Result<Response<AnswerBody>, Refusal> {
         let path = path::decode(request.uri().path())?;
-        let Some(path) = path.strip_prefix("v1/") else { return Err(Refusal::not_found()) };
+        let path = path.strip_prefix("v1/").ok_or_else(|| sdk::outside_api(request.headers()))?;
         let path = self.split_namespace(path, request.headers_mut())?;
         *route = telemetry::route_template(path);
         let helps = logical::asks_for_help(&request);

@@ -101,6 +101,7 @@ impl HttpDoor {
         request: Request<Inbound>,
     ) -> Streamed {
         let permit = self.admission.admit()?;
+        let is_sdk = super::sdk::is_client(request.headers());
         let body = request.into_body();
         let bytes_max = self.caller.backup_bytes_max();
         if body.size_hint().lower() > bytes_max {
@@ -108,6 +109,9 @@ impl HttpDoor {
         }
         let parts = body.into_data_stream().map(|part| part.map_err(std::io::Error::other)).boxed();
         let response = self.caller.restore(asked, force, parts, permit.into()).await?;
+        if is_sdk {
+            return Ok(enveloped("", &response, Shape::Enveloped).map(whole));
+        }
         let mut answer =
             enveloped("", &core::Response { data: None, ..response }, Shape::Enveloped);
         *answer.status_mut() = StatusCode::NO_CONTENT;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 
-use super::{Answer, HttpDoor, json_answer, require_method};
+use super::{Answer, HttpDoor, json_answer, require_method, sdk};
 use crate::NodeStatus;
 use crate::head::{self, Query};
 use crate::inbound::Inbound;
@@ -25,7 +25,12 @@ impl HttpDoor {
     /// `sys/seal-status`.
     pub(super) fn seal_status(&self, request: &Request<Inbound>) -> Answer {
         require_method(request.method(), &[Method::GET])?;
-        Ok(json_answer(StatusCode::OK, seal_status_json(&self.caller.service.status())?))
+        let status = self.caller.service.status();
+        let mut body = seal_status_json(&status)?;
+        if sdk::is_client(request.headers()) {
+            body = sdk::with_node_status(&body, &status)?;
+        }
+        Ok(json_answer(StatusCode::OK, body))
     }
 
     /// `sys/leader`.

@@ -1,0 +1,63 @@
+//! What the SDK needs beyond Vault's API when it cannot use gRPC. Only requests that carry
+//! [`CLIENT`] get these additions.
+
+use bytes::Bytes;
+use conclave_core::{Idempotency, RequestNumber};
+use http::{HeaderMap, HeaderName};
+use serde_json::{Value, json};
+
+use crate::NodeStatus;
+use crate::refusal::Refusal;
+use crate::status::to_json;
+
+pub(super) fn is_client(headers: &HeaderMap) -> bool {
+    headers.contains_key(CLIENT)
+}
+
+/// The error for a path outside `/v1/`, which the SDK must not take for a missing secret.
+pub(super) fn outside_api(headers: &HeaderMap) -> Refusal {
+    if !is_client(headers) {
+        return Refusal::not_found();
+    }
+    Refusal::invalid("the path does not start with /v1/; check the path prefix of the address")
+}
+
+/// Parses `Idempotency-Key: session HEX SEQUENCE LOW_WATER`. An ordinary key cannot contain spaces,
+/// so a node that lacks this form rejects it instead of executing a retry twice.
+pub(super) fn request_number(headers: &HeaderMap) -> Option<Idempotency> {
+    let key = headers.get("idempotency-key").filter(|_| is_client(headers))?.to_str().ok()?;
+    let mut parts = key.strip_prefix("session ")?.splitn(3, ' ');
+    let session = hex::decode(parts.next()?).ok().filter(|id| !id.is_empty())?.into();
+    let (sequence, low_water) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    Some(Idempotency::Numbered(RequestNumber { session, sequence, low_water }))
+}
+
+/// The mount that must be a KV version 2 engine, hex-encoded because a header holds only ASCII.
+pub(super) fn kv_mount(headers: &HeaderMap) -> String {
+    let mount = headers.get("x-conclave-kv-mount").and_then(|mount| hex::decode(mount).ok());
+    mount.and_then(|mount| String::from_utf8(mount).ok()).unwrap_or_default()
+}
+
+/// Adds the fields of the gRPC status to the body of `sys/seal-status`.
+pub(super) fn with_node_status(body: &[u8], status: &NodeStatus) -> Result<Bytes, Refusal> {
+    let mut body: Value = serde_json::from_slice(body)
+        .map_err(|_| Refusal::internal("the seal status is not JSON"))?;
+    body["node"] = json!({
+        "version": env!("CARGO_PKG_VERSION"),
+        "node_id": status.node_id,
+        "node_name": status.node_name,
+        "leader_id": status.leader_id,
+        "leader_api_addr": status.leader_api_addr,
+        "leader_cluster_addr": status.leader_cluster_addr,
+        "term": status.term,
+        "committed_index": status.committed_index,
+        "applied_index": status.applied_index,
+        "member_api_addrs": status.member_api_addrs,
+    });
+    to_json(&body)
+}
+
+const CLIENT: HeaderName = HeaderName::from_static("x-conclave-client");
+
+/// Carries the number of the error code, which is more precise than the HTTP status.
+pub(super) const ERROR_CODE: HeaderName = HeaderName::from_static("x-conclave-error");

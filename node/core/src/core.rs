@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_barrier::{Barrier, NamespaceId};
-use conclave_mount::Workers;
+use conclave_mount::{RowCache, Services, Workers};
 use conclave_ports::Ports;
 
 use crate::audited::{AuditPlaces, Audits, Enabled};
 use crate::ceremony_budget::CeremonyBudget;
 use crate::identity::oidc;
+use crate::jobs::Jobs;
 use crate::leases::Rounds;
 use crate::mounts::{MountCache, Target};
 use crate::namespaces::{Namespaces, Place};
@@ -60,6 +61,8 @@ pub struct Core {
     pub(crate) key_upkeep: oidc::KeyUpkeep,
     pub(crate) spent_codes: oidc::SpentCodes,
     pub(crate) lease_rounds: Rounds,
+    pub(crate) services: Services,
+    pub(crate) jobs: Jobs,
 }
 
 impl Core {
@@ -71,6 +74,12 @@ impl Core {
         let CoreParts { barrier, engines, operator, audit_places, ports, workers } = parts;
         let audits = Audits::new(barrier.clone(), ports.clone(), audit_places);
         let mounts = MountCache::open(&barrier)?;
+        let services = Services {
+            ports: ports.clone(),
+            network: engines.network.clone(),
+            workers: engines.key_workers.clone().unwrap_or_else(|| workers.clone()),
+            cache: RowCache::default(),
+        };
         Ok(Self {
             barrier,
             engines,
@@ -91,6 +100,8 @@ impl Core {
             key_upkeep: oidc::KeyUpkeep::default(),
             spent_codes: oidc::SpentCodes::default(),
             lease_rounds: Rounds::default(),
+            services,
+            jobs: Jobs::default(),
         })
     }
 

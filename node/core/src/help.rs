@@ -80,6 +80,7 @@ impl Core {
             public: true,
             creates: false,
             fields: fields(route.bodies),
+            response: None,
             tag: "system",
             mounted_at: None,
         });
@@ -87,10 +88,11 @@ impl Core {
     }
 
     fn of_mount(&self, mount: &MountRecord, prefix: &str) -> impl Iterator<Item = Described> {
-        let routes = self.engines.get(&mount.kind).map(|engine| engine.routes(&mount.options));
+        let engine = self.engines.of(mount).ok().cloned();
+        let routes = engine.as_ref().map(|engine| engine.routes(&mount.options));
         let (prefix, is_auth) = (prefix.to_owned(), mount.is_auth());
         routes.unwrap_or_default().iter().flat_map(move |route| {
-            let prefix = prefix.clone();
+            let (prefix, engine) = (prefix.clone(), engine.clone());
             route.operations.iter().map(move |operation| Described {
                 pattern: [prefix.as_str(), route.pattern.trim_end_matches('/')].concat(),
                 operation: *operation,
@@ -99,6 +101,9 @@ impl Core {
                 public: route.public,
                 creates: route.creates,
                 fields: if takes_body(*operation) { fields(route.bodies) } else { Vec::new() },
+                response: engine
+                    .as_ref()
+                    .and_then(|engine| engine.response_schema(route.pattern, *operation)),
                 tag: if is_auth { "auth" } else { "secrets" },
                 mounted_at: None,
             })
@@ -115,6 +120,7 @@ fn of_core(route: &CoreRoute, open: bool) -> Described {
         public: route.serves_anybody(open),
         creates: route.may_create(),
         fields: fields(route.bodies),
+        response: None,
         tag: if route.pattern.starts_with("auth/") { "auth" } else { "system" },
         mounted_at: None,
     }

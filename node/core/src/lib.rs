@@ -38,6 +38,8 @@ mod storage;
 mod lock_out;
 mod login;
 
+mod host;
+mod jobs;
 mod leases;
 
 mod password_policies;

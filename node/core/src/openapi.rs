@@ -23,6 +23,8 @@ pub(crate) struct Described {
     pub(crate) creates: bool,
     /// What its body may hold.
     pub(crate) fields: Vec<Field>,
+    /// The schema of the response's `data`.
+    pub(crate) response: Option<Value>,
     /// `system`, `auth` or `secrets`.
     pub(crate) tag: &'static str,
     /// Where the pattern stands for any mount of a type: where this one is.
@@ -93,6 +95,9 @@ impl Document {
             "tags": [one.tag],
             "responses": {status: {"description": answer}},
         });
+        if let Some(schema) = &one.response {
+            made["responses"][status]["content"] = json!({"application/json": {"schema": schema}});
+        }
         if let Some(flag) = flag(one.operation) {
             made["parameters"] = json!([query(flag, true)]);
             add_paging(&mut made);
@@ -274,6 +279,7 @@ mod tests {
             public: false,
             creates: true,
             fields: Vec::new(),
+            response: None,
             tag: "system",
             mounted_at: None,
         }

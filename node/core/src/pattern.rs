@@ -1,22 +1,6 @@
 //! Route patterns: `config`, `keys/:name`, `data/*path`.
 
-/// Whether `path` matches. `:name` takes one segment, `*name` as many as the rest of the pattern
-/// leaves. At the end of a pattern it may take none where the path ends in the slash before it, as a
-/// LIST's does.
-pub(crate) fn matches(pattern: &str, path: &str) -> bool {
-    let (mut parts, mut segments) = (pattern.split('/'), path.split('/'));
-    while let Some(part) = parts.next() {
-        if part.starts_with('*') {
-            // What comes after it is looked for from the end, and something must be left for it.
-            return parts.rev().all(|part| fits(part, segments.next_back()))
-                && segments.next().is_some();
-        }
-        if !fits(part, segments.next()) {
-            return false;
-        }
-    }
-    segments.next().is_none()
-}
+pub(crate) use conclave_mount::pattern::matches;
 
 /// What stands in `path` for the last name of a pattern that matches it.
 pub(crate) fn capture<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
@@ -48,13 +32,6 @@ fn split_at_star(pattern: &str) -> Option<(Vec<&str>, Vec<&str>)> {
     let parts: Vec<&str> = pattern.split('/').collect();
     let place = parts.iter().position(|part| part.starts_with('*'))?;
     Some((parts[..place].to_vec(), parts[place + 1..].to_vec()))
-}
-
-fn fits(part: &str, segment: Option<&str>) -> bool {
-    segment.is_some_and(|segment| match part.starts_with(':') {
-        true => !segment.is_empty(),
-        false => part == segment,
-    })
 }
 
 #[cfg(test)]

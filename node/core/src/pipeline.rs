@@ -31,7 +31,7 @@ use crate::turns::Turn;
 use crate::update::ATTEMPTS_MAX;
 use crate::{Access, Core, Error, Request, Response};
 use crate::{errors, help, idempotency, limits, wrapping};
-use settle::{Done, without_entry};
+use settle::{Done, Sequel, without_entry};
 use start::{Start, may_be_tried};
 pub use stream::Admitted;
 
@@ -107,7 +107,8 @@ impl Core {
         let mut tx = self.barrier.transaction(self.barrier.ledger().view());
         let now_ms = call::now_ms(start.point(), &tx);
         let decided = self.decide(request, path, now_ms, &mut tx);
-        if start.is_unconfirmed() && !decided.as_ref().is_ok_and(may_be_tried) {
+        let speculates = |(_, target, permit): &_| may_be_tried(request.operation, target, permit);
+        if start.is_unconfirmed() && !decided.as_ref().is_ok_and(speculates) {
             return Ok(None);
         }
         let (place, target, permit) = decided?;
@@ -129,8 +130,14 @@ impl Core {
             return Ok(None);
         }
         let call = Call { request, place: &place, permit: &permit, now_ms, unique, computed };
-        let mut lent = None;
-        let answer = self.dispatch(&target, &call, &mut tx, progress, &mut lent).await;
+        let mut sequel = Sequel::default();
+        let answer = self.dispatch(&target, &call, &mut tx, progress, &mut sequel).await;
+        let writes = target.writes_rows(request.operation) || trail.is_write();
+        if !writes && sequel.has_written {
+            // A read-only route wrote. It runs again as a write, which only the leader serves.
+            trail.restart_as_write();
+            return Ok(None);
+        }
         let answer = answer.and_then(|answer| permit.filter(&place.path, answer));
         let answer = answer.map(|answer| permit.remark(answer));
         let answer = wrapping::conclude(self, &call, answer, &mut tx).await;
@@ -139,10 +146,10 @@ impl Core {
             return Ok(None);
         }
         let pays = permit.charged().is_some() && !pays_ahead;
-        if !target.writes_rows(request.operation) && !pays && !is_wrapped {
+        if !writes && !pays && !is_wrapped {
             return Ok(Some(Done::from(without_entry(answer, &tx)?).for_caller(&target)));
         }
-        let done = self.settle(&call, answer, tx, progress, lent).await?;
+        let done = self.settle(&call, answer, tx, progress, sequel).await?;
         Ok(done.map(|done| done.for_caller(&target)))
     }
 

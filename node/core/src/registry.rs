@@ -3,35 +3,56 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_mount::Engine;
+use conclave_mount::{Class, Engine, Network, Offline, Workers};
 
 use crate::Error;
 use crate::mounts::MountRecord;
 
-/// Engines by their type's name. The composition root fills it; the core knows none by name.
+/// Engines by class and type name, and the services that they get from the node. The program fills
+/// it; one name may be both an auth method and a secrets engine.
 #[derive(Clone)]
 pub struct EngineRegistry {
-    engines: BTreeMap<&'static str, Arc<dyn Engine>>,
+    engines: BTreeMap<Class, BTreeMap<&'static str, Arc<dyn Engine>>>,
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) key_workers: Option<Arc<dyn Workers>>,
 }
 
 impl EngineRegistry {
-    /// A registry of these engines.
+    /// A registry of these engines, without network access.
     pub fn new(engines: Vec<Arc<dyn Engine>>) -> Self {
-        Self { engines: engines.into_iter().map(|engine| (engine.kind(), engine)).collect() }
+        let mut registry =
+            Self { engines: BTreeMap::new(), network: Arc::new(Offline), key_workers: None };
+        for engine in engines {
+            registry.engines.entry(engine.class()).or_default().insert(engine.kind(), engine);
+        }
+        registry
     }
 
-    /// Sorted by name.
+    /// Gives engines outbound connections.
+    #[must_use]
+    pub fn with_network(self, network: Arc<dyn Network>) -> Self {
+        Self { network, ..self }
+    }
+
+    /// Gives key generation its own threads, so that it does not queue behind password hashing.
+    #[must_use]
+    pub fn with_key_workers(self, workers: Arc<dyn Workers>) -> Self {
+        Self { key_workers: Some(workers), ..self }
+    }
+
+    /// Sorted by class and name.
     pub(crate) fn all(&self) -> impl Iterator<Item = &dyn Engine> {
-        self.engines.values().map(|engine| &**engine)
+        self.engines.values().flat_map(BTreeMap::values).map(|engine| &**engine)
     }
 
-    pub(crate) fn get(&self, kind: &str) -> Option<&Arc<dyn Engine>> {
-        self.engines.get(kind)
+    pub(crate) fn get(&self, class: Class, kind: &str) -> Option<&Arc<dyn Engine>> {
+        self.engines.get(&class)?.get(kind)
     }
 
-    /// The one that serves a mount.
+    /// The engine that serves a mount.
     pub(crate) fn of(&self, mount: &MountRecord) -> Result<&Arc<dyn Engine>, Error> {
+        let class = if mount.is_auth() { Class::Auth } else { Class::Secret };
         let missing = || Error::internal(format!("this node has no engine of type {}", mount.kind));
-        self.get(&mount.kind).ok_or_else(missing)
+        self.get(class, &mount.kind).ok_or_else(missing)
     }
 }

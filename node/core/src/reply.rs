@@ -37,7 +37,7 @@ struct ReplyRecord {
     goes_on: bool,
 }
 
-/// An answer that is too long is kept without its data, and says so.
+/// A response that is too large is kept as an error: a retry never succeeds without its data.
 pub(crate) fn encode(answer: &Result<Response, Error>) -> Bytes {
     let mut record = match answer {
         Ok(response) => ReplyRecord {
@@ -59,11 +59,15 @@ pub(crate) fn encode(answer: &Result<Response, Error>) -> Bytes {
         },
     };
     if record.encoded_len() > REPLY_BYTES_MAX {
-        record.data = None;
-        record.auth = None;
-        record.error_message.clear();
-        record.warnings =
-            vec!["the first answer to this request was too long to be kept; read it again".into()];
+        let (error_code, outcome) = match answer {
+            Ok(_) => (ErrorCode::Conflict as u32, "succeeded"),
+            Err(error) => (error.code as u32, "failed"),
+        };
+        let error_message = format!(
+            "this request already {outcome}, but its response was too large to keep for a retry; \
+             read the current state"
+        );
+        record = ReplyRecord { error_code, error_message, ..ReplyRecord::default() };
     }
     record.encode_to_vec().into()
 }
@@ -130,13 +134,12 @@ mod tests {
     }
 
     #[test]
-    fn a_long_answer_is_kept_without_its_data() {
+    fn a_large_response_is_replayed_as_an_error() {
         let response =
             Response { data: Some(vec![b'x'; REPLY_BYTES_MAX].into()), ..Default::default() };
         let encoded = encode(&Ok(response));
         assert!(encoded.len() <= REPLY_BYTES_MAX);
-        let back = decode(encoded).unwrap().unwrap();
-        assert_eq!((back.data, back.warnings.len()), (None, 1));
+        assert_eq!(decode(encoded).unwrap().unwrap_err().code, ErrorCode::Conflict);
     }
 
     /// The layout on disk: a change here breaks kept replies.

@@ -40,6 +40,7 @@
 //! lease-endings/<name>          many leases that are to end: of a path, a mount, a token
 //! lease-outbox/<mount>/<name>   an ended lease whose engine has yet to take back what it lent
 //! lease-tidy                    when somebody asked to try all of these again
+//! jobs/<hash>                   a scheduled job of an engine; the wheel holds it too
 //! lease-quotas                  how many leases there may be
 //! ```
 //!
@@ -252,6 +253,10 @@ pub(crate) fn lease_outbox_of(mount: &[u8; 16]) -> Path {
 
 pub(crate) fn lease_outbox() -> Path {
     cluster(&["lease-outbox"], false)
+}
+
+pub(crate) fn job(id: &[u8; 32]) -> Path {
+    cluster(&["jobs", &encode(id)], false)
 }
 
 pub(crate) fn lease_tidy() -> Path {

@@ -22,6 +22,11 @@ impl<'a> MountStorage<'a> {
         Self { tx, mount: mount.id(), owner }
     }
 
+    /// See [`conclave_mount::Host::revision`].
+    pub(crate) fn revision(&mut self, path: &str) -> Result<u64, StorageError> {
+        self.tx.revision_of(&self.path(path)).map_err(into_storage_error)
+    }
+
     fn path(&self, path: &str) -> Path {
         let segments = match path {
             "" => Vec::new(),

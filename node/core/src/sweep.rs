@@ -81,7 +81,7 @@ async fn step_of_engine(
     if mount.upgrading {
         return go_on_upgrading(core, namespace, &mount.id).await;
     }
-    let Some(engine) = core.engines.get(&mount.kind) else { return Ok(()) };
+    let Ok(engine) = core.engines.of(mount) else { return Ok(()) };
     let sweep = |tx: &mut Transaction, now_ms| {
         core.enter(tx, namespace)?;
         engine.sweep(now_ms, &mut MountStorage::new(tx, mount))
@@ -147,7 +147,7 @@ pub(crate) fn upgrade(
     now_ms: u64,
     tx: &mut Transaction,
 ) -> Result<bool, Error> {
-    let Some(engine) = core.engines.get(&mount.kind) else { return Ok(false) };
+    let Ok(engine) = core.engines.of(&mount) else { return Ok(false) };
     engine.upgrade(&core.ports.random(), now_ms, names, &mut MountStorage::new(tx, mount))
 }
 

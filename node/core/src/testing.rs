@@ -303,7 +303,11 @@ impl Bench {
     /// The same, whose cores all have this auth method: each use of a token asks the one that gave it.
     pub(crate) fn with_method(mut self, method: Arc<dyn conclave_mount::Engine>) -> Self {
         self.methods.push(method);
-        let kv = self.core.engines.get("kv").expect("every core here has one");
+        let kv = self
+            .core
+            .engines
+            .get(conclave_mount::Class::Secret, "kv")
+            .expect("every core here has one");
         Self { core: self.core_with(kv.clone()), ..self }
     }
 

@@ -3,6 +3,7 @@
 mod approle;
 mod bad_engine;
 mod ceremonies;
+mod engine_contract;
 mod idempotency;
 mod identity;
 mod join_tokens;

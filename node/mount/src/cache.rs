@@ -48,9 +48,11 @@ struct Slot {
 
 impl RowCache {
     /// Drops idle values, and all values of mounts for which `is_mounted` is false. `now` is
-    /// monotonic.
+    /// monotonic; a second call in the same second does nothing.
     pub fn trim(&self, now: Duration, mut is_mounted: impl FnMut(MountKey) -> bool) {
-        self.now.store(now.as_secs(), Relaxed);
+        if self.now.swap(now.as_secs(), Relaxed) == now.as_secs() {
+            return;
+        }
         let oldest = now.saturating_sub(IDLE_MAX).as_secs();
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         state.slots.retain(|(mount, _), slots| !slots.is_empty() && is_mounted(*mount));
@@ -149,7 +151,7 @@ mod tests {
         assert_eq!(cached(), 0);
         (0..100).for_each(|index| insert(&index.to_string(), 1 << 20));
         assert!((1..=16).contains(&cached()), "{}", cached());
-        cache.trim(IDLE_MAX * 2, |_| false);
+        cache.trim(IDLE_MAX * 2 + Duration::from_secs(1), |_| false);
         assert_eq!(cached(), 0);
     }
 }

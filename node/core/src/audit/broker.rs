@@ -226,6 +226,11 @@ impl Audit {
 pub struct Held(Vec<(Arc<Device>, OpenLine)>);
 
 impl Held {
+    /// Drops the record unwritten, because the request is logged again.
+    pub(crate) fn discard(mut self) {
+        self.0.clear();
+    }
+
     fn take(&mut self, device: &Arc<Device>) -> Option<OpenLine> {
         let place = self.0.iter().position(|(holder, _)| Arc::ptr_eq(holder, device))?;
         Some(self.0.swap_remove(place).1)

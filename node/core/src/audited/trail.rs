@@ -1,5 +1,6 @@
 //! One request's two records: before it is executed and before it is answered.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_barrier::Transaction;
@@ -21,6 +22,8 @@ pub(crate) struct Trail<'a> {
     core: &'a Core,
     request: &'a Request,
     state: Mutex<State>,
+    /// Whether a read-only route turned out to write.
+    is_write: AtomicBool,
 }
 
 /// How far the trail is.
@@ -52,7 +55,21 @@ impl Logged {
 
 impl<'a> Trail<'a> {
     pub(crate) fn new(core: &'a Core, request: &'a Request) -> Self {
-        Self { core, request, state: Mutex::default() }
+        Self { core, request, state: Mutex::default(), is_write: AtomicBool::new(false) }
+    }
+
+    /// Treats the request as a write from the next attempt on: only the leader serves it, and it is
+    /// logged before it is executed.
+    pub(crate) fn restart_as_write(&self) {
+        self.is_write.store(true, Ordering::Relaxed);
+        if let State::Logged(logged) = self.state() {
+            logged.take_held().discard();
+        }
+        self.set(State::Unlogged);
+    }
+
+    pub(crate) fn is_write(&self) -> bool {
+        self.is_write.load(Ordering::Relaxed)
     }
 
     /// Logs the request: nothing of it may be executed before. What only reads rows is not held up:
@@ -99,7 +116,7 @@ impl<'a> Trail<'a> {
     /// Whether the request costs its token a use, which only the leader can take, and has no record here yet.
     /// No node knows that before it has looked at the token.
     fn is_for_leader(&self, target: &Target, permit: &Permit) -> bool {
-        permit.charged().is_some()
+        (permit.charged().is_some() || self.is_write())
             && !target.is_for_this_node()
             && matches!(self.state(), State::Unlogged)
             && self.core.barrier.ledger().follows()
@@ -108,7 +125,10 @@ impl<'a> Trail<'a> {
     /// Whether the request may come to more than an answer.
     fn writes(&self, target: &Target, permit: &Permit) -> bool {
         let Request { operation, wrap, .. } = self.request;
-        !target.only_reads_rows(*operation) || wrap.is_some() || permit.charged().is_some()
+        !target.only_reads_rows(*operation)
+            || wrap.is_some()
+            || permit.charged().is_some()
+            || self.is_write()
     }
 
     /// Logs the answer, and before it a request that was refused before it could be executed.

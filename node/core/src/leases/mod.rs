@@ -34,7 +34,7 @@ mod rounds;
 mod store;
 mod take_back;
 mod tend;
-mod wheel;
+pub(crate) mod wheel;
 
 pub(crate) use endings::{Ending, any_in, end_below_mount, end_now, finish, has_endings, order};
 pub(crate) use holders::{is_known as is_holder, note_end as note_end_of_token, note_new_end};

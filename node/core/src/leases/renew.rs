@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use conclave_barrier::Transaction;
+use conclave_mount::Request;
 use conclave_ports::Elapsed;
 
 use super::record::LeaseRecord;
 use super::{LeaseId, store, take_back};
-use crate::storage::MountStorage;
+use crate::host::MountHost;
 use crate::token::Bounds;
 use crate::{Core, Error, ErrorCode};
 
@@ -34,14 +35,15 @@ pub(crate) async fn renew(
     let lender = lender.ok_or_else(|| Error::internal("a lease is of no engine that is here"))?;
     let view =
         store::view_for(id, &LeaseRecord { expires_ms, ..lease.clone() }, &lender.mount, now_ms);
-    let mut storage = MountStorage::new(tx, &lender.mount);
-    let renewal = lender.engine.renew(&view, &mut storage);
+    let request = Request::internal(&view.path, now_ms, view.mount.clone());
+    let mut host = MountHost::new(core, tx, &lender.mount, now_ms);
+    let renewal = lender.engine.renew_lease(host.context(&request), &view);
     match core.ports.within(RENEW_TIME_MAX, renewal).await {
         Ok(outcome) => outcome?,
         Err(Elapsed) => {
             return Err(Error::new(
                 ErrorCode::Unavailable,
-                "what the lease is for did not answer in time; try again before it ends",
+                "the renewal timed out; retry before the lease expires",
             ));
         }
     }

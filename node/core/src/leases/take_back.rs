@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_barrier::{CommitOutcome, Transaction};
-use conclave_mount::Engine;
+use conclave_mount::{Engine, Request};
 use conclave_ports::Elapsed;
 use futures::channel::mpsc;
 use futures::future::try_join;
@@ -22,8 +22,8 @@ use super::id::is_below;
 use super::record::{LeaseRecord, OutgoingRecord};
 use super::store::{self, read};
 use super::{LeaseId, outbox};
+use crate::host::MountHost;
 use crate::mounts::MountRecord;
-use crate::storage::MountStorage;
 use crate::update::update;
 use crate::{Core, Error, ErrorCode, call, errors, rows, sweep};
 
@@ -68,7 +68,7 @@ pub(crate) fn lender(
             None => return Ok(None),
         },
     };
-    let engine = core.engines.get(&mount.kind).cloned();
+    let engine = core.engines.of(&mount).ok().cloned();
     Ok(engine.map(|engine| Lender { engine, mount }))
 }
 
@@ -175,14 +175,15 @@ async fn revoke(
 ) -> Result<(), Error> {
     let lender = lender(core, tx, id, lease)?;
     let lender = lender.ok_or_else(|| {
-        Error::invalid("this version has no such engine, or its namespace is sealed")
+        Error::invalid("the lease's engine is unknown to this version, or its namespace is sealed")
     })?;
     let view = store::view_for(id, lease, &lender.mount, now_ms);
-    let mut storage = MountStorage::new(tx, &lender.mount);
-    let revocation = lender.engine.revoke(&view, &mut storage);
+    let request = Request::internal(&view.path, now_ms, view.mount.clone());
+    let mut host = MountHost::new(core, tx, &lender.mount, now_ms);
+    let revocation = lender.engine.revoke_lease(host.context(&request), &view);
     match core.ports.within(REVOKE_TIME_MAX, revocation).await {
         Ok(outcome) => outcome,
-        Err(Elapsed) => Err(Error::new(ErrorCode::DeadlineExceeded, "it took too long")),
+        Err(Elapsed) => Err(Error::new(ErrorCode::DeadlineExceeded, "the revocation timed out")),
     }
 }
 
@@ -208,7 +209,7 @@ fn postpone(
     let row = rows::lease_outgoing(mount, name);
     let Some(outgoing) = read::<OutgoingRecord>(tx, &row)? else { return Ok(()) };
     if outgoing.forced {
-        tracing::warn!(%error, "a lease was given up by force; what it stood for may be there");
+        tracing::warn!(%error, "a lease was force-revoked; its credential may still exist");
         return tx.delete(&row).map_err(errors::from_barrier);
     }
     let failures = outgoing.failures.saturating_add(1);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::wheel::{self, Entry};
 use super::{LeaseId, endings, holders, rounds};
 use crate::update::update;
-use crate::{Core, Error, call, errors};
+use crate::{Core, Error, call, errors, jobs};
 
 /// Entries of the wheel that one round takes.
 const PIECE_ENTRIES: usize = endings::PIECE_LEASES;
@@ -25,7 +25,7 @@ impl Core {
 }
 
 /// Ends leases whose time has come. False where none is left.
-async fn end_due(core: &Core) -> Result<bool, Error> {
+async fn end_due(core: &Arc<Core>) -> Result<bool, Error> {
     let ledger = core.barrier.ledger();
     let point = match ledger.write_point() {
         Some(point) => point,
@@ -36,11 +36,12 @@ async fn end_due(core: &Core) -> Result<bool, Error> {
     let due = wheel::due(&mut tx, now_ms, PIECE_ENTRIES)?;
     drop(tx);
     let mut leases: Vec<LeaseId> = Vec::new();
-    let mut tokens = Vec::new();
+    let (mut tokens, mut due_jobs) = (Vec::new(), Vec::new());
     for due in due {
         match due.entry {
             Entry::Lease(id) => leases.push(id),
             Entry::Token(token) => tokens.push((token, due.second)),
+            Entry::Job(id) => due_jobs.push(id),
         }
     }
     if !tokens.is_empty() {
@@ -52,5 +53,8 @@ async fn end_due(core: &Core) -> Result<bool, Error> {
         .await?;
     }
     endings::end_all(core, &leases, false, |lease, now_ms| lease.expires_ms <= now_ms).await?;
-    Ok(leases.len() + tokens.len() == PIECE_ENTRIES)
+    if !due_jobs.is_empty() {
+        jobs::start(core, &due_jobs).await?;
+    }
+    Ok(leases.len() + tokens.len() + due_jobs.len() == PIECE_ENTRIES)
 }

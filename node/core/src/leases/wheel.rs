@@ -15,6 +15,7 @@
 use conclave_barrier::{Path, Transaction};
 
 use super::LeaseId;
+use crate::jobs::JobId;
 use crate::{Error, errors, rows};
 
 /// Parts of a ring that are looked at in one round.
@@ -22,38 +23,40 @@ const PARTS_MAX: usize = 256;
 
 /// What has its turn.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Entry {
+pub(crate) enum Entry {
     Lease(LeaseId),
     /// By the keyed hash of its text.
     Token([u8; 32]),
+    /// An engine's job.
+    Job(JobId),
 }
 
 /// An entry that is due, and the second that it stands in.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Due {
-    pub(super) second: u64,
-    pub(super) entry: Entry,
+pub(crate) struct Due {
+    pub(crate) second: u64,
+    pub(crate) entry: Entry,
 }
 
 /// The second in which something that ends at `ms` is looked at: never before its end.
-pub(super) fn second_of(ms: u64) -> u64 {
+pub(crate) fn second_of(ms: u64) -> u64 {
     ms.div_ceil(1000)
 }
 
-pub(super) fn put(tx: &mut Transaction, second: u64, entry: &Entry) -> Result<(), Error> {
+pub(crate) fn put(tx: &mut Transaction, second: u64, entry: &Entry) -> Result<(), Error> {
     let value = match entry {
         Entry::Lease(id) => id.as_str().as_bytes().to_vec(),
-        Entry::Token(_) => Vec::new(),
+        Entry::Token(_) | Entry::Job(_) => Vec::new(),
     };
     tx.put(&row(second, entry), value.into()).map_err(errors::from_barrier)
 }
 
-pub(super) fn remove(tx: &mut Transaction, second: u64, entry: &Entry) -> Result<(), Error> {
+pub(crate) fn remove(tx: &mut Transaction, second: u64, entry: &Entry) -> Result<(), Error> {
     tx.delete(&row(second, entry)).map_err(errors::from_barrier)
 }
 
 /// The first entries that are due at `now_ms`, at most `limit`.
-pub(super) fn due(tx: &mut Transaction, now_ms: u64, limit: usize) -> Result<Vec<Due>, Error> {
+pub(crate) fn due(tx: &mut Transaction, now_ms: u64, limit: usize) -> Result<Vec<Due>, Error> {
     let mut found = Vec::new();
     let now = parts(now_ms / 1000);
     for far in names(tx, &[], &now[0])? {
@@ -94,9 +97,10 @@ fn collect(
     let (names, _) =
         tx.survey_piece(&directory, None, limit - found.len()).map_err(errors::from_barrier)?;
     for name in names {
-        let entry = match rows::decode_hash(&name) {
-            Some(token) => Entry::Token(token),
-            None => {
+        let entry = match (rows::decode_hash(&name), name.strip_prefix(JOB_PREFIX)) {
+            (Some(token), _) => Entry::Token(token),
+            (None, Some(job)) => Entry::Job(rows::decode_hash(job).ok_or_else(damaged)?),
+            (None, None) => {
                 let mut row = directory.clone();
                 row.segments.push(name);
                 let Some(row) = tx.get(&row).map_err(errors::from_barrier)? else { continue };
@@ -114,6 +118,7 @@ fn row(second: u64, entry: &Entry) -> Path {
     let name = match entry {
         Entry::Lease(id) => id.name().to_owned(),
         Entry::Token(hash) => rows::encode(hash),
+        Entry::Job(id) => [JOB_PREFIX, &rows::encode(id)].concat(),
     };
     rows::lease_wheel(&[&far, &near, &last, &name])
 }
@@ -130,8 +135,11 @@ fn second_at(parts: [&str; 3]) -> Option<u64> {
 }
 
 fn damaged() -> Error {
-    Error::internal("the wheel of leases holds what it never should")
+    Error::internal("the expiry index holds an invalid entry")
 }
+
+/// No lease name or token hash contains a period.
+const JOB_PREFIX: &str = "job.";
 
 /// The last name of the inner rings.
 const LAST: &str = "ff";

@@ -2,11 +2,12 @@
 
 use conclave_barrier::Transaction;
 
+use super::settle::Sequel;
 use crate::call::{Call, Progress};
-use crate::leases::{self, Lent};
+use crate::host::MountHost;
 use crate::mounts::Target;
 use crate::routes::{Anybody, Ask};
-use crate::{Core, Error, Request, Response, errors, login, storage};
+use crate::{Core, Error, Request, Response, errors, leases, login};
 
 impl Core {
     /// Runs the engine or the core's own route. The call's permit is the only way in.
@@ -16,7 +17,7 @@ impl Core {
         call: &Call<'_>,
         tx: &mut Transaction,
         progress: &Progress,
-        lent: &mut Option<Lent>,
+        sequel: &mut Sequel,
     ) -> Result<Response, Error> {
         call.permit.may_run()?;
         check_kv_mount(call.request, target)?;
@@ -38,15 +39,20 @@ impl Core {
             }
             Target::Mount { engine, mount, view, path, .. } => {
                 let request = call.of_engine(path, view);
-                let mut rows = storage::MountStorage::new(tx, mount);
-                let mut answer = engine.handle(&request, &mut rows).await;
+                let mut host = MountHost::new(self, tx, mount, call.now_ms);
+                let mut answer = engine.serve(host.context(&request)).await;
+                sequel.effect = host.effect.filter(|_| answer.is_ok());
+                sequel.commits_error = host.commits_on_error && answer.is_err();
+                let keeps_writes = answer.is_ok() || sequel.commits_error;
+                sequel.has_written = keeps_writes && !tx.is_empty() && !engine.is_storage_only();
                 let lease = answer.as_mut().ok().and_then(|answer| answer.lease.take());
                 let name = engine.login_name(&request);
                 let answer = login::conclude(self, answer, name.as_deref(), mount, call, tx).await;
                 match (answer, lease) {
                     (Ok(mut answer), Some(lease)) => {
                         let place = (&**mount, path.as_str());
-                        *lent = Some(leases::lend(self, *lease, place, call, tx, &mut answer)?);
+                        sequel.lent =
+                            Some(leases::lend(self, *lease, place, call, tx, &mut answer)?);
                         Ok(answer)
                     }
                     (answer, _) => answer,

@@ -5,6 +5,7 @@ use conclave_barrier::{CommitOutcome, Transaction};
 use crate::authority::Permit;
 use crate::built_in::BuiltIn;
 use crate::call::{Call, Progress};
+use crate::jobs::{self, JobId};
 use crate::leases::{self, Lent};
 use crate::mounts::Target;
 use crate::{Core, Error, ErrorCode, Response, errors, idempotency, token};
@@ -25,10 +26,13 @@ impl Core {
         answer: Result<Response, Error>,
         mut tx: Transaction,
         progress: &Progress,
-        lent: Option<Lent>,
+        Sequel { lent, effect, commits_error, .. }: Sequel,
     ) -> Result<Option<Done>, Error> {
-        let tag = idempotency::tag(&self.barrier, call, &answer);
-        if answer.is_err() {
+        let tag = match effect.filter(|_| answer.is_ok()) {
+            Some(_) => idempotency::tag(&self.barrier, call, &Err(effect_not_recorded())),
+            None => idempotency::tag(&self.barrier, call, &answer),
+        };
+        if answer.is_err() && !commits_error {
             tx = self.barrier.transaction(tx.view().clone());
         }
         // What a wrapping token opens and was not told is still wrapped.
@@ -54,6 +58,14 @@ impl Core {
             let namespace = call.place.namespace.id()?;
             Box::pin(leases::check_replay(self, namespace, &answer)).await?;
             return Ok(Some(answer.into()));
+        }
+        if let Some(job) = effect {
+            progress.begin();
+            // The intent is committed, so no error may claim that nothing was executed.
+            Box::pin(jobs::run(self, job)).await.map_err(|error| match error.code {
+                ErrorCode::NoLeader | ErrorCode::DiskFull => errors::outcome_unknown(),
+                _ => error,
+            })?;
         }
         Ok(Some(Done { answer, lent }))
     }
@@ -92,6 +104,27 @@ pub(super) fn without_entry(
         return Err(Error::internal("an operation that only reads has written"));
     }
     Ok(answer.at(tx.view().revision()))
+}
+
+/// A retry's response: the entry is written before the effect's outcome is known.
+fn effect_not_recorded() -> Error {
+    Error::new(
+        ErrorCode::Conflict,
+        "this request was already accepted and changes an outside system; read the current state, \
+         or send it again as a new request",
+    )
+}
+
+/// What an engine asked for beside its response.
+#[derive(Default)]
+pub(super) struct Sequel {
+    pub(super) lent: Option<Lent>,
+    /// The job that runs after the commit.
+    pub(super) effect: Option<JobId>,
+    /// Whether the writes are committed although the engine failed.
+    pub(super) commits_error: bool,
+    /// Whether an engine with a route table has writes to commit.
+    pub(super) has_written: bool,
 }
 
 /// What a request has come to.

@@ -10,8 +10,7 @@ use conclave_barrier::ledger::ReadPoint;
 use super::Run;
 use crate::authority::Permit;
 use crate::mounts::Target;
-use crate::namespaces::Place;
-use crate::{Core, Request, routes};
+use crate::{Access, Core, Operation, Request, routes};
 
 /// What is known about the view that an attempt begins with.
 pub(super) enum Start {
@@ -45,8 +44,10 @@ impl Core {
     }
 }
 
-/// Whether a request may run again where nothing came of it. Not so the core's own routes, some of which
-/// act outside the log, nor what needs no token: that is a login, and each failure counts.
-pub(super) fn may_be_tried((_, target, permit): &(Place<'_>, Target, Permit)) -> bool {
-    matches!(target, Target::Mount { .. }) && permit.caller.is_some()
+/// Whether a request may run before the barrier, and again if it commits nothing. That holds only for
+/// writes to engines that use nothing but storage. A failed login counts, so it never runs twice.
+pub(super) fn may_be_tried(operation: Operation, target: &Target, permit: &Permit) -> bool {
+    matches!(target, Target::Mount { engine, .. } if engine.is_storage_only())
+        && target.access(operation) == Access::Write
+        && permit.caller.is_some()
 }

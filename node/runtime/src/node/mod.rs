@@ -91,6 +91,7 @@ pub struct Node {
     transport: Arc<TonicTransport>,
     metrics: Metrics,
     workers: WorkerThreads,
+    key_workers: WorkerThreads,
     /// Beside those that every node has.
     more_engines: Vec<Arc<dyn Engine>>,
     audit: Arc<AuditDevices>,
@@ -158,6 +159,7 @@ impl Node {
         let backups =
             backup::Backups::open(data_dir).context("preparing the backup spool directory")?;
         let workers = WorkerThreads::start().context("starting the worker threads")?;
+        let key_workers = WorkerThreads::start().context("starting the key generation threads")?;
         let (end, _) = watch_channel::channel(None);
         let (phases, _) = watch_channel::channel(0);
         let ceremony = Mutex::new(Ceremony::new(ports.rng.clone()));
@@ -184,6 +186,7 @@ impl Node {
             transport,
             metrics,
             workers,
+            key_workers,
             more_engines: engines,
             audit,
             backups,
@@ -340,7 +343,7 @@ impl Node {
             Arc::new(conclave_auth::Userpass::new(Arc::new(self.workers.clone()))),
         ];
         engines.extend(self.more_engines.iter().cloned());
-        EngineRegistry::new(engines)
+        EngineRegistry::new(engines).with_key_workers(Arc::new(self.key_workers.clone()))
     }
 }
 

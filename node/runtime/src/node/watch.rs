@@ -97,6 +97,7 @@ impl Node {
                     }
                     return;
                 }
+                core.trim_engine_cache();
                 if let Err(error) = core.forget_sealed_namespaces() {
                     tracing::warn!(%error, "the namespaces cannot be read");
                 }

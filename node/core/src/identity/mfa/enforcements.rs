@@ -70,7 +70,10 @@ fn check_new(
         table.by_accessor(accessor).ok_or_else(|| unknown("auth_method_accessors"))?;
     }
     for kind in added(&known.mount_types, &rule.mount_types) {
-        ask.core.engines.get(kind).ok_or_else(|| unknown("auth_method_types"))?;
+        ask.core
+            .engines
+            .get(conclave_mount::Class::Auth, kind)
+            .ok_or_else(|| unknown("auth_method_types"))?;
     }
     for id in added(&known.group_ids, &rule.group_ids) {
         GROUPS.load(ask.tx, id)?.ok_or_else(|| unknown("identity_group_ids"))?;

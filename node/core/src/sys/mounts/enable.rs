@@ -19,7 +19,7 @@ pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (kind, implied) = kind(asked)?;
     let auth = path.starts_with(AUTH_PREFIX);
     let class = if auth { Class::Auth } else { Class::Secret };
-    let engine = ask.core.engines.get(kind).filter(|engine| engine.class() == class);
+    let engine = ask.core.engines.get(class, kind);
     if engine.is_none() {
         return Err(Error::invalid(format!(
             "plugin not found in the catalog: {kind:?}; this version has no such engine"

@@ -75,7 +75,7 @@ impl Tuning {
             .collect();
         let wants_locks =
             matches!(&self.user_lockout_config, Some(Object(body)) if body.wants_locks());
-        let locks = core.engines.get(&mount.kind).is_some_and(|engine| engine.has_login_names());
+        let locks = core.engines.of(mount).is_ok_and(|engine| engine.has_login_names());
         if wants_locks && !locks {
             warnings.push(
                 "\"user_lockout_config\" is kept and changes nothing: this auth method locks nobody \

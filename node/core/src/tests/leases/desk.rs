@@ -105,7 +105,7 @@ impl Bench {
     }
 
     /// Time passes, and the leader looks.
-    pub(super) fn tend_after(&self, seconds: u64) {
+    pub(in crate::tests) fn tend_after(&self, seconds: u64) {
         self.wait(seconds * 1000);
         self.tend();
     }

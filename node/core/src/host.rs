@@ -1,0 +1,112 @@
+//! An engine's view of one transaction: its rows, jobs and password policies.
+
+use bytes::Bytes;
+use conclave_barrier::{NamespaceId, Transaction};
+use conclave_mount::{
+    Context, Entry, Host, ListPage, MountKey, Plan, Request, Storage, StorageError,
+};
+use zeroize::Zeroizing;
+
+use crate::mounts::MountRecord;
+use crate::storage::MountStorage;
+use crate::{Core, Error, jobs, password_policies};
+
+/// Confines an engine to one mount of the namespace that the transaction is in.
+pub(crate) struct MountHost<'a> {
+    core: &'a Core,
+    tx: &'a mut Transaction,
+    mount: &'a MountRecord,
+    now_ms: u64,
+    /// The job to run directly after the commit.
+    pub(crate) effect: Option<jobs::JobId>,
+    /// Whether the engine's writes are committed even if it fails.
+    pub(crate) commits_on_error: bool,
+}
+
+impl<'a> MountHost<'a> {
+    pub(crate) fn new(
+        core: &'a Core,
+        tx: &'a mut Transaction,
+        mount: &'a MountRecord,
+        now_ms: u64,
+    ) -> Self {
+        Self { core, tx, mount, now_ms, effect: None, commits_on_error: false }
+    }
+
+    pub(crate) fn context<'c>(&'c mut self, request: &'c Request) -> Context<'c> {
+        Context::new(request, &self.core.services, self)
+    }
+
+    fn rows(&mut self) -> MountStorage<'_> {
+        MountStorage::new(self.tx, self.mount)
+    }
+}
+
+impl Storage for MountHost<'_> {
+    fn epoch(&self) -> u64 {
+        self.tx.view().epoch()
+    }
+
+    fn get(&mut self, path: &str) -> Result<Option<Entry>, StorageError> {
+        self.rows().get(path)
+    }
+
+    fn put(&mut self, path: &str, value: Bytes) -> Result<(), StorageError> {
+        self.rows().put(path, value)
+    }
+
+    fn delete(&mut self, path: &str) -> Result<(), StorageError> {
+        self.rows().delete(path)
+    }
+
+    fn list(
+        &mut self,
+        path: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<ListPage, StorageError> {
+        self.rows().list(path, after, limit)
+    }
+}
+
+impl Host for MountHost<'_> {
+    fn mount_key(&self) -> MountKey {
+        MountKey { namespace: self.tx.namespace().0, mount: self.mount.id().0 }
+    }
+
+    fn revision(&mut self, path: &str) -> Result<u64, StorageError> {
+        self.rows().revision(path)
+    }
+
+    fn password(&mut self, policy: &str) -> Result<Zeroizing<String>, Error> {
+        let missing = || Error::invalid(format!("password policy {policy:?} does not exist"));
+        let policy = password_policies::load(self.tx, policy)?.ok_or_else(missing)?;
+        policy.generate(self.core.ports.rng.as_ref())
+    }
+
+    fn plan(&mut self, job: &str, plan: Plan) -> Result<(), Error> {
+        let mount = self.mount_key();
+        let id = jobs::plan(self.tx, mount, job, plan, self.now_ms)?;
+        if plan == Plan::Effect {
+            self.effect = Some(id);
+        }
+        Ok(())
+    }
+
+    fn commit_on_error(&mut self) {
+        self.commits_on_error = true;
+    }
+}
+
+impl Core {
+    /// Drops cached engine values that are idle, or whose mount is disabled or sealed. Every node
+    /// calls it periodically.
+    pub fn trim_engine_cache(&self) {
+        let view = self.barrier.ledger().view();
+        self.services.cache.trim(self.ports.clock.monotonic(), |key| {
+            let mut tx = self.barrier.transaction(view.clone());
+            self.enter(&mut tx, NamespaceId(key.namespace)).is_ok()
+                && self.mounts.at(&mut tx).is_ok_and(|table| table.by_id(&key.mount).is_some())
+        });
+    }
+}

@@ -1,0 +1,223 @@
+//! Durable jobs that the leader runs for engines: rotations and other changes to outside systems.
+//!
+//! A job is a row and an entry in the expiry index. Before a job runs, its entry moves
+//! [`CLAIM_MS`] ahead, so a crash at any point leaves it due again. The commit that holds a job's
+//! writes also deletes or reschedules it. On one node, a job never runs twice at once.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use conclave_barrier::{CommitOutcome, NamespaceId, Transaction};
+use conclave_mount::{JOB_TIME_MAX, MountKey, Plan, Request};
+use prost::Message;
+use ring::digest;
+
+use crate::host::MountHost;
+use crate::leases::wheel::{self, Entry};
+use crate::update::{ATTEMPTS_MAX, update};
+use crate::{Core, Error, ErrorCode, call, errors, rows};
+
+/// When a started job is due again. It exceeds [`JOB_TIME_MAX`], so a deposed leader has stopped.
+const CLAIM_MS: u64 = 20_000;
+
+/// The longest wait before a failed job is retried.
+const RETRY_MS_MAX: u64 = 60_000;
+
+/// Jobs of one mount that run in the background at once. Others are retried when their claim ends.
+const RUNNING_MAX: usize = 256;
+
+/// SHA-256 of the mount's id and the job's name.
+pub(crate) type JobId = [u8; 32];
+
+/// Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+struct JobRecord {
+    #[prost(bytes = "vec", tag = "1")]
+    namespace: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    mount: Vec<u8>,
+    #[prost(string, tag = "3")]
+    name: String,
+    /// In cluster time.
+    #[prost(uint64, tag = "4")]
+    due_ms: u64,
+    /// Whether its time has come. `due_ms` is then the time of a retry.
+    #[prost(bool, tag = "5")]
+    started: bool,
+    #[prost(uint32, tag = "6")]
+    failures: u32,
+}
+
+/// The jobs that this node is running.
+#[derive(Default)]
+pub(crate) struct Jobs {
+    locks: Mutex<BTreeMap<JobId, Weak<tokio::sync::Mutex<()>>>>,
+    /// Each background task holds a clone of its mount's counter.
+    tasks: Mutex<BTreeMap<Vec<u8>, Weak<()>>>,
+}
+
+/// Schedules or cancels a job in `tx`.
+pub(crate) fn plan(
+    tx: &mut Transaction,
+    mount: MountKey,
+    name: &str,
+    plan: Plan,
+    now_ms: u64,
+) -> Result<JobId, Error> {
+    let hash = digest::digest(&digest::SHA256, &[&mount.mount, name.as_bytes()].concat());
+    let id = hash.as_ref().try_into().expect("SHA-256 has 32 bytes");
+    remove(tx, &id)?;
+    let delay_ms = match plan {
+        Plan::Effect => CLAIM_MS,
+        Plan::After(delay) => u64::try_from(delay.as_millis()).unwrap_or(u64::MAX),
+        Plan::Cancel => return Ok(id),
+    };
+    let job = JobRecord {
+        namespace: mount.namespace.to_vec(),
+        mount: mount.mount.to_vec(),
+        name: name.to_owned(),
+        due_ms: now_ms.saturating_add(delay_ms),
+        started: plan == Plan::Effect,
+        failures: 0,
+    };
+    put(tx, &id, &job).map(|()| id)
+}
+
+/// Claims jobs that are due and runs them in the background.
+pub(crate) async fn start(core: &Arc<Core>, due: &[JobId]) -> Result<(), Error> {
+    let claimed = update(&core.barrier, |tx, now_ms| {
+        let mut claimed = Vec::new();
+        for id in due {
+            let Some(job) = load(tx, id)?.filter(|job| job.due_ms <= now_ms) else { continue };
+            claimed.push((*id, job.mount.clone()));
+            remove(tx, id)?;
+            put(tx, id, &JobRecord { due_ms: now_ms + CLAIM_MS, started: true, ..job })?;
+        }
+        Ok(claimed)
+    })
+    .await?;
+    for (id, mount) in claimed {
+        let counter = shared(&core.jobs.tasks, mount);
+        if Arc::strong_count(&counter) > RUNNING_MAX {
+            continue;
+        }
+        let task_core = core.clone();
+        let task = async move {
+            if let Err(error) = run(&task_core, id).await {
+                tracing::warn!(%error, detail = error.internal, "a scheduled engine job failed");
+            }
+            drop(counter);
+        };
+        core.ports.spawn.spawn("engine-job", Box::pin(task));
+    }
+    Ok(())
+}
+
+/// Runs a claimed job, then the effects that it asks for.
+pub(crate) async fn run(core: &Core, first: JobId) -> Result<(), Error> {
+    let mut next = Some(first);
+    while let Some(id) = next {
+        let lock = shared(&core.jobs.locks, id);
+        let _running = lock.lock().await;
+        next = match run_one(core, &id).await {
+            Ok(next) => next,
+            Err(error) => {
+                metrics::counter!("conclave_engine_job_failures_total").increment(1);
+                // If this fails too, the claim expires.
+                drop(update(&core.barrier, |tx, now_ms| postpone(tx, &id, now_ms)).await);
+                return Err(error);
+            }
+        };
+    }
+    Ok(())
+}
+
+async fn run_one(core: &Core, id: &JobId) -> Result<Option<JobId>, Error> {
+    for _ in 0..ATTEMPTS_MAX {
+        let (mut tx, now_ms) = call::look(&core.barrier).await?;
+        // Another run may have finished it meanwhile.
+        let Some(job) = load(&mut tx, id)?.filter(|job| job.started) else { return Ok(None) };
+        remove(&mut tx, id)?;
+        let outcome = execute(core, &mut tx, &job, now_ms).await?;
+        if let CommitOutcome::Applied { .. } =
+            tx.commit(None).await.map_err(errors::from_barrier)?
+        {
+            return outcome;
+        }
+    }
+    Err(errors::lost_too_many_races())
+}
+
+/// Calls the engine. An outer error discards the transaction; an inner one is reported after the commit.
+async fn execute(
+    core: &Core,
+    tx: &mut Transaction,
+    job: &JobRecord,
+    now_ms: u64,
+) -> Result<Result<Option<JobId>, Error>, Error> {
+    let namespace = job.namespace.as_slice().try_into();
+    let namespace = namespace.map_err(|_| Error::internal("a job has an invalid namespace id"))?;
+    // The jobs of a deleted namespace or a disabled mount are dropped.
+    match core.enter(tx, NamespaceId(namespace)) {
+        Err(error) if error.code == ErrorCode::NotFound => return Ok(Ok(None)),
+        entered => entered?,
+    }
+    let table = core.mounts.at(tx)?;
+    let Some(mount) = table.by_id(&job.mount) else { return Ok(Ok(None)) };
+    let request = Request::internal(&job.name, now_ms, Arc::new(mount.view()));
+    let mut host = MountHost::new(core, tx, mount, now_ms);
+    let work = core.engines.of(mount)?.run_job(host.context(&request));
+    let timed_out = |_| Error::new(ErrorCode::Unavailable, "the job timed out and will be retried");
+    match core.ports.within(JOB_TIME_MAX, work).await.map_err(timed_out)? {
+        Ok(()) => Ok(Ok(host.effect)),
+        Err(error) if host.commits_on_error => Ok(Err(error)),
+        Err(error) => Err(error),
+    }
+}
+
+fn postpone(tx: &mut Transaction, id: &JobId, now_ms: u64) -> Result<(), Error> {
+    let Some(job) = load(tx, id)?.filter(|job| job.started) else { return Ok(()) };
+    let due_ms = now_ms + (1000 << job.failures.min(16)).min(RETRY_MS_MAX);
+    remove(tx, id)?;
+    put(tx, id, &JobRecord { due_ms, failures: job.failures.saturating_add(1), ..job })
+}
+
+fn load(tx: &mut Transaction, id: &JobId) -> Result<Option<JobRecord>, Error> {
+    let row = tx.get(&rows::job(id)).map_err(errors::from_barrier)?;
+    let job = row.map(|row| JobRecord::decode(row.value)).transpose();
+    job.map_err(|error| Error::internal(format!("cannot decode a job: {error}")))
+}
+
+fn put(tx: &mut Transaction, id: &JobId, job: &JobRecord) -> Result<(), Error> {
+    wheel::put(tx, wheel::second_of(job.due_ms), &Entry::Job(*id))?;
+    tx.put(&rows::job(id), job.encode_to_vec().into()).map_err(errors::from_barrier)
+}
+
+fn remove(tx: &mut Transaction, id: &JobId) -> Result<(), Error> {
+    let Some(job) = load(tx, id)? else { return Ok(()) };
+    wheel::remove(tx, wheel::second_of(job.due_ms), &Entry::Job(*id))?;
+    tx.delete(&rows::job(id)).map_err(errors::from_barrier)
+}
+
+/// The value for `key`, which lives as long as any caller holds it.
+fn shared<K: Ord, T: Default>(map: &Mutex<BTreeMap<K, Weak<T>>>, key: K) -> Arc<T> {
+    let mut map: MutexGuard<'_, _> = map.lock().unwrap_or_else(PoisonError::into_inner);
+    map.retain(|_, value| value.strong_count() > 0);
+    map.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+        let value = Arc::default();
+        map.insert(key, Arc::downgrade(&value));
+        value
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let (namespace, mount, name) = (vec![1], vec![2], "n".into());
+        let job = JobRecord { namespace, mount, name, due_ms: 4, started: true, failures: 6 };
+        assert_eq!(hex::encode(job.encode_to_vec()), "0a01011201021a016e200428013006");
+    }
+}

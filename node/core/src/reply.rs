@@ -35,6 +35,8 @@ struct ReplyRecord {
     renewable: bool,
     #[prost(bool, tag = "10")]
     goes_on: bool,
+    #[prost(uint32, optional, tag = "11")]
+    status: Option<u32>,
 }
 
 /// A response that is too large is kept as an error: a retry never succeeds without its data.
@@ -49,6 +51,7 @@ pub(crate) fn encode(answer: &Result<Response, Error>) -> Bytes {
             lease_id: response.lease_id.clone(),
             renewable: response.renewable,
             goes_on: response.goes_on,
+            status: response.status.map(u32::from),
             ..ReplyRecord::default()
         },
         Err(error) => ReplyRecord {
@@ -86,6 +89,7 @@ pub(crate) fn decode(bytes: Bytes) -> Result<Result<Response, Error>, Error> {
             lease_id: record.lease_id,
             renewable: record.renewable,
             goes_on: record.goes_on,
+            status: record.status.and_then(|status| status.try_into().ok()),
             ..Response::default()
         }));
     }

@@ -147,6 +147,8 @@ pub struct Response {
     pub lease_duration_s: u64,
     /// What was asked for goes on behind this answer.
     pub goes_on: bool,
+    /// An HTTP status other than 200 for a response with data, such as a partly failed batch.
+    pub status: Option<u16>,
     /// The type of the mount that answered; empty where the node itself did.
     pub mount_type: Cow<'static, str>,
     /// The revision that was read at or written.
@@ -182,6 +184,7 @@ impl From<conclave_mount::Response> for Response {
     fn from(answer: conclave_mount::Response) -> Self {
         Self {
             data: answer.data,
+            status: answer.status,
             warnings: answer.warnings,
             has_more: answer.has_more,
             lease_duration_s: answer.keep_ms / 1000,

@@ -46,6 +46,11 @@ impl Storage for MountStorage<'_> {
         Ok(row.map(|row| Entry { value: row.value, revision: row.revision }))
     }
 
+    fn contains(&mut self, path: &str) -> Result<bool, StorageError> {
+        // A committed row needs no decryption. A row that this transaction wrote has no revision yet.
+        Ok(self.revision(path)? != 0 || self.get(path)?.is_some())
+    }
+
     fn put(&mut self, path: &str, value: Bytes) -> Result<(), StorageError> {
         self.tx.put(&self.path(path), value).map_err(into_storage_error)
     }

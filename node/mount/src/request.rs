@@ -194,6 +194,8 @@ pub struct Response {
     pub login: Option<Box<Login>>,
     /// The data is lent: the core makes the lease.
     pub lease: Option<Box<NewLease>>,
+    /// An HTTP status other than 200 for a response with data, such as a partly failed batch.
+    pub status: Option<u16>,
 }
 
 impl Response {

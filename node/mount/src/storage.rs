@@ -59,6 +59,14 @@ pub trait Storage: Send {
     /// As [`StorageError`] says.
     fn get(&mut self, path: &str) -> Result<Option<Entry>, StorageError>;
 
+    /// Whether a row exists at `path`.
+    ///
+    /// # Errors
+    /// As [`Storage::get`].
+    fn contains(&mut self, path: &str) -> Result<bool, StorageError> {
+        Ok(self.get(path)?.is_some())
+    }
+
     /// Writes `value` at `path` when the request commits.
     ///
     /// # Errors

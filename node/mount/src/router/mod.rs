@@ -143,7 +143,7 @@ impl Engine for Router {
     fn exists(&self, request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
         let endpoint = self.find(request.operation, &request.path);
         match endpoint.and_then(|endpoint| endpoint.created_row(&request.path)) {
-            Some(row) => Ok(storage.get(&row)?.is_some()),
+            Some(row) => Ok(storage.contains(&row)?),
             None => Ok(true),
         }
     }

@@ -44,6 +44,12 @@ impl<T: Serialize> Reply<T> {
         Self(self.0.lend(lease), PhantomData)
     }
 
+    /// Sets the HTTP status.
+    pub fn with_status(mut self, status: u16) -> Self {
+        self.0.status = Some(status);
+        self
+    }
+
     /// Adds warnings.
     pub fn with_warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
         self.0.warnings.extend(warnings);

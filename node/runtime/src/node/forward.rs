@@ -306,6 +306,7 @@ fn into_wire_reply(served: Result<Response, Error>) -> v1::ForwardedReply {
             lease_id: response.lease_id,
             renewable: response.renewable,
             goes_on: response.goes_on,
+            status: response.status.map(u32::from),
             mount_type: response.mount_type.into_owned(),
             ..v1::ForwardedReply::default()
         },
@@ -337,6 +338,7 @@ fn from_wire_reply(reply: v1::ForwardedReply) -> Result<Response, Error> {
             lease_id: reply.lease_id,
             renewable: reply.renewable,
             goes_on: reply.goes_on,
+            status: reply.status.and_then(|status| status.try_into().ok()),
             mount_type: reply.mount_type.into(),
             revision: reply.revision,
         });

@@ -24,6 +24,9 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["rsyslogd"], Package::Debian("rsyslog")),
     (&["node"], Package::Debian("nodejs")),
     (&["npm"], Package::Debian("npm")),
+    (&["javac"], Package::Debian("default-jdk-headless")),
+    (&["mvn"], Package::Debian("maven")),
+    (&["go"], Package::Conda("go")),
     (&["vault"], Package::Conda("vault")),
     (&["mongod"], Package::Conda("mongodb")),
     (&["valkey-server"], Package::Conda("valkey-server")),
@@ -56,11 +59,14 @@ pub fn package_of(name: &str) -> Option<Package> {
 
 /// Returns the path of an installed program.
 ///
-/// Conda programs are never taken from `PATH`, where `vault` may be a link to `conclave`.
+/// Except for Go, conda programs are never taken from `PATH`: `vault` may be a link to `conclave`.
 pub fn find(name: &str) -> Option<PathBuf> {
     if let Some(Package::Conda(package)) = package_of(name) {
         let prefix = tools_directory().join(package);
-        return prefix.join(INSTALLED).exists().then(|| prefix.join("bin").join(name));
+        let installed = prefix.join(INSTALLED).exists().then(|| prefix.join("bin").join(name));
+        if installed.is_some() || name != "go" {
+            return installed;
+        }
     }
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let path = std::env::var_os("PATH").unwrap_or_default();

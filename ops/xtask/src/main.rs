@@ -1,11 +1,4 @@
-//! The project's own tasks.
-//!
-//! `cargo xtask check` is the quick half: format, lints, tidy rules, unit tests. `cargo xtask ci` is
-//! everything a change must pass, and the README's test command. `cargo xtask soak` runs for as long
-//! as it is let. `cargo xtask sim` drives the simulation by hand. `cargo xtask conformance` runs the
-//! tests that others wrote, `cargo xtask clients` programs that use published client libraries, and
-//! `cargo xtask outside` the proof that nothing lent outside is left behind. `cargo xtask pgo` builds
-//! the node that is to be run in earnest.
+//! Development tasks. `cargo xtask --help` lists them, and `docs/testing.md` explains them.
 
 mod check;
 mod ci;
@@ -14,6 +7,7 @@ mod conformance;
 mod needs;
 mod outside;
 mod pgo;
+mod report;
 mod sim;
 mod soak;
 mod step;
@@ -24,37 +18,43 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 #[derive(Parser)]
-#[command(name = "cargo xtask", about = "Conclave's own tasks")]
+#[command(name = "cargo xtask", about = "Conclave's development tasks")]
 struct Arguments {
     #[command(subcommand)]
     task: Task,
+    /// Install missing test programs with apt-get, micromamba, pip, npm, Maven and Go. Implied by
+    /// CI=true.
+    #[arg(long, global = true)]
+    install: bool,
 }
 
 #[derive(Subcommand)]
 enum Task {
-    /// Format, lints, tidy rules and unit tests.
-    Check,
-    /// Everything a change must pass: `check`, docs, real processes, simulation.
+    /// Lint and test what a change can affect.
+    Check(check::Arguments),
+    /// Run everything that a change must pass.
     Ci,
-    /// The tidy rules alone.
+    /// Check the repository's own rules: imports, licences, file sizes, links.
     Tidy,
-    /// Whole clusters in one thread under one seed; a failure prints the command that replays it.
+    /// Simulate whole clusters from a seed. A failure prints the command that replays it.
     Sim(sim::Arguments),
-    /// Seeds and fault runs until stopped; goes on where it left off.
+    /// Run the long fault tests, planted-bug searches and timed tests.
     Soak(soak::Arguments),
-    /// A foreign suite against fresh three-node clusters; what passed is compared by name.
+    /// Run a third-party test suite against three-node clusters.
     Conformance(conformance::Arguments),
-    /// Leases on users of a real Redis, while the node is killed at every step.
+    /// Test leases on users of a real Redis, killing the node at every step.
     Outside,
-    /// Client libraries for Node, Java and Go against clusters of three nodes.
+    /// Test client libraries for Node, Java and Go against three-node clusters.
     Clients(clients::Arguments),
-    /// The fastest `conclaved`: built twice, the second time by a profile of the first.
+    /// Build `conclaved` with profile-guided optimisation.
     Pgo,
 }
 
 fn main() -> ExitCode {
-    let outcome = match Arguments::parse().task {
-        Task::Check => check::run(),
+    let Arguments { task, install } = Arguments::parse();
+    needs::set_install(install || std::env::var("CI").is_ok_and(|value| value == "true"));
+    let outcome = match task {
+        Task::Check(arguments) => check::run(&arguments),
         Task::Ci => ci::run(),
         Task::Tidy => tidy::run(),
         Task::Sim(arguments) => sim::run(&arguments),

@@ -1,7 +1,8 @@
-//! What a foreign suite or client needs on this machine. In CI it is installed; on a person's machine
-//! the command that installs it is shown, and nothing is changed.
+//! Third-party software that tests need. With `--install` it is installed. Otherwise the command that
+//! installs it is printed, and nothing is changed.
 
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::step;
 
@@ -13,29 +14,68 @@ pub(crate) struct Need {
     pub(crate) install: Vec<String>,
 }
 
-/// These are missing on a person's machine; the lines that install them have been shown. In CI this
-/// never happens: what cannot be installed there is another error.
+/// Software is missing, and `--install` was not given.
 #[derive(Debug)]
-pub(crate) struct Missing(String);
+pub(crate) struct Missing(pub(crate) String);
 
 impl std::fmt::Display for Missing {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} missing: run the lines above", self.0)
+        write!(f, "{} missing; add --install", self.0)
     }
 }
 
 impl std::error::Error for Missing {}
 
+static INSTALL: AtomicBool = AtomicBool::new(false);
+
+pub(crate) fn set_install(install: bool) {
+    INSTALL.store(install, Ordering::Relaxed);
+}
+
+/// Passes `--install` on to the tests that `command` runs.
+pub(crate) fn permit(command: &mut Command) {
+    if INSTALL.load(Ordering::Relaxed) {
+        command.env("CONCLAVE_TEST_INSTALL", "1");
+    }
+}
+
+/// Ensures that these programs of the test kit are installed.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn programs(names: &[&str]) -> anyhow::Result<()> {
+    for name in names.iter().filter(|name| conclave_testkit::find(name).is_none()) {
+        match conclave_testkit::package_of(name).filter(|_| INSTALL.load(Ordering::Relaxed)) {
+            Some(package) => conclave_testkit::install(package)?,
+            None => return Err(Missing((*name).to_owned()).into()),
+        }
+    }
+    Ok(())
+}
+
+/// Ensures that Python can create virtual environments.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn python() -> anyhow::Result<()> {
+    let probe = Command::new("python3").args(["-c", "import ensurepip"]).output();
+    if probe.is_ok_and(|probe| probe.status.success()) {
+        return Ok(());
+    }
+    anyhow::ensure!(INSTALL.load(Ordering::Relaxed), Missing("python3-venv".into()));
+    Ok(conclave_testkit::install(conclave_testkit::Package::Debian("python3-venv"))?)
+}
+
 /// Sees to it that all of them are there.
 ///
 /// # Errors
-/// Installing fails, or this is a person's machine and something is [`Missing`].
+/// Installing fails, or something is [`Missing`].
 pub(crate) fn ensure(needs: &[Need]) -> anyhow::Result<()> {
     let missing: Vec<_> = needs.iter().filter(|need| !need.is_there).collect();
     if missing.is_empty() {
         return Ok(());
     }
-    if std::env::var("CI").is_ok_and(|value| value == "true") {
+    if INSTALL.load(Ordering::Relaxed) {
         return missing.iter().try_for_each(|need| install(need));
     }
     let lines: Vec<_> = missing.iter().flat_map(|need| &need.install).cloned().collect();
@@ -56,26 +96,13 @@ fn install(need: &Need) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use anyhow::Context;
-
     use super::*;
-
-    #[test]
-    fn a_part_is_skipped_for_what_is_missing_and_for_nothing_else() {
-        let missing = || anyhow::Result::Err(Missing("npm".into()).into());
-        step::part("a part", missing).expect("it is skipped");
-        step::part("a part", || missing().context("further in")).expect("it is skipped");
-        step::part("a part", || anyhow::bail!("a check failed")).expect_err("it failed");
-        step::part("a part", || Ok(())).expect("it went well");
-    }
 
     #[test]
     fn what_is_there_needs_no_installing() {
         let install = vec!["no-such-program of any kind".to_owned()];
         ensure(&[Need { what: "it", is_there: true, install: install.clone() }]).expect("there");
         let error = ensure(&[Need { what: "it", is_there: false, install }]).expect_err("missing");
-        // In CI it is an error to have been unable to install; elsewhere it is missing.
-        let ci = std::env::var("CI").is_ok_and(|value| value == "true");
-        assert_eq!(error.is::<Missing>(), !ci, "{error}");
+        assert!(error.is::<Missing>(), "{error}");
     }
 }

@@ -32,7 +32,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     // The driver stays as it is: optimised for our side, it would flatter it.
     step::run("load driver", release(DRIVER))?;
     for folder in [&folder, &training] {
-        std::fs::copy(target.join("release").join(DRIVER), folder.join(DRIVER))?;
+        std::fs::copy(target.join("dist").join(DRIVER), folder.join(DRIVER))?;
     }
     build_node(&target, "profile-generate", &counts, &training)?;
     for load in LOADS {
@@ -51,20 +51,20 @@ pub(crate) fn run() -> anyhow::Result<()> {
 
 /// Builds the node with `-C option=path`, and copies it `into` a folder.
 fn build_node(target: &Path, option: &str, path: &Path, into: &Path) -> anyhow::Result<()> {
-    // With a target that is named, build scripts go without the flags and `target/release` stays as it is.
+    // With a target that is named, build scripts go without the flags and `target/dist` stays as it is.
     let host = rustc_says("host-tuple")?;
     let mut build = release(NODE);
     build.args(["--target", &host]);
     build.env("CARGO_ENCODED_RUSTFLAGS", format!("-C{option}={}", path.display()));
     step::run(&format!("{NODE}, {option}"), build)?;
-    std::fs::copy(target.join(host).join("release").join(NODE), into.join(NODE))?;
+    std::fs::copy(target.join(host).join("dist").join(NODE), into.join(NODE))?;
     Ok(())
 }
 
 /// Of both packages, as the README builds them: with others cargo would choose other features.
 fn release(program: &str) -> Command {
     let packages = ["-p", "conclave-server", "-p", DRIVER];
-    let mut build = step::cargo(&["build", "--release", "--locked", "--bin", program]);
+    let mut build = step::cargo(&["build", "--profile", "dist", "--locked", "--bin", program]);
     build.args(packages);
     build
 }

@@ -1,21 +1,59 @@
-//! `cargo xtask soak`: simulation seeds and fault runs without end, resumable.
+//! `cargo xtask soak`: long fault runs, planted-bug searches, and every wall-clock threshold. It
+//! needs an otherwise idle machine.
+
+use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::Context;
 
+use crate::report::Report;
 use crate::step;
 
 /// `cargo xtask soak`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// How many rounds; each is 500 seeds and one run of every fault workload.
-    #[arg(long, default_value_t = u64::MAX)]
+    /// Run one pass, with the fault workloads at their reduced size.
+    #[arg(long, conflicts_with = "rounds")]
+    once: bool,
+    /// The number of passes, with the fault workloads at full size [default: until stopped]
+    #[arg(long, default_value_t = u64::MAX, hide_default_value = true)]
     rounds: u64,
+    /// The released `conclaved` for the rolling upgrade [default: built from Git]
+    #[arg(long, value_name = "PATH")]
+    released: Option<PathBuf>,
 }
 
-/// Runs it; the next seed stands in `target/soak-seed`, so that a stopped soak goes on.
+/// The release that a rolling upgrade starts from.
+const RELEASED: &str = "f2cf096";
+
+/// Simulation seeds in one pass.
+const SEEDS: u64 = 300;
+
+/// Bugs that the simulation must find within 1,000 seeds.
+const PLANTS: [&str; 9] = [
+    "skipped-fsync",
+    "skipped-vote-fsync",
+    "skipped-snapshot-fsync",
+    "skipped-directory-fsync",
+    "forgotten-vote",
+    "clock-in-apply",
+    "unchecked-condition",
+    "reused-id",
+    "stale-follower-read",
+];
+
+/// Memory may grow by 128 MiB a step. Writes may pause for 250 ms, because a client also sees the
+/// machine's other load; a test of the state machine limits how long applies wait.
+const BIG_STATE: &str = "big-state --mib 96 --small-percent 1 --rate 100 --baseline-seconds 3 \
+                         --pause-ms 250 --growth-mib 128 --check";
+
+/// Tests that `ci` leaves out, as arguments of `cargo test --workspace`.
+const TESTS: &[(&str, &str)] = &[("timed store tests", "--features conclave-store/timed-tests --lib timed")];
+
+/// Runs passes until one fails. The next seed is kept in `target/soak-seed`, so a stopped soak resumes.
 ///
 /// # Errors
-/// The first failure.
+/// A step fails.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let file = step::root().join("target/soak-seed");
     let mut from: u64 = match std::fs::read_to_string(&file) {
@@ -23,17 +61,49 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         Err(_) => 0,
     };
     step::build_programs()?;
-    for _ in 0..arguments.rounds {
-        let (seeds, start) = (SEEDS.to_string(), from.to_string());
-        step::run(
-            "simulation",
-            step::built("conclave-sim", &["--seeds", &seeds, "--from", &start])?,
-        )?;
-        step::run("real processes", step::built("conclave-jepsen", &["all"])?)?;
+    let released = arguments.released.clone().map_or_else(build_released, Ok)?;
+    let (rounds, faults) = if arguments.once { (1, "ci") } else { (arguments.rounds, "all") };
+    for _ in 0..rounds {
+        let report = Report::new();
+        let old = released.to_string_lossy();
+        report.program("rolling upgrade", "conclave-jepsen", &["rolling-upgrade", "--old", &old]);
+        report.program("fault tests", "conclave-jepsen", &[faults]);
+        report.program("big state", "conclave-benches", &words(BIG_STATE));
+        for (name, selection) in TESTS {
+            let mut tests = step::cargo(&["test", "--workspace", "--locked", "--quiet"]);
+            tests.args(words(selection));
+            report.command(name, tests);
+        }
+        let seeds = format!("--seeds {SEEDS} --from {from}");
+        report.program("simulation", "conclave-sim", &words(&seeds));
+        for plant in PLANTS {
+            let search = ["--seeds", "1000", "--plant", plant, "--expect-found"];
+            report.program(&format!("planted bug {plant}"), "conclave-sim", &search);
+        }
+        report.finish()?;
         from += SEEDS;
         std::fs::write(&file, from.to_string()).context("target/soak-seed")?;
     }
     Ok(())
 }
 
-const SEEDS: u64 = 500;
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+/// Builds the released server once, in `target/released`.
+fn build_released() -> anyhow::Result<PathBuf> {
+    let source = step::root().join("target/released").join(RELEASED);
+    let program = source.join("target/debug/conclaved");
+    if !program.exists() {
+        std::fs::create_dir_all(&source)?;
+        let mut export = Command::new("bash");
+        export.args(["-o", "pipefail", "-c", r#"git archive "$0" | tar -x -C "$1""#, RELEASED]);
+        export.arg(&source).current_dir(step::root());
+        step::run("source of the release", export)?;
+        let mut build = step::cargo(&["build", "--locked", "-p", "conclave-server"]);
+        build.args(["--target-dir", "target"]).current_dir(&source);
+        step::run("build of the release", build)?;
+    }
+    Ok(program)
+}

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 
-use crate::needs::Missing;
+use crate::needs;
 
 /// The workspace's root.
 pub(crate) fn root() -> PathBuf {
@@ -17,7 +17,7 @@ pub(crate) fn root() -> PathBuf {
 /// A cargo command in the workspace, with the cargo that runs us.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.current_dir(root()).args(arguments);
+    needs::permit(command.current_dir(root()).args(arguments));
     command
 }
 
@@ -97,6 +97,7 @@ pub(crate) fn run(name: &str, mut command: Command) -> anyhow::Result<()> {
 pub(crate) fn run_behind(name: &str, command: &Command) -> anyhow::Result<String> {
     let mut patient = Command::new("nice");
     patient.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
+    patient.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
     let start = now();
     let output = patient.current_dir(root()).output();
     let output = output.with_context(|| format!("{name} cannot be started"))?;
@@ -106,24 +107,6 @@ pub(crate) fn run_behind(name: &str, command: &Command) -> anyhow::Result<String
         bail!("{said}{name} failed ({}) after {seconds:.0} s", output.status);
     }
     Ok(format!("\n== {name}\n{said}== {name}: ok, {seconds:.0} s\n"))
-}
-
-/// Runs a part of a task that others' software may be needed for, and says how long it took. Where
-/// that is [`Missing`] on a person's machine the part is skipped, by name.
-///
-/// # Errors
-/// The part's own.
-pub(crate) fn part(name: &str, run: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
-    println!("\n== {name}");
-    let start = now();
-    match run() {
-        Err(error) if error.is::<Missing>() => println!("== {name}: SKIPPED, {error}"),
-        outcome => {
-            outcome.with_context(|| name.to_owned())?;
-            println!("== {name}: ok, {:.0} s", start.elapsed().as_secs_f64());
-        }
-    }
-    Ok(())
 }
 
 /// Runs `command`, which is killed if it takes longer than `most`.

@@ -100,6 +100,12 @@ impl Client {
     pub(crate) fn run(self, programs: &Path) -> anyhow::Result<()> {
         let folder = step::root().join(FOLDER).join(self.folder());
         copy(&step::root().join(CHECKED_IN).join(self.folder()), &folder)?;
+        needs::programs(match self {
+            Self::Node | Self::Openid => &["node", "npm"],
+            Self::Java | Self::Spring => &["javac", "mvn"],
+            Self::Go => &["go"],
+            Self::Ansible => &[],
+        })?;
         needs::ensure(&[self.need(&folder)])?;
         if let Some(command) = self.build(&folder) {
             step::run(&format!("building the {} client", self.name()), command)?;
@@ -133,7 +139,9 @@ impl Client {
             }
             Self::Java => ("vault-java-driver", vec![jars(&place)]),
             Self::Spring => ("Spring Vault", vec![jars(&place)]),
-            Self::Go => ("the Go client", vec![format!("go mod download -C {place}")]),
+            Self::Go => {
+                ("the Go client", vec![format!("{} mod download -C {place}", go().display())])
+            }
             Self::Ansible => (
                 "Ansible",
                 vec![
@@ -157,7 +165,8 @@ impl Client {
         match self {
             Self::Node | Self::Openid | Self::Java | Self::Spring | Self::Ansible => None,
             Self::Go => {
-                let mut command = Command::new("go");
+                let mut command = Command::new(go());
+                command.env("CGO_ENABLED", "0");
                 // The folder lies in a repository that the program says nothing about.
                 command.current_dir(folder).args(["build", "-buildvcs=false", "-o", "check", "."]);
                 Some(command)
@@ -177,6 +186,10 @@ impl Client {
         command.current_dir(folder).args(&words[1..]);
         command
     }
+}
+
+fn go() -> PathBuf {
+    conclave_testkit::find("go").unwrap_or_else(|| "go".into())
 }
 
 /// Gets what a program for the JVM is made of.

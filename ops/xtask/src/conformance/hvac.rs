@@ -26,6 +26,8 @@ const CHECKED_IN: &str = "ops/conformance/hvac";
 /// # Errors
 /// Something is missing that cannot or must not be installed.
 pub(super) fn prepare(run: &Run) -> anyhow::Result<()> {
+    needs::programs(&["openssl", "javac"])?;
+    needs::python()?;
     needs::ensure(&[packages(run)?, suite(run)])?;
     let mut certificates = Command::new("bash");
     certificates.arg("tests/scripts/generate_test_cert.sh").current_dir(suite_folder(run));

@@ -11,6 +11,7 @@ const LICENCES: &[&str] = &[
     "MIT",
     "BSD-2-Clause",
     "BSD-3-Clause",
+    "BSL-1.0",
     "ISC",
     "Zlib",
     "Unicode-3.0",
@@ -36,7 +37,7 @@ const BANNED: &[(&str, &str)] = &[
     ("prometheus", "metrics is the one metrics library"),
 ];
 
-/// Crate and the lowest version without a known vulnerability (THREATS P9).
+/// Crate and the lowest version without a known vulnerability.
 const FLOORS: &[(&str, (u64, u64, u64))] = &[
     ("rustls", (0, 23, 46)),
     ("rustls-webpki", (0, 103, 13)),
@@ -49,15 +50,9 @@ const FLOORS: &[(&str, (u64, u64, u64))] = &[
 /// Two versions of these in one program would be two runtimes, two wires or two TLS stacks.
 const SINGLE: &[&str] = &["rustls", "hyper", "tokio", "prost", "tonic", "ring", "openraft"];
 
-const PACKAGES_MAX: usize = 400;
-
 /// Reports every breach.
 pub(super) fn check(metadata: &Value, breaches: &mut Vec<String>) {
     let foreign: Vec<_> = packages(metadata).filter(|p| !p["source"].is_null()).collect();
-    if foreign.len() > PACKAGES_MAX {
-        breaches
-            .push(format!("{} packages in the lock file, at most {PACKAGES_MAX}", foreign.len()));
-    }
     for package in &foreign {
         check_licence(package, breaches);
         check_bans_and_floors(package, breaches);

@@ -1,4 +1,4 @@
-//! The import table of DESIGN §2: which of our packages may name which.
+//! Which of our packages may name which.
 
 use serde_json::Value;
 
@@ -45,7 +45,10 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-jepsen", &["sdk"]),
     (
         "conclave-benches",
-        &["sdk", "proto", "store", "raft", "memory", "barrier", "seal", "mount", "engines", "core"],
+        &[
+            "sdk", "proto", "store", "raft", "memory", "barrier", "seal", "mount", "engines",
+            "core", "testkit",
+        ],
     ),
     ("conclave-testkit", &[]),
     ("xtask", &["testkit"]),

@@ -35,7 +35,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     bail!("{} tidy rule(s) broken", breaches.len())
 }
 
-fn metadata() -> anyhow::Result<Value> {
+pub(crate) fn metadata() -> anyhow::Result<Value> {
     let output = step::cargo(&["metadata", "--format-version", "1", "--locked"])
         .output()
         .context("cargo metadata cannot be started")?;
@@ -46,7 +46,7 @@ fn metadata() -> anyhow::Result<Value> {
 }
 
 /// The packages of this workspace.
-fn own_packages(metadata: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn own_packages(metadata: &Value) -> impl Iterator<Item = &Value> {
     packages(metadata).filter(|package| package["source"].is_null())
 }
 

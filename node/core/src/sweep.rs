@@ -147,7 +147,7 @@ pub(crate) fn upgrade(
     now_ms: u64,
     tx: &mut Transaction,
 ) -> Result<bool, Error> {
-    let Ok(engine) = core.engines.of(&mount) else { return Ok(false) };
+    let Ok(engine) = core.engines.of(mount) else { return Ok(false) };
     engine.upgrade(&core.ports.random(), now_ms, names, &mut MountStorage::new(tx, mount))
 }
 

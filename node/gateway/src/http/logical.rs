@@ -153,6 +153,9 @@ pub(super) fn enveloped(id: &str, response: &core::Response, shape: Shape) -> Re
     if response.goes_on {
         *answer.status_mut() = StatusCode::ACCEPTED;
     }
+    if let Some(status) = response.status.and_then(|status| StatusCode::from_u16(status).ok()) {
+        *answer.status_mut() = status;
+    }
     if response.revision > 0 {
         let revision = HeaderValue::from(response.revision);
         answer.headers_mut().insert(REVISION, revision.clone());

@@ -113,6 +113,7 @@ fn replies_cross_whole() {
     };
     let (data, warnings) = (Some(Bytes::from_static(b"{}")), vec!["beware".to_owned()]);
     let served = Response {
+        status: Some(207),
         has_more: false,
         data: data.clone(),
         warnings: warnings.clone(),

@@ -36,6 +36,8 @@ pub struct TlsOptions {
     pub client_key_pem: String,
     /// The name to verify instead of the host's.
     pub server_name: String,
+    /// Verifies the certificate chain but not the name in it.
+    pub skip_host_name: bool,
     /// Accepts any server certificate.
     pub skip_verify: bool,
 }

@@ -1,1 +1,17 @@
-//! Outbound connections for engines.
+//! Outbound connections of engines and auth methods: name resolution, TLS and HTTP.
+//!
+//! A connection goes only to an address that the node's [`AddressRule`] permits. The rule is applied
+//! to the resolved address that is dialled, and again after each redirect. Every request has a time
+//! limit and a size limit. This crate knows nothing about mounts, storage or callers.
+
+mod outbound;
+mod rule;
+mod tls;
+mod transport;
+
+pub use outbound::Outbound;
+pub use rule::AddressRule;
+pub use tls::tls_config;
+
+#[cfg(test)]
+mod tests;

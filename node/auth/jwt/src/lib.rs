@@ -1,1 +1,56 @@
-//! The JWT and OIDC auth method.
+//! The JWT and OIDC auth method: logins with a token that an identity provider signed.
+//!
+//! A role reads claims only after a configured key has verified the token's signature. The state of a
+//! browser login is a replicated row, so its callback may reach any node, and it is accepted once.
+//! Tokens, authorization codes and the client secret never appear in an error or a response.
+
+mod config;
+mod role;
+
+mod login;
+mod oidc;
+
+mod claims;
+mod fetch;
+mod groups;
+mod jose;
+mod key_source;
+mod provider;
+
+use conclave_mount::{Router, delete, get, list, post};
+
+/// The auth method of type `jwt`.
+pub fn jwt() -> Router {
+    router("jwt")
+}
+
+/// The same auth method under its other type name, `oidc`.
+pub fn oidc() -> Router {
+    router("oidc")
+}
+
+fn router(kind: &'static str) -> Router {
+    Router::auth(kind)
+        .serving([
+            post("login", "Log in with a JWT.", login::login).public().concurrent(),
+            get("config", "Read the configuration.", config::read),
+            post("config", "Configure the keys or the provider that verify tokens.", config::write),
+            list("role/", "List the roles.", role::list),
+            get("role/:name", "Read a role.", role::read).lowercase(),
+            post("role/:name", "Create or update a role.", role::write).creates("role/:name"),
+            delete("role/:name", "Delete a role.", role::delete),
+            post("oidc/auth_url", "Start a browser login.", oidc::auth_url).public().concurrent(),
+            get("oidc/callback", "Complete a browser login.", oidc::callback)
+                .writes()
+                .public()
+                .concurrent(),
+            post("oidc/callback", "Receive a provider's form post.", oidc::form_post)
+                .public()
+                .concurrent(),
+        ])
+        .job("state/:slot", oidc::expire)
+        .with_token_fields(role::token_fields)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,9 +1,11 @@
 //! `conclave login`.
 
+mod oidc;
+
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::{Context, Failure, path, second_factor};
+use super::{Api, Context, Failure, path, second_factor};
 use crate::answer::Answer;
 use crate::output::{Format, Output};
 use crate::style::Style;
@@ -13,7 +15,7 @@ use crate::{flags, terminal, values};
 /// Log in, and keep the token for the next commands.
 #[derive(Args)]
 pub(crate) struct Login {
-    /// Auth method: token, approle, userpass, ldap, radius or okta
+    /// Auth method: token, approle, jwt, oidc, userpass, ldap, radius or okta
     #[arg(long, default_value = TOKEN, value_name = "METHOD")]
     method: String,
     /// Mount path of the auth method [default: the method's name]
@@ -55,6 +57,8 @@ impl Login {
         let answer = match method.as_str() {
             TOKEN => by_token(context, data).await?,
             "approle" => self.by_secret_id(context, data).await?,
+            "jwt" => self.by_jwt(context, data).await?,
+            "oidc" => self.by_browser(context, data).await?,
             "userpass" | "ldap" | "radius" | "okta" => {
                 self.by_password(context, &method, data).await?
             }
@@ -102,11 +106,37 @@ impl Login {
         login: &str,
         data: Map<String, Value>,
     ) -> Result<Answer, Failure> {
+        let api = self.login_api(context).await?;
+        let answer = api.write("authenticating", login, &Value::Object(data)).await?;
+        second_factor::complete(context, &api, answer).await
+    }
+
+    async fn login_api(&self, context: &Context) -> Result<Api, Failure> {
         let codes = if self.mfa.is_empty() { context.pass_codes() } else { self.mfa.clone() };
         let api = context.tokenless_api().await?.with_pass_codes(codes)?;
         // A token that is to be kept would have to be unwrapped at once.
-        let api = if self.no_store || self.token_only { context.wrapping(api)? } else { api };
-        let answer = api.write("authenticating", login, &Value::Object(data)).await?;
+        if self.no_store || self.token_only { context.wrapping(api) } else { Ok(api) }
+    }
+
+    async fn by_jwt(
+        &self,
+        context: &Context,
+        mut data: Map<String, Value>,
+    ) -> Result<Answer, Failure> {
+        if !data.contains_key("jwt") {
+            data.insert("jwt".into(), context.ask("JWT (will be hidden): ")?.into());
+        }
+        let login = format!("auth/{}/login", self.mount("jwt", &mut data)?);
+        self.send(context, &login, data).await
+    }
+
+    async fn by_browser(
+        &self,
+        context: &Context,
+        mut data: Map<String, Value>,
+    ) -> Result<Answer, Failure> {
+        let (mount, api) = (self.mount("oidc", &mut data)?, self.login_api(context).await?);
+        let answer = oidc::log_in(context, &api, &mount, &data).await?;
         second_factor::complete(context, &api, answer).await
     }
 
@@ -341,8 +371,8 @@ mod tests {
 
     #[test]
     fn methods_that_need_more_than_words_say_where_to_go() {
-        let failure = unknown("jwt", Style::Bao);
-        assert!(failure.to_string().contains("\"bao write auth/jwt/login"), "{failure}");
+        let failure = unknown("github", Style::Bao);
+        assert!(failure.to_string().contains("\"bao write auth/github/login"), "{failure}");
         assert_eq!(failure.exit_code(), crate::EXIT_LOCAL);
     }
 }

@@ -1,0 +1,115 @@
+//! A PostgreSQL server for one test.
+
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use crate::{Service, free_port, program, unprivileged, wait_for};
+
+/// A new PostgreSQL cluster on loopback that requires passwords. Dropping it deletes its data.
+pub struct Postgres {
+    /// The TCP port on 127.0.0.1.
+    pub port: u16,
+    service: Option<Service>,
+    directory: PathBuf,
+}
+
+impl Postgres {
+    /// The superuser's name. The default database has the same name.
+    pub const SUPERUSER: &str = "postgres";
+    /// The superuser's password.
+    pub const PASSWORD: &str = "test-superuser-password";
+
+    /// Starts a server and waits until it accepts queries.
+    ///
+    /// # Panics
+    /// If it does not start.
+    pub fn start() -> Self {
+        Self::start_with(&[], &[])
+    }
+
+    /// Starts a server with extra `settings` (`ssl=on`) and `files` (name and content) in its data
+    /// directory.
+    ///
+    /// # Panics
+    /// If it does not start.
+    pub fn start_with(settings: &[&str], files: &[(&str, &str)]) -> Self {
+        let port = free_port();
+        let name = format!("conclave-postgres-{}-{port}", std::process::id());
+        let mut server = Self { port, service: None, directory: std::env::temp_dir().join(name) };
+        server.initialize(files).expect("a data directory can be created");
+        let mut command = unprivileged(&program("postgres"), &server.directory);
+        command.args(["-D", "data", "-h", "127.0.0.1", "-k", "", "-p", &port.to_string()]);
+        for setting in SETTINGS.iter().chain(settings) {
+            command.args(["-c", setting]);
+        }
+        server.service = Some(Service::start(&mut command, port, &server.directory.join("log")));
+        wait_for("PostgreSQL to accept queries", || server.query("SELECT 1").ok());
+        server
+    }
+
+    /// The `connection_url` for the database secrets engine.
+    pub fn connection_url(&self) -> String {
+        format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{}/postgres", self.port)
+    }
+
+    /// Runs SQL as the superuser.
+    ///
+    /// # Errors
+    /// As [`Postgres::query_as`].
+    pub fn query(&self, sql: &str) -> Result<String, String> {
+        self.query_as(Self::SUPERUSER, Self::PASSWORD, sql)
+    }
+
+    /// Logs in with `psql` and runs SQL. Returns one row per line, with `|` between columns.
+    ///
+    /// # Errors
+    /// The message that `psql` printed.
+    pub fn query_as(&self, user: &str, password: &str, sql: &str) -> Result<String, String> {
+        let mut psql = Command::new(program("psql"));
+        psql.env_clear().env("PGPASSWORD", password).env("PGCLIENTENCODING", "UTF8");
+        psql.args(["-XAtqw", "-h", "127.0.0.1", "-p", &self.port.to_string(), "-d", "postgres"]);
+        let output = psql.args(["-U", user, "-c", sql]).output();
+        let output = output.map_err(|error| error.to_string())?;
+        let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+
+    fn initialize(&self, files: &[(&str, &str)]) -> std::io::Result<()> {
+        std::fs::create_dir(&self.directory)?;
+        let mut initdb = unprivileged(&program("initdb"), &self.directory);
+        initdb.args(["-D", "data", "-U", Self::SUPERUSER, "--pwfile=password", "--no-sync"]);
+        initdb.args(["--auth=scram-sha-256", "--encoding=UTF8", "--no-locale"]);
+        self.write("password", Self::PASSWORD)?;
+        let output = initdb.output()?;
+        assert!(output.status.success(), "initdb: {}", String::from_utf8_lossy(&output.stderr));
+        files.iter().try_for_each(|(name, content)| self.write(&format!("data/{name}"), content))
+    }
+
+    /// Writes a file that only the server's user can read, as PostgreSQL requires of keys.
+    fn write(&self, name: &str, content: &str) -> std::io::Result<()> {
+        let (path, owner) = (self.directory.join(name), self.directory.metadata()?);
+        std::fs::write(&path, content)?;
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
+        std::os::unix::fs::chown(&path, Some(owner.uid()), Some(owner.gid()))
+    }
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        if let Some(service) = self.service.take() {
+            // An immediate shutdown stops the backends and frees shared memory; SIGKILL does not.
+            service.signal("QUIT");
+            for _ in 0..200 {
+                if !self.directory.join("data/postmaster.pid").exists() {
+                    break;
+                }
+                std::thread::sleep(Duration::from_millis(25));
+            }
+        }
+        let _ = std::fs::remove_dir_all(&self.directory);
+    }
+}
+
+const SETTINGS: &[&str] = &["fsync=off", "shared_buffers=16MB", "dynamic_shared_memory_type=mmap"];

@@ -1,0 +1,145 @@
+//! The functions that templates can call.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use gotmpl::{Result, Template, TemplateError, Value};
+
+use crate::{Environment, TEXT_BYTES_MAX, layout};
+
+/// Adds the functions whose result depends only on their arguments.
+pub(crate) fn with_pure(mut template: Template) -> Template {
+    let functions: [(&str, Pure); 7] = [
+        ("uppercase", |arguments| Ok(arguments.exactly(1)?.text(0)?.to_uppercase())),
+        ("lowercase", |arguments| Ok(arguments.exactly(1)?.text(0)?.to_lowercase())),
+        ("base64", |arguments| Ok(STANDARD.encode(arguments.exactly(1)?.text(0)?))),
+        ("sha256", |arguments| Ok(sha256(arguments.exactly(1)?.text(0)?))),
+        ("replace", replace),
+        ("truncate", truncate),
+        ("truncate_sha256", truncate_sha256),
+    ];
+    for (name, function) in functions {
+        template = add(template, name, function);
+    }
+    // Repeated calls of these built-in functions could otherwise double a text without limit.
+    for name in ["print", "printf", "println", "html", "js", "urlquery"] {
+        template = add(template, name, built_in);
+    }
+    template
+}
+
+/// Adds the functions that use time or randomness.
+pub(crate) fn with_environment(template: Template, environment: &Environment) -> Template {
+    let (now_ms, fill) = (environment.now_ms, environment.random.clone());
+    let template = add(template, "unix_time", move |arguments| {
+        arguments.exactly(0).map(|_| (now_ms / 1000).to_string())
+    });
+    let template = add(template, "unix_time_millis", move |arguments| {
+        arguments.exactly(0).map(|_| now_ms.to_string())
+    });
+    let template = add(template, "timestamp", move |arguments| {
+        Ok(layout::format(arguments.exactly(1)?.text(0)?, now_ms))
+    });
+    let template = add(template, "uuid", move |arguments| {
+        let mut bytes = [0; 16];
+        fill(&mut bytes);
+        arguments.exactly(0).map(|_| uuid::Builder::from_random_bytes(bytes).as_uuid().to_string())
+    });
+    let fill = environment.random.clone();
+    add(template, "random", move |arguments| Ok(random(arguments.exactly(1)?.length(0, 1)?, &*fill)))
+}
+
+type Pure = fn(Arguments<'_>) -> Result<String>;
+
+fn add(
+    template: Template,
+    name: &'static str,
+    function: impl Fn(Arguments<'_>) -> Result<String> + Send + Sync + 'static,
+) -> Template {
+    template.func(name, move |values| {
+        let arguments = Arguments { name, values };
+        let text = function(arguments)?;
+        arguments.fits(text.len()).map(|()| text.into())
+    })
+}
+
+#[derive(Clone, Copy)]
+struct Arguments<'a> {
+    name: &'static str,
+    values: &'a [Value],
+}
+
+impl<'a> Arguments<'a> {
+    fn exactly(self, count: usize) -> Result<Self> {
+        if self.values.len() == count {
+            return Ok(self);
+        }
+        Err(self.error(&format!("takes {count} arguments")))
+    }
+
+    fn text(self, index: usize) -> Result<&'a str> {
+        let text = self.values.get(index).and_then(Value::as_str);
+        text.ok_or_else(|| self.error(&format!("takes a string as argument {}", index + 1)))
+    }
+
+    fn length(self, index: usize, least: usize) -> Result<usize> {
+        let number = self.values.get(index).and_then(Value::as_int);
+        let length = number.and_then(|number| usize::try_from(number).ok());
+        length
+            .filter(|length| (least..=TEXT_BYTES_MAX).contains(length))
+            .ok_or_else(|| self.error(&format!("takes a length from {least} to {TEXT_BYTES_MAX}")))
+    }
+
+    fn fits(self, bytes: usize) -> Result<()> {
+        if bytes <= TEXT_BYTES_MAX {
+            return Ok(());
+        }
+        Err(self.error(&format!("produces more than {TEXT_BYTES_MAX} bytes")))
+    }
+
+    fn error(self, problem: &str) -> TemplateError {
+        TemplateError::Exec(format!("{} {problem}", self.name))
+    }
+}
+
+/// Calls the built-in function of the same name, which the library exposes only to templates.
+fn built_in(arguments: Arguments<'_>) -> Result<String> {
+    let operands: String = (0..arguments.values.len()).map(|i| format!(" (index . {i})")).collect();
+    let source = format!("{{{{{}{operands}}}}}", arguments.name);
+    gotmpl::execute(&source, &arguments.values.to_vec().into())
+}
+
+fn replace(arguments: Arguments<'_>) -> Result<String> {
+    let (from, to, text) = (arguments.exactly(3)?.text(0)?, arguments.text(1)?, arguments.text(2)?);
+    arguments.fits(text.matches(from).count().saturating_mul(to.len()))?;
+    Ok(text.replace(from, to))
+}
+
+/// Keeps at most so many bytes, and never part of a character.
+fn truncate(arguments: Arguments<'_>) -> Result<String> {
+    let (length, text) = (arguments.exactly(2)?.length(0, 1)?, arguments.text(1)?);
+    Ok(text[..text.floor_char_boundary(length)].to_owned())
+}
+
+/// Like `truncate`, but ends a shortened text with a hash of the part that was removed.
+fn truncate_sha256(arguments: Arguments<'_>) -> Result<String> {
+    const DIGITS: usize = 8;
+    let (length, text) = (arguments.exactly(2)?.length(0, DIGITS + 1)?, arguments.text(1)?);
+    if text.len() <= length {
+        return Ok(text.to_owned());
+    }
+    let (kept, removed) = text.split_at(text.floor_char_boundary(length - DIGITS));
+    Ok(format!("{kept}{}", &sha256(removed)[..DIGITS]))
+}
+
+fn sha256(text: &str) -> String {
+    hex::encode(ring::digest::digest(&ring::digest::SHA256, text.as_bytes()))
+}
+
+/// Letters and digits. Taking 64 bits for each makes the modulo bias negligible.
+fn random(length: usize, fill: &dyn Fn(&mut [u8])) -> String {
+    const ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+    let mut words = vec![[0; 8]; length];
+    fill(words.as_flattened_mut());
+    let index = |word: &[u8; 8]| (u64::from_le_bytes(*word) % ALPHABET.len() as u64) as usize;
+    words.iter().map(|word| char::from(ALPHABET[index(word)])).collect()
+}

@@ -1,0 +1,78 @@
+use super::*;
+
+fn render(source: &str) -> Result<String, TemplateError> {
+    let random: Random = Arc::new(|bytes| (0..).zip(bytes).for_each(|(i, byte)| *byte = i));
+    let environment = Environment { now_ms: 1_798_506_852_376, random };
+    Template::parse(source)?.render(&[("RoleName", "t-role"), ("Name", "Zoë")], &environment)
+}
+
+/// The expected texts are those that Vault 2.0.1 renders.
+#[test]
+fn functions_match_vault() {
+    let cases = [
+        (r#"{{"abcdefghijklmnop" | truncate_sha256 12}}"#, "abcdc1bd5d19"),
+        (
+            r#"{{"a" | sha256}}"#,
+            "ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb",
+        ),
+        (r#"{{"a?" | base64}} {{"a-b-" | replace "-" "_"}}"#, "YT8= a_b_"),
+        (r#"{{printf "%s|%.3s|%5s" unix_time .RoleName "x"}}"#, "1798506852|t-r|    x"),
+        (r#"{{timestamp "2006-01-02T15:04:05.000Z07:00"}}"#, "2026-12-29T01:14:12.376Z"),
+        (
+            r#"{{timestamp "Mon Jan _2 3:4:5pm -0700 MST 002 Month _2006"}}"#,
+            "Tue Dec 29 1:14:12am +0000 UTC 363 Month _2026",
+        ),
+        (" {{.RoleName}}\n", " t-role\n"),
+    ];
+    for (source, expected) in cases {
+        assert_eq!(render(source).unwrap(), expected, "{source}");
+    }
+}
+
+#[test]
+fn time_and_randomness_come_from_the_environment() {
+    assert_eq!(render("{{unix_time_millis}}").unwrap(), "1798506852376");
+    assert_eq!(render("{{uuid}}").unwrap(), "00010203-0405-4607-8809-0a0b0c0d0e0f");
+    let random = render("{{random 20}}").unwrap();
+    assert!(random.len() == 20 && random.chars().all(|c| c.is_ascii_alphanumeric()), "{random}");
+}
+
+#[test]
+fn truncation_keeps_characters_whole() {
+    assert_eq!(render("{{.Name | truncate 3 | uppercase}}").unwrap(), "ZO");
+    assert_eq!(render("{{.Name | truncate 4 | lowercase}}").unwrap(), "zoë");
+}
+
+#[test]
+fn mistakes_are_named() {
+    let cases = [
+        ("{{nothing}}", "nothing"),
+        ("{{.Nothing}}", "Nothing"),
+        ("{{random 0}}", "random takes a length"),
+        ("{{truncate 3}}", "truncate takes 2 arguments"),
+        ("{{uppercase 3}}", "uppercase takes a string"),
+        ("{{.Name | truncate_sha256 8}}", "from 9"),
+        ("{{if}}", "template"),
+    ];
+    for (source, expected) in cases {
+        let error = render(source).unwrap_err().to_string();
+        assert!(error.contains(expected), "{source}: {error}");
+    }
+}
+
+#[test]
+fn time_and_memory_are_bounded() {
+    for source in [
+        r#"{{$x := "a"}}{{range 200}}{{$x = print $x $x}}{{end}}"#,
+        r#"{{$x := "\\"}}{{range 200}}{{$x = js $x}}{{end}}"#,
+        r#"{{$x := random 4000}}{{replace "" $x $x}}"#,
+        "{{range 1000000000}}{{end}}",
+        "{{range 200}}{{random 100}}{{end}}",
+        "{{random 1000000000}}",
+        r#"{{define "a"}}{{template "a"}}{{template "a"}}{{end}}{{template "a"}}"#,
+        r#"{{template ""}}"#,
+        &"a".repeat(TEXT_BYTES_MAX + 1),
+    ] {
+        assert!(render(source).is_err(), "{source}");
+    }
+}

@@ -45,7 +45,9 @@ pub(crate) fn with_environment(template: Template, environment: &Environment) ->
         arguments.exactly(0).map(|_| uuid::Builder::from_random_bytes(bytes).as_uuid().to_string())
     });
     let fill = environment.random.clone();
-    add(template, "random", move |arguments| Ok(random(arguments.exactly(1)?.length(0, 1)?, &*fill)))
+    add(template, "random", move |arguments| {
+        Ok(random(arguments.exactly(1)?.length(0, 1)?, &*fill))
+    })
 }
 
 type Pure = fn(Arguments<'_>) -> Result<String>;

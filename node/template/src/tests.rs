@@ -11,10 +11,7 @@ fn render(source: &str) -> Result<String, TemplateError> {
 fn functions_match_vault() {
     let cases = [
         (r#"{{"abcdefghijklmnop" | truncate_sha256 12}}"#, "abcdc1bd5d19"),
-        (
-            r#"{{"a" | sha256}}"#,
-            "ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb",
-        ),
+        (r#"{{"a" | sha256}}"#, "ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb"),
         (r#"{{"a?" | base64}} {{"a-b-" | replace "-" "_"}}"#, "YT8= a_b_"),
         (r#"{{printf "%s|%.3s|%5s" unix_time .RoleName "x"}}"#, "1798506852|t-r|    x"),
         (r#"{{timestamp "2006-01-02T15:04:05.000Z07:00"}}"#, "2026-12-29T01:14:12.376Z"),

@@ -48,6 +48,7 @@ use arc_swap::ArcSwap;
 use conclave_barrier::RootKey;
 use conclave_core::EngineRegistry;
 use conclave_mount::Engine;
+use conclave_network::{AddressRule, Outbound};
 use conclave_ports::Ports;
 use conclave_proto::v1;
 use conclave_seal::{Attempts, Ceremony, SealConfig};
@@ -92,6 +93,7 @@ pub struct Node {
     metrics: Metrics,
     workers: WorkerThreads,
     key_workers: WorkerThreads,
+    network: Arc<Outbound>,
     /// Beside those that every node has.
     more_engines: Vec<Arc<dyn Engine>>,
     audit: Arc<AuditDevices>,
@@ -160,6 +162,7 @@ impl Node {
             backup::Backups::open(data_dir).context("preparing the backup spool directory")?;
         let workers = WorkerThreads::start().context("starting the worker threads")?;
         let key_workers = WorkerThreads::start().context("starting the key generation threads")?;
+        let network = Arc::new(Outbound::new(ports.clone(), AddressRule::default()));
         let (end, _) = watch_channel::channel(None);
         let (phases, _) = watch_channel::channel(0);
         let ceremony = Mutex::new(Ceremony::new(ports.rng.clone()));
@@ -187,6 +190,7 @@ impl Node {
             metrics,
             workers,
             key_workers,
+            network,
             more_engines: engines,
             audit,
             backups,
@@ -343,7 +347,9 @@ impl Node {
             Arc::new(conclave_auth::Userpass::new(Arc::new(self.workers.clone()))),
         ];
         engines.extend(self.more_engines.iter().cloned());
-        EngineRegistry::new(engines).with_key_workers(Arc::new(self.key_workers.clone()))
+        EngineRegistry::new(engines)
+            .with_key_workers(Arc::new(self.key_workers.clone()))
+            .with_network(self.network.clone())
     }
 }
 

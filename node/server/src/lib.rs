@@ -8,7 +8,7 @@ use conclave_mount::Engine;
 
 /// The engines and auth methods that `conclaved` adds to those built into the runtime.
 pub fn engines() -> Vec<Arc<dyn Engine>> {
-    vec![]
+    vec![Arc::new(conclave_jwt::jwt()), Arc::new(conclave_jwt::oidc())]
 }
 
 /// The subcommands of `conclaved`.

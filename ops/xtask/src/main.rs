@@ -4,6 +4,7 @@ mod check;
 mod ci;
 mod clients;
 mod conformance;
+mod docs;
 mod needs;
 mod outside;
 mod pgo;
@@ -42,6 +43,8 @@ enum Task {
     Soak(soak::Arguments),
     /// Run a third-party test suite against three-node clusters.
     Conformance(conformance::Arguments),
+    /// Run the examples in the manual against development clusters.
+    Docs(docs::Arguments),
     /// Test leases on users of a real Redis, killing the node at every step.
     Outside,
     /// Test client libraries for Node, Java and Go against three-node clusters.
@@ -60,6 +63,7 @@ fn main() -> ExitCode {
         Task::Sim(arguments) => sim::run(&arguments),
         Task::Soak(arguments) => soak::run(&arguments),
         Task::Conformance(arguments) => conformance::run(&arguments),
+        Task::Docs(arguments) => docs::run(&arguments),
         Task::Outside => outside::run(),
         Task::Clients(arguments) => clients::run(&arguments),
         Task::Pgo => pgo::run(),

@@ -5,6 +5,7 @@ mod architecture;
 mod dependencies;
 mod files;
 mod imports;
+mod links;
 mod secrets;
 
 use anyhow::{Context, bail};
@@ -25,6 +26,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     files::check(&step::root(), &mut breaches)?;
     secrets::check(&step::root(), &mut breaches)?;
     architecture::check(&step::root(), &metadata, &mut breaches)?;
+    links::check(&step::root(), &mut breaches)?;
     if breaches.is_empty() {
         println!("== tidy: ok");
         return Ok(());

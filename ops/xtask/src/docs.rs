@@ -1,0 +1,221 @@
+//! Runs the manual's examples. Each page gets a new `conclaved dev` cluster and one Bash session.
+//!
+//! Every `sh` block must succeed, unless `<!-- manual -->` precedes it. A `text` block directly
+//! after it lists lines that its output must contain, in order; `...` matches any text.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use crate::step;
+
+/// The pages whose examples need only a development cluster.
+const PAGES: &[&str] = &[
+    "docs/getting-started.md",
+    "docs/auth/approle.md",
+    "docs/auth/token.md",
+    "docs/auth/userpass.md",
+    "docs/engines/cubbyhole.md",
+    "docs/engines/kv.md",
+    "docs/http-api.md",
+    "docs/identity.md",
+    "docs/mfa.md",
+    "docs/namespaces.md",
+    "docs/oidc-provider.md",
+    "docs/policies.md",
+    "docs/quotas.md",
+    "docs/response-wrapping.md",
+    "docs/tokens-and-leases.md",
+];
+
+/// The time limit for starting a cluster, and for running one page.
+const TIME_MAX: Duration = Duration::from_secs(300);
+
+/// `cargo xtask docs`
+#[derive(clap::Args, Default)]
+pub(crate) struct Arguments {
+    /// Pages to run, relative to the repository's root [default: all tested pages]
+    pages: Vec<String>,
+    /// Use `conclaved` and `conclave` from this directory instead of building them.
+    #[arg(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
+}
+
+/// Runs the pages and reports every one that fails.
+///
+/// # Errors
+/// A command fails, or its output differs from the page.
+pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
+    let programs = step::programs(arguments.programs.as_deref())?;
+    let selected: Vec<&str> = arguments.pages.iter().map(String::as_str).collect();
+    let mut failed = Vec::new();
+    for page in if selected.is_empty() { PAGES } else { &selected } {
+        match run_page(&step::root().join(page), &programs) {
+            Ok(count) => println!("{page}: {count} examples passed"),
+            Err(error) => {
+                println!("{page}: {error:#}");
+                failed.push(*page);
+            }
+        }
+    }
+    ensure!(failed.is_empty(), "examples failed in {}", failed.join(", "));
+    Ok(())
+}
+
+fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
+    let examples = examples(&std::fs::read_to_string(page)?);
+    ensure!(!examples.is_empty(), "the page has no examples");
+    let home = tempfile::tempdir()?;
+    let home = home.path();
+    let mut cluster = Cluster::start(programs, home)?;
+
+    let mut script = format!("set -eo pipefail\n{}\n", cluster.exports(home)?);
+    // The CLI prints a single field without a newline when its output is not a terminal.
+    script.push_str("conclave() { command conclave \"$@\" && echo; }\n");
+    for (index, example) in examples.iter().enumerate() {
+        script.extend([format!("exec >{index}.out 2>&1\n"), example.commands.clone()]);
+    }
+    let mut bash = isolated(Path::new("bash"), programs, home);
+    bash.args(["-c", &script]);
+    let status = step::status_within(TIME_MAX, bash)?;
+
+    let outputs: Vec<String> = (0..examples.len())
+        .map_while(|index| std::fs::read_to_string(home.join(format!("{index}.out"))).ok())
+        .collect();
+    for (index, (Example { commands, expected }, output)) in
+        examples.iter().zip(&outputs).enumerate()
+    {
+        let exited = index + 1 == outputs.len() && !status.success();
+        ensure!(!exited, "this example failed:\n{commands}output:\n{output}");
+        ensure!(contains(output, expected), "{commands}expected:\n{expected}output:\n{output}");
+    }
+    ensure!(outputs.len() == examples.len(), "Bash exited early with {status}");
+    Ok(examples.len())
+}
+
+/// A command that inherits no address, token or proxy from the developer's environment.
+fn isolated(program: &Path, programs: &Path, home: &Path) -> Command {
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
+    let mut command = Command::new(program);
+    command.env_clear().env("PATH", path).env("HOME", home).env("TMPDIR", home);
+    command.current_dir(home).stdin(Stdio::null());
+    command
+}
+
+/// A `conclaved dev` process on free ports. Dropping it stops the cluster.
+struct Cluster(Child);
+
+impl Cluster {
+    fn start(programs: &Path, home: &Path) -> anyhow::Result<Self> {
+        let log = File::create(home.join("dev.log"))?;
+        let mut dev = isolated(&programs.join("conclaved"), programs, home);
+        dev.args(["dev", "--ready-file", "ready.json"]).stdout(log.try_clone()?).stderr(log);
+        dev.spawn().map(Self).context("cannot start conclaved")
+    }
+
+    /// Waits for the cluster. Returns the `export` lines that it printed, and sets `LEADER_PID`.
+    fn exports(&mut self, home: &Path) -> anyhow::Result<String> {
+        let ready = home.join("ready.json");
+        let waited =
+            step::until(TIME_MAX, || ready.exists() || !matches!(self.0.try_wait(), Ok(None)));
+        let log = std::fs::read_to_string(home.join("dev.log"))?;
+        ensure!(waited.is_ok() && ready.exists(), "the cluster did not start:\n{log}");
+        let ready: Value = serde_json::from_slice(&std::fs::read(ready)?)?;
+        let mut nodes = ready["nodes"].as_array().into_iter().flatten();
+        let leader = nodes.find(|node| node["id"] == ready["leader_id"]).context("no leader")?;
+        let exports: Vec<&str> =
+            log.lines().filter(|line| line.trim().starts_with("export ")).collect();
+        ensure!(!exports.is_empty(), "the cluster printed no export lines:\n{log}");
+        Ok(format!("{}\nLEADER_PID={}", exports.join("\n"), leader["pid"]))
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        if matches!(self.0.try_wait(), Ok(None)) {
+            let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
+            let _ = self.0.wait();
+        }
+    }
+}
+
+#[derive(Debug, PartialEq)]
+struct Example {
+    commands: String,
+    expected: String,
+}
+
+fn examples(page: &str) -> Vec<Example> {
+    let mut examples: Vec<Example> = Vec::new();
+    let (mut is_manual, mut follows_example) = (false, false);
+    let mut events = Parser::new(page);
+    while let Some(event) = events.next() {
+        let Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(language))) = event else {
+            if !matches!(event, Event::End(_)) {
+                is_manual = matches!(event, Event::Html(html) if html.trim() == "<!-- manual -->");
+                follows_example = false;
+            }
+            continue;
+        };
+        let mut code = String::new();
+        while let Some(Event::Text(text)) = events.next() {
+            code.push_str(&text);
+        }
+        let is_example = &*language == "sh" && !is_manual;
+        if is_example {
+            examples.push(Example { commands: code, expected: String::new() });
+        } else if &*language == "text"
+            && follows_example
+            && let Some(example) = examples.last_mut()
+        {
+            example.expected = code;
+        }
+        (is_manual, follows_example) = (false, is_example);
+    }
+    examples
+}
+
+/// Whether `output` has the expected lines, in order. Differences in spacing are ignored.
+fn contains(output: &str, expected: &str) -> bool {
+    let normalize = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    let mut lines = output.lines().map(normalize);
+    expected.lines().map(normalize).all(|pattern| lines.any(|line| matches(&line, &pattern)))
+}
+
+fn matches(line: &str, pattern: &str) -> bool {
+    let Some((head, tail)) = pattern.split_once("...") else { return line == pattern };
+    line.strip_prefix(head).is_some_and(|rest| {
+        (0..=rest.len()).filter_map(|start| rest.get(start..)).any(|rest| matches(rest, tail))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extracts_commands_with_their_output() {
+        let page = "<!-- manual -->\n```sh\nskipped\n```\n```text\nignored\n```\n\
+                    ```sh\none\n```\n\n```text\n1\n```\n\
+                    ```sh\ntwo\n```\nProse.\n```text\nunrelated\n```\n";
+        let example = |commands: &str, expected: &str| Example {
+            commands: commands.into(),
+            expected: expected.into(),
+        };
+        assert_eq!(examples(page), [example("one\n", "1\n"), example("two\n", "")]);
+    }
+
+    #[test]
+    fn compares_whole_lines_in_order() {
+        let output = "version    12\nerror: permission denied.\n";
+        assert!(contains(output, "version 12\n...permission denied...\n"));
+        assert!(!contains(output, "version 1\n"));
+        assert!(!contains(output, "error...\nversion 12\n"));
+    }
+}

@@ -163,8 +163,6 @@ impl Node {
         let workers = WorkerThreads::start().context("starting the worker threads")?;
         let key_workers = WorkerThreads::start().context("starting the key generation threads")?;
         let network = Arc::new(Outbound::new(ports.clone(), AddressRule::default()));
-        let (end, _) = watch_channel::channel(None);
-        let (phases, _) = watch_channel::channel(0);
         let ceremony = Mutex::new(Ceremony::new(ports.rng.clone()));
         let attempts = Mutex::new(Attempts::new(ports.rng.clone()));
         let process_id = ports.random();
@@ -195,7 +193,7 @@ impl Node {
             audit,
             backups,
             phase: RwLock::new(Phase::Alone),
-            phases,
+            phases: watch_channel::Sender::new(0),
             ceremony,
             attempts,
             sealed_invitation: Mutex::default(),
@@ -207,7 +205,7 @@ impl Node {
             leads_since: Mutex::default(),
             admitting: Mutex::default(),
             transition: tokio::sync::Mutex::new(()),
-            end,
+            end: watch_channel::Sender::new(None),
             this: this.clone(),
         });
         node.open_member()?;

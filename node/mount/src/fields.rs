@@ -323,9 +323,9 @@ mod tests {
 
     #[test]
     fn numbers_may_be_strings_but_nothing_else() {
-        assert_eq!(read("3"), Some(Whole(3)));
+        assert_eq!([read("3"), read("\"\"")], [Some(Whole(3)), Some(Whole(0))]);
         assert_eq!(read("\"3\""), Some(Whole(3)));
-        for text in ["null", "-1", "1.0", "1e3", "true", "[]", "{}", "\"\"", "\"x\"", "1e99"] {
+        for text in ["null", "-1", "1.0", "1e3", "true", "[]", "{}", "\"x\"", "1e99"] {
             assert_eq!(read::<Whole>(text), None, "{text}");
         }
     }
@@ -347,7 +347,8 @@ mod tests {
             assert_eq!(read::<TextList>(text), two, "{text}");
         }
         assert_eq!(read("null"), Some(TextList::default()));
-        for text in ["1", "[1]", "[[\"a\"]]", "{}", "true"] {
+        assert_eq!(read("1"), Some(TextList(vec!["1".into()])));
+        for text in ["[[\"a\"]]", "{}", "true"] {
             assert_eq!(read::<TextList>(text), None, "{text}");
         }
     }
@@ -379,7 +380,8 @@ mod tests {
     fn flags_and_durations() {
         assert_eq!([read("\"true\""), read("\"True\""), read("\"1\"")], [Some(Flag(true)); 3]);
         assert_eq!([read("\"false\""), read("\"False\"")], [Some(Flag(false)); 2]);
-        for text in ["1", "\"\"", "\"yes\"", "\"tRUE\""] {
+        assert_eq!([read("1"), read("\"\"")], [Some(Flag(true)), Some(Flag(false))]);
+        for text in ["2", "\"yes\"", "\"tRUE\""] {
             assert_eq!(read::<Flag>(text), None, "{text}");
         }
         assert_eq!(read("\"\""), Some(DurationMs(0)));

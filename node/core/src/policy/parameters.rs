@@ -130,9 +130,15 @@ fn may_mean(listed: &Value, value: &Value) -> bool {
     let fold = |text: &str| one_sigma(&text.to_lowercase());
     let is_named = match (listed, value) {
         (Value::String(glob), Value::String(text)) => glob_matches(&fold(glob), &fold(text)),
+        // A handler reads a number or boolean as its text. A fraction's original text is not known here.
+        (Value::String(glob), Value::Number(_) | Value::Bool(_)) => {
+            value.is_f64() || glob_matches(&fold(glob), &value.to_string())
+        }
         _ => same(listed, value),
     };
+    let integer = |value: &Value| value.as_i64().or_else(|| value.as_str()?.parse().ok());
     is_named
+        || integer(listed).is_some_and(|listed| integer(value) == Some(listed))
         || (is_nothing(listed) && is_nothing(value))
         || read_alike::<Flag>(listed, value)
         || read_alike::<Whole>(listed, value)
@@ -265,7 +271,9 @@ mod tests {
         for (listed, spellings, others) in [
             (json!("Admin*"), json!(["ADMIN", "admins", ["a", " aDmin"]]), json!(["an-admin"])),
             (json!("ΟΔΟΣ*"), json!(["ΟΔΟΣΑ", "οδος"]), json!(["ΟΔΟΙ"])),
-            (json!(true), json!(["true", "T", "1"]), json!([false, "false", "0"])),
+            (json!(true), json!(["true", "T", "1", 1]), json!([false, "false", "0"])),
+            (json!("12*"), json!([123, 1.5]), json!([21, true])),
+            (json!(-1), json!(["-1", "-01"]), json!([1, "1"])),
             (json!(0), json!(["0", "+00", "", "0s"]), json!([1, "1"])),
             (json!([]), json!([null, "", " , ", [""], {}]), json!([0, "a", ["a"]])),
             (json!("1h"), json!([3600, "3600", "60m"]), json!([1, "2h"])),

@@ -203,6 +203,7 @@ fn hits(value: &Value, listed: &[Value], one: bool) -> bool {
                 glob.split(',').count() == text.split(',').count() && text_fits(glob, text)
             }
             (_, Value::String(text)) if one && text == "1" => *known == 1 || *known == true,
+            _ if one && (*value == 1 || *value == true) => *known == 1 || *known == true,
             _ => known == value,
         })
     };

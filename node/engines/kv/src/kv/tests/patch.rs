@@ -111,7 +111,7 @@ fn custom_metadata_is_bounded() {
         json!({"a": "\n"}),
         json!({"k".repeat(129): "1"}),
         json!({"k": "1".repeat(513)}),
-        json!({"k": null, "l": 1}),
+        json!({"k": null, "l": []}),
         json!(many),
     ] {
         let error = patch(&mut mount, "metadata/app", &json!({"custom_metadata": custom}));

@@ -302,6 +302,8 @@ fn a_node_that_is_removed_while_it_runs_stops() {
 fn changed_addresses_are_replicated_and_add_no_member() {
     simulate(821, async |mut cluster| {
         cluster.form(3).await;
+        // Until the last promotion has finished.
+        cluster.sleep(Duration::from_secs(1)).await;
         let leader = cluster.leader().await;
         let raft = cluster.raft(leader);
         let set = |id| raft.set_addresses(id, format!("new-{id}:1"), format!("https://new-{id}"));

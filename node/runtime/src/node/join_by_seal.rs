@@ -115,8 +115,15 @@ impl Node {
             self.ceremony().reset();
             return Ok(self.node_status());
         }
+        let peers = self.retry_join_addresses();
+        let has_peers = !peers.is_empty();
+        if has_peers && self.join_secret.is_none() && self.cluster_waited_for().is_none() {
+            // The cluster may have been initialized since this node last contacted it.
+            let _ = self.be_invited_by(peers, self.config.storage.join_as_non_voter).await;
+        }
         let record = self.sealed_invitation().as_ref().map(|invitation| invitation.record.clone());
-        let record = record.ok_or_else(not_initialized)?;
+        let record =
+            record.ok_or_else(|| if has_peers { not_joined_yet() } else { not_initialized() })?;
         let root_key = self.ceremony().give(&record, share).map_err(from_seal_error)?;
         if let Some(root_key) = root_key {
             self.answer(root_key).await?;
@@ -173,6 +180,13 @@ impl Node {
     fn sealed_invitation(&self) -> MutexGuard<'_, Option<SealedInvitation>> {
         self.sealed_invitation.lock().expect("no code panics while it holds this")
     }
+}
+
+fn not_joined_yet() -> Error {
+    Error::new(
+        ErrorCode::NotInitialized,
+        "this node has not joined its `retry_join` peers yet; check that one of them is initialized and reachable, then try again",
+    )
 }
 
 /// Between two lines in the log that say why this node has not joined.

@@ -183,7 +183,7 @@ fn at_every_step_of_a_rekey_one_set_opens() {
     assert!(
         matches!(table.rekey(&nonce, 0), Ok(RekeyStep::Replace { shares, .. }) if shares == new)
     );
-    assert!(refused(table.rekey(&nonce, 1)).contains("enough"), "it took no part");
+    assert!(refused(table.rekey(&nonce, 1)).contains("threshold was reached"), "it took no part");
     table.attempts.end_rekey(&nonce);
     assert_eq!((new.len(), table.status()), (3, RekeyStatus::default()));
     for pair in [[0, 1], [1, 2], [2, 0]] {
@@ -236,7 +236,7 @@ fn a_verified_rekey_waits_until_the_new_shares_came_back() {
     assert!(matches!(verify(&second, &new[2]).unwrap(), RekeyStep::More));
     let step = verify(&second, &new[1]).unwrap();
     assert!(matches!(verify(&second, &new[1]).unwrap(), RekeyStep::Replace { .. }), "again");
-    assert!(refused(verify(&second, &new[0])).contains("enough"));
+    assert!(refused(verify(&second, &new[0])).contains("threshold was reached"));
     assert!(table.put_in_force(step).is_empty(), "they were handed out before");
     assert!(table.unseals(&new[1..]) && !table.unseals(&old));
     table.attempts.end_rekey(&nonce);

@@ -13,6 +13,11 @@ async fn members_change_their_addresses_one_by_one_and_all_at_once() -> anyhow::
         Process::start(directory.path(), name, &config(name, "01", peers), &[])
     };
     let a = start("a", &[])?;
+    let early = start("early", &[&a])?;
+    early.wait("sys/seal-status", |_| true).await?;
+    let (_, refusal) = early.ask("PUT", "sys/unseal", "", r#"{"key":"0102"}"#).await?;
+    ensure!(refusal.contains("has not joined its `retry_join` peers"), "{refusal}");
+    drop(early);
     let operator = Operator::init(&a).await?;
     operator.put(&a, "sys/step-down", "").await?;
     let (status, refusal) = a.ask("PUT", "sys/storage/raft/join", "", "{}").await?;

@@ -3,7 +3,7 @@
 use crate::clients::Client;
 use crate::conformance::{self, Suite};
 use crate::report::Report;
-use crate::{check, outside, step};
+use crate::{check, docs, outside, step};
 
 const SIM_SEEDS: &str = "100";
 
@@ -41,6 +41,7 @@ fn compute(report: &Report) {
 fn test(report: &Report) {
     let tests = step::cargo(&["test", "--workspace", "--locked", "--no-fail-fast", "--quiet"]);
     report.command("unit and integration tests", tests);
+    report.step("examples in the manual", || docs::run_pages(docs::PAGES, &step::built_folder()?));
     report.program("fault tests", "conclave-jepsen", &["short"]);
     for client in Client::ALL {
         report.step(&format!("{} client", client.name()), || client.run(&step::built_folder()?));

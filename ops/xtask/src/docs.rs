@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::step;
 
 /// The pages whose examples need only a development cluster.
-const PAGES: &[&str] = &[
+pub(crate) const PAGES: &[&str] = &[
     "docs/getting-started.md",
     "docs/auth/approle.md",
     "docs/auth/token.md",
@@ -38,7 +38,7 @@ const PAGES: &[&str] = &[
 const TIME_MAX: Duration = Duration::from_secs(300);
 
 /// `cargo xtask docs`
-#[derive(clap::Args, Default)]
+#[derive(clap::Args)]
 pub(crate) struct Arguments {
     /// Pages to run, relative to the repository's root [default: all tested pages]
     pages: Vec<String>,
@@ -47,16 +47,24 @@ pub(crate) struct Arguments {
     programs: Option<PathBuf>,
 }
 
-/// Runs the pages and reports every one that fails.
+/// Runs the pages that the command line selects.
 ///
 /// # Errors
 /// A command fails, or its output differs from the page.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let programs = step::programs(arguments.programs.as_deref())?;
     let selected: Vec<&str> = arguments.pages.iter().map(String::as_str).collect();
+    run_pages(if selected.is_empty() { PAGES } else { &selected }, &programs)
+}
+
+/// Runs the pages with the binaries in `programs`, and reports every page that fails.
+///
+/// # Errors
+/// A command fails, or its output differs from the page.
+pub(crate) fn run_pages(pages: &[&str], programs: &Path) -> anyhow::Result<()> {
     let mut failed = Vec::new();
-    for page in if selected.is_empty() { PAGES } else { &selected } {
-        match run_page(&step::root().join(page), &programs) {
+    for page in pages {
+        match run_page(&step::root().join(page), programs) {
             Ok(count) => println!("{page}: {count} examples passed"),
             Err(error) => {
                 println!("{page}: {error:#}");

@@ -1,1 +1,61 @@
-//! The database secrets engine.
+//! The database secrets engine: leased users and rotated passwords for PostgreSQL, MySQL, MariaDB,
+//! Redis, Valkey and MongoDB.
+//!
+//! Storage is always ahead of the database. A username is stored in its lease before the user is
+//! created, and a password is stored as pending before it is set. So a crash between any two steps
+//! leaves no user without a lease and no password that nobody knows.
+
+mod connections;
+mod credentials;
+mod roles;
+mod root_rotation;
+mod static_roles;
+
+mod account;
+mod details;
+mod driver;
+mod fields;
+mod plugin;
+mod pool;
+mod records;
+mod sql;
+
+use conclave_mount::{Router, delete, get, list, post};
+
+/// The engine of type `database`.
+pub fn engine() -> Router {
+    Router::secrets("database")
+        .serving([
+            list("config/", "List connections.", connections::list),
+            get("config/:name", "Read a connection, without its secrets.", connections::read),
+            post("config/:name", "Create or update a connection.", connections::write)
+                .creates("config/:name"),
+            delete("config/:name", "Delete a connection.", connections::delete),
+            post("reset/:name", "Close and reopen a connection's sessions.", connections::reset),
+            post("reload/:plugin_name", "Reset every connection of a plugin.", connections::reload),
+            post("rotate-root/:name", "Rotate a connection's own password.", root_rotation::rotate),
+        ])
+        .serving([
+            list("roles/", "List dynamic roles.", roles::list),
+            get("roles/:name", "Read a dynamic role.", roles::read),
+            post("roles/:name", "Create or update a dynamic role.", roles::write)
+                .creates("roles/:name"),
+            delete("roles/:name", "Delete a dynamic role.", roles::delete),
+            get("creds/:name", "Create a database user with a lease.", credentials::issue)
+                .writes()
+                .concurrent(),
+        ])
+        .serving([
+            list("static-roles/", "List static roles.", static_roles::list),
+            get("static-roles/:name", "Read a static role.", static_roles::read),
+            post("static-roles/:name", "Create or update a static role.", static_roles::write)
+                .creates("static-roles/:name"),
+            delete("static-roles/:name", "Delete a static role.", static_roles::delete),
+            get("static-creds/:name", "Read a static role's password.", static_roles::credentials),
+            post("rotate-role/:name", "Rotate a static role's password.", static_roles::rotate),
+        ])
+        .job("rotate-root/:name", root_rotation::run)
+        .job("rotate-role/:name", static_roles::run)
+        .on_renew(credentials::renew)
+        .on_revoke(credentials::revoke)
+}

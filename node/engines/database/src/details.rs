@@ -1,0 +1,144 @@
+//! A connection's plugin-specific settings, kept as the administrator wrote them.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use conclave_mount::EngineError;
+use conclave_mount::fields::{DurationMs, Flag};
+use regex::{Captures, Regex};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// Settings by name. A missing one, `null` and an empty string all mean the default.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Details(pub(crate) BTreeMap<String, Value>);
+
+impl Details {
+    pub(crate) fn text(&self, name: &str) -> Result<String, EngineError> {
+        match self.get(name) {
+            None => Ok(String::new()),
+            Some(Value::String(text)) => Ok(text.trim_start_matches('\u{feff}').to_owned()),
+            Some(value @ (Value::Number(_) | Value::Bool(_))) => Ok(value.to_string()),
+            Some(_) => Err(expected(name, "a string")),
+        }
+    }
+
+    pub(crate) fn required(&self, name: &str) -> Result<String, EngineError> {
+        let text = Some(self.text(name)?).filter(|text| !text.is_empty());
+        text.ok_or_else(|| EngineError::invalid(format!("{name} cannot be empty")))
+    }
+
+    /// One of `choices`, ignoring case; empty if unset.
+    pub(crate) fn choice(
+        &self,
+        name: &str,
+        choices: &[&'static str],
+    ) -> Result<&'static str, EngineError> {
+        let text = self.text(name)?;
+        let found = choices.iter().chain(&[""]).find(|choice| choice.eq_ignore_ascii_case(&text));
+        found.copied().ok_or_else(|| expected(name, &choices.join(" or ")))
+    }
+
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, EngineError> {
+        let flag = self.get(name).map_or(Ok(Flag(false)), Flag::deserialize);
+        flag.map(|Flag(flag)| flag).map_err(|_| expected(name, "true or false"))
+    }
+
+    pub(crate) fn integer(&self, name: &str) -> Result<i64, EngineError> {
+        let parse = |_| self.text(name).ok().and_then(|text| text.parse().ok());
+        self.get(name).map_or(Some(0), parse).ok_or_else(|| expected(name, "an integer"))
+    }
+
+    pub(crate) fn duration(&self, name: &str) -> Result<Duration, EngineError> {
+        let duration = self.get(name).map_or(Ok(DurationMs(0)), DurationMs::deserialize);
+        duration
+            .map(|DurationMs(ms)| Duration::from_millis(ms))
+            .map_err(|_| expected(name, "seconds or a duration such as 1h30m"))
+    }
+
+    /// The settings without keys and passwords.
+    pub(crate) fn redacted(mut self) -> Self {
+        let is_secret = |name: &str| {
+            let words = ["password", "key", "secret", "token", "service_account"];
+            name != "password_authentication" && words.iter().any(|word| name.contains(word))
+        };
+        self.0.retain(|name, _| !is_secret(&name.to_ascii_lowercase()));
+        if let Some(Value::String(url)) = self.0.get_mut("connection_url") {
+            *url = redact_url(url);
+        }
+        self
+    }
+
+    fn get(&self, name: &str) -> Option<&Value> {
+        self.0.get(name).filter(|value| !value.is_null() && value.as_str() != Some(""))
+    }
+}
+
+/// Reads a CA bundle that a connection URL names. It must exist on every node.
+pub(crate) fn read_ca_file(parameter: &str, path: &str) -> Result<String, EngineError> {
+    const BYTES_MAX: u64 = 4 << 20;
+    let read = || {
+        std::fs::metadata(path).ok().filter(|file| file.is_file() && file.len() > 0)?;
+        let mut text = String::new();
+        std::fs::File::open(path).ok()?.take(BYTES_MAX).read_to_string(&mut text).ok()?;
+        text.contains("-----BEGIN CERTIFICATE-----").then_some(text)
+    };
+    read().ok_or_else(|| {
+        EngineError::invalid(format!(
+            "{parameter} is not a readable PEM file on this node; set 'tls_ca' instead"
+        ))
+    })
+}
+
+/// Hides literal passwords in any of the supported forms of `connection_url`.
+fn redact_url(url: &str) -> String {
+    static PATTERNS: LazyLock<[Regex; 4]> = LazyLock::new(|| {
+        [
+            // `scheme://user:password@host`, or `user:password@tcp(host)/`
+            r"(?s)^(\s*(?:postgres|postgresql|mongodb)://[^:/?]*:)([^/?]*)(@)",
+            r"(?s)^([^:=/]*:)(.*)(@(?:tcp[46]?(?:\([^)]*\))?)?/[^/]*$)",
+            // `password=value`, in a query or among pairs
+            r"([?&]\w*[Pp]assword=)([^&]*)()",
+            r"((?:^|[\s'])\w*password\s*=\s*)('(?:\\.|[^'])*'|(?:\\.|\S)+)()",
+        ]
+        .map(|pattern| Regex::new(pattern).expect("the patterns are valid"))
+    });
+    let [in_url, in_dsn, in_query, in_pairs] = &*PATTERNS;
+    let hide = |found: &Captures<'_>| {
+        let (whole, [before, password, after]) = found.extract();
+        let is_placeholder = password.trim_matches('\'') == "{{password}}";
+        if is_placeholder { whole.to_owned() } else { format!("{before}xxxxx{after}") }
+    };
+    let in_login = if in_url.is_match(url) { in_url } else { in_dsn };
+    let patterns = [in_login, in_query, in_pairs].into_iter();
+    patterns.fold(url.to_owned(), |url, pattern| pattern.replace_all(&url, hide).into_owned())
+}
+
+fn expected(name: &str, what: &str) -> EngineError {
+    EngineError::invalid(format!("invalid value for '{name}': expected {what}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passwords_in_urls_are_hidden() {
+        for (url, password) in [
+            ("postgresql://u:PASSWORD@db:5432/app", "a:b@c"),
+            ("mongodb://u:PASSWORD@a,b/admin?tls=true", "a%2F"),
+            ("postgres://db:1/app?password=PASSWORD&user=u", "a b"),
+            ("host=db password = PASSWORD user=u", r"'a \' b'"),
+            ("password=PASSWORD host=db", r"a&\ b"),
+            ("u@x:PASSWORD@tcp(db:3306)/app?tls=true", "a/b@c:d"),
+            ("u:PASSWORD@/app", "a"),
+        ] {
+            let filled = |password| url.replace("PASSWORD", password);
+            assert_eq!(redact_url(&filled(password)), filled("xxxxx"));
+            assert_eq!(redact_url(&filled("{{password}}")), filled("{{password}}"));
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! What the engine needs from each kind of database.
+
+pub(crate) mod mongodb;
+pub(crate) mod mysql;
+mod mysql_dsn;
+pub(crate) mod postgres;
+mod postgres_url;
+pub(crate) mod redis;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use conclave_mount::{EngineError, ErrorCode, Network};
+use conclave_ports::Ports;
+use futures::future::{BoxFuture, FutureExt, RemoteHandle};
+use jiff::Timestamp;
+
+use crate::sql::{self, Dialect, Values};
+
+/// Opens sessions to one configured database.
+pub(crate) trait Driver: Send + Sync {
+    /// The login in `connection_url`, which may hold placeholders.
+    fn login(&self) -> Login;
+
+    /// Checks the statements of a change without contacting the database.
+    fn check(&self, change: &Change) -> Result<(), Failure>;
+
+    /// The revocation statements of a role that specifies none.
+    fn default_revocation(&self, _creation: &[String]) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn connect<'a>(&'a self, login: &'a Login, node: &'a Node) -> Outcome<'a, Box<dyn Session>>;
+}
+
+/// One connection. The pool drops it after any failure, which aborts its transaction.
+pub(crate) trait Session: Send {
+    fn ping(&mut self) -> Outcome<'_, ()>;
+
+    /// Whether the user that `creation` would create is known to exist.
+    fn exists<'a>(&'a mut self, creation: &'a Change) -> Outcome<'a, bool>;
+
+    /// Applies a change. Every action except `Create` can be repeated.
+    fn apply<'a>(&'a mut self, change: &'a Change) -> Outcome<'a, ()>;
+}
+
+pub(crate) type Outcome<'a, T> = BoxFuture<'a, Result<T, Failure>>;
+
+/// The node's services that a driver uses.
+#[derive(Clone)]
+pub(crate) struct Node {
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) ports: Ports,
+}
+
+/// A username and a password.
+#[derive(Clone)]
+pub(crate) struct Login {
+    pub(crate) username: String,
+    pub(crate) password: String,
+}
+
+/// A change to one database user.
+#[derive(Clone)]
+pub(crate) struct Change {
+    pub(crate) action: Action,
+    pub(crate) username: String,
+    pub(crate) password: Option<String>,
+    /// When the database may expire the user, in Unix milliseconds.
+    pub(crate) expires_ms: Option<u64>,
+    /// The administrator's statements; empty for the driver's default.
+    pub(crate) statements: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    Create,
+    Renew,
+    Revoke,
+    SetPassword,
+    /// Sets the password of the user that the session is logged in as.
+    SetOwnPassword,
+}
+
+/// Why a database operation failed.
+#[derive(Debug, Clone)]
+pub(crate) struct Failure {
+    pub(crate) kind: FailureKind,
+    pub(crate) message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FailureKind {
+    /// The settings or statements are unusable. Nothing was sent.
+    Invalid,
+    /// The database refused the username or password.
+    Denied,
+    /// The database refused a statement.
+    Rejected,
+    /// The database is unreachable or stopped responding. A change may or may not have happened.
+    Unknown,
+}
+
+impl Node {
+    async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, Failure> {
+        let addresses = self.network.resolve(host, port).await;
+        addresses.map_err(|error| FailureKind::Unknown.with(error.message))
+    }
+
+    /// Runs a connection's I/O task until the handle is dropped, even if the server hangs.
+    fn drive(&self, task: impl Future<Output = ()> + Send + 'static) -> RemoteHandle<()> {
+        let (task, handle) = task.remote_handle();
+        self.ports.spawn.spawn("database connection", task.boxed());
+        handle
+    }
+}
+
+impl Login {
+    /// A login from a URL. A missing part is taken from the `username` or `password` field.
+    fn from_url(username: Option<String>, password: Option<String>) -> Self {
+        Self {
+            username: username.unwrap_or_else(|| USERNAME.to_owned()),
+            password: password.unwrap_or_else(|| PASSWORD.to_owned()),
+        }
+    }
+
+    /// Fills the placeholders. The URL is already parsed, so the values need no escaping.
+    pub(crate) fn fill(&self, username: &str, password: &str) -> Self {
+        Self {
+            username: self.username.replace(USERNAME, username),
+            password: self.password.replace(PASSWORD, password),
+        }
+    }
+
+    pub(crate) fn uses_password_field(&self) -> bool {
+        self.password == PASSWORD
+    }
+
+    pub(crate) fn has_literal_password(&self) -> bool {
+        !self.password.is_empty() && !self.password.contains(PASSWORD)
+    }
+}
+
+impl Change {
+    pub(crate) fn new(action: Action, username: &str, statements: &[String]) -> Self {
+        let (username, statements) = (username.to_owned(), statements.to_vec());
+        Self { action, username, password: None, expires_ms: None, statements }
+    }
+
+    fn password(&self) -> &str {
+        self.password.as_deref().unwrap_or_default()
+    }
+
+    /// Renders the statements, or `default` if there are none.
+    fn sql(&self, dialect: Dialect, default: &str) -> Result<Vec<String>, Failure> {
+        let expires = self.expires_ms.map(|ms| {
+            let time = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+            time.unwrap_or(Timestamp::MAX).strftime("%Y-%m-%d %H:%M:%S+0000").to_string()
+        });
+        let values = Values {
+            name: &self.username,
+            password: self.password.as_deref(),
+            expiration: expires.as_deref(),
+        };
+        let render = |script: &str| sql::render(script, dialect, values).map_err(invalid);
+        let mut statements = Vec::new();
+        for script in self.statements.iter().flat_map(|text| scripts(text)) {
+            statements.extend(render(&script)?);
+        }
+        if statements.is_empty() && self.action == Action::Create {
+            return Err(invalid(NO_CREATION_STATEMENTS));
+        }
+        if statements.is_empty() { render(default) } else { Ok(statements) }
+    }
+}
+
+impl FailureKind {
+    pub(crate) fn with(self, message: impl Into<String>) -> Failure {
+        Failure { kind: self, message: message.into() }
+    }
+}
+
+impl Failure {
+    /// The error that a caller sees.
+    pub(crate) fn into_error(self, connection: &str) -> EngineError {
+        let text: String = self.message.chars().take(MESSAGE_CHARACTERS_MAX).collect();
+        let code = match self.kind {
+            FailureKind::Invalid => ErrorCode::InvalidRequest,
+            _ => ErrorCode::Internal,
+        };
+        EngineError::new(code, format!("database \"{connection}\": {text}"))
+    }
+
+    /// Removes a password that the database quoted in its message.
+    pub(crate) fn without(mut self, password: &str) -> Self {
+        let doubled = password.replace('\'', "''");
+        let forms = [doubled.replace('\\', "\\\\"), doubled, password.replace('"', "\"\"")];
+        for form in forms.iter().map(String::as_str).chain([password]) {
+            if !form.is_empty() {
+                self.message = self.message.replace(form, "[password]");
+            }
+        }
+        self
+    }
+}
+
+fn invalid(message: impl Into<String>) -> Failure {
+    FailureKind::Invalid.with(message)
+}
+
+fn invalid_url(problem: &str) -> EngineError {
+    EngineError::invalid(format!("invalid 'connection_url': {problem}"))
+}
+
+/// A statement may be base64-encoded, and may be a JSON array of statements.
+fn scripts(statement: &str) -> Vec<String> {
+    let text = decoded(statement);
+    serde_json::from_str(&text).unwrap_or_else(|_| vec![text])
+}
+
+fn decoded(statement: &str) -> String {
+    let compact: String = statement.split(['\r', '\n']).collect();
+    let bytes = base64::engine::general_purpose::STANDARD.decode(compact.trim()).ok();
+    let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+    text.as_deref().unwrap_or(statement).trim_start_matches('\u{feff}').to_owned()
+}
+
+fn percent_decoded(text: &str) -> String {
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+/// Splits the rest of a URL, after `scheme://`, into its login and what follows the login.
+fn split_login(rest: &str) -> (Option<String>, Option<String>, &str) {
+    let authority = &rest[..rest.find(['/', '?']).unwrap_or(rest.len())];
+    let Some(at) = authority.rfind('@') else { return (None, None, rest) };
+    let (username, password) = match rest[..at].split_once(':') {
+        Some((username, password)) => (username, Some(password)),
+        None => (&rest[..at], None),
+    };
+    (Some(percent_decoded(username)), password.map(percent_decoded), &rest[at + 1..])
+}
+
+/// Splits `host`, `host:port` or `[address]:port`.
+fn split_host(address: &str) -> Result<(String, Option<u16>), EngineError> {
+    let (host, port) = match address.rsplit_once(':') {
+        Some((host, port)) if !port.ends_with(']') => (host, Some(parse_port(port)?)),
+        _ => (address, None),
+    };
+    Ok((host.trim_matches(['[', ']']).to_owned(), port))
+}
+
+fn parse_port(text: &str) -> Result<u16, EngineError> {
+    text.parse().map_err(|_| {
+        invalid_url("the port is not a number; write the login as {{username}}:{{password}}")
+    })
+}
+
+const MESSAGE_CHARACTERS_MAX: usize = 1024;
+
+const USERNAME: &str = "{{username}}";
+const PASSWORD: &str = "{{password}}";
+const NO_CREATION_STATEMENTS: &str = "empty creation statements; set 'creation_statements'";
+const NO_SOCKETS: &str = "Unix sockets are not supported; use a TCP address";

@@ -1,0 +1,108 @@
+//! Request fields that several endpoints share.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use conclave_mount::fields::{DurationMs, Pairs};
+use conclave_mount::{Context, EngineError};
+use schemars::JsonSchema;
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+/// One statement or a list of them. Unlike in other lists, a comma separates nothing.
+#[derive(JsonSchema)]
+#[schemars(transparent)]
+pub(crate) struct Statements(Vec<String>);
+
+/// The kind of credential that a role manages.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct CredentialFields {
+    /// The kind of credential. Only `password` is supported.
+    credential_type: Option<String>,
+    /// Credential settings. `password_policy` overrides the connection's policy.
+    credential_config: Option<Pairs>,
+}
+
+/// When a password is rotated.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ScheduleFields {
+    /// The time between rotations, at least 5 seconds.
+    pub(crate) rotation_period: Option<DurationMs>,
+    /// A five-field cron schedule for rotations, in UTC unless it starts with `TZ=Area/City`.
+    pub(crate) rotation_schedule: Option<String>,
+    /// How long after its scheduled time a rotation may still start, at least 1 hour.
+    pub(crate) rotation_window: Option<DurationMs>,
+}
+
+/// Overwrites a stored value if the request has the field.
+pub(crate) fn update<T>(stored: &mut T, field: Option<impl Into<T>>) {
+    if let Some(value) = field {
+        *stored = value.into();
+    }
+}
+
+impl CredentialFields {
+    pub(crate) fn update(self, password_policy: &mut String) -> Result<(), EngineError> {
+        if !matches!(self.credential_type.as_deref(), None | Some("" | "password")) {
+            return Err(EngineError::invalid("unsupported credential_type; it must be password"));
+        }
+        let policy = |Pairs(mut pairs)| pairs.remove("password_policy").unwrap_or_default();
+        update(password_policy, self.credential_config.map(policy));
+        Ok(())
+    }
+}
+
+/// A role's `credential_config` in a response.
+pub(crate) fn credential_config(password_policy: String) -> Option<BTreeMap<String, String>> {
+    (!password_policy.is_empty()).then(|| [("password_policy".to_owned(), password_policy)].into())
+}
+
+/// Dynamic and static roles share one namespace, because `allowed_roles` covers both.
+pub(crate) fn check_name_is_free(cx: &mut Context<'_>, other_row: &str) -> Result<(), EngineError> {
+    match cx.storage().get(other_row)? {
+        Some(_) => Err(EngineError::invalid("Role and Static Role names must be unique")),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn check_db_name(db_name: &str, missing: &str) -> Result<(), EngineError> {
+    match db_name {
+        "" => Err(EngineError::invalid(missing)),
+        _ if db_name.contains('/') || db_name.len() > 1023 => {
+            Err(EngineError::invalid("'db_name' is not the name of a connection"))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl From<Statements> for Vec<String> {
+    fn from(Statements(mut statements): Statements) -> Self {
+        statements.retain(|statement| !statement.trim().is_empty());
+        statements
+    }
+}
+
+impl<'de> Deserialize<'de> for Statements {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Statements {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string or a list of strings")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Self, E> {
+        Ok(Self(vec![text.to_owned()]))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Self, A::Error> {
+        while let Some(statement) = list.next_element()? {
+            self.0.push(statement);
+        }
+        Ok(self)
+    }
+}

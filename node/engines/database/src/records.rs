@@ -1,0 +1,246 @@
+//! The rows of a mount. Tags are never reused.
+//!
+//! ```text
+//! config/NAME        Connection
+//! roles/NAME         Role
+//! static-roles/NAME  StaticRole
+//! ```
+
+use conclave_mount::{Context, EngineError};
+use prost::Message;
+
+use crate::details::Details;
+
+#[derive(Clone, Message)]
+#[prost(skip_debug)]
+pub(crate) struct Connection {
+    #[prost(string, tag = "1")]
+    pub(crate) plugin_name: String,
+    #[prost(string, tag = "2")]
+    pub(crate) plugin_version: String,
+    /// [`Details`] as JSON, without the username and password.
+    #[prost(string, tag = "3")]
+    pub(crate) details: String,
+    #[prost(string, repeated, tag = "4")]
+    pub(crate) allowed_roles: Vec<String>,
+    #[prost(string, tag = "5")]
+    pub(crate) password_policy: String,
+    #[prost(bool, tag = "6")]
+    pub(crate) skips_verification: bool,
+    #[prost(bool, tag = "7")]
+    pub(crate) skips_import_rotation: bool,
+    /// The user that manages the others.
+    #[prost(message, required, tag = "8")]
+    pub(crate) account: Account,
+    /// Incremented to make every node replace its pool.
+    #[prost(uint64, tag = "9")]
+    pub(crate) resets: u64,
+}
+
+#[derive(Clone, Message)]
+pub(crate) struct Role {
+    #[prost(string, tag = "1")]
+    pub(crate) db_name: String,
+    #[prost(uint64, tag = "2")]
+    pub(crate) default_ttl_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) max_ttl_ms: u64,
+    #[prost(string, repeated, tag = "4")]
+    pub(crate) creation: Vec<String>,
+    #[prost(string, repeated, tag = "5")]
+    pub(crate) renewal: Vec<String>,
+    #[prost(string, repeated, tag = "6")]
+    pub(crate) revocation: Vec<String>,
+    #[prost(string, repeated, tag = "7")]
+    pub(crate) rollback: Vec<String>,
+    #[prost(string, tag = "8")]
+    pub(crate) password_policy: String,
+}
+
+#[derive(Clone, Message)]
+#[prost(skip_debug)]
+pub(crate) struct StaticRole {
+    #[prost(string, tag = "1")]
+    pub(crate) db_name: String,
+    #[prost(string, tag = "2")]
+    pub(crate) password_policy: String,
+    #[prost(bool, tag = "3")]
+    pub(crate) skipped_import_rotation: bool,
+    #[prost(message, required, tag = "4")]
+    pub(crate) account: Account,
+}
+
+/// An existing database user whose password is rotated. Times are wall-clock Unix milliseconds.
+#[derive(Clone, Message)]
+#[prost(skip_debug)]
+pub(crate) struct Account {
+    #[prost(string, tag = "1")]
+    pub(crate) username: String,
+    #[prost(string, tag = "2")]
+    pub(crate) password: String,
+    /// The next password, which the database may already have; empty between rotations.
+    #[prost(string, tag = "3")]
+    pub(crate) pending: String,
+    #[prost(string, repeated, tag = "4")]
+    pub(crate) statements: Vec<String>,
+    #[prost(uint64, tag = "5")]
+    pub(crate) period_ms: u64,
+    #[prost(string, tag = "6")]
+    pub(crate) schedule: String,
+    #[prost(uint64, tag = "7")]
+    pub(crate) window_ms: u64,
+    /// Whether the period or schedule is suspended.
+    #[prost(bool, tag = "8")]
+    pub(crate) paused: bool,
+    #[prost(uint64, tag = "9")]
+    pub(crate) rotated_ms: u64,
+    /// When the next rotation is due; 0 for never.
+    #[prost(uint64, tag = "10")]
+    pub(crate) due_ms: u64,
+    /// How often in a row the database refused a rotation that is still to be done.
+    #[prost(uint32, tag = "11")]
+    pub(crate) rejections: u32,
+}
+
+/// The private data of a lease.
+#[derive(Clone, Message)]
+pub(crate) struct LeasedUser {
+    #[prost(string, tag = "1")]
+    pub(crate) db_name: String,
+    #[prost(string, tag = "2")]
+    pub(crate) role: String,
+    #[prost(string, tag = "3")]
+    pub(crate) username: String,
+    /// For when the role is deleted or moves to another connection.
+    #[prost(string, repeated, tag = "4")]
+    pub(crate) revocation: Vec<String>,
+}
+
+impl Connection {
+    pub(crate) fn load(cx: &mut Context<'_>, name: &str) -> Result<Self, EngineError> {
+        cx.load(&connection_row(name))?.ok_or_else(|| Self::missing(name))
+    }
+
+    pub(crate) fn missing(name: &str) -> EngineError {
+        EngineError::invalid(format!("failed to find entry for connection with name: \"{name}\""))
+    }
+
+    pub(crate) fn details(&self) -> Result<Details, EngineError> {
+        if self.details.is_empty() {
+            return Ok(Details::default());
+        }
+        serde_json::from_str(&self.details)
+            .map_err(|_| EngineError::internal("cannot decode a connection's details"))
+    }
+
+    pub(crate) fn check_allows(&self, role: &str) -> Result<(), EngineError> {
+        if self.allowed_roles.iter().any(|pattern| matches_glob(pattern, role)) {
+            return Ok(());
+        }
+        Err(EngineError::invalid(format!(
+            "\"{role}\" is not an allowed role; add it to the connection's 'allowed_roles'"
+        )))
+    }
+}
+
+pub(crate) fn connection_row(name: &str) -> String {
+    format!("config/{name}")
+}
+
+pub(crate) fn role_row(name: &str) -> String {
+    format!("roles/{name}")
+}
+
+pub(crate) fn static_role_row(name: &str) -> String {
+    format!("static-roles/{name}")
+}
+
+/// `*` matches any text.
+fn matches_glob(pattern: &str, name: &str) -> bool {
+    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == name };
+    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let inner = name.strip_prefix(prefix).and_then(|name| name.strip_suffix(suffix));
+    let consume =
+        |name| middle.split('*').try_fold(name, |name: &str, part| Some(name.split_once(part)?.1));
+    inner.and_then(consume).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn globs_match_anywhere() {
+        for pattern in ["*", "app-ro", "app*", "*ro", "a*-*o", "*p*p*"] {
+            assert!(matches_glob(pattern, "app-ro"), "{pattern}");
+        }
+        for pattern in ["", "app", "app-r*ro", "*p*p*p*", "b*"] {
+            assert!(!matches_glob(pattern, "app-ro"), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn stored_layouts_do_not_change() {
+        let text = |text: &str| text.to_owned();
+        let account = Account {
+            username: text("u"),
+            password: text("p"),
+            pending: text("n"),
+            statements: vec![text("s")],
+            period_ms: 1,
+            schedule: text("c"),
+            window_ms: 2,
+            paused: true,
+            rotated_ms: 3,
+            due_ms: 4,
+            rejections: 5,
+        };
+        assert_eq!(
+            account.encode_to_vec(),
+            b"\n\x01u\x12\x01p\x1a\x01n\x22\x01s\x28\x01\x32\x01c\x38\x02\x40\x01\x48\x03\x50\x04\x58\x05"
+        );
+        let connection = Connection {
+            plugin_name: text("p"),
+            plugin_version: text("v"),
+            details: text("d"),
+            allowed_roles: vec![text("r")],
+            password_policy: text("y"),
+            skips_verification: true,
+            skips_import_rotation: true,
+            account: Account::default(),
+            resets: 2,
+        };
+        assert_eq!(
+            connection.encode_to_vec(),
+            b"\n\x01p\x12\x01v\x1a\x01d\x22\x01r\x2a\x01y\x30\x01\x38\x01\x42\x00\x48\x02"
+        );
+        let role = Role {
+            db_name: text("d"),
+            default_ttl_ms: 1,
+            max_ttl_ms: 2,
+            creation: vec![text("c")],
+            renewal: vec![text("n")],
+            revocation: vec![text("v")],
+            rollback: vec![text("b")],
+            password_policy: text("y"),
+        };
+        assert_eq!(
+            role.encode_to_vec(),
+            b"\n\x01d\x10\x01\x18\x02\x22\x01c\x2a\x01n\x32\x01v\x3a\x01b\x42\x01y"
+        );
+        let role = StaticRole {
+            db_name: text("d"),
+            password_policy: text("y"),
+            skipped_import_rotation: true,
+            account: Account::default(),
+        };
+        assert_eq!(role.encode_to_vec(), b"\n\x01d\x12\x01y\x18\x01\x22\x00");
+        let user = LeasedUser {
+            db_name: text("d"),
+            role: text("r"),
+            username: text("u"),
+            revocation: vec![text("v")],
+        };
+        assert_eq!(user.encode_to_vec(), b"\n\x01d\x12\x01r\x1a\x01u\x22\x01v");
+    }
+}

@@ -1,0 +1,237 @@
+//! `static-roles/`, `static-creds/` and `rotate-role/`: existing users with rotated passwords.
+
+use std::collections::BTreeMap;
+
+use conclave_mount::{Context, EngineError, Json, Response, format_time};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::credentials::unknown_role;
+use crate::driver::{Action, FailureKind};
+use crate::fields::{self, CredentialFields, ScheduleFields, Statements, update};
+use crate::pool::Pool;
+use crate::records::{Account, Connection, StaticRole, role_row, static_role_row};
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct WriteRequest {
+    /// The connection that manages the user.
+    db_name: Option<String>,
+    /// An existing database user. It cannot be changed later.
+    username: Option<String>,
+    /// The statements that change the password, with `{{name}}` and `{{password}}`.
+    rotation_statements: Option<Statements>,
+    /// Keeps the user's password until the first scheduled rotation.
+    skip_import_rotation: Option<bool>,
+    /// The user's current password, returned until the first rotation if that is skipped.
+    password: Option<String>,
+    /// Not supported; must be empty.
+    self_managed_password: Option<String>,
+    #[serde(flatten)]
+    schedule: ScheduleFields,
+    #[serde(flatten)]
+    credential: CredentialFields,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ReadResponse {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    credential_config: Option<BTreeMap<String, String>>,
+    credential_type: &'static str,
+    db_name: String,
+    rotation_statements: Vec<String>,
+    skip_import_rotation: bool,
+    #[serde(flatten)]
+    account: AccountView,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Credentials {
+    password: String,
+    /// Seconds until the next rotation.
+    ttl: u64,
+    #[serde(flatten)]
+    account: AccountView,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct AccountView {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_vault_rotation: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rotation_period: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rotation_schedule: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rotation_window: Option<u64>,
+    username: String,
+}
+
+pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    cx.list("static-roles")
+}
+
+pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<ReadResponse>, EngineError> {
+    let role = load(&mut cx)?.ok_or_else(EngineError::not_found)?;
+    Ok(Json(ReadResponse {
+        credential_config: fields::credential_config(role.password_policy),
+        credential_type: "password",
+        db_name: role.db_name,
+        skip_import_rotation: role.skipped_import_rotation,
+        account: AccountView::of(&role.account),
+        rotation_statements: role.account.statements,
+    }))
+}
+
+pub(crate) async fn credentials(mut cx: Context<'_>) -> Result<Json<Credentials>, EngineError> {
+    let name = cx.param("name");
+    let role = load(&mut cx)?.ok_or_else(|| unknown_role(name))?;
+    Connection::load(&mut cx, &role.db_name)?.check_allows(name)?;
+    if role.is_importing() {
+        let problem = "the role's first rotation has not finished";
+        return Err(FailureKind::Unknown.with(problem).into_error(&role.db_name));
+    }
+    Ok(Json(Credentials {
+        ttl: role.account.due_ms.saturating_sub(cx.wall_time_ms()).saturating_add(500) / 1000,
+        account: AccountView::of(&role.account),
+        password: role.account.password,
+    }))
+}
+
+pub(crate) async fn write(mut cx: Context<'_>, mut body: WriteRequest) -> Result<(), EngineError> {
+    let name = cx.param("name");
+    fields::check_name_is_free(&mut cx, &role_row(name))?;
+    let stored = load(&mut cx)?;
+    let (is_new, skip, password) =
+        (stored.is_none(), body.skip_import_rotation, body.password.take());
+    let mut role = body.apply(stored.unwrap_or_default(), cx.wall_time_ms())?;
+    let connection = Connection::load(&mut cx, &role.db_name)?;
+    connection.check_allows(name)?;
+    if is_new && skip.unwrap_or(connection.skips_import_rotation) {
+        role.skipped_import_rotation = true;
+        role.account.password = password.unwrap_or_default();
+    }
+    check_is_not_root(&role, &connection)?;
+    if role.is_importing() { begin(&mut cx, role).await } else { save(&mut cx, &role) }
+}
+
+pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let name = cx.param("name");
+    cx.delete(&static_role_row(name))?;
+    cx.cancel(&job(name))
+}
+
+pub(crate) async fn rotate(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let missing = || EngineError::invalid("no static role found for role name");
+    let role = load(&mut cx)?.ok_or_else(missing)?;
+    begin(&mut cx, role).await
+}
+
+/// The job: begins a rotation that is due, or completes one that was begun.
+pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let Some(mut role) = load(&mut cx)? else { return Ok(()) };
+    if !role.account.is_rotating() {
+        let is_due = role.account.is_due(cx.wall_time_ms())?;
+        return if is_due { begin(&mut cx, role).await } else { save(&mut cx, &role) };
+    }
+    let pool = Pool::of(&mut cx, &role.db_name)?;
+    let Err(failure) = pool.apply(&role.account.change(Action::SetPassword)).await else {
+        role.account.finish(cx.wall_time_ms());
+        return save(&mut cx, &role);
+    };
+    if matches!(failure.kind, FailureKind::Rejected | FailureKind::Invalid) {
+        cx.commit_on_error();
+        if role.is_importing() {
+            cx.delete(&static_role_row(cx.param("name")))?;
+        } else {
+            // An earlier attempt may have changed the password, so rotation goes on until it works.
+            role.account.abandon(cx.wall_time_ms(), true);
+            save(&mut cx, &role)?;
+        }
+    }
+    Err(pool.error(failure))
+}
+
+async fn begin(cx: &mut Context<'_>, mut role: StaticRole) -> Result<(), EngineError> {
+    let name = cx.param("name");
+    let pool = Pool::of(cx, &role.db_name)?;
+    pool.connection.check_allows(name)?;
+    check_is_not_root(&role, &pool.connection)?;
+    role.account.begin(cx, &pool, Action::SetPassword, &role.password_policy).await?;
+    cx.store(&static_role_row(name), &role)?;
+    cx.effect(&job(name))
+}
+
+fn check_is_not_root(role: &StaticRole, connection: &Connection) -> Result<(), EngineError> {
+    if role.account.username != connection.account.username {
+        return Ok(());
+    }
+    Err(EngineError::invalid(
+        "'username' is the connection's own user, which would be locked out; use rotate-root",
+    ))
+}
+
+fn load(cx: &mut Context<'_>) -> Result<Option<StaticRole>, EngineError> {
+    cx.load(&static_role_row(cx.param("name")))
+}
+
+fn save(cx: &mut Context<'_>, role: &StaticRole) -> Result<(), EngineError> {
+    let name = cx.param("name");
+    cx.store(&static_role_row(name), role)?;
+    role.account.plan(cx, &job(name))
+}
+
+fn job(name: &str) -> String {
+    format!("rotate-role/{name}")
+}
+
+impl StaticRole {
+    /// Whether the rotation that creating the role requires is still outstanding.
+    fn is_importing(&self) -> bool {
+        self.account.rotated_ms == 0 && !self.skipped_import_rotation
+    }
+}
+
+impl WriteRequest {
+    fn apply(self, mut role: StaticRole, now_ms: u64) -> Result<StaticRole, EngineError> {
+        let refuse = |message| Err(EngineError::invalid(message));
+        update(&mut role.db_name, self.db_name);
+        fields::check_db_name(&role.db_name, "database name is a required field")?;
+        let account = &mut role.account;
+        match self.username.filter(|username| !username.is_empty()) {
+            Some(username) if account.username.is_empty() => account.username = username,
+            Some(username) if account.username != username => {
+                return refuse("cannot update static account username");
+            }
+            None if account.username.is_empty() => {
+                return refuse("username is a required field to create a static account");
+            }
+            _ => {}
+        }
+        if self.self_managed_password.is_some_and(|password| !password.is_empty()) {
+            return refuse("'self_managed_password' is not supported");
+        }
+        update(&mut account.statements, self.rotation_statements);
+        account.reschedule(self.schedule, now_ms)?;
+        if !account.is_scheduled() {
+            return refuse(
+                "one of rotation_schedule or rotation_period must be provided to create a static \
+                 account",
+            );
+        }
+        self.credential.update(&mut role.password_policy)?;
+        Ok(role)
+    }
+}
+
+impl AccountView {
+    fn of(account: &Account) -> Self {
+        let seconds = |ms: u64| (ms > 0).then_some(ms / 1000);
+        Self {
+            last_vault_rotation: (account.rotated_ms > 0).then(|| format_time(account.rotated_ms)),
+            rotation_period: seconds(account.period_ms),
+            rotation_schedule: Some(account.schedule.clone()).filter(|text| !text.is_empty()),
+            rotation_window: seconds(account.window_ms),
+            username: account.username.clone(),
+        }
+    }
+}

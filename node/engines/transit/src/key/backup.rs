@@ -1,0 +1,366 @@
+//! Vault's backup format: JSON with the settings, the usable versions and an archive of all versions.
+
+use std::collections::BTreeMap;
+
+use aws_lc_rs::encoding::AsBigEndian;
+use aws_lc_rs::signature::EcdsaKeyPair;
+use conclave_mount::{EngineError, format_time};
+use num_bigint::BigUint;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use zeroize::Zeroizing;
+
+use super::store::{CHAIN_BYTES_MAX, VERSIONS_MAX};
+use super::{Event, KeyRecord, Kind, Settings, VersionRecord, material};
+use crate::crypto::ecdsa::Curve;
+use crate::crypto::{Secret, der};
+use crate::text;
+
+/// The contents of a backup.
+pub(crate) struct Restored {
+    pub(crate) name: String,
+    pub(crate) key: KeyRecord,
+    pub(crate) older: Vec<VersionRecord>,
+}
+
+/// Encodes a key with all of its stored `versions`.
+pub(crate) fn write(
+    name: &str,
+    key: &KeyRecord,
+    versions: &[VersionRecord],
+) -> Result<Secret, EngineError> {
+    let (settings, kind) = (&key.settings, key.settings.kind()?);
+    let unwritable = || EngineError::internal("transit: cannot encode a backup");
+    let mut policy = Policy::new(name, key, kind);
+    // The archive starts at `min_available_version`, which is 0 before the first trim.
+    let mut archive = Vec::from_iter((settings.min_available_version == 0).then(Entry::default));
+    for version in versions {
+        let entry = Entry::new(kind, settings.convergent, version).ok_or_else(unwritable)?;
+        if version.number >= settings.min_decryption_version {
+            policy.keys.insert(version.number, entry.clone());
+        }
+        archive.push(entry);
+    }
+    let backup = Backup { policy, archived_keys: Some(Archive { keys: Some(archive) }) };
+    serde_json::to_vec(&backup).map(Zeroizing::new).map_err(|_| unwritable())
+}
+
+/// Decodes a backup and checks every version.
+pub(crate) fn read(json: &[u8]) -> Result<Restored, EngineError> {
+    let Backup { policy, archived_keys } = serde_json::from_slice(json)
+        .map_err(|_| EngineError::invalid("backup data does not contain a valid policy"))?;
+    let archive = archived_keys.and_then(|archive| archive.keys).unwrap_or_default();
+    let settings = policy.settings()?;
+    let kind = settings.kind()?;
+    let version = |number: u64| {
+        // Vault updates a version's certificates and private key in `keys` only.
+        let archived = || archive.get(usize::try_from(number - policy.min_available_version).ok()?);
+        let entry = policy.keys.get(&number).or_else(archived);
+        let mut version = entry
+            .ok_or_else(|| EngineError::invalid("it is missing"))
+            .and_then(|entry| entry.version(kind, &policy))
+            .map_err(|error| invalid(&format!("version {number}: {}", error.message)))?;
+        version.number = number;
+        Ok::<_, EngineError>(version)
+    };
+    let older =
+        (settings.oldest()..policy.latest_version).map(version).collect::<Result<_, _>>()?;
+    let mut key = KeyRecord { latest: version(policy.latest_version)?, settings };
+    if kind == Kind::Hmac {
+        key.settings.key_size = key.latest.secret.len() as u64;
+    }
+    Ok(Restored { name: policy.name, key, older })
+}
+
+#[derive(Serialize, Deserialize)]
+struct Backup {
+    policy: Policy,
+    archived_keys: Option<Archive>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Archive {
+    keys: Option<Vec<Entry>>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Policy {
+    name: String,
+    key_size: u64,
+    keys: BTreeMap<u64, Entry>,
+    derived: bool,
+    kdf: u32,
+    convergent_encryption: bool,
+    /// -1 if each version has its own.
+    convergent_version: i32,
+    exportable: bool,
+    min_decryption_version: u64,
+    min_encryption_version: u64,
+    latest_version: u64,
+    archive_version: u64,
+    archive_min_version: u64,
+    min_available_version: u64,
+    deletion_allowed: bool,
+    #[serde(rename = "type")]
+    kind: u32,
+    backup_info: Option<Info>,
+    allow_plaintext_backup: bool,
+    version_template: String,
+    /// Nanoseconds.
+    auto_rotate_period: u64,
+    #[serde(rename = "Imported")]
+    imported: bool,
+    #[serde(rename = "AllowImportedKeyRotation")]
+    allow_imported_rotation: bool,
+    #[serde(rename = "ParameterSet")]
+    parameter_set: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Info {
+    time: String,
+    version: u64,
+}
+
+/// One version. Byte strings are base64.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Entry {
+    key: Option<String>,
+    hmac_key: Option<String>,
+    time: Option<String>,
+    creation_time: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    convergent_version: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ec_x: Option<Number>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ec_y: Option<Number>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ec_d: Option<Number>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rsa_key: Option<RsaKey>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rsa_public_key: Option<RsaKey>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    public_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate_chain: Option<Vec<String>>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct RsaKey {
+    n: Number,
+    e: Number,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    d: Option<Number>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    primes: Option<[Number; 2]>,
+}
+
+/// A JSON integer of any length.
+type Number = Box<RawValue>;
+
+impl Policy {
+    fn new(name: &str, KeyRecord { settings, latest }: &KeyRecord, kind: Kind) -> Self {
+        let info = |event: Event| Info { time: format_time(event.time_ms), version: event.version };
+        Self {
+            name: name.into(),
+            key_size: settings.key_size,
+            keys: BTreeMap::new(),
+            derived: settings.derived,
+            kdf: if settings.derived { KDF_HKDF } else { 0 },
+            convergent_encryption: settings.convergent,
+            convergent_version: if settings.convergent { -1 } else { 0 },
+            exportable: settings.exportable,
+            min_decryption_version: settings.min_decryption_version,
+            min_encryption_version: settings.min_encryption_version,
+            latest_version: latest.number,
+            archive_version: latest.number,
+            archive_min_version: settings.min_available_version,
+            min_available_version: settings.min_available_version,
+            deletion_allowed: settings.deletion_allowed,
+            kind: kind.number(),
+            backup_info: settings.backed_up.map(info),
+            allow_plaintext_backup: settings.allow_plaintext_backup,
+            version_template: String::new(),
+            auto_rotate_period: settings.auto_rotate_period_ms.saturating_mul(1_000_000),
+            imported: settings.imported,
+            allow_imported_rotation: settings.allow_imported_rotation,
+            parameter_set: kind.parameter_set().unwrap_or_default().into(),
+        }
+    }
+
+    fn settings(&self) -> Result<Settings, EngineError> {
+        let kind = Kind::from_number(self.kind, &self.parameter_set)
+            .ok_or_else(|| invalid("its key type is not supported"))?;
+        if self.derived && self.kdf != KDF_HKDF {
+            return Err(invalid("only the hkdf_sha256 key derivation is supported"));
+        }
+        if !self.version_template.is_empty() {
+            return Err(invalid("a custom version template is not supported"));
+        }
+        let event =
+            |info: &Info| Some(Event { time_ms: parse_time(&info.time)?, version: info.version });
+        let settings = Settings {
+            exportable: self.exportable,
+            allow_plaintext_backup: self.allow_plaintext_backup,
+            deletion_allowed: self.deletion_allowed,
+            min_decryption_version: self.min_decryption_version.max(1),
+            min_encryption_version: self.min_encryption_version,
+            min_available_version: self.min_available_version,
+            auto_rotate_period_ms: self.auto_rotate_period / 1_000_000,
+            imported: self.imported,
+            allow_imported_rotation: self.allow_imported_rotation,
+            backed_up: self.backup_info.as_ref().and_then(event),
+            ..Settings::new(kind, self.derived, self.convergent_encryption)?
+        };
+        settings.check(self.latest_version).map_err(|error| invalid(&error.message))?;
+        if self.latest_version > u32::MAX.into()
+            || self.latest_version - settings.oldest() >= VERSIONS_MAX
+        {
+            return Err(invalid(&format!("it has more than {VERSIONS_MAX} versions")));
+        }
+        Ok(settings)
+    }
+}
+
+impl Entry {
+    fn new(kind: Kind, convergent: bool, version: &VersionRecord) -> Option<Self> {
+        let secret = Some(&version.secret).filter(|secret| !secret.is_empty());
+        let chain = version.certificates.iter().map(|certificate| text::encode(certificate));
+        let mut entry = Self {
+            hmac_key: Some(text::encode(&version.hmac_key)),
+            time: (version.created_ms > 0).then(|| format_time(version.created_ms)),
+            creation_time: version.created_ms / 1000,
+            convergent_version: convergent.then_some(if version.legacy_convergent { 2 } else { 3 }),
+            public_key: kind.signs().then(|| material::public_text(kind, version)),
+            certificate_chain: (chain.len() > 0).then(|| chain.collect()),
+            ..Self::default()
+        };
+        match kind {
+            Kind::Ecdsa(curve) => {
+                let point = der::public_key_bytes(&version.public)?;
+                let (x, y) = point.get(1..)?.split_at_checked(curve.length())?;
+                (entry.ec_x, entry.ec_y) = (Some(number(x)?), Some(number(y)?));
+                if let Some(secret) = secret {
+                    let pair = EcdsaKeyPair::from_pkcs8(curve.signing(), secret).ok()?;
+                    entry.ec_d = Some(number(pair.private_key().as_be_bytes().ok()?.as_ref())?);
+                }
+            }
+            Kind::Rsa(_) => {
+                let [n, e] = der::read_integers(&der::public_key_bytes(&version.public)?)?;
+                let public = RsaKey { n: number(&n)?, e: number(&e)?, d: None, primes: None };
+                if let Some(secret) = secret {
+                    let [_, _, _, d, p, q, ..] =
+                        der::read_integers::<9>(&der::private_key_bytes(secret)?)?;
+                    let (d, primes) = (Some(number(&d)?), Some([number(&p)?, number(&q)?]));
+                    entry.rsa_key = Some(RsaKey { d, primes, ..public.clone() });
+                }
+                (entry.rsa_public_key, entry.public_key) = (Some(public), None);
+            }
+            _ => entry.key = secret.map(|secret| text::encode(secret)),
+        }
+        Some(entry)
+    }
+
+    fn version(&self, kind: Kind, policy: &Policy) -> Result<VersionRecord, EngineError> {
+        let mut version = self.material(kind)?;
+        let hmac_key = text::decode("hmac_key", self.hmac_key.as_deref())?;
+        if kind != Kind::Hmac && !hmac_key.is_empty() {
+            material::check_hmac_size(hmac_key.len() as u64)?;
+            version.hmac_key = hmac_key;
+        }
+        let created_ms = self.time.as_deref().and_then(parse_time);
+        version.created_ms = created_ms.unwrap_or(self.creation_time.saturating_mul(1000));
+        for certificate in self.certificate_chain.iter().flatten() {
+            version.certificates.push(text::decode("certificate_chain", Some(certificate))?);
+        }
+        if version.certificates.iter().map(Vec::len).sum::<usize>() > CHAIN_BYTES_MAX {
+            return Err(EngineError::invalid("its certificate chain is too large"));
+        }
+        let own = self.convergent_version.filter(|scheme| *scheme != 0);
+        version.legacy_convergent = match own.unwrap_or(policy.convergent_version) {
+            _ if !policy.convergent_encryption => false,
+            3 => false,
+            2 => true,
+            _ => return Err(EngineError::invalid("its convergent scheme is not supported")),
+        };
+        Ok(version)
+    }
+
+    fn material(&self, kind: Kind) -> Result<VersionRecord, EngineError> {
+        let malformed = || EngineError::invalid("it has a malformed number");
+        let private = match (kind, &self.ec_d, &self.rsa_key) {
+            (Kind::Ecdsa(curve), Some(d), _) => ec_private_key(curve, d).ok_or_else(malformed)?,
+            (Kind::Rsa(_), _, Some(key)) => key.private_key().ok_or_else(malformed)?,
+            _ => text::decode("key", self.key.as_deref())?,
+        };
+        let private = Zeroizing::new(private);
+        if !private.is_empty() || !kind.signs() {
+            return material::from_private(kind, &private);
+        }
+        match &self.rsa_public_key {
+            Some(key) => material::from_public(kind, &key.public_key().ok_or_else(malformed)?),
+            None => {
+                material::from_public_text(kind, self.public_key.as_deref().unwrap_or_default())
+            }
+        }
+    }
+}
+
+impl RsaKey {
+    /// `RSAPublicKey`, RFC 8017, appendix A.1.1.
+    fn public_key(&self) -> Option<Vec<u8>> {
+        Some(der::write_integers(&[
+            &integer(&self.n)?.to_bytes_be(),
+            &integer(&self.e)?.to_bytes_be(),
+        ]))
+    }
+
+    /// `RSAPrivateKey`, RFC 8017, appendix A.1.2. A backup need not contain the CRT values.
+    fn private_key(&self) -> Option<Vec<u8>> {
+        let [p, q] = self.primes.as_ref()?;
+        let (d, p, q) = (integer(self.d.as_ref()?)?, integer(p)?, integer(q)?);
+        if p.bits() < 2 || q.bits() < 2 {
+            return None;
+        }
+        let (dp, dq, inverse) = (&d % (&p - 1_u8), &d % (&q - 1_u8), q.modinv(&p)?);
+        let numbers =
+            [BigUint::ZERO, integer(&self.n)?, integer(&self.e)?, d, p, q, dp, dq, inverse]
+                .map(|number| Zeroizing::new(number.to_bytes_be()));
+        Some(der::write_integers(&numbers.each_ref().map(|number| number.as_slice())))
+    }
+}
+
+/// `ECPrivateKey`, RFC 5915, without its optional fields.
+fn ec_private_key(curve: Curve, scalar: &RawValue) -> Option<Vec<u8>> {
+    let scalar = Zeroizing::new(der::left_pad(&integer(scalar)?.to_bytes_be(), curve.length())?);
+    Some(der::sequence(|key| {
+        key.next().write_u8(1);
+        key.next().write_bytes(&scalar);
+    }))
+}
+
+fn number(bytes: &[u8]) -> Option<Number> {
+    RawValue::from_string(BigUint::from_bytes_be(bytes).to_string()).ok()
+}
+
+fn integer(number: &RawValue) -> Option<BigUint> {
+    Some(number.get()).filter(|digits| digits.len() <= DIGITS_MAX)?.parse().ok()
+}
+
+fn parse_time(time: &str) -> Option<u64> {
+    time.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()
+}
+
+fn invalid(problem: &str) -> EngineError {
+    EngineError::invalid(format!("cannot restore the backup: {problem}"))
+}
+
+const KDF_HKDF: u32 = 1;
+
+/// The decimal digits of a 4096-bit number.
+const DIGITS_MAX: usize = 1234;

@@ -1,0 +1,16 @@
+//! Keys: their types, storage and use.
+
+mod kind;
+mod record;
+pub(crate) mod store;
+
+pub(crate) mod material;
+mod ring;
+mod version;
+
+pub(crate) mod backup;
+
+pub(crate) use kind::Kind;
+pub(crate) use record::{ConfigRecord, Event, KeyRecord, Settings, VersionRecord};
+pub(crate) use ring::Keyring;
+pub(crate) use version::{CipherOptions, SignOptions, Version};

@@ -1,0 +1,233 @@
+//! Stored records. Tags are never reused.
+
+use conclave_mount::EngineError;
+use prost::Message;
+use zeroize::ZeroizeOnDrop;
+
+use super::Kind;
+
+/// The row `keys/NAME`. It holds the latest version, so most requests read one row.
+#[derive(Clone, Message)]
+#[prost(skip_debug)]
+pub(crate) struct KeyRecord {
+    #[prost(message, required, tag = "1")]
+    pub(crate) settings: Settings,
+    #[prost(message, required, tag = "2")]
+    pub(crate) latest: VersionRecord,
+}
+
+/// The row `archive/NAME/PAGE`: consecutive older versions, in ascending order.
+#[derive(Message)]
+#[prost(skip_debug)]
+pub(crate) struct PageRecord {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) versions: Vec<VersionRecord>,
+}
+
+/// What all versions of a key share.
+#[derive(Clone, Message)]
+pub(crate) struct Settings {
+    /// [`Kind::id`].
+    #[prost(string, tag = "1")]
+    pub(crate) kind: String,
+    #[prost(bool, tag = "2")]
+    pub(crate) derived: bool,
+    #[prost(bool, tag = "3")]
+    pub(crate) convergent: bool,
+    #[prost(bool, tag = "4")]
+    pub(crate) exportable: bool,
+    #[prost(bool, tag = "5")]
+    pub(crate) allow_plaintext_backup: bool,
+    #[prost(bool, tag = "6")]
+    pub(crate) deletion_allowed: bool,
+    /// At least 1.
+    #[prost(uint64, tag = "7")]
+    pub(crate) min_decryption_version: u64,
+    #[prost(uint64, tag = "8")]
+    pub(crate) min_encryption_version: u64,
+    /// 0 until the key is trimmed.
+    #[prost(uint64, tag = "9")]
+    pub(crate) min_available_version: u64,
+    #[prost(uint64, tag = "10")]
+    pub(crate) auto_rotate_period_ms: u64,
+    #[prost(bool, tag = "11")]
+    pub(crate) imported: bool,
+    #[prost(bool, tag = "12")]
+    pub(crate) allow_imported_rotation: bool,
+    /// The length of an `hmac` key in bytes; otherwise 0.
+    #[prost(uint64, tag = "13")]
+    pub(crate) key_size: u64,
+    #[prost(message, optional, tag = "14")]
+    pub(crate) backed_up: Option<Event>,
+    #[prost(message, optional, tag = "15")]
+    pub(crate) restored: Option<Event>,
+}
+
+/// When a key was last backed up or restored, and its latest version at that time.
+#[derive(Clone, Copy, Message)]
+pub(crate) struct Event {
+    #[prost(uint64, tag = "1")]
+    pub(crate) time_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) version: u64,
+}
+
+/// One version of a key.
+#[derive(Clone, Message, ZeroizeOnDrop)]
+#[prost(skip_debug)]
+pub(crate) struct VersionRecord {
+    #[prost(uint64, tag = "1")]
+    pub(crate) number: u64,
+    /// Wall time.
+    #[prost(uint64, tag = "2")]
+    pub(crate) created_ms: u64,
+    /// Raw bytes for AEAD and HMAC, `seed || public key` for Ed25519, PKCS #8 for ECDSA and RSA,
+    /// and the seed or expanded key for ML-DSA. Empty if only a public key was imported.
+    #[prost(bytes = "vec", tag = "3")]
+    pub(crate) secret: Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    pub(crate) hmac_key: Vec<u8>,
+    /// `SubjectPublicKeyInfo`; empty for symmetric keys.
+    #[prost(bytes = "vec", tag = "5")]
+    pub(crate) public: Vec<u8>,
+    /// DER, leaf first.
+    #[prost(bytes = "vec", repeated, tag = "6")]
+    pub(crate) certificates: Vec<Vec<u8>>,
+    /// Restored from Vault's convergent scheme 2. Such a version only decrypts.
+    #[prost(bool, tag = "7")]
+    pub(crate) legacy_convergent: bool,
+}
+
+/// The row `config`.
+#[derive(Message)]
+pub(crate) struct ConfigRecord {
+    #[prost(bool, tag = "1")]
+    pub(crate) disable_upsert: bool,
+    #[prost(uint64, tag = "2")]
+    pub(crate) cache_size: u64,
+}
+
+impl Settings {
+    /// The settings of a new key.
+    pub(crate) fn new(kind: Kind, derived: bool, convergent: bool) -> Result<Self, EngineError> {
+        let unsupported = if convergent && !derived {
+            let message = "convergent encryption requires derivation to be enabled";
+            return Err(EngineError::invalid(message));
+        } else if derived && !kind.derives() {
+            "key derivation and convergent encryption"
+        } else if convergent && !kind.encrypts() {
+            "convergent encryption"
+        } else {
+            let kind = kind.id().into();
+            return Ok(Self {
+                kind,
+                derived,
+                convergent,
+                min_decryption_version: 1,
+                ..Self::default()
+            });
+        };
+        let message = format!("{unsupported} not supported for keys of type {}", kind.name());
+        Err(EngineError::invalid(message))
+    }
+
+    pub(crate) fn kind(&self) -> Result<Kind, EngineError> {
+        Kind::from_id(&self.kind)
+            .ok_or_else(|| EngineError::internal("transit: a stored key has an unknown type"))
+    }
+
+    /// Checks the version limits against the latest version, and the rotation period.
+    pub(crate) fn check(&self, latest: u64) -> Result<(), EngineError> {
+        let (decryption, encryption) = (self.min_decryption_version, self.min_encryption_version);
+        let problem = if decryption > latest {
+            format!(
+                "cannot set min decryption version of {decryption}, latest key version is {latest}"
+            )
+        } else if encryption > latest {
+            format!(
+                "cannot set min encryption version of {encryption}, latest key version is {latest}"
+            )
+        } else if encryption > 0 && encryption < decryption {
+            format!(
+                "cannot set min encryption/decryption values; min encryption version of \
+                 {encryption} must be greater than or equal to min decryption version of {decryption}"
+            )
+        } else if encryption < self.min_available_version {
+            "min encryption version should not be less than min available version".into()
+        } else if decryption < self.min_available_version {
+            "min decryption version should not be less than min available version".into()
+        } else if (1..HOUR_MS).contains(&self.auto_rotate_period_ms) {
+            "auto rotate period must be 0 to disable or at least an hour".into()
+        } else if self.auto_rotate_period_ms > PERIOD_MS_MAX {
+            "auto rotate period must be at most 100 years".into()
+        } else {
+            return Ok(());
+        };
+        Err(EngineError::invalid(problem))
+    }
+
+    /// The oldest version that is stored.
+    pub(crate) fn oldest(&self) -> u64 {
+        self.min_available_version.max(1)
+    }
+
+    pub(crate) fn may_rotate(&self) -> bool {
+        !self.imported || self.allow_imported_rotation
+    }
+}
+
+impl VersionRecord {
+    pub(crate) fn private_key(&self) -> Result<&[u8], EngineError> {
+        if self.secret.is_empty() {
+            return Err(EngineError::invalid("requested version does not contain a private part"));
+        }
+        Ok(&self.secret)
+    }
+}
+
+const HOUR_MS: u64 = 3_600_000;
+const PERIOD_MS_MAX: u64 = 100 * 366 * 24 * HOUR_MS;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_records_keep_their_encoding() {
+        let settings = Settings {
+            kind: "hmac".into(),
+            derived: true,
+            convergent: true,
+            exportable: true,
+            allow_plaintext_backup: true,
+            deletion_allowed: true,
+            min_decryption_version: 7,
+            min_encryption_version: 8,
+            min_available_version: 9,
+            auto_rotate_period_ms: 10,
+            imported: true,
+            allow_imported_rotation: true,
+            key_size: 13,
+            backed_up: Some(Event { time_ms: 1, version: 2 }),
+            restored: Some(Event { time_ms: 3, version: 4 }),
+        };
+        let latest = VersionRecord {
+            number: 1,
+            created_ms: 2,
+            secret: vec![3],
+            hmac_key: vec![4],
+            public: vec![5],
+            certificates: vec![vec![6]],
+            legacy_convergent: true,
+        };
+        let version = "080110021a01032201042a01053201063801";
+        let page = PageRecord { versions: vec![latest.clone()] };
+        assert_eq!(hex::encode(page.encode_to_vec()), format!("0a12{version}"));
+        let shared = "0a04686d616310011801200128013001380740084809500a58016001680d\
+                      7204080110027a0408031004";
+        let key = KeyRecord { settings, latest };
+        assert_eq!(hex::encode(key.encode_to_vec()), format!("0a2a{shared}1212{version}"));
+        let config = ConfigRecord { disable_upsert: true, cache_size: 10 };
+        assert_eq!(hex::encode(config.encode_to_vec()), "0801100a");
+    }
+}

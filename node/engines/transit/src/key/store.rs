@@ -1,0 +1,212 @@
+//! Reads and writes a key's rows.
+//!
+//! `keys/NAME` holds the settings and the latest version. Older versions are in pages, so no row
+//! grows with the number of versions, and one commit can still trim or delete all of them.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use conclave_mount::{Context, EngineError};
+
+use super::record::PageRecord;
+use super::{KeyRecord, VersionRecord};
+
+/// The most versions that a key stores.
+pub(crate) const VERSIONS_MAX: u64 = 20_000;
+
+/// The most DER bytes in a certificate chain. A page of such versions stays below 1 MiB.
+pub(crate) const CHAIN_BYTES_MAX: usize = 48 << 10;
+
+const VERSIONS_PER_PAGE: u64 = 16;
+const NAME_BYTES_MAX: usize = 512;
+
+pub(crate) fn load(cx: &mut Context<'_>, name: &str) -> Result<Option<KeyRecord>, EngineError> {
+    cx.load(&key_row(name))
+}
+
+/// Writes the key's own row and schedules its next automatic rotation.
+pub(crate) fn save(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Result<(), EngineError> {
+    cx.store(&key_row(name), key)?;
+    schedule_rotation(cx, name, key)
+}
+
+/// Writes a key that has no rows yet. `older` is in ascending order.
+pub(crate) fn create(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &KeyRecord,
+    older: Vec<VersionRecord>,
+) -> Result<(), EngineError> {
+    let mut pages = BTreeMap::<u64, PageRecord>::new();
+    for version in older {
+        pages.entry(page_of(version.number)).or_default().versions.push(version);
+    }
+    for (number, page) in &pages {
+        cx.store(&page_row(name, *number), page)?;
+    }
+    save(cx, name, key)
+}
+
+pub(crate) fn delete(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Result<(), EngineError> {
+    for page in pages_from(key, key.settings.oldest()) {
+        cx.delete(&page_row(name, page))?;
+    }
+    cx.delete(&key_row(name))?;
+    cx.cancel(&rotation_job(name))
+}
+
+/// Makes `version` the latest one and saves the key.
+pub(crate) fn add_version(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &mut KeyRecord,
+    mut version: VersionRecord,
+) -> Result<(), EngineError> {
+    if key.latest.number - key.settings.oldest() + 1 >= VERSIONS_MAX {
+        let message = format!("a key stores at most {VERSIONS_MAX} versions; trim it first");
+        return Err(EngineError::invalid(message));
+    }
+    (version.number, version.created_ms) = (key.latest.number + 1, cx.wall_time_ms());
+    let previous = std::mem::replace(&mut key.latest, version);
+    edit_page(cx, name, page_of(previous.number), |versions| versions.push(previous))?;
+    save(cx, name, key)
+}
+
+/// Overwrites the stored version that has the same number.
+pub(crate) fn replace_version(
+    cx: &mut Context<'_>,
+    name: &str,
+    mut key: KeyRecord,
+    version: VersionRecord,
+) -> Result<(), EngineError> {
+    if version.number == key.latest.number {
+        key.latest = version;
+        return save(cx, name, &key);
+    }
+    edit_page(cx, name, page_of(version.number), |versions| {
+        if let Some(stored) = versions.iter_mut().find(|stored| stored.number == version.number) {
+            *stored = version;
+        }
+    })
+}
+
+/// Deletes the versions below `oldest` and saves the key.
+pub(crate) fn trim(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &mut KeyRecord,
+    oldest: u64,
+) -> Result<(), EngineError> {
+    for page in page_of(key.settings.oldest())..page_of(oldest) {
+        cx.delete(&page_row(name, page))?;
+    }
+    edit_page(cx, name, page_of(oldest), |versions| {
+        versions.retain(|version| version.number >= oldest);
+    })?;
+    key.settings.min_available_version = oldest;
+    save(cx, name, key)
+}
+
+/// The stored versions from `first` to the latest, in ascending order.
+pub(crate) fn versions(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &KeyRecord,
+    first: u64,
+) -> Result<Vec<VersionRecord>, EngineError> {
+    let mut versions = Vec::new();
+    if first < key.latest.number {
+        for page in pages_from(key, first) {
+            let page = load_page(cx, name, page)?.versions.into_iter();
+            versions.extend(page.filter(|version| version.number >= first));
+        }
+    }
+    versions.push(key.latest.clone());
+    Ok(versions)
+}
+
+pub(crate) fn version(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &KeyRecord,
+    number: u64,
+) -> Result<VersionRecord, EngineError> {
+    if number == key.latest.number {
+        return Ok(key.latest.clone());
+    }
+    let mut page = load_page(cx, name, page_of(number))?.versions.into_iter();
+    page.find(|version| version.number == number)
+        .ok_or_else(|| EngineError::invalid("version does not exist or cannot be found"))
+}
+
+/// The time until the key rotates automatically, or `None` if it never does.
+pub(crate) fn time_to_rotation(key: &KeyRecord, now_ms: u64) -> Option<Duration> {
+    let period_ms = key.settings.auto_rotate_period_ms;
+    let due_ms = key.latest.created_ms.saturating_add(period_ms);
+    (period_ms > 0 && key.settings.may_rotate())
+        .then(|| Duration::from_millis(due_ms.saturating_sub(now_ms)))
+}
+
+pub(crate) fn schedule_rotation(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &KeyRecord,
+) -> Result<(), EngineError> {
+    match time_to_rotation(key, cx.wall_time_ms()) {
+        Some(delay) => cx.schedule(&rotation_job(name), delay),
+        None => cx.cancel(&rotation_job(name)),
+    }
+}
+
+/// Checks the name of a new key. The characters are those that Vault allows.
+pub(crate) fn check_name(name: &str) -> Result<(), EngineError> {
+    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    if name.len() <= NAME_BYTES_MAX
+        && name.starts_with(is_word)
+        && name.ends_with(is_word)
+        && name.chars().all(|c| is_word(c) || c == '-' || c == '.')
+    {
+        return Ok(());
+    }
+    Err(EngineError::invalid(format!(
+        "invalid key name; use up to {NAME_BYTES_MAX} letters, digits and underscores, with '-' or \
+         '.' between them"
+    )))
+}
+
+pub(super) fn key_row(name: &str) -> String {
+    ["keys/", name].concat()
+}
+
+pub(super) fn page_row(name: &str, page: u64) -> String {
+    format!("archive/{name}/{page}")
+}
+
+pub(super) fn page_of(version: u64) -> u64 {
+    version / VERSIONS_PER_PAGE
+}
+
+fn pages_from(key: &KeyRecord, first: u64) -> RangeInclusive<u64> {
+    page_of(first)..=page_of(key.latest.number - 1)
+}
+
+fn load_page(cx: &mut Context<'_>, name: &str, page: u64) -> Result<PageRecord, EngineError> {
+    Ok(cx.load(&page_row(name, page))?.unwrap_or_default())
+}
+
+fn edit_page(
+    cx: &mut Context<'_>,
+    name: &str,
+    number: u64,
+    edit: impl FnOnce(&mut Vec<VersionRecord>),
+) -> Result<(), EngineError> {
+    let mut page = load_page(cx, name, number)?;
+    edit(&mut page.versions);
+    let row = page_row(name, number);
+    if page.versions.is_empty() { cx.delete(&row) } else { cx.store(&row, &page) }
+}
+
+fn rotation_job(name: &str) -> String {
+    format!("rotate/{name}")
+}

@@ -1,0 +1,223 @@
+//! The cryptographic operations of one key version.
+
+use std::sync::OnceLock;
+
+use aws_lc_rs::aead::{LessSafeKey, NONCE_LEN};
+use aws_lc_rs::error::Unspecified;
+use aws_lc_rs::signature::{
+    EcdsaKeyPair, Ed25519KeyPair, KeyPair, PqdsaKeyPair, UnparsedPublicKey,
+};
+use conclave_mount::EngineError;
+
+use super::{Kind, Settings, VersionRecord, material};
+use crate::crypto::hash::Hash;
+use crate::crypto::rsa::{self, Encoding, Padding};
+use crate::crypto::symmetric::{self, NONCE_KEYS_BYTES};
+use crate::crypto::{Secret, failed};
+
+/// A version whose private key is parsed at first use.
+pub(crate) struct Version {
+    record: VersionRecord,
+    kind: Kind,
+    derived: bool,
+    convergent: bool,
+    private: OnceLock<Box<Private>>,
+}
+
+enum Private {
+    Aead(LessSafeKey),
+    Ed25519(Ed25519KeyPair),
+    Ecdsa(EcdsaKeyPair),
+    Rsa(rsa::PrivateKey),
+    MlDsa(PqdsaKeyPair),
+}
+
+/// The inputs of encryption and decryption besides the data.
+pub(crate) struct CipherOptions {
+    pub(crate) context: Vec<u8>,
+    pub(crate) associated: Vec<u8>,
+    pub(crate) padding: Padding,
+}
+
+/// How to sign or verify. Each key type ignores the fields of the others.
+#[derive(Clone, Copy)]
+pub(crate) struct SignOptions {
+    /// ECDSA and RSA: the function that hashes the input, or `None` if the input is a digest.
+    pub(crate) hash: Option<Hash>,
+    pub(crate) encoding: Encoding,
+    pub(crate) jws: bool,
+}
+
+impl Version {
+    pub(crate) fn new(settings: &Settings, record: VersionRecord) -> Result<Self, EngineError> {
+        let (kind, derived, convergent) = (settings.kind()?, settings.derived, settings.convergent);
+        Ok(Self { record, kind, derived, convergent, private: OnceLock::new() })
+    }
+
+    pub(crate) fn number(&self) -> u64 {
+        self.record.number
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// **`random` must be fresh random bytes.** It is the nonce, unless the key is convergent.
+    pub(crate) fn encrypt(
+        &self,
+        options: &CipherOptions,
+        random: [u8; NONCE_LEN],
+        plaintext: &[u8],
+    ) -> Result<Vec<u8>, EngineError> {
+        let CipherOptions { context, associated, padding } = options;
+        match self.kind {
+            Kind::Aead(_) if self.record.legacy_convergent => Err(EngineError::invalid(
+                "this key version uses an obsolete convergent scheme and only decrypts; rotate the key",
+            )),
+            Kind::Aead(algorithm) if self.derived => {
+                let extra = if self.convergent { NONCE_KEYS_BYTES } else { 0 };
+                let keys = self.derive(context, algorithm.key_len() + extra)?;
+                let (key, nonce_keys) = keys.split_at(algorithm.key_len());
+                let nonce = match self.convergent {
+                    true => symmetric::convergent_nonce(nonce_keys, associated, plaintext),
+                    false => random,
+                };
+                symmetric::seal(&symmetric::cipher(algorithm, key)?, nonce, associated, plaintext)
+            }
+            Kind::Aead(_) => symmetric::seal(self.cipher()?, random, associated, plaintext),
+            Kind::Rsa(_) => {
+                self.refuse_associated(associated)?;
+                rsa::encrypt(&self.record.public, *padding, plaintext)
+            }
+            kind => Err(kind.lacks("message encryption")),
+        }
+    }
+
+    pub(crate) fn decrypt(
+        &self,
+        options: &CipherOptions,
+        sealed: Vec<u8>,
+    ) -> Result<Secret, EngineError> {
+        let CipherOptions { context, associated, padding } = options;
+        match self.kind {
+            Kind::Aead(algorithm) if self.derived => {
+                let key = self.derive(context, algorithm.key_len())?;
+                symmetric::open(&symmetric::cipher(algorithm, &key)?, associated, sealed)
+            }
+            Kind::Aead(_) => symmetric::open(self.cipher()?, associated, sealed),
+            Kind::Rsa(_) => {
+                self.refuse_associated(associated)?;
+                self.rsa()?.decrypt(*padding, &sealed)
+            }
+            kind => Err(kind.lacks("message decryption")),
+        }
+    }
+
+    /// Returns the signature and, if the key is derived, the derived public key.
+    pub(crate) fn sign(
+        &self,
+        options: SignOptions,
+        context: &[u8],
+        input: &[u8],
+    ) -> Result<(Vec<u8>, Option<Vec<u8>>), EngineError> {
+        if self.derived && self.kind == Kind::Ed25519 {
+            let pair = material::derive_ed25519(&self.record, context)?;
+            let signature = pair.try_sign(input).map_err(failed)?;
+            return Ok((signature.as_ref().to_vec(), Some(pair.public_key().as_ref().to_vec())));
+        }
+        let signature = match (self.private()?, self.kind) {
+            (Private::Ed25519(pair), _) => pair.try_sign(input).map_err(failed)?.as_ref().to_vec(),
+            (Private::Ecdsa(pair), Kind::Ecdsa(curve)) => {
+                curve.sign(pair, &options.digest(input), options.jws)?
+            }
+            (Private::Rsa(key), _) => key.sign(options.encoding, &options.digest(input))?,
+            (Private::MlDsa(pair), _) => {
+                let mut signature = vec![0; pair.algorithm().signature_len()];
+                pair.sign(input, &mut signature).map_err(failed)?;
+                signature
+            }
+            _ => return Err(self.kind.lacks("message signing")),
+        };
+        Ok((signature, None))
+    }
+
+    pub(crate) fn verify(
+        &self,
+        options: SignOptions,
+        context: &[u8],
+        input: &[u8],
+        signature: &[u8],
+    ) -> Result<bool, EngineError> {
+        let algorithm = self.kind.verification();
+        let algorithm = algorithm.ok_or_else(|| self.kind.lacks("message verification"))?;
+        let check = |public: &[u8]| {
+            UnparsedPublicKey::new(algorithm, public).verify(input, signature).is_ok()
+        };
+        let public = &self.record.public;
+        match self.kind {
+            Kind::Ecdsa(curve) => {
+                curve.verify(public, &options.digest(input), signature, options.jws)
+            }
+            Kind::Rsa(_) => {
+                Ok(rsa::verify(public, options.encoding, &options.digest(input), signature))
+            }
+            _ if self.derived => {
+                Ok(check(material::derive_ed25519(&self.record, context)?.public_key().as_ref()))
+            }
+            _ => Ok(check(public)),
+        }
+    }
+
+    pub(crate) fn hmac(&self, hash: Hash, input: &[u8]) -> Vec<u8> {
+        hash.hmac(&self.record.hmac_key, input)
+    }
+
+    fn derive(&self, context: &[u8], length: usize) -> Result<Secret, EngineError> {
+        symmetric::derive(&self.record.secret, context, length)
+    }
+
+    fn refuse_associated(&self, associated: &[u8]) -> Result<(), EngineError> {
+        if associated.is_empty() {
+            return Ok(());
+        }
+        let kind = self.kind.name();
+        Err(EngineError::invalid(format!(
+            "'associated_data' provided for non-AEAD cipher suite {kind}"
+        )))
+    }
+
+    fn cipher(&self) -> Result<&LessSafeKey, EngineError> {
+        let Private::Aead(cipher) = self.private()? else { return Err(failed(Unspecified)) };
+        Ok(cipher)
+    }
+
+    fn rsa(&self) -> Result<&rsa::PrivateKey, EngineError> {
+        let Private::Rsa(key) = self.private()? else { return Err(failed(Unspecified)) };
+        Ok(key)
+    }
+
+    fn private(&self) -> Result<&Private, EngineError> {
+        if let Some(private) = self.private.get() {
+            return Ok(private);
+        }
+        let secret = self.record.private_key()?;
+        let parsed = match self.kind {
+            Kind::Aead(algorithm) => Some(Private::Aead(symmetric::cipher(algorithm, secret)?)),
+            Kind::Hmac => None,
+            Kind::Ed25519 => material::ed25519(secret).ok().map(Private::Ed25519),
+            Kind::Ecdsa(curve) => {
+                EcdsaKeyPair::from_pkcs8(curve.signing(), secret).ok().map(Private::Ecdsa)
+            }
+            Kind::Rsa(_) => rsa::PrivateKey::from_pkcs8(secret).ok().map(Private::Rsa),
+            Kind::MlDsa(set) => material::ml_dsa(set, secret).ok().map(Private::MlDsa),
+        };
+        let parsed = parsed.ok_or_else(|| EngineError::internal("transit: cannot parse a key"))?;
+        Ok(self.private.get_or_init(|| Box::new(parsed)))
+    }
+}
+
+impl SignOptions {
+    fn digest(self, input: &[u8]) -> Vec<u8> {
+        self.hash.map_or_else(|| input.to_vec(), |hash| hash.digest(input))
+    }
+}

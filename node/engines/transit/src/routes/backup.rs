@@ -1,0 +1,70 @@
+//! Plaintext backups of single keys.
+
+use conclave_mount::{Context, EngineError, ErrorCode, Reply};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use super::{existing, first_of};
+use crate::key::backup::{self, Restored};
+use crate::key::{Event, store};
+use crate::text;
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Backup {
+    /// The key's settings and all of its versions, in base64. It is not encrypted.
+    backup: String,
+}
+
+pub(crate) async fn create(mut cx: Context<'_>) -> Result<Reply<Backup>, EngineError> {
+    let name = cx.param("name");
+    let mut key = existing(&mut cx, &format!("key \"{name}\" not found"))?;
+    if !key.settings.exportable {
+        return Err(refusal("exporting is disallowed on the policy".into()));
+    }
+    if !key.settings.allow_plaintext_backup {
+        return Err(refusal("plaintext backup is disallowed on the policy".into()));
+    }
+    key.settings.backed_up = Some(Event { time_ms: cx.wall_time_ms(), version: key.latest.number });
+    store::save(&mut cx, name, &key)?;
+    let versions = store::versions(&mut cx, name, &key, key.settings.oldest())?;
+    let backup = text::encode(&backup::write(name, &key, &versions)?);
+    let warning = (backup.len() > RESTORE_BYTES_MAX).then(|| {
+        "this backup is too large for a restore request; trim the key and back it up again".into()
+    });
+    Ok(Reply::new(&Backup { backup })?.with_warnings(warning))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct RestoreRequest {
+    /// A backup from Conclave or Vault.
+    backup: Option<String>,
+    /// Replace an existing key of the same name, with all of its versions.
+    force: Option<bool>,
+}
+
+pub(crate) async fn restore(mut cx: Context<'_>, body: RestoreRequest) -> Result<(), EngineError> {
+    let encoded = first_of([body.backup.as_deref()])
+        .ok_or_else(|| EngineError::invalid("'backup' must be supplied"))?;
+    let json = Zeroizing::new(text::decode("backup", Some(encoded))?);
+    let reading = cx.blocking(move || backup::read(&json));
+    let Restored { name, mut key, older } = reading.await?;
+    let name = first_of([Some(cx.param("name"))]).unwrap_or(&name);
+    store::check_name(name)?;
+    if let Some(replaced) = store::load(&mut cx, name)? {
+        if body.force != Some(true) {
+            return Err(refusal(format!("key \"{name}\" already exists")));
+        }
+        store::delete(&mut cx, name, &replaced)?;
+    }
+    key.settings.restored = Some(Event { time_ms: cx.wall_time_ms(), version: key.latest.number });
+    store::create(&mut cx, name, &key, older)
+}
+
+/// Vault sends these errors with status 500, and hvac's users catch them by that status.
+fn refusal(message: String) -> EngineError {
+    EngineError::new(ErrorCode::Internal, message)
+}
+
+/// The request size limit, less room for the other fields.
+const RESTORE_BYTES_MAX: usize = (1280 << 10) - 64;

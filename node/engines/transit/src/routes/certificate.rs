@@ -1,0 +1,167 @@
+//! Certificate signing requests and certificate chains for signing keys.
+
+use conclave_mount::{Context, EngineError, Json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use x509_parser::prelude::{FromDer, X509Certificate, X509CertificationRequest};
+use yasna::models::ObjectIdentifier;
+
+use super::{existing, first_of};
+use crate::crypto::der;
+use crate::crypto::ecdsa::Curve;
+use crate::crypto::hash::Hash;
+use crate::crypto::rsa::Encoding;
+use crate::key::store::{self, CHAIN_BYTES_MAX};
+use crate::key::{KeyRecord, Kind, SignOptions, Version, VersionRecord, material};
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct CsrRequest {
+    /// A PEM request whose subject and extensions to copy. Defaults to an empty one.
+    csr: Option<String>,
+    /// The key version. Defaults to the latest.
+    version: Option<u64>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Csr {
+    /// The key's name.
+    name: String,
+    /// The key type.
+    #[serde(rename = "type")]
+    kind: &'static str,
+    /// The signed request, as PEM.
+    csr: String,
+}
+
+/// Builds a `CertificationRequest` (RFC 2986).
+pub(crate) async fn csr(mut cx: Context<'_>, body: CsrRequest) -> Result<Json<Csr>, EngineError> {
+    let (key, version) = signing_version(&mut cx, body.version)?;
+    if version.number < key.settings.min_encryption_version {
+        return Err(EngineError::invalid(
+            "'version' is less than the minimum encryption key version",
+        ));
+    }
+    let [subject, attributes] = match first_of([body.csr.as_deref()]) {
+        Some(pem) => template(pem)
+            .ok_or_else(|| EngineError::invalid("could not decode PEM certificate request"))?,
+        None => [EMPTY_SUBJECT, NO_ATTRIBUTES].map(Vec::from),
+    };
+    let info = der::sequence(|info| {
+        info.next().write_u8(0);
+        for element in [&subject, &version.public, &attributes] {
+            info.next().write_der(element);
+        }
+    });
+    let kind = key.settings.kind()?;
+    let (hash, algorithm) = signature_algorithm(kind, &version.public);
+    let options = SignOptions { hash, encoding: Encoding::Pkcs1(hash), jws: false };
+    let (signature, _) = Version::new(&key.settings, version)?.sign(options, &[], &info)?;
+    let request = der::sequence(|request| {
+        request.next().write_der(&info);
+        request.next().write_der(&algorithm);
+        request.next().write_bitvec_bytes(&signature, 8 * signature.len());
+    });
+    let csr = der::write_pem(REQUEST_LABEL, &request);
+    Ok(Json(Csr { name: cx.param("name").into(), kind: kind.name(), csr }))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ChainRequest {
+    /// PEM certificates. The first one must contain the version's public key.
+    certificate_chain: Option<String>,
+    /// The key version. Defaults to the latest.
+    version: Option<u64>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Chain {
+    /// The key's name.
+    name: String,
+    /// The key type.
+    #[serde(rename = "type")]
+    kind: &'static str,
+    /// The stored chain, as PEM.
+    #[serde(rename = "certificate-chain")]
+    chain: String,
+}
+
+pub(crate) async fn set(
+    mut cx: Context<'_>,
+    body: ChainRequest,
+) -> Result<Json<Chain>, EngineError> {
+    let (key, mut version) = signing_version(&mut cx, body.version)?;
+    let (name, kind) = (cx.param("name"), key.settings.kind()?);
+    let chain = der::read_pem("CERTIFICATE", &body.certificate_chain.unwrap_or_default());
+    if chain.iter().map(Vec::len).sum::<usize>() > CHAIN_BYTES_MAX {
+        let message = format!("'certificate_chain' is larger than {CHAIN_BYTES_MAX} bytes of DER");
+        return Err(EngineError::invalid(message));
+    }
+    let parsed: Result<Vec<_>, _> =
+        chain.iter().map(|der| X509Certificate::from_der(der)).collect();
+    let Ok([(_, leaf), ..]) = parsed.as_deref() else {
+        return Err(EngineError::invalid(
+            "'certificate_chain' must contain valid PEM certificates",
+        ));
+    };
+    let certified = material::from_public(kind, leaf.public_key().raw);
+    if !certified.is_ok_and(|certified| certified.public == version.public) {
+        let message = "leaf certificate public key does not match the key version selected";
+        return Err(EngineError::invalid(message));
+    }
+    version.certificates.clone_from(&chain);
+    let chain = material::chain_text(&version);
+    store::replace_version(&mut cx, name, key, version)?;
+    Ok(Json(Chain { name: name.into(), kind: kind.name(), chain }))
+}
+
+fn signing_version(
+    cx: &mut Context<'_>,
+    number: Option<u64>,
+) -> Result<(KeyRecord, VersionRecord), EngineError> {
+    let name = cx.param("name");
+    let key = existing(cx, &format!("key with provided name '{name}' not found"))?;
+    let (kind, number) = (key.settings.kind()?, number.filter(|number| *number > 0));
+    let number = number.unwrap_or(key.latest.number);
+    let problem = if !kind.signs() {
+        &format!("key type '{}' does not support signing", kind.name())
+    } else if key.settings.derived {
+        "operation not supported on keys with derivation enabled"
+    } else if number < key.settings.min_decryption_version {
+        "'version' is less than the minimum decryption key version"
+    } else {
+        let version = store::version(cx, name, &key, number)?;
+        return Ok((key, version));
+    };
+    Err(EngineError::invalid(problem))
+}
+
+/// The encoded subject and attributes of a PEM request.
+fn template(pem: &str) -> Option<[Vec<u8>; 2]> {
+    let request = der::read_pem(REQUEST_LABEL, pem).into_iter().next()?;
+    let (_, parsed) = X509CertificationRequest::from_der(&request).ok()?;
+    let mut info = der::elements(parsed.certification_request_info.raw)?.into_iter();
+    Some([info.nth(1)?, info.nth(1).unwrap_or_else(|| NO_ATTRIBUTES.into())])
+}
+
+/// The hash function and the encoded `AlgorithmIdentifier` of a key's signatures.
+fn signature_algorithm(kind: Kind, public: &[u8]) -> (Option<Hash>, Vec<u8>) {
+    let (hash, oid): (_, &[u64]) = match kind {
+        Kind::Ecdsa(Curve::P256) => (Hash::Sha256, &[1, 2, 840, 10045, 4, 3, 2]),
+        Kind::Ecdsa(Curve::P384) => (Hash::Sha384, &[1, 2, 840, 10045, 4, 3, 3]),
+        Kind::Ecdsa(Curve::P521) => (Hash::Sha512, &[1, 2, 840, 10045, 4, 3, 4]),
+        Kind::Rsa(_) => (Hash::Sha256, &[1, 2, 840, 113_549, 1, 1, 11]),
+        // Ed25519 and ML-DSA use one identifier for keys and signatures.
+        _ => return (None, der::elements(public).into_iter().flatten().next().unwrap_or_default()),
+    };
+    let identifier = der::sequence(|identifier| {
+        identifier.next().write_oid(&ObjectIdentifier::from_slice(oid));
+        if matches!(kind, Kind::Rsa(_)) {
+            identifier.next().write_null();
+        }
+    });
+    (Some(hash), identifier)
+}
+
+const REQUEST_LABEL: &str = "CERTIFICATE REQUEST";
+const EMPTY_SUBJECT: [u8; 2] = [0x30, 0];
+const NO_ATTRIBUTES: [u8; 2] = [0xa0, 0];

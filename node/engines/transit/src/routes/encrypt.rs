@@ -1,0 +1,371 @@
+//! Encryption, decryption, rewrapping and data keys.
+
+use aws_lc_rs::aead::NONCE_LEN;
+use conclave_mount::{Context, EngineError, Json, Reply};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use super::batch::{Batch, Item, Results, partial_status};
+use super::{config, first_of, keys};
+use crate::crypto::rsa::Padding;
+use crate::crypto::{Secret, make_secret};
+use crate::key::{CipherOptions, Keyring, Kind, Settings};
+use crate::text;
+
+/// An item of `batch_input`. It has the fields of the same operation without a batch.
+#[derive(Default, Deserialize, JsonSchema)]
+struct CipherItem {
+    plaintext: Option<String>,
+    ciphertext: Option<String>,
+    context: Option<String>,
+    associated_data: Option<String>,
+    nonce: Option<String>,
+    key_version: Option<u64>,
+    #[serde(alias = "encrypt_padding_scheme")]
+    padding_scheme: Option<String>,
+    /// For rewrapping.
+    decrypt_padding_scheme: Option<String>,
+    /// Any text; the item's result repeats it.
+    reference: Option<String>,
+    /// Set by [`draw_nonces`], never by the caller.
+    #[serde(skip)]
+    random: Option<[u8; NONCE_LEN]>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct EncryptRequest {
+    /// The base64 data to encrypt.
+    plaintext: Option<String>,
+    /// The base64 derivation context. Derived keys require it.
+    context: Option<String>,
+    /// Base64 data that is authenticated but not encrypted. Decryption needs the same value.
+    associated_data: Option<String>,
+    /// Must be empty: the server chooses nonces.
+    nonce: Option<String>,
+    /// The version to encrypt with. Defaults to the latest.
+    key_version: Option<u64>,
+    /// For RSA keys: `oaep` (the default) or `pkcs1v15`.
+    padding_scheme: Option<String>,
+    /// Items with the fields above and a `reference`. The fields outside the items are ignored.
+    batch_input: Option<Vec<CipherItem>>,
+    /// The HTTP status if only some items fail. Defaults to 400.
+    partial_failure_response_code: Option<u16>,
+    /// The key type, if this request creates the key. Defaults to `aes256-gcm96`.
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    /// Make the key convergent, if this request creates it.
+    convergent_encryption: Option<bool>,
+}
+
+#[derive(Default, Serialize, JsonSchema)]
+pub(crate) struct Encrypted {
+    /// The ciphertext, which starts with `vault:v` and the key version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ciphertext: Option<String>,
+    /// The version that encrypted it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_version: Option<u64>,
+}
+
+pub(crate) async fn encrypt(
+    mut cx: Context<'_>,
+    body: EncryptRequest,
+) -> Result<Reply<Results<Encrypted>>, EngineError> {
+    let EncryptRequest {
+        plaintext,
+        context,
+        associated_data,
+        nonce,
+        key_version,
+        padding_scheme,
+        ..
+    } = body;
+    let single = CipherItem {
+        plaintext,
+        context,
+        associated_data,
+        nonce,
+        key_version,
+        padding_scheme,
+        ..CipherItem::default()
+    };
+    let mut batch = Batch::new(body.batch_input, single)?;
+    let status = partial_status(body.partial_failure_response_code)?;
+    let has_context = check_contexts(&batch.items)?;
+    let ring = match Keyring::load(&mut cx, batch.items.iter().filter_map(|item| item.key_version))?
+    {
+        Some(ring) => ring,
+        None => {
+            let convergent = body.convergent_encryption == Some(true);
+            Box::pin(upsert(&mut cx, body.kind.as_deref(), has_context, convergent)).await?
+        }
+    };
+    draw_nonces(&cx, &mut batch.items);
+    let operation = |ring: &Keyring, item: &CipherItem| {
+        let plaintext = item.plaintext.as_deref();
+        let plaintext =
+            plaintext.ok_or_else(|| EngineError::invalid("missing plaintext to encrypt"))?;
+        item.encrypt(ring, &Zeroizing::new(text::decode("plaintext", Some(plaintext))?))
+    };
+    batch.run(&mut cx, ring, operation).await?.reply(status)
+}
+
+/// Creates the key on first use.
+async fn upsert(
+    cx: &mut Context<'_>,
+    kind: Option<&str>,
+    derived: bool,
+    convergent: bool,
+) -> Result<Keyring, EngineError> {
+    if config::load(cx)?.disable_upsert {
+        return Err(missing_key());
+    }
+    if convergent && !derived {
+        return Err(EngineError::invalid(
+            "convergent encryption requires derivation to be enabled, so context is required",
+        ));
+    }
+    let kind = Kind::parse(first_of([kind]), "")?;
+    if !kind.encrypts() {
+        return Err(kind.lacks("message encryption"));
+    }
+    keys::generate(cx, Settings::new(kind, derived, convergent)?).await?;
+    Keyring::load(cx, std::iter::empty())?.ok_or_else(missing_key)
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct DecryptRequest {
+    /// The ciphertext to decrypt.
+    ciphertext: Option<String>,
+    /// The base64 derivation context. Derived keys require it.
+    context: Option<String>,
+    /// The base64 associated data that encryption used.
+    associated_data: Option<String>,
+    /// For RSA keys: `oaep` (the default) or `pkcs1v15`.
+    padding_scheme: Option<String>,
+    /// Items with the fields above and a `reference`. The fields outside the items are ignored.
+    batch_input: Option<Vec<CipherItem>>,
+    /// The HTTP status if only some items fail. Defaults to 400.
+    partial_failure_response_code: Option<u16>,
+}
+
+#[derive(Default, Serialize, JsonSchema)]
+pub(crate) struct Decrypted {
+    /// The base64 plaintext.
+    plaintext: String,
+}
+
+pub(crate) async fn decrypt(
+    mut cx: Context<'_>,
+    body: DecryptRequest,
+) -> Result<Reply<Results<Decrypted>>, EngineError> {
+    let DecryptRequest { ciphertext, context, associated_data, padding_scheme, .. } = body;
+    let single = CipherItem {
+        ciphertext,
+        context,
+        associated_data,
+        padding_scheme,
+        ..CipherItem::default()
+    };
+    let batch = Batch::new(body.batch_input, single)?;
+    let status = partial_status(body.partial_failure_response_code)?;
+    check_contexts(&batch.items)?;
+    let versions = batch.items.iter().map(CipherItem::ciphertext_version);
+    let ring = Keyring::load(&mut cx, versions)?.ok_or_else(missing_key)?;
+    let operation = |ring: &Keyring, item: &CipherItem| {
+        let plaintext = item.decrypt(ring, item.padding_scheme.as_deref())?;
+        Ok(Decrypted { plaintext: text::encode(&plaintext) })
+    };
+    batch.run(&mut cx, ring, operation).await?.reply(status)
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct RewrapRequest {
+    /// The ciphertext to re-encrypt.
+    ciphertext: Option<String>,
+    /// The base64 derivation context. Derived keys require it.
+    context: Option<String>,
+    /// The base64 associated data that encryption used.
+    associated_data: Option<String>,
+    /// Must be empty: the server chooses nonces.
+    nonce: Option<String>,
+    /// The version to encrypt with. Defaults to the latest.
+    key_version: Option<u64>,
+    /// For RSA keys, the old padding: `oaep` (the default) or `pkcs1v15`.
+    decrypt_padding_scheme: Option<String>,
+    /// For RSA keys, the new padding: `oaep` (the default) or `pkcs1v15`.
+    encrypt_padding_scheme: Option<String>,
+    /// Items with the fields above and a `reference`. The fields outside the items are ignored.
+    batch_input: Option<Vec<CipherItem>>,
+}
+
+pub(crate) async fn rewrap(
+    mut cx: Context<'_>,
+    body: RewrapRequest,
+) -> Result<Json<Results<Encrypted>>, EngineError> {
+    let RewrapRequest {
+        ciphertext,
+        context,
+        associated_data,
+        nonce,
+        key_version,
+        decrypt_padding_scheme,
+        ..
+    } = body;
+    let single = CipherItem {
+        ciphertext,
+        context,
+        associated_data,
+        nonce,
+        key_version,
+        decrypt_padding_scheme,
+        padding_scheme: body.encrypt_padding_scheme,
+        ..CipherItem::default()
+    };
+    let mut batch = Batch::new(body.batch_input, single)?;
+    check_contexts(&batch.items)?;
+    let both = |item: &CipherItem| [item.ciphertext_version(), item.key_version.unwrap_or(0)];
+    let ring =
+        Keyring::load(&mut cx, batch.items.iter().flat_map(both))?.ok_or_else(missing_key)?;
+    draw_nonces(&cx, &mut batch.items);
+    let operation = |ring: &Keyring, item: &CipherItem| {
+        item.encrypt(ring, &item.decrypt(ring, item.decrypt_padding_scheme.as_deref())?)
+    };
+    batch.run(&mut cx, ring, operation).await.map(Json)
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct DataKeyRequest {
+    /// The size of the data key: 128, 256 (the default) or 512.
+    bits: Option<usize>,
+    /// The base64 derivation context. Derived keys require it.
+    context: Option<String>,
+    /// Base64 data that is authenticated but not encrypted. Decryption needs the same value.
+    associated_data: Option<String>,
+    /// Must be empty: the server chooses nonces.
+    nonce: Option<String>,
+    /// The version to encrypt with. Defaults to the latest.
+    key_version: Option<u64>,
+    /// For RSA keys: `oaep` (the default) or `pkcs1v15`.
+    padding_scheme: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct DataKey {
+    #[serde(flatten)]
+    encrypted: Encrypted,
+    /// The base64 data key. Only `datakey/plaintext` returns it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    plaintext: Option<String>,
+}
+
+pub(crate) async fn data_key(
+    mut cx: Context<'_>,
+    body: DataKeyRequest,
+) -> Result<Json<DataKey>, EngineError> {
+    let with_plaintext = match cx.param("plaintext") {
+        "plaintext" => true,
+        "wrapped" => false,
+        _ => return Err(EngineError::invalid("invalid path, must be 'plaintext' or 'wrapped'")),
+    };
+    let DataKeyRequest { bits, context, associated_data, nonce, key_version, padding_scheme } =
+        body;
+    let bits @ (128 | 256 | 512) = bits.unwrap_or(256) else {
+        return Err(EngineError::invalid("invalid bit length; 'bits' must be 128, 256 or 512"));
+    };
+    let ring = Keyring::load(&mut cx, key_version.into_iter())?.ok_or_else(missing_key)?;
+    let item = CipherItem {
+        context,
+        associated_data,
+        nonce,
+        key_version,
+        padding_scheme,
+        random: Some(cx.random()),
+        ..CipherItem::default()
+    };
+    let key = make_secret(bits / 8)?;
+    let plaintext = with_plaintext.then(|| text::encode(&key));
+    Ok(Json(DataKey { encrypted: item.encrypt(&ring, &key)?, plaintext }))
+}
+
+impl CipherItem {
+    fn encrypt(&self, ring: &Keyring, plaintext: &[u8]) -> Result<Encrypted, EngineError> {
+        if first_of([self.nonce.as_deref()]).is_some() {
+            return Err(EngineError::invalid("provided nonce not allowed for this key"));
+        }
+        let random =
+            self.random.ok_or_else(|| EngineError::internal("transit: no nonce was drawn"))?;
+        let version = ring.to_produce(self.key_version.unwrap_or(0), "encryption")?;
+        let options = self.options(self.padding_scheme.as_deref())?;
+        let sealed = version.encrypt(&options, random, plaintext)?;
+        Ok(Encrypted {
+            ciphertext: Some(text::with_version(version.number(), &sealed, &text::STANDARD)),
+            key_version: Some(version.number()),
+        })
+    }
+
+    fn decrypt(&self, ring: &Keyring, padding: Option<&str>) -> Result<Secret, EngineError> {
+        if !ring.kind().encrypts() {
+            return Err(ring.kind().lacks("message decryption"));
+        }
+        let ciphertext = first_of([self.ciphertext.as_deref()])
+            .ok_or_else(|| EngineError::invalid("missing ciphertext to decrypt"))?;
+        let (number, sealed) = text::split_version("ciphertext", ciphertext)?;
+        let version = ring.to_consume(number.max(1), "ciphertext")?;
+        let sealed = text::decode("ciphertext", Some(sealed))
+            .map_err(|_| EngineError::invalid("invalid ciphertext: could not decode base64"))?;
+        version.decrypt(&self.options(padding)?, sealed)
+    }
+
+    /// Early Vault releases called the first version 0.
+    fn ciphertext_version(&self) -> u64 {
+        text::version_of(self.ciphertext.as_deref()).max(1)
+    }
+
+    fn options(&self, padding: Option<&str>) -> Result<CipherOptions, EngineError> {
+        let padding = match first_of([padding]) {
+            None => Padding::DEFAULT,
+            Some(name) if name.eq_ignore_ascii_case("oaep") => Padding::DEFAULT,
+            Some(name) if name.eq_ignore_ascii_case("pkcs1v15") => Padding::Pkcs1,
+            Some(_) => {
+                return Err(EngineError::invalid("unknown padding scheme; use oaep or pkcs1v15"));
+            }
+        };
+        Ok(CipherOptions {
+            context: text::decode("context", self.context.as_deref())?,
+            associated: text::decode("associated_data", self.associated_data.as_deref())?,
+            padding,
+        })
+    }
+}
+
+impl Item for CipherItem {
+    fn into_reference(self) -> Option<String> {
+        self.reference
+    }
+}
+
+/// Gives every item a random nonce, with one call to the random source.
+fn draw_nonces(cx: &Context<'_>, items: &mut [CipherItem]) {
+    let mut nonces = vec![[0; NONCE_LEN]; items.len()];
+    cx.ports().rng.fill(nonces.as_flattened_mut());
+    for (item, nonce) in items.iter_mut().zip(nonces) {
+        item.random = Some(nonce);
+    }
+}
+
+/// Returns whether the items have contexts.
+fn check_contexts(items: &[CipherItem]) -> Result<bool, EngineError> {
+    match items.iter().filter_map(|item| first_of([item.context.as_deref()])).count() {
+        0 => Ok(false),
+        count if count == items.len() => Ok(true),
+        _ => Err(EngineError::invalid(
+            "context should be set either in all the request blocks or in none",
+        )),
+    }
+}
+
+pub(super) fn missing_key() -> EngineError {
+    EngineError::invalid("encryption key not found")
+}

@@ -1,0 +1,218 @@
+//! Creates, reads, configures, rotates, trims and deletes keys.
+
+use std::time::Duration;
+
+use conclave_mount::fields::DurationMs;
+use conclave_mount::{Context, EngineError, Json, Response};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::existing;
+use super::view::{KeyView, describe};
+use crate::key::{KeyRecord, Kind, Settings, VersionRecord, material, store};
+use crate::text;
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct CreateRequest {
+    /// `aes256-gcm96` (the default), `aes128-gcm96`, `chacha20-poly1305`, `hmac`, `ed25519`,
+    /// `ecdsa-p256`, `ecdsa-p384`, `ecdsa-p521`, `rsa-2048`, `rsa-3072`, `rsa-4096` or `ml-dsa`.
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    /// For `ml-dsa`: `44`, `65` or `87`.
+    parameter_set: Option<String>,
+    /// For `hmac`: the key size, from 32 to 512 bytes.
+    key_size: Option<u64>,
+    /// Derive a separate key for each request's `context`.
+    derived: Option<bool>,
+    /// Give equal plaintexts with equal contexts equal ciphertexts. Requires `derived`.
+    convergent_encryption: Option<bool>,
+    /// Allow exporting private keys. This cannot be turned off later.
+    exportable: Option<bool>,
+    /// Allow plaintext backups. This cannot be turned off later.
+    allow_plaintext_backup: Option<bool>,
+    /// The time between automatic rotations: at least `1h`, or 0 for none.
+    auto_rotate_period: Option<DurationMs>,
+}
+
+/// Creating a key that exists changes nothing.
+pub(crate) async fn create(
+    mut cx: Context<'_>,
+    body: CreateRequest,
+) -> Result<Json<KeyView>, EngineError> {
+    let kind = Kind::parse(body.kind.as_deref(), &body.parameter_set.unwrap_or_default())?;
+    let (derived, convergent) =
+        (body.derived == Some(true), body.convergent_encryption == Some(true));
+    let settings = Settings {
+        key_size: body.key_size.unwrap_or(0),
+        exportable: body.exportable == Some(true),
+        allow_plaintext_backup: body.allow_plaintext_backup == Some(true),
+        auto_rotate_period_ms: body.auto_rotate_period.map_or(0, |period| period.0),
+        ..Settings::new(kind, derived, convergent)?
+    };
+    settings.check(1)?;
+    if settings.key_size != 0 && kind != Kind::Hmac {
+        let message = format!("key_size is not valid for algorithm {}", kind.name());
+        return Err(EngineError::invalid(message));
+    }
+    let name = cx.param("name");
+    let key = match store::load(&mut cx, name)? {
+        Some(key) => key,
+        None => generate(&mut cx, settings).await?,
+    };
+    describe(&mut cx, &key, &[])
+}
+
+/// Generates and stores the key that the path names.
+pub(super) async fn generate(
+    cx: &mut Context<'_>,
+    settings: Settings,
+) -> Result<KeyRecord, EngineError> {
+    let name = cx.param("name");
+    store::check_name(name)?;
+    let mut latest = make_version(cx, settings.kind()?, settings.key_size).await?;
+    (latest.number, latest.created_ms) = (1, cx.wall_time_ms());
+    let key = KeyRecord { settings, latest };
+    store::save(cx, name, &key)?;
+    Ok(key)
+}
+
+pub(super) async fn make_version(
+    cx: &mut Context<'_>,
+    kind: Kind,
+    key_size: u64,
+) -> Result<VersionRecord, EngineError> {
+    if !matches!(kind, Kind::Rsa(_)) {
+        return material::make(kind, key_size);
+    }
+    let made = cx.once(kind, cx.blocking(move || material::make(kind, 0)));
+    made.await
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ReadRequest {
+    /// For a derived Ed25519 key: the base64 context whose public keys to return.
+    context: Option<String>,
+}
+
+pub(crate) async fn read(
+    mut cx: Context<'_>,
+    body: ReadRequest,
+) -> Result<Json<KeyView>, EngineError> {
+    let name = cx.param("name");
+    let key = store::load(&mut cx, name)?.ok_or_else(EngineError::not_found)?;
+    describe(&mut cx, &key, &text::decode("context", body.context.as_deref())?)
+}
+
+pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    cx.list("keys")
+}
+
+pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let name = cx.param("name");
+    let refusal = |problem| format!("error deleting policy {name}: {problem}");
+    let key = existing(&mut cx, &refusal("could not delete key; not found"))?;
+    if !key.settings.deletion_allowed {
+        return Err(EngineError::invalid(refusal("deletion is not allowed for this key")));
+    }
+    store::delete(&mut cx, name, &key)
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ConfigureRequest {
+    /// The oldest version that decrypts and verifies.
+    min_decryption_version: Option<u64>,
+    /// The oldest version that encrypts and signs, or 0 for no limit.
+    min_encryption_version: Option<u64>,
+    /// Allow deleting the key.
+    deletion_allowed: Option<bool>,
+    /// Allow exporting private keys. This cannot be turned off later.
+    exportable: Option<bool>,
+    /// Allow plaintext backups. This cannot be turned off later.
+    allow_plaintext_backup: Option<bool>,
+    /// The time between automatic rotations: at least `1h`, or 0 for none.
+    auto_rotate_period: Option<DurationMs>,
+}
+
+pub(crate) async fn configure(
+    mut cx: Context<'_>,
+    body: ConfigureRequest,
+) -> Result<Json<KeyView>, EngineError> {
+    let name = cx.param("name");
+    let mut key = existing(&mut cx, &format!("no existing key named {name} could be found"))?;
+    let settings = &mut key.settings;
+    settings.min_decryption_version =
+        body.min_decryption_version.unwrap_or(settings.min_decryption_version).max(1);
+    settings.min_encryption_version =
+        body.min_encryption_version.unwrap_or(settings.min_encryption_version);
+    settings.deletion_allowed = body.deletion_allowed.unwrap_or(settings.deletion_allowed);
+    settings.exportable |= body.exportable == Some(true);
+    settings.allow_plaintext_backup |= body.allow_plaintext_backup == Some(true);
+    if let Some(DurationMs(period_ms)) = body.auto_rotate_period {
+        settings.auto_rotate_period_ms = period_ms;
+    }
+    settings.check(key.latest.number)?;
+    store::save(&mut cx, name, &key)?;
+    describe(&mut cx, &key, &[])
+}
+
+pub(crate) async fn rotate(mut cx: Context<'_>) -> Result<Json<KeyView>, EngineError> {
+    let mut key = existing(&mut cx, "key not found")?;
+    if !key.settings.may_rotate() {
+        let message = format!("imported key {} does not allow rotation", cx.param("name"));
+        return Err(EngineError::invalid(message));
+    }
+    add_generated_version(&mut cx, &mut key).await?;
+    describe(&mut cx, &key, &[])
+}
+
+/// The job `rotate/:name`. Jobs run on cluster time, so it checks the wall clock again.
+pub(crate) async fn auto_rotate(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let name = cx.param("name");
+    let Some(mut key) = store::load(&mut cx, name)? else { return Ok(()) };
+    if store::time_to_rotation(&key, cx.wall_time_ms()) == Some(Duration::ZERO) {
+        return add_generated_version(&mut cx, &mut key).await;
+    }
+    store::schedule_rotation(&mut cx, name, &key)
+}
+
+async fn add_generated_version(
+    cx: &mut Context<'_>,
+    key: &mut KeyRecord,
+) -> Result<(), EngineError> {
+    let version = make_version(cx, key.settings.kind()?, key.settings.key_size).await?;
+    key.settings.imported = false;
+    let name = cx.param("name");
+    store::add_version(cx, name, key, version)
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct TrimRequest {
+    /// The oldest version to keep. It cannot exceed the minimum encryption or decryption version.
+    min_available_version: Option<u64>,
+}
+
+pub(crate) async fn trim(
+    mut cx: Context<'_>,
+    body: TrimRequest,
+) -> Result<Json<KeyView>, EngineError> {
+    let mut key = existing(&mut cx, "invalid key name")?;
+    let oldest = body.min_available_version;
+    let oldest = oldest.ok_or_else(|| EngineError::invalid("missing min_available_version"))?;
+    let settings = &key.settings;
+    let problem = if oldest < settings.min_available_version {
+        "cannot be decremented"
+    } else if settings.min_encryption_version == 0 {
+        "cannot be set when minimum encryption version is not set"
+    } else if oldest > settings.min_encryption_version {
+        "cannot be greater than minimum encryption version"
+    } else if oldest > settings.min_decryption_version {
+        "cannot be greater than minimum decryption version"
+    } else if oldest == 0 {
+        "should be positive"
+    } else {
+        let name = cx.param("name");
+        store::trim(&mut cx, name, &mut key, oldest)?;
+        return describe(&mut cx, &key, &[]);
+    };
+    Err(EngineError::invalid(format!("minimum available version {problem}")))
+}

@@ -138,7 +138,13 @@ fn normalize(kind: Kind, key: &[u8]) -> Result<(Secret, Vec<u8>), Unspecified> {
             (Zeroizing::new(secret), spki(pair.public_key())?)
         }
         Kind::Ecdsa(curve) => {
-            let pair = EcdsaKeyPair::from_private_key_der(curve.signing(), key)?;
+            // Rebuilding the pair puts the optional public key into its encoding.
+            let parsed = EcdsaKeyPair::from_private_key_der(curve.signing(), key)?;
+            let pair = EcdsaKeyPair::from_private_key_and_public_key(
+                curve.signing(),
+                parsed.private_key().as_be_bytes()?.as_ref(),
+                parsed.public_key().as_ref(),
+            )?;
             (copy(pair.to_pkcs8v1()?.as_ref()), spki(pair.public_key())?)
         }
         Kind::Rsa(_) => {

@@ -8,7 +8,11 @@ use conclave_mount::Engine;
 
 /// The engines and auth methods that `conclaved` adds to those built into the runtime.
 pub fn engines() -> Vec<Arc<dyn Engine>> {
-    vec![Arc::new(conclave_jwt::jwt()), Arc::new(conclave_jwt::oidc())]
+    vec![
+        Arc::new(conclave_jwt::jwt()),
+        Arc::new(conclave_jwt::oidc()),
+        Arc::new(conclave_transit::engine()),
+    ]
 }
 
 /// The subcommands of `conclaved`.

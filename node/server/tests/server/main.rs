@@ -27,6 +27,7 @@ mod restores;
 mod sdk;
 mod seal_keys;
 mod static_seal;
+mod transit;
 
 // What they stand on.
 mod cluster;

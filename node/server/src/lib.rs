@@ -9,6 +9,7 @@ use conclave_mount::Engine;
 /// The engines and auth methods that `conclaved` adds to those built into the runtime.
 pub fn engines() -> Vec<Arc<dyn Engine>> {
     vec![
+        Arc::new(conclave_database::engine()),
         Arc::new(conclave_jwt::jwt()),
         Arc::new(conclave_jwt::oidc()),
         Arc::new(conclave_transit::engine()),

@@ -1,6 +1,7 @@
 //! From a permitted call to whoever answers it.
 
 use conclave_barrier::Transaction;
+use conclave_barrier::ledger::LedgerError;
 
 use super::settle::Sequel;
 use crate::call::{Call, Progress};
@@ -36,6 +37,15 @@ impl Core {
                 }
                 let mut ask = Ask::new(self, call, route, &request, tx)?;
                 route.serve(&mut ask).await
+            }
+            // A follower gets here with a GET to a mount that it had not loaded yet. What the handler
+            // does on other systems, such as exchanging a one-time code, would repeat on the leader.
+            Target::Mount { engine, .. }
+                if !engine.is_storage_only()
+                    && target.writes_rows(call.request.operation)
+                    && self.barrier.ledger().follows() =>
+            {
+                Err(errors::from_ledger(LedgerError::NotLeader))
             }
             Target::Mount { engine, mount, view, path, .. } => {
                 let request = call.of_engine(path, view);

@@ -2,6 +2,7 @@
 
 use conclave_mount::EngineError;
 use serde_json::Value;
+use subtle::ConstantTimeEq;
 
 use super::exchange::Grant;
 use super::state::StateRecord;
@@ -51,7 +52,8 @@ impl Expected<'_> {
         if claims["iss"] != issuer && !is_google {
             return Err("invalid issuer (iss) claim".into());
         }
-        if claims["nonce"] != self.state.nonce {
+        let nonce = claims["nonce"].as_str().unwrap_or_default();
+        if !bool::from(nonce.as_bytes().ct_eq(self.state.nonce.as_bytes())) {
             return Err("invalid nonce claim".into());
         }
         if !claims["sub"].is_string() || claims::time(claims, "exp")?.is_none() {

@@ -57,10 +57,7 @@ async fn a_failed_callback_spends_the_state_and_echoes_nothing() {
             json!({"code": SCRIPT}),
             "Error exchanging oidc code: the provider responded with invalid_grant",
         ),
-        (
-            json!({"code": "", "error": SCRIPT, "error_description": SCRIPT}),
-            "No code or id_token",
-        ),
+        (json!({"code": "", "error": SCRIPT, "error_description": SCRIPT}), "No code or id_token"),
         (json!({"code": "", "id_token": SCRIPT}), "No code or id_token"),
     ] {
         let url = start(&mut fixture, json!({"client_nonce": "mine"}), json!({})).await;

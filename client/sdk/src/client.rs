@@ -10,22 +10,24 @@ use conclave_proto::ErrorCode;
 use conclave_proto::v1::session_client::SessionClient;
 use conclave_proto::v1::{RequestTag, SessionCloseRequest, SessionOpenRequest};
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::address::Address;
+use crate::channel::Channel;
 use crate::cluster::{Cluster, Route};
 use crate::config::{Config, ReadPreference, RetryLimits, Timeouts, Token};
+use crate::connect::{Kind, NotSent};
 use crate::error::Error;
 use crate::header::Header;
 use crate::kv::Kv;
 use crate::logical::Logical;
 use crate::operator::Operator;
-use crate::retry::{Failure, Progress, Replay, Verdict, xorshift};
+use crate::options::ConnectOptions;
+use crate::retry::{Failure, Progress, Replay, SESSION_LIMIT, Verdict, xorshift};
 use crate::runtime;
 use crate::session::{Next, Sessions, Ticket};
 
-/// A client of one cluster. Clones share connections, session and knowledge of the leader.
+/// A client for one cluster. Clones share their connections, session and view of the leader.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), conclave_sdk::Error> {
@@ -71,12 +73,17 @@ struct Identity {
 }
 
 impl Client {
-    /// Makes a client, and asks the given nodes for leader and members if `config.discover` is
-    /// set. Nodes that do not answer are no error: each connection is made when it is needed, and
-    /// made again after a loss. Must be called inside a tokio runtime.
+    /// Creates a client and, if `config.discover` is set, discovers the leader and members.
+    /// Unreachable nodes are not an error: connections are opened on demand and reopened after a
+    /// loss. Must be called inside a tokio runtime.
     pub async fn connect(config: Config) -> Result<Self, Error> {
+        Self::connect_with(config, ConnectOptions::default()).await
+    }
+
+    /// Like [`Self::connect`], with a proxy or other transport settings.
+    pub async fn connect_with(config: Config, options: ConnectOptions) -> Result<Self, Error> {
         let identity = Identity::new(config.token.as_ref(), &config.namespace, &config.headers)?;
-        let cluster = Arc::new(Cluster::new(&config)?);
+        let cluster = Arc::new(Cluster::new(&config, options)?);
         if config.discover {
             cluster.refresh().await;
             cluster.follow();
@@ -95,8 +102,8 @@ impl Client {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// The same cluster and connections, with another token. Request ids belong to a token, so the
-    /// new client has a session of its own.
+    /// Returns a client with another token that shares this client's connections. It has its own
+    /// session, because request IDs belong to a token.
     pub fn with_token(&self, token: &Token) -> Result<Self, Error> {
         let shared = &self.shared;
         let seed = xorshift(shared.seed.load(Ordering::Relaxed));
@@ -135,38 +142,38 @@ impl Client {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Versioned secrets at the mount with this path.
+    /// Returns a handle for the KV version 2 engine at `mount`.
     pub fn kv(&self, mount: impl Into<String>) -> Kv {
         Kv::new(self.clone(), mount.into())
     }
 
-    /// Any operation on any path.
+    /// Returns a handle for requests to any API path.
     pub fn logical(&self) -> Logical {
         Logical::new(self.clone())
     }
 
-    /// The cluster's and its nodes' own affairs.
+    /// Returns a handle for administering the cluster and its nodes.
     pub fn operator(&self) -> Operator {
         Operator::new(self.clone())
     }
 
-    /// The addresses in use now.
+    /// The configured and discovered node addresses.
     pub fn addresses(&self) -> Vec<Address> {
         self.shared.cluster.addresses().0
     }
 
-    /// The leader's address, where it is known.
+    /// The leader's address, if known.
     pub fn leader(&self) -> Option<Address> {
         self.shared.cluster.addresses().1
     }
 
-    /// Asks the nodes for leader and members now.
+    /// Refreshes the leader and members immediately.
     pub async fn refresh(&self) {
         self.shared.cluster.refresh().await;
     }
 
-    /// Tells the cluster that this client's session is over, so that it need not remember answers
-    /// until the session's time ends. A later write opens a new one.
+    /// Closes this client's session, so the cluster can discard its stored responses before the
+    /// session expires. A later write opens a new session.
     pub async fn close(&self) -> Result<(), Error> {
         let Some(session) = self.shared.sessions.as_ref().and_then(Sessions::take) else {
             return Ok(());
@@ -227,6 +234,7 @@ impl Client {
             let ticket = match self.ticket(sessions, &progress).await {
                 // No attempt has run: after one that may have, no new session is asked for.
                 Err(error) if error.code() == Some(ErrorCode::PermissionDenied) => break,
+                Err(error) if error.data() == Some(SESSION_LIMIT) => break,
                 ticket => ticket?,
             };
             let tagged = |channel| attempt(channel, Some(ticket.tag()));
@@ -285,10 +293,19 @@ impl Client {
             let now = runtime::now();
             let choice = cluster.choose(route, now).map_err(End::Failed)?;
             let limit = self.shared.timeouts.attempt.min(progress.time_left(now));
+            let (channel, used_grpc) = (choice.channel.clone(), !choice.channel.uses_http());
             let failure = match runtime::within(limit, attempt(choice.channel)).await {
                 Some(Ok(answer)) => {
                     cluster.succeeded(&choice.address);
                     return Ok(answer.into_inner());
+                }
+                // The channel has switched to HTTP/1.1, so this happens once and is not counted.
+                Some(Err(status))
+                    if used_grpc
+                        && NotSent::kind_of(&status) == Some(Kind::NoGrpc)
+                        && channel.uses_http() =>
+                {
+                    continue;
                 }
                 Some(Err(status)) => Failure::from(status),
                 None => Failure::timed_out(limit),
@@ -330,7 +347,9 @@ impl Client {
                 // Boxed, as each write would be as large for what it rarely does.
                 Next::Open => return Box::pin(self.open_session(sessions, progress)).await,
                 Next::Wait if progress.time_left(runtime::now()).is_zero() => {
-                    return Err(busy("an older request of this client holds up the others"));
+                    return Err(busy(
+                        "too many requests are waiting for an earlier request of this client",
+                    ));
                 }
                 Next::Wait => runtime::sleep(WINDOW_PAUSE).await,
             }
@@ -347,7 +366,7 @@ impl Client {
         // Others may be before this one, each of them refused in its turn.
         let opening = runtime::within(time_left(), sessions.opening.acquire()).await;
         let Some(opening) = opening.filter(|_| !time_left().is_zero()) else {
-            return Err(busy("no session was opened in time"));
+            return Err(busy("timed out waiting to open a session"));
         };
         let _opening = opening.expect("the semaphore is never closed");
         if let Next::Number(ticket) = sessions.next(runtime::now()) {
@@ -404,7 +423,7 @@ impl Identity {
             .then(|| MetadataValue::try_from(namespace))
             .transpose()
             .map_err(|_| Error::Config {
-                message: "the namespace has characters that cannot be sent; correct it".into(),
+                message: "the namespace contains characters that are not valid in a header".into(),
             })?;
         Ok(Self {
             token,
@@ -423,12 +442,11 @@ fn token_header(
     let is_taken = headers.iter().any(|header| header.name() == "authorization");
     let (name, scheme) =
         if is_taken { ("x-vault-token", "") } else { ("authorization", "Bearer ") };
-    let mut value =
-        MetadataValue::try_from(format!("{scheme}{}", token.expose().trim())).map_err(|_| {
-            Error::Config {
-                message: "the token has characters that no token has; copy it again".into(),
-            }
-        })?;
+    let mut value = MetadataValue::try_from(format!(
+        "{scheme}{}",
+        token.expose().trim_start_matches('\u{feff}').trim()
+    ))
+    .map_err(|_| Error::Config { message: "the token contains invalid characters".into() })?;
     // Keeps it out of header compression tables and of tonic's own debug output.
     value.set_sensitive(true);
     Ok((name, value))

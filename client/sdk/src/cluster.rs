@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use conclave_proto::v1::operator_client::OperatorClient;
 use conclave_proto::v1::{NodeStatusRequest, NodeStatusResponse};
 use tokio::sync::Notify;
-use tonic::transport::Channel;
 
 use crate::address::Address;
+use crate::channel::{Channel, Dialer};
 use crate::config::Config;
 use crate::error::Error;
+use crate::options::ConnectOptions;
 use crate::retry::Failure;
 use crate::runtime;
-use crate::tls::Dialer;
 
 /// Whom a call is for.
 #[derive(Debug, Clone)]
@@ -38,8 +38,8 @@ pub(crate) struct Cluster {
     dialer: Dialer,
     overrides: BTreeMap<Address, Address>,
     connections_per_node: usize,
-    /// Whether one of the given addresses is without TLS.
-    plain: bool,
+    /// The configured addresses without TLS.
+    plain: Vec<Address>,
     state: Mutex<State>,
     /// Wakes the discovery task.
     wanted: Arc<Notify>,
@@ -61,7 +61,7 @@ struct Node {
 }
 
 impl Cluster {
-    pub(crate) fn new(config: &Config) -> Result<Self, Error> {
+    pub(crate) fn new(config: &Config, options: ConnectOptions) -> Result<Self, Error> {
         let mut overrides = BTreeMap::new();
         for (told, used) in &config.address_overrides {
             overrides.insert(told.parse()?, used.parse()?);
@@ -69,8 +69,8 @@ impl Cluster {
         let addresses = config.addresses.iter().map(|text| text.parse());
         let addresses: Vec<Address> = addresses.collect::<Result<_, _>>()?;
         let cluster = Self {
-            plain: addresses.iter().any(Address::is_plain),
-            dialer: Dialer::new(config)?,
+            plain: addresses.iter().filter(|address| address.is_plain()).cloned().collect(),
+            dialer: Dialer::new(config, options)?,
             overrides,
             connections_per_node: config.connections_per_node.clamp(1, CONNECTIONS_PER_NODE_MAX),
             state: Mutex::new(State { nodes: BTreeMap::new(), leader: None, turn: 0 }),
@@ -81,7 +81,7 @@ impl Cluster {
             cluster.lock().nodes.insert(address, node);
         }
         if cluster.lock().nodes.is_empty() {
-            let message = "no address is given; give the https:// URL of at least one node".into();
+            let message = "no address specified; the URL of at least one node is required".into();
             return Err(Error::Config { message });
         }
         Ok(cluster)
@@ -151,7 +151,12 @@ impl Cluster {
     pub(crate) async fn refresh(&self) {
         let mut best: Option<NodeStatusResponse> = None;
         for Choice { address, channel } in self.round(runtime::now()) {
-            let Some(status) = ask_status(channel).await else {
+            // Behind an HTTP proxy, the addresses that the members advertise are usually unreachable.
+            let status = if channel.uses_http() { None } else { ask_status(channel.clone()).await };
+            if channel.uses_http() {
+                continue;
+            }
+            let Some(status) = status else {
                 self.suspect(&address, runtime::now());
                 continue;
             };
@@ -214,8 +219,11 @@ impl Cluster {
     /// told to do without.
     fn told(&self, text: &str) -> Option<Address> {
         let told: Address = (!text.is_empty()).then(|| text.parse().ok())??;
+        let told = Some(told).filter(|told| told.socket().is_none())?;
         let address = self.overrides.get(&told).cloned().unwrap_or(told);
-        (self.plain || !address.is_plain()).then_some(address)
+        // Plain text to this machine does not allow plain text across the network.
+        let allows = |plain: &Address| !plain.is_loopback() || address.is_loopback();
+        (!address.is_plain() || self.plain.iter().any(allows)).then_some(address)
     }
 
     fn node(&self, address: &Address, configured: bool) -> Result<Node, Error> {

@@ -7,50 +7,52 @@ use std::time::Duration;
 
 use crate::header::Header;
 
-/// Everything a [`Client`](crate::Client) is made from. Only `addresses` and, for those with TLS
-/// without `danger_accept_invalid_certs`, `ca` must be given.
+/// Settings for a [`Client`](crate::Client). Only `addresses` is required.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Public listeners of one or more nodes, `https://host:port`; on this machine also
-    /// `http://127.0.0.1:port`, without TLS.
+    /// API addresses of one or more nodes or proxies; see [`Address`](crate::Address). An `http://`
+    /// address sends the token and secrets unencrypted.
     pub addresses: Vec<String>,
-    /// The certificate authorities that the nodes' certificates must come from.
+    /// CA certificates that verify the nodes. `None` uses the system's trust store. A server
+    /// certificate that is itself in the set is accepted too.
     pub ca: Option<CertificateAuthority>,
-    /// Shown where the other side asks for one, as proxies before a cluster may do.
+    /// A TLS client certificate, for listeners or proxies that require one.
     pub client_certificate: Option<ClientCertificate>,
-    /// Sent with every request but those that need none.
+    /// The token that authenticates requests.
     pub token: Option<Token>,
-    /// Empty for the root namespace.
+    /// The namespace of every request; empty for the root namespace.
     pub namespace: String,
-    /// Sent with every request but the questions of `discover`, which carry no token either.
+    /// Additional headers for every request except discovery.
     pub headers: Vec<Header>,
-    /// How long things may take.
+    /// Timeouts for connections, attempts and calls.
     pub timeouts: Timeouts,
-    /// How often a request is sent again, and after which pauses.
+    /// Limits on retries and backoff.
     pub retry: RetryLimits,
-    /// Which node is asked to read.
+    /// Which nodes serve reads.
     pub read_preference: ReadPreference,
-    /// Whether to use the addresses that the cluster itself tells, and so find the leader and
-    /// nodes that were added later. Without it only `addresses` are used, and any of them hands
-    /// writes on to the leader.
+    /// Whether to discover the leader and members from the addresses that the cluster advertises.
+    /// If false, or for an address reached over HTTP/1.1, only `addresses` are used and the nodes
+    /// forward writes to the leader.
     pub discover: bool,
-    /// From an address that the cluster tells to the one to connect to instead, where a proxy or
-    /// an address translation stands between. Both are `https://host:port`.
+    /// Maps an advertised address to the address to connect to, for use behind NAT or a proxy. Both
+    /// have the form `https://host:port`.
     pub address_overrides: BTreeMap<String, String>,
-    /// Whether writes carry a request id, so that they can be sent again after a lost answer. It
-    /// costs one session at the cluster for each client. Needs a token that may open one, as the policy
-    /// `default` allows: any other is refused that before each write, which then goes without an id.
+    /// Whether writes carry a request ID, which makes a retry after a lost response safe. Each
+    /// client then holds a session in the cluster. If the token may not open one (the `default`
+    /// policy allows it) or has too many, writes are sent without an ID.
     pub request_ids: bool,
-    /// Connections to each node. More than one pays off at thousands of requests a second.
+    /// Number of gRPC connections per node. More than one helps at thousands of requests per
+    /// second.
     pub connections_per_node: usize,
-    /// The name that certificates must carry, if it is not the host of the address.
+    /// The host name to expect in certificates, if it differs from the address.
     pub server_name: Option<String>,
-    /// Accepts any certificate. **Whoever sits between can then read the token and every secret.**
+    /// Disables certificate verification. **An attacker on the network can then read the token and
+    /// every secret.**
     pub danger_accept_invalid_certs: bool,
 }
 
 impl Config {
-    /// The defaults, for a cluster with these nodes.
+    /// Returns the default settings for these node addresses.
     pub fn new<A: Into<String>>(addresses: impl IntoIterator<Item = A>) -> Self {
         Self {
             addresses: addresses.into_iter().map(Into::into).collect(),
@@ -71,49 +73,49 @@ impl Config {
         }
     }
 
-    /// Trusts the authorities in this PEM text.
+    /// Trusts the CA certificates in this PEM text instead of the system's.
     pub fn with_ca_pem(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.ca = Some(CertificateAuthority::Pem(pem.into()));
         self
     }
 
-    /// Trusts the authorities in this PEM file, or in all files of this folder.
+    /// Trusts the CA certificates in this PEM file or directory instead of the system's.
     pub fn with_ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.ca = Some(CertificateAuthority::File(path.into()));
         self
     }
 
-    /// Acts with this token.
+    /// Authenticates with this token.
     pub fn with_token(mut self, token: impl Into<String>) -> Self {
         self.token = Some(Token::new(token));
         self
     }
 }
 
-/// Where the trusted certificates are.
+/// The source of trusted CA certificates.
 #[derive(Debug, Clone)]
 pub enum CertificateAuthority {
     /// PEM text.
     Pem(Vec<u8>),
-    /// A file with PEM text, or a folder of such files.
+    /// A PEM file, or a directory of PEM files.
     File(PathBuf),
 }
 
-/// By which a client says who it is, beside its token.
+/// A TLS client certificate and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientCertificate {
-    /// PEM file with the certificate, and behind it those that lead to its authority.
+    /// PEM file with the certificate, followed by any intermediate certificates.
     pub chain: PathBuf,
     /// PEM file with its private key.
     pub key: PathBuf,
 }
 
-/// A client token. Its `Debug` says only that there is one.
+/// A client token. Its `Debug` output hides the value.
 #[derive(Clone)]
 pub struct Token(String);
 
 impl Token {
-    /// Takes the text of a token.
+    /// Wraps a token value.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
@@ -129,14 +131,14 @@ impl fmt::Debug for Token {
     }
 }
 
-/// How long things may take.
+/// Timeouts for connections, attempts and calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timeouts {
-    /// TCP and TLS together.
+    /// For opening a connection, including the TLS handshake. Default: 2 s.
     pub connect: Duration,
-    /// One attempt at one node.
+    /// For one attempt at one node. Default: 10 s.
     pub attempt: Duration,
-    /// A call with all its attempts and pauses.
+    /// For a whole call, including retries and backoff. Default: 30 s.
     pub request: Duration,
 }
 
@@ -150,15 +152,15 @@ impl Default for Timeouts {
     }
 }
 
-/// How often a request is sent again, and after which pauses. A pause doubles from the first to
-/// the longest, and each is cut at random by up to its half, so that clients do not march in step.
+/// Retry limits. The backoff doubles from `pause_min` to `pause_max`, and each pause is shortened
+/// by a random amount of up to half.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetryLimits {
-    /// Attempts at one call, the first included.
+    /// Maximum attempts per call, including the first. Default: 100.
     pub attempts_max: u32,
-    /// After the first failure.
+    /// Backoff after the first failure. Default: 10 ms.
     pub pause_min: Duration,
-    /// After many.
+    /// Maximum backoff. Default: 500 ms.
     pub pause_max: Duration,
 }
 
@@ -172,17 +174,17 @@ impl Default for RetryLimits {
     }
 }
 
-/// Which node is asked to read. All answer alike; it is a question of load and distance.
+/// Which nodes serve reads. The choice affects load and latency, not consistency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ReadPreference {
-    /// The leader, where it is known.
+    /// The leader, if known.
     Leader,
-    /// Each node in turn.
+    /// All nodes, round-robin.
     #[default]
     Any,
 }
 
-/// How fresh data must be. Authority, the token and its policies, is always linearizable.
+/// The consistency level of a read. Tokens and policies are always checked linearizably.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ReadLevel {
     /// Sees every write that was acknowledged before the request.
@@ -190,7 +192,7 @@ pub enum ReadLevel {
     Linearizable,
     /// Sees at least this revision.
     AtRevision(u64),
-    /// Whatever the node has.
+    /// Returns the node's local state, which may be out of date.
     Stale,
 }
 

@@ -8,58 +8,56 @@ use conclave_proto::ErrorCode;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The configuration cannot be used; nothing was sent.
+    /// The configuration is invalid; nothing was sent.
     #[error("{message}")]
     Config {
-        /// What is wrong with it and what to write instead.
+        /// The problem and how to fix it.
         message: String,
     },
-    /// An argument of the call cannot be used; nothing was sent.
+    /// An argument is invalid; nothing was sent.
     #[error("{message}")]
     Argument {
-        /// What is wrong with it.
+        /// A description of the problem.
         message: String,
     },
-    /// A node refused. Nothing was executed, unless the code is `Internal`: then it is not known.
+    /// A node returned an error. Nothing was executed, unless the code is `Internal`, in which case
+    /// the outcome is unknown.
     #[error("{message}")]
     Refused {
-        /// The reason, in the terms that all doors share.
+        /// The error code, which is the same over HTTP and gRPC.
         code: ErrorCode,
-        /// The node's own words, which end with what to do.
+        /// The node's error message.
         message: String,
-        /// What the node told beside them.
+        /// JSON data that accompanies the error.
         data: Option<ErrorData>,
     },
-    /// The request may or may not have been executed, and asking again cannot tell.
+    /// The request may or may not have been executed, and it cannot be retried safely.
     #[error(
-        "it is not known whether the request was executed: {message}; {}",
+        "the request may or may not have been executed: {message}; {}",
         advice_for(ErrorCode::OutcomeUnknown)
     )]
     OutcomeUnknown {
-        /// What the last attempt met.
+        /// The cause of the last attempt's failure.
         message: String,
     },
     /// No node could be reached in time; nothing was executed.
-    #[error(
-        "no node answered after {attempts} attempts, the last one: {message}; {}",
-        advice_for(ErrorCode::Unavailable)
-    )]
+    #[error("cannot reach the cluster{}: {message}", after(*.attempts))]
     Unreachable {
-        /// How often it was tried.
+        /// The number of attempts.
         attempts: u32,
-        /// What the last attempt met.
+        /// The cause of the last attempt's failure.
         message: String,
     },
-    /// A node's answer makes no sense.
-    #[error("the node's answer cannot be read: {message}; compare the versions of client and node")]
+    /// A response could not be parsed.
+    #[error("cannot parse the response: {message}; check the client and server versions")]
     Answer {
-        /// What is wrong with it.
+        /// A description of the problem.
         message: String,
     },
 }
 
-/// JSON that goes with a refusal: the metadata of a deleted version, an error of OAuth. Its `Debug`
-/// does not show it.
+/// JSON that accompanies an error, such as the metadata of a deleted version or an OAuth error. Its
+/// `Debug` output hides the content.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ErrorData(pub(crate) Box<[u8]>);
 
@@ -77,13 +75,13 @@ impl fmt::Debug for ErrorData {
 }
 
 impl Error {
-    /// The JSON that a node told beside its refusal.
+    /// The JSON that accompanies a node's error, if any.
     pub fn data(&self) -> Option<&[u8]> {
         let Self::Refused { data, .. } = self else { return None };
         data.as_ref().map(ErrorData::as_bytes)
     }
 
-    /// The code of the shared table, where the error has one.
+    /// The error code, if the error has one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Config { .. } | Self::Answer { .. } => None,
@@ -94,7 +92,7 @@ impl Error {
         }
     }
 
-    /// What a person can do next, in general terms.
+    /// A general hint at what to do next.
     pub fn advice(&self) -> &'static str {
         match self.code() {
             Some(code) => advice_for(code),
@@ -102,33 +100,39 @@ impl Error {
         }
     }
 
-    /// Whether a node was asked, that is, whether the fault may lie beyond this process.
+    /// Whether the error arose from contacting a node, rather than from local input.
     pub fn is_remote(&self) -> bool {
         !matches!(self, Self::Config { .. } | Self::Argument { .. })
     }
 }
 
+fn after(attempts: u32) -> String {
+    if attempts > 1 { format!(" after {attempts} attempts") } else { String::new() }
+}
+
 fn advice_for(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::InvalidRequest => "correct the request",
-        ErrorCode::CasMismatch => "read the current version and decide again",
+        ErrorCode::CasMismatch => "read the current version and retry",
         ErrorCode::PermissionDenied => "check the token and its policies",
         ErrorCode::NotFound => "check the path",
-        ErrorCode::UnsupportedOperation => "use an operation that the path has",
-        ErrorCode::Conflict => "use a new request id for a new request",
-        ErrorCode::TooLarge => "store less in one secret",
+        ErrorCode::UnsupportedOperation => "use an operation that the path supports",
+        ErrorCode::Conflict => "use a new request ID for each request",
+        ErrorCode::TooLarge => "reduce the size of the request",
         ErrorCode::UnsupportedMediaType => "send JSON",
-        ErrorCode::Busy => "try again later, or less often",
+        ErrorCode::Busy => "retry later or reduce the request rate",
         ErrorCode::NotInitialized => "run `conclave operator init`",
         ErrorCode::Sealed => "run `conclave operator unseal` on the node",
         ErrorCode::NoLeader | ErrorCode::Unavailable | ErrorCode::DeadlineExceeded => {
-            "check that a majority of the nodes run and can be reached"
+            "check that a majority of the nodes are running and reachable"
         }
-        ErrorCode::OutcomeUnknown => "read what it should have written before sending it again",
-        ErrorCode::Quarantined => "look at the node's log and ask another node",
-        ErrorCode::Internal => "look at the node's log",
-        ErrorCode::SessionUnknown => "open a new session; read before sending the request again",
-        ErrorCode::DiskFull => "free disk space on the nodes that vote",
+        ErrorCode::OutcomeUnknown => "check whether it took effect before retrying",
+        ErrorCode::Quarantined => "check the node's log and use another node",
+        ErrorCode::Internal => "check the node's log",
+        ErrorCode::SessionUnknown => {
+            "open a new session, and check whether the request took effect before retrying"
+        }
+        ErrorCode::DiskFull => "free disk space on the voting nodes",
     }
 }
 

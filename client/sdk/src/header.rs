@@ -4,8 +4,8 @@ use tonic::metadata::{Ascii, MetadataKey, MetadataMap, MetadataValue};
 
 use crate::error::Error;
 
-/// Sent along with requests: for a proxy before the cluster, or for the audit log. Its `Debug` hides
-/// the value, which may be a credential.
+/// An additional request header, for a proxy or the audit log. Its `Debug` output hides the value,
+/// which may be a credential.
 #[derive(Debug, Clone)]
 pub struct Header {
     name: MetadataKey<Ascii>,
@@ -13,20 +13,21 @@ pub struct Header {
 }
 
 impl Header {
-    /// Fails for what no header can hold, and for a name that the client or its transport sets.
+    /// Creates a header. Fails if the name or value is invalid, or if the client sets this header
+    /// itself.
     pub fn new(name: &str, value: &str) -> Result<Self, Error> {
         let refused = |message: String| Error::Config { message };
         // What stands in the place of a name may be a misplaced value, so it is not repeated.
-        let name: MetadataKey<Ascii> = name.parse().map_err(|_| {
-            refused("a header's name cannot be sent; use letters, digits and dashes".into())
-        })?;
+        let name: MetadataKey<Ascii> = name
+            .parse()
+            .map_err(|_| refused("invalid header name; use letters, digits and dashes".into()))?;
         let is_reserved = RESERVED.contains(&name.as_str())
             || RESERVED_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix));
         if is_reserved {
-            return Err(refused(format!("the header {name} is the client's own; leave it out")));
+            return Err(refused(format!("the header {name} is reserved")));
         }
         let mut value: MetadataValue<Ascii> = value.parse().map_err(|_| {
-            refused(format!("the header {name} has characters that cannot be sent; correct it"))
+            refused(format!("the value of the header {name} contains invalid characters"))
         })?;
         value.set_sensitive(true);
         Ok(Self { name, value })

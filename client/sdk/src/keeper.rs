@@ -12,39 +12,39 @@ use crate::kv::parse;
 use crate::logical::{LogicalResponse, Operation};
 use crate::runtime;
 
-/// How it stands with what a [`Keeper`] holds.
+/// The state of the lease or token that a [`Keeper`] renews.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Hold {
-    /// It lives until then at least, and is renewed before.
+    /// It is valid and will be renewed before it expires.
     Kept {
-        /// `None`: for ever.
+        /// The current expiry time; `None` if it never expires.
         until: Option<Instant>,
     },
-    /// It ends then at the latest: get another before. Where renewing failed for a reason that may
-    /// pass, that is still tried, and it may be kept again.
+    /// It is about to expire; obtain a replacement. After a transient failure the keeper keeps
+    /// retrying, and the state may return to `Kept`.
     Ending {
-        /// When it ends.
+        /// The expiry time.
         at: Instant,
-        /// Why it lives no longer.
+        /// Why it is not being renewed.
         why: String,
     },
-    /// It is worth nothing any more.
+    /// It has expired or was revoked.
     Ended {
-        /// What ended it.
+        /// The reason.
         why: String,
     },
 }
 
-/// Holds a lease or a token for as long as it may live. Dropped, it renews no more, and what it held
-/// ends by itself.
+/// Renews a lease or token in the background for as long as possible. Dropping the keeper stops
+/// renewal but does not revoke anything.
 ///
 /// ```no_run
 /// # async fn example(client: conclave_sdk::Client) -> Result<(), conclave_sdk::Error> {
-/// let lent = client.logical().borrow("database/creds/app").await?;
-/// let mut keeper = client.keep(&lent)?;
-/// // … work with `lent.value()?` …
+/// let leased = client.logical().borrow("database/creds/app").await?;
+/// let mut keeper = client.keep(&leased)?;
+/// // … work with `leased.value()?` …
 /// let why = keeper.ending().await;
-/// println!("time for another user: {why:?}");
+/// println!("new credentials are needed: {why:?}");
 /// # Ok(())
 /// # }
 /// ```
@@ -54,19 +54,20 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// How it stands now.
+    /// The current state.
     pub fn hold(&self) -> Hold {
         self.hold.borrow().clone()
     }
 
-    /// Waits until that changes, as it does with each renewal; comes back at once where it has ended.
+    /// Waits for the next state change, which includes each renewal. Returns at once after
+    /// [`Hold::Ended`].
     pub async fn changed(&mut self) -> Hold {
         // An error means that nobody works on it any more, and nothing changes.
         let _ = self.hold.changed().await;
         self.hold.borrow_and_update().clone()
     }
 
-    /// Waits until something else is needed: until it is [`Hold::Ending`] or [`Hold::Ended`].
+    /// Waits until a replacement is needed: the state is [`Hold::Ending`] or [`Hold::Ended`].
     pub async fn ending(&mut self) -> Hold {
         let ending = self.hold.wait_for(|hold| !matches!(hold, Hold::Kept { .. })).await;
         let ending = ending.map(|hold| hold.clone());
@@ -75,10 +76,10 @@ impl Keeper {
 }
 
 impl Client {
-    /// Keeps what was lent with this answer. Must be called inside a tokio runtime.
+    /// Starts renewing the lease in this response. Must be called inside a tokio runtime.
     pub fn keep(&self, lent: &LogicalResponse) -> Result<Keeper, Error> {
         if lent.lease_id.is_empty() {
-            let message = "nothing was lent with this answer; there is nothing to keep".into();
+            let message = "the response has no lease to renew".into();
             return Err(Error::Argument { message });
         }
         let length = seconds(lent.lease_duration_s);
@@ -87,7 +88,7 @@ impl Client {
         Ok(Held::new(self, "sys/leases/renew", body, length).start(term))
     }
 
-    /// Keeps this client's own token.
+    /// Starts renewing this client's token.
     pub async fn keep_token(&self) -> Result<Keeper, Error> {
         let asked = runtime::now();
         let found = self.logical().call(Operation::Read, "auth/token/lookup-self", None).await?;
@@ -194,7 +195,7 @@ impl Held {
                     return Err(error.to_string());
                 }
                 None if left.is_zero() => return Err(SILENCE.to_owned()),
-                Some(Err(error)) => format!("it could not be renewed yet: {error}"),
+                Some(Err(error)) => format!("renewal failed and will be retried: {error}"),
                 None => SILENCE.to_owned(),
             };
             told.send_replace(Hold::Ending { at: end, why });
@@ -215,13 +216,14 @@ impl Held {
         // It was asked to live as long as ever, so whatever is shorter by more than roundings is all
         // that the cluster still grants.
         let capped = length < (self.whole * 9 / 10).max(LENGTH_MIN);
-        let last = not_renewable(renewable).or(capped.then_some("it may live no longer in all"));
+        let last = not_renewable(renewable)
+            .or(capped.then_some("it has reached its maximum TTL and can no longer be renewed"));
         Ok(Term { asked, length, last })
     }
 }
 
 fn not_renewable(renewable: bool) -> Option<&'static str> {
-    (!renewable).then_some("it cannot be renewed")
+    (!renewable).then_some("it is not renewable")
 }
 
 /// Whether the cluster knows of no such lease any more. Whoever is merely not allowed to renew may be
@@ -238,7 +240,7 @@ fn seconds(number: u64) -> Duration {
     Duration::from_secs(number).min(LENGTH_MAX)
 }
 
-const SILENCE: &str = "it could not be renewed: no node answered in time";
+const SILENCE: &str = "renewal timed out";
 /// Between two tries to renew.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use crate::client::{ANSWER_BYTES_MAX, Client};
 use crate::config::ReadLevel;
 use crate::error::Error;
 
-/// The secrets of one mount, made by [`Client::kv`].
+/// A KV version 2 engine, returned by [`Client::kv`].
 #[derive(Debug, Clone)]
 pub struct Kv {
     client: Client,
@@ -20,16 +20,16 @@ pub struct Kv {
     read_level: ReadLevel,
 }
 
-/// A JSON object to be stored, as text. Made from a [`Value`] or from bytes.
+/// A secret's data as a serialized JSON object. Converts from a [`Value`] or from bytes.
 #[derive(Clone)]
 pub struct SecretData(Bytes);
 
-/// What a write brought about.
+/// The result of writing a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutResult {
     /// The version written.
     pub version: u64,
-    /// RFC 3339.
+    /// The creation time in RFC 3339 format.
     pub created_time: String,
     /// The cluster's revision after it.
     pub revision: u64,
@@ -38,23 +38,23 @@ pub struct PutResult {
 /// One version of a secret. Its `Debug` does not show the data.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret {
-    /// A JSON object; empty where the version was deleted or destroyed.
+    /// A JSON object; empty if the version was deleted or destroyed.
     pub data: Bytes,
-    /// Counted from 1.
+    /// The version number, starting at 1.
     pub version: u64,
-    /// RFC 3339.
+    /// The creation time in RFC 3339 format.
     pub created_time: String,
-    /// RFC 3339; empty where no deletion is set. Under `delete_version_after` it lies ahead while
-    /// the version lives.
+    /// The deletion time in RFC 3339 format, or empty. With `delete_version_after` it can be in the
+    /// future.
     pub deletion_time: String,
-    /// Whether the data is gone for good.
+    /// Whether the version was permanently destroyed.
     pub destroyed: bool,
-    /// The revision that was read at.
+    /// The cluster revision at which it was read.
     pub revision: u64,
 }
 
 impl Secret {
-    /// The data, parsed; `null` where the version was deleted or destroyed.
+    /// Parses the data; `null` if the version was deleted or destroyed.
     pub fn value(&self) -> Result<Value, Error> {
         if self.data.is_empty() {
             return Ok(Value::Null);
@@ -62,8 +62,7 @@ impl Secret {
         parse(&self.data)
     }
 
-    /// Whether the version is there, and neither deleted nor destroyed. The node's clock decides
-    /// that: it tells the data of no other version.
+    /// Whether the version is neither deleted nor destroyed, according to the node's clock.
     pub fn is_live(&self) -> bool {
         !self.data.is_empty()
     }
@@ -86,14 +85,14 @@ impl Kv {
         Self { client, mount, read_level: ReadLevel::default() }
     }
 
-    /// Reads at this level from now on.
+    /// Sets the consistency level of reads.
     pub fn with_read_level(mut self, level: ReadLevel) -> Self {
         self.read_level = level;
         self
     }
 
-    /// Writes a new version. With `cas` only if that is the current one, 0 meaning that there must
-    /// be none; else the error's code is `CasMismatch`.
+    /// Writes a new version. With `cas`, the write succeeds only if that is the current version (0
+    /// for a new secret); otherwise the error code is `CasMismatch`.
     pub async fn put(
         &self,
         path: &str,
@@ -118,8 +117,8 @@ impl Kv {
         })
     }
 
-    /// Reads a version, the newest without a number. `None` where there is no such secret or
-    /// version; a deleted version comes without data. A mount that is not there is an error.
+    /// Reads a version, by default the latest. Returns `None` if the secret or version does not
+    /// exist. A deleted version is returned without data. A missing mount is an error.
     pub async fn get(&self, path: &str, version: Option<u64>) -> Result<Option<Secret>, Error> {
         let message = KvGetRequest {
             mount: self.mount.clone(),
@@ -145,8 +144,8 @@ impl Kv {
         }))
     }
 
-    /// The names directly under `path`, sorted; those that end in `/` have more below them. Empty
-    /// where there are none. Asks for page after page.
+    /// Lists the keys directly under `path` in sorted order, fetching all pages. Keys that end in
+    /// `/` are folders.
     pub async fn list(&self, path: &str) -> Result<Vec<String>, Error> {
         let mut keys: Vec<String> = Vec::new();
         let mut limit = LIST_PAGE;
@@ -172,7 +171,7 @@ impl Kv {
         }
     }
 
-    /// At most `limit` names that sort behind `after`.
+    /// Lists at most `limit` keys that sort after `after`.
     pub async fn list_page(
         &self,
         path: &str,
@@ -200,8 +199,8 @@ impl Kv {
         Ok(or_absent(read)?.map(|found| found.keys).unwrap_or_default())
     }
 
-    /// Marks versions as deleted, the newest where none is named, and returns the cluster's
-    /// revision after it. Their data can be brought back.
+    /// Soft-deletes versions, or the latest if `versions` is empty. Returns the resulting cluster
+    /// revision.
     pub async fn delete(&self, path: &str, versions: &[u64]) -> Result<u64, Error> {
         let message = KvDeleteRequest {
             mount: self.mount.clone(),
@@ -220,9 +219,9 @@ impl Kv {
         Ok(deleted.revision)
     }
 
-    /// Reads, lets `change` compute the new value from the old, and writes it only if nobody else
-    /// wrote in between; else begins again. The request id makes each write happen once even if
-    /// its answer is lost, so a counter counts exactly. `change` may run several times.
+    /// Updates a secret with check-and-set: reads it, applies `change`, and starts over if another
+    /// write came first. `change` may run several times. With request IDs, the write is applied
+    /// exactly once even if a response is lost.
     ///
     /// ```no_run
     /// # async fn example(kv: conclave_sdk::Kv) -> Result<(), conclave_sdk::Error> {
@@ -267,7 +266,7 @@ fn or_absent<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
 /// The position of a fault is told, never the text around it, which is secret.
 pub(crate) fn parse(data: &[u8]) -> Result<Value, Error> {
     serde_json::from_slice(data).map_err(|error| Error::Answer {
-        message: format!("its data is not JSON from column {} on", error.column()),
+        message: format!("invalid JSON at column {}", error.column()),
     })
 }
 

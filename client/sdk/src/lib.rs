@@ -1,28 +1,36 @@
-//! The thin client of a Conclave cluster: it finds the leader and retries safely.
+//! The Rust client for a Conclave cluster.
 //!
-//! It owns connections to the nodes, what it learnt about leader and members, and one session of
-//! request ids. Its invariant: **a request that may have been executed is sent again only if that
-//! cannot execute it twice**; where that cannot be had, the caller gets
-//! [`Error::OutcomeUnknown`] and decides. It must never know how a node works inside.
+//! Start with [`Client`]. It discovers the cluster's members, sends writes to the leader, spreads
+//! reads according to [`ReadPreference`], and retries through leader changes. It uses gRPC and falls
+//! back to HTTP/1.1 behind proxies; see [`ConnectOptions`].
 //!
-//! Writes go straight to the leader, where it is known; any other node hands them on. Reads are
-//! linearizable on every node and spread over them by [`ReadPreference`].
+//! **A request that may have been executed is retried only if the retry cannot execute it twice.**
+//! Writes carry a request ID for this purpose. If the client cannot retry safely, it returns
+//! [`Error::OutcomeUnknown`].
+//!
+//! The crate depends on the wire protocol only, never on a node's internals.
 
 mod address;
+mod channel;
 mod client;
 mod cluster;
 mod config;
+mod connect;
 mod error;
 mod header;
 mod keeper;
 mod kv;
 mod logical;
+mod monitor;
 mod operator;
+mod options;
+mod rest;
 mod retry;
 mod runtime;
 mod session;
 mod snapshot;
 mod stream;
+mod text;
 mod tls;
 
 pub use address::Address;
@@ -37,5 +45,8 @@ pub use header::Header;
 pub use keeper::{Hold, Keeper};
 pub use kv::{Kv, PutResult, Secret, SecretData};
 pub use logical::{Logical, LogicalResponse, Operation};
+pub use monitor::LogStream;
 pub use operator::{InitResult, JoinToken, MemberStatus, Membership, NodeStatus, Operator};
+pub use options::ConnectOptions;
 pub use snapshot::{Restored, SnapshotDownload};
+pub use text::decode_text;

@@ -9,14 +9,14 @@ use conclave_proto::v1::logical_client::LogicalClient;
 use conclave_proto::v1::{self, LogicalRequest};
 use serde_json::Value;
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::Channel;
 
+use crate::channel::Channel;
 use crate::client::{ANSWER_BYTES_MAX, Client};
 use crate::config::ReadLevel;
 use crate::error::{ERROR_DATA_BYTES_MAX, Error};
 use crate::runtime;
 
-/// What to do with a path.
+/// The operation of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     /// HTTP `GET`.
@@ -29,7 +29,7 @@ pub enum Operation {
     Delete,
     /// HTTP `PATCH`.
     Patch,
-    /// HTTP `SCAN`: a `LIST` of everything below.
+    /// HTTP `SCAN`: a recursive `LIST`.
     Scan,
 }
 
@@ -50,37 +50,37 @@ impl Operation {
     }
 }
 
-/// An answer to [`Logical::call`].
+/// The response to [`Logical::call`].
 #[derive(Clone, PartialEq, Eq)]
 pub struct LogicalResponse {
-    /// JSON of `data`; empty where the operation has nothing to say.
+    /// The `data` field as JSON; empty if there is none.
     pub data: Bytes,
-    /// Hints.
+    /// Warnings from the server.
     pub warnings: Vec<String>,
-    /// For looking the request up in an audit log.
+    /// The request's ID in the audit log.
     pub request_id: String,
-    /// The revision that was read at or written.
+    /// The cluster revision that was read or written.
     pub revision: u64,
-    /// JSON of `auth`: a token that was made or renewed.
+    /// The `auth` field as JSON, for a created or renewed token.
     pub auth: Option<Bytes>,
-    /// For how long the data may be kept, in seconds; 0 where nothing is said.
+    /// The lease duration or refresh interval in seconds; 0 if there is none.
     pub lease_duration_s: u64,
-    /// JSON of `wrap_info`: what opens the answer, where it was to be wrapped.
+    /// The `wrap_info` field as JSON, for a wrapped response.
     pub wrap_info: Option<Bytes>,
-    /// What the data is lent by: renew or revoke it by this. Empty where the data is the caller's.
+    /// The ID for renewing or revoking the lease; empty if there is no lease.
     pub lease_id: String,
     /// Whether that lease can be renewed.
     pub renewable: bool,
-    /// What was asked for goes on behind this answer.
+    /// Whether the operation continues in the background (HTTP 202).
     pub goes_on: bool,
-    /// HTTP answers this with the data alone, outside its envelope.
+    /// Whether the HTTP API returns this data without the response envelope.
     pub bare: bool,
-    /// When it was asked for. What it lends lives from a later moment on.
+    /// When the request was sent. A lease starts no earlier than this.
     pub asked: Instant,
 }
 
 impl LogicalResponse {
-    /// The data, parsed; `null` where there is none.
+    /// Parses the data; `null` if there is none.
     pub fn value(&self) -> Result<Value, Error> {
         if self.data.is_empty() {
             return Ok(Value::Null);
@@ -89,7 +89,7 @@ impl LogicalResponse {
     }
 }
 
-/// Made by [`Client::logical`].
+/// Sends requests to any API path. Returned by [`Client::logical`].
 ///
 /// ```no_run
 /// # async fn example(client: conclave_sdk::Client) -> Result<(), conclave_sdk::Error> {
@@ -114,29 +114,28 @@ impl Logical {
         Self { client, read_level, wrap_ttl, pass_codes }
     }
 
-    /// Reads at this level from now on.
+    /// Sets the consistency level of reads.
     pub fn with_read_level(mut self, level: ReadLevel) -> Self {
         self.read_level = level;
         self
     }
 
-    /// From now on answers are wrapped for so long, `60` or `5m`: in their place comes a token that opens
-    /// them once, by a write of `{"token": …}` to `sys/wrapping/unwrap`.
+    /// Requests response wrapping with this TTL, such as `60` or `5m`. Each response is replaced by
+    /// a single-use token; unwrap it by writing `{"token": …}` to `sys/wrapping/unwrap`.
     pub fn with_wrap_ttl(mut self, ttl: &str) -> Result<Self, Error> {
         let ttl = ttl.parse().map_err(|_| Error::Argument {
-            message: "the wrap TTL is no duration; write it as 60 or 5m".to_owned(),
+            message: "the wrap TTL must be a duration, such as 60 or 5m".to_owned(),
         })?;
         self.wrap_ttl = Some(ttl);
         Ok(self)
     }
 
-    /// Brings along codes of second factors, for a login: each behind the id or the name of its method,
-    /// `phone:123456`.
+    /// Adds MFA passcodes to a login, each as `METHOD:CODE` with the method's name or ID.
     pub fn with_pass_codes(mut self, codes: &[String]) -> Result<Self, Error> {
         let value = |code: &String| -> Result<MetadataValue<Ascii>, Error> {
             let value = code.parse::<MetadataValue<Ascii>>().ok().filter(|_| code.contains(':'));
             let mut value = value.ok_or_else(|| Error::Argument {
-                message: "a code of a second factor is written as METHOD:CODE".to_owned(),
+                message: "an MFA passcode must have the form METHOD:CODE".to_owned(),
             })?;
             value.set_sensitive(true);
             Ok(value)
@@ -158,7 +157,8 @@ impl Logical {
         request
     }
 
-    /// Does `operation` on `path`, which has no leading `/v1/`, with a JSON object as body.
+    /// Sends `operation` to `path`, which has no leading `/v1/`, with an optional JSON object as
+    /// the body.
     pub async fn call(
         &self,
         operation: Operation,
@@ -168,13 +168,13 @@ impl Logical {
         self.call_with_query(operation, path, &BTreeMap::new(), body).await
     }
 
-    /// Reads what is lent for a while: a user of a database, say. Unlike another read, it is sent again
-    /// only where that cannot lend twice. A [`Keeper`](crate::Keeper) holds it.
+    /// Reads leased credentials, such as a database user. Unlike a plain read, it is retried only
+    /// if that cannot issue a second lease. Renew the lease with a [`Keeper`](crate::Keeper).
     pub async fn borrow(&self, path: &str) -> Result<LogicalResponse, Error> {
         self.send(Operation::Read, path, &BTreeMap::new(), None, false).await
     }
 
-    /// The same as [`Self::call`] with query parameters.
+    /// Like [`Self::call`], with query parameters.
     pub async fn call_with_query(
         &self,
         operation: Operation,
@@ -185,7 +185,8 @@ impl Logical {
         self.call_with_text(operation, path, query, body.map(Value::to_string)).await
     }
 
-    /// The same with a body that is JSON already, and is sent as it is: numbers keep all their digits.
+    /// Like [`Self::call_with_query`], with a serialized JSON body that is sent unchanged, so
+    /// numbers keep all their digits.
     pub async fn call_with_text(
         &self,
         operation: Operation,

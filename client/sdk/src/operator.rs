@@ -21,25 +21,25 @@ use crate::cluster::Route;
 use crate::error::Error;
 use crate::retry::Replay;
 
-/// Made by [`Client::operator`].
+/// Administers the cluster and its nodes. Returned by [`Client::operator`].
 #[derive(Debug, Clone)]
 pub struct Operator {
     pub(crate) client: Client,
 }
 
-/// What initialising a cluster brings forth, once. It has no `Debug`.
+/// The result of initialization, which is returned only once. It does not implement `Debug`.
 pub struct InitResult {
-    /// Shares of the unseal key; of the recovery key where the nodes unseal by themselves.
+    /// The unseal key shares or, with auto-unseal, the recovery key shares.
     pub keys: Vec<Bytes>,
-    /// The first token.
+    /// The initial root token.
     pub root_token: String,
 }
 
 /// A join token. Its `Debug` does not show the token.
 pub struct JoinToken {
-    /// To be handed to the new node.
+    /// The token to pass to the new node.
     pub token: String,
-    /// How long it lives.
+    /// The token's TTL in milliseconds.
     pub ttl_ms: u64,
 }
 
@@ -54,7 +54,7 @@ impl Operator {
         Self { client }
     }
 
-    /// The state of the node at `address`, or of any. Needs no token.
+    /// Returns the status of the node at `address`, or of any node. Needs no token.
     pub async fn status(&self, address: Option<&str>) -> Result<NodeStatus, Error> {
         let client = &self.client;
         client
@@ -65,8 +65,8 @@ impl Operator {
             .await
     }
 
-    /// Initialises the cluster, with the node at `address` as its first member. Both numbers are 0
-    /// where the node's seal has no shares. Needs no token.
+    /// Initializes a cluster with the node at `address` as its first member. Pass 0 for both
+    /// numbers to create no recovery shares with auto-unseal. Needs no token.
     pub async fn init(
         &self,
         address: &str,
@@ -83,13 +83,13 @@ impl Operator {
         Ok(InitResult { keys: made.keys, root_token: made.root_token })
     }
 
-    /// Gives the node at `address` one share of the unseal key. The same share twice counts once,
-    /// so it is sent again after a lost answer. Needs no token.
+    /// Submits one key share to the node at `address`. A repeated share counts once, so the call is
+    /// retried after a lost response. Needs no token.
     pub async fn unseal(&self, address: &str, key: impl Into<Bytes>) -> Result<NodeStatus, Error> {
         self.unseal_or_reset(address, UnsealRequest { key: key.into(), reset: false }).await
     }
 
-    /// Makes the node at `address` forget the shares given so far. Needs no token.
+    /// Discards the key shares submitted to the node at `address`. Needs no token.
     pub async fn unseal_reset(&self, address: &str) -> Result<NodeStatus, Error> {
         self.unseal_or_reset(address, UnsealRequest { key: Bytes::new(), reset: true }).await
     }
@@ -120,12 +120,12 @@ impl Operator {
         Ok(())
     }
 
-    /// The membership in force, ascending by id.
+    /// Returns the current members, sorted by ID.
     pub async fn members(&self) -> Result<Vec<MemberStatus>, Error> {
         Ok(self.membership().await?.members)
     }
 
-    /// The membership in force, the cluster's epoch, and the key that verifies its backups.
+    /// Returns the current members, the cluster's epoch and the key that verifies its snapshots.
     pub async fn membership(&self) -> Result<Membership, Error> {
         let client = &self.client;
         client
@@ -136,8 +136,8 @@ impl Operator {
             .await
     }
 
-    /// A token with which one node can join. `ttl_ms` is 0 for the default of 10 minutes, which is
-    /// also the most.
+    /// Creates a single-use join token. A `ttl_ms` of 0 selects the default and maximum of 10
+    /// minutes.
     pub async fn create_join_token(&self, ttl_ms: u64) -> Result<JoinToken, Error> {
         let client = &self.client;
         let made = client
@@ -149,7 +149,7 @@ impl Operator {
         Ok(JoinToken { token: made.token, ttl_ms: made.ttl_ms })
     }
 
-    /// Removes the member with this name or decimal Raft id. It never comes back under that id.
+    /// Removes the member with this name or decimal Raft ID. The ID cannot be used again.
     pub async fn remove_member(&self, server_id: &str) -> Result<(), Error> {
         let client = &self.client;
         client
@@ -162,10 +162,9 @@ impl Operator {
         Ok(())
     }
 
-    /// Makes the node at `address`, which belongs to no cluster, a member of one: by a join token, or
-    /// with an empty one by the join secret of the node's configuration. `leader_cluster_addr` is
-    /// empty where either of them says whom to ask; a node with `retry_join` asks only those peers.
-    /// Needs no token.
+    /// Joins the node at `address` to a cluster. With an empty `join_token`, the node uses its
+    /// configured join secret. `leader_cluster_addr` may be empty if the token or the configuration
+    /// names a peer; a node with `retry_join` contacts only those peers. Needs no token.
     pub async fn join(
         &self,
         address: &str,
@@ -182,8 +181,8 @@ impl Operator {
         self.join_cluster(address, message).await
     }
 
-    /// The same without a join token, by the URL of a member whose peer listener is one port up. A node
-    /// without a join secret learns what seals the cluster, and joins once it is unsealed.
+    /// Joins by the API URL of a member whose cluster port is its API port plus one. A node without
+    /// a join secret completes the join once it is unsealed.
     pub async fn join_by_url(
         &self,
         address: &str,
@@ -209,7 +208,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Makes the learner with this name or decimal Raft id a voter.
+    /// Promotes the non-voter with this name or decimal Raft ID.
     pub async fn promote_member(&self, server_id: &str) -> Result<(), Error> {
         let client = &self.client;
         client
@@ -222,7 +221,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Makes the voter with this name or decimal Raft id a learner, which it stays.
+    /// Demotes the voter with this name or decimal Raft ID to a permanent non-voter.
     pub async fn demote_member(&self, server_id: &str) -> Result<(), Error> {
         let client = &self.client;
         client
@@ -235,7 +234,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Makes the leader hand leadership to another voter.
+    /// Transfers leadership to another voter.
     pub async fn step_down(&self) -> Result<(), Error> {
         let client = &self.client;
         client

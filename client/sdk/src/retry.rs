@@ -10,6 +10,7 @@ use conclave_proto::{ErrorCode, Retry};
 use tonic::Status;
 
 use crate::config::RetryLimits;
+use crate::connect::{Kind, NotSent};
 use crate::error::{Error, ErrorData};
 
 /// Why sending a request again does no harm.
@@ -30,19 +31,21 @@ pub(crate) enum Failure {
     Refused { code: ErrorCode, message: String, data: Option<ErrorData> },
     /// No connection, so nothing was sent.
     NotSent { message: String },
+    /// Nothing was sent, and a retry at this node would fail in the same way.
+    Rejected { message: String },
     /// Sent, perhaps, and no answer.
     Lost { message: String },
 }
 
 impl Failure {
     pub(crate) fn timed_out(limit: Duration) -> Self {
-        Self::Lost { message: format!("no answer within {} ms", limit.as_millis()) }
+        Self::Lost { message: format!("no response within {} ms", limit.as_millis()) }
     }
 
     /// Whether the node is better left alone for a while.
     pub(crate) fn is_of_node(&self) -> bool {
         match self {
-            Self::NotSent { .. } | Self::Lost { .. } => true,
+            Self::NotSent { .. } | Self::Rejected { .. } | Self::Lost { .. } => true,
             Self::Refused { code, .. } => {
                 matches!(
                     code,
@@ -60,9 +63,10 @@ impl Failure {
 
     fn message(&self) -> &str {
         match self {
-            Self::Refused { message, .. } | Self::NotSent { message } | Self::Lost { message } => {
-                message
-            }
+            Self::Refused { message, .. }
+            | Self::NotSent { message }
+            | Self::Rejected { message }
+            | Self::Lost { message } => message,
         }
     }
 }
@@ -76,8 +80,11 @@ impl From<Status> for Failure {
             return Self::Refused { code, message: status.message().to_owned(), data };
         }
         let message = describe(&status);
-        if is_connect_error(&status) {
-            return Self::NotSent { message };
+        match NotSent::kind_of(&status) {
+            Some(Kind::Permanent) => return Self::Rejected { message },
+            Some(Kind::Transient | Kind::NoGrpc) => return Self::NotSent { message },
+            None if is_connect_error(&status) => return Self::NotSent { message },
+            None => {}
         }
         match foreign_code(status.code()) {
             Some(code) => Self::Refused { code, message, data: None },
@@ -143,6 +150,7 @@ pub(crate) struct Progress {
     attempts: u32,
     may_have_run: bool,
     sealed_in_a_row: usize,
+    rejected_in_a_row: usize,
     faults: u32,
     new_sessions: u32,
     /// What a node last answered: it says more than that another node is gone.
@@ -159,6 +167,7 @@ impl Progress {
             attempts: 0,
             may_have_run: false,
             sealed_in_a_row: 0,
+            rejected_in_a_row: 0,
             faults: 0,
             new_sessions: 0,
             answer: None,
@@ -192,7 +201,12 @@ impl Progress {
         if let Failure::Refused { code, message, data } = failure {
             self.answer = Some((*code, message.clone(), data.clone()));
         }
+        let is_rejected = matches!(failure, Failure::Rejected { .. });
+        self.rejected_in_a_row = if is_rejected { self.rejected_in_a_row + 1 } else { 0 };
         let stop = match failure {
+            Failure::Rejected { message } => {
+                (self.rejected_in_a_row >= nodes).then(|| self.exhausted(message))
+            }
             Failure::NotSent { .. } => None,
             Failure::Lost { message } => self.after_unclear(message),
             Failure::Refused { code: ErrorCode::SessionUnknown, message, .. }
@@ -227,6 +241,11 @@ impl Progress {
         if self.may_have_run && is_judged_before_the_request_id(code) {
             // It says nothing about an earlier attempt whose answer was lost.
             return Some(Error::OutcomeUnknown { message: message.to_owned() });
+        }
+        // Each attempt to open a session is counted against another part of the token's limit.
+        if self.replay == Replay::Free && data.is_some_and(|data| data.as_bytes() == SESSION_LIMIT)
+        {
+            return if self.attempts >= SESSION_ATTEMPTS_MAX { refused() } else { None };
         }
         match code.retry() {
             Retry::Never => refused(),
@@ -320,6 +339,12 @@ pub(crate) fn xorshift(mut state: u64) -> u64 {
 const SEALED_ROUNDS_MAX: usize = 2;
 /// Faults of the cluster that one request may meet: more are not a passing trouble.
 const FAULTS_MAX: u32 = 5;
+/// The error data with which a node refuses to open another session for a token.
+pub(crate) const SESSION_LIMIT: &[u8] = br#"{"session_limit":true}"#;
+
+/// After this many refusals, a write is sent without a request ID.
+const SESSION_ATTEMPTS_MAX: u32 = 3;
+
 /// Sessions a single request may use up.
 const NEW_SESSIONS_MAX: u32 = 3;
 

@@ -18,40 +18,41 @@ use crate::operator::Operator;
 use crate::retry::{Failure, Replay};
 use crate::runtime;
 
-/// A backup that a node sends. **Until [`SnapshotDownload::next`] answered `None` it is not whole.**
+/// A snapshot being downloaded. **It is incomplete until [`SnapshotDownload::next`] returns
+/// `None`.**
 pub struct SnapshotDownload {
     pieces: Streaming<SnapshotBytes>,
 }
 
-/// What became of a restore.
+/// The result of a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Restored {
-    /// The log index at which the backup became the state.
+    /// The log index at which the snapshot took effect.
     pub revision: u64,
-    /// The cluster's epoch since then.
+    /// The cluster's epoch after the restore.
     pub epoch: u64,
 }
 
 impl SnapshotDownload {
-    /// The next bytes of the file; `None` at its end.
+    /// Returns the next chunk, or `None` at the end of the snapshot.
     ///
     /// # Errors
-    /// The backup broke off; what came is of no use.
+    /// The download was interrupted; discard what was received.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         match self.pieces.message().await {
             Ok(piece) => Ok(piece.map(|piece| piece.data)),
             Err(status) => Err(match Failure::from(status) {
                 Failure::Refused { code, message, data } => Error::Refused { code, message, data },
-                Failure::NotSent { message } | Failure::Lost { message } => {
-                    Error::Unreachable { attempts: 1, message }
-                }
+                Failure::NotSent { message }
+                | Failure::Rejected { message }
+                | Failure::Lost { message } => Error::Unreachable { attempts: 1, message },
             }),
         }
     }
 }
 
 impl Operator {
-    /// A signed backup of everything that was acknowledged before the call.
+    /// Downloads a signed snapshot that contains every write acknowledged before the call.
     pub async fn save_snapshot(&self) -> Result<SnapshotDownload, Error> {
         let client = self.client.patient();
         let pieces = client
@@ -63,10 +64,9 @@ impl Operator {
         Ok(SnapshotDownload { pieces })
     }
 
-    /// Replaces the cluster's state by a backup of it, which the cluster verifies whole before it
-    /// changes anything. `open` gives the file's bytes from their beginning; it is asked again where
-    /// a node refused without taking them. With `force` a backup of another cluster is taken, too:
-    /// all nodes are then sealed and open with that cluster's keys.
+    /// Replaces the cluster's data with a snapshot, which is fully verified first. `open` must
+    /// return the snapshot from its start, and is called again for each retry. `force` accepts a
+    /// snapshot of another cluster; all nodes are then sealed and need that cluster's keys.
     pub async fn restore_snapshot<R>(
         &self,
         force: bool,
@@ -83,7 +83,9 @@ impl Operator {
                 let request = open().map(|file| client.request(parts(force, file)));
                 async move {
                     let request = request.map_err(|error| {
-                        tonic::Status::invalid_argument(format!("the file went away: {error}"))
+                        tonic::Status::invalid_argument(format!(
+                            "cannot reopen the snapshot: {error}"
+                        ))
                     })?;
                     OperatorClient::new(channel).restore_snapshot(request).await
                 }
@@ -118,7 +120,7 @@ fn parts(force: bool, mut file: impl Read + Send + 'static) -> ReceiverStream<Re
 }
 
 fn unreadable(error: io::Error) -> Error {
-    Error::Argument { message: format!("the backup cannot be read: {error}; check the file") }
+    Error::Argument { message: format!("cannot read the snapshot: {error}") }
 }
 
 const PART_BYTES: usize = 256 << 10;

@@ -1,228 +1,203 @@
-//! Connections: TCP, then TLS 1.2 or 1.3 by rustls, then HTTP/2 by tonic.
+//! TLS settings: which certificates are trusted, and the client's own certificate.
 //!
-//! Without TLS is only a connection to this machine, and it is looked at again once it is open: a
-//! name that resolves to somewhere else gets no byte.
-//!
-//! tonic's own TLS is not used: the provider is named here, whatever the process has installed.
+//! tonic's own TLS is not used, so that the crypto provider does not depend on the process default.
 
-use std::future::Future;
 use std::path::Path;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
 
-use hyper_util::rt::TokioIo;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
-use tokio::net::TcpStream;
+use rustls::server::ParsedCertificate;
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+};
 use tokio_rustls::TlsConnector;
-use tonic::transport::{Channel, Endpoint};
 
 use crate::address::Address;
-use crate::config::{CertificateAuthority, ClientCertificate, Config, Timeouts};
-use crate::error::{ERROR_DATA_BYTES_MAX, Error};
-use crate::runtime;
-use crate::stream::Stream;
+use crate::config::{CertificateAuthority, ClientCertificate, Config};
+use crate::error::Error;
+use crate::text::decode_text;
 
-/// Makes channels to nodes.
-#[derive(Clone)]
-pub(crate) struct Dialer {
-    /// Or what is missing for it, which matters only once an address asks for TLS.
-    tls: Result<Arc<ClientConfig>, &'static str>,
+/// Shared by all connections of a client.
+pub(crate) struct Tls {
+    config: ClientConfig,
     server_name: Option<ServerName<'static>>,
-    timeouts: Timeouts,
 }
 
-impl Dialer {
+/// With the name that the certificate must have; `None` for an address without TLS.
+type Handshake = Option<(TlsConnector, ServerName<'static>)>;
+
+impl Tls {
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {
-        let server_name = config.server_name.clone().map(parse_server_name).transpose()?;
-        let tls = if config.ca.is_none() && !config.danger_accept_invalid_certs {
-            Err(NO_AUTHORITY)
-        } else {
-            Ok(Arc::new(tls_config(config)?))
-        };
-        Ok(Self { tls, server_name, timeouts: config.timeouts })
+        let server_name = config.server_name.as_deref().map(parse_server_name).transpose()?;
+        Ok(Self { config: tls_config(config)?, server_name })
     }
 
-    /// A channel that connects at its first request, and again after each loss.
-    pub(crate) fn channel(&self, address: &Address) -> Result<Channel, Error> {
-        let authority = address.authority();
-        let uri = |scheme: &str| {
-            format!("{scheme}://{authority}").parse::<http::Uri>().map_err(|_| Error::Config {
-                message: format!("the address {address} is not a URL; write https://host:8200"),
-            })
-        };
-        // The scheme `http` keeps tonic from asking for its own TLS; the origin is what is sent.
-        let endpoint = Endpoint::from(uri("http")?)
-            .origin(uri(address.scheme())?)
-            .http2_max_header_list_size(HEAD_BYTES_MAX)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
-        Ok(endpoint.connect_with_connector_lazy(Connector {
-            tls: if address.is_plain() { None } else { Some(self.tls_to(address)?) },
-            host: address.host().to_owned(),
-            port: address.port(),
-            limit: self.timeouts.connect,
-        }))
+    pub(crate) fn for_node(&self, address: &Address, http2: bool) -> Result<Handshake, Error> {
+        self.handshake(address, self.server_name.clone(), http2)
     }
 
-    fn tls_to(&self, address: &Address) -> Result<(TlsConnector, ServerName<'static>), Error> {
-        let name = match &self.server_name {
-            Some(name) => name.clone(),
-            None => parse_server_name(address.host().to_owned())?,
-        };
-        let tls = self.tls.clone().map_err(refused)?;
-        Ok((TlsConnector::from(tls), name))
-    }
-}
-
-/// Opens one connection for tonic, each time it is called.
-struct Connector {
-    /// And the name that the certificate must carry; `None` without TLS.
-    tls: Option<(TlsConnector, ServerName<'static>)>,
-    host: String,
-    port: u16,
-    /// For TCP and TLS together. tonic's own limit ends in an error that does not say that nothing was sent.
-    limit: Duration,
-}
-
-type Connected = Result<TokioIo<Stream>, std::io::Error>;
-
-impl tower_service::Service<http::Uri> for Connector {
-    type Response = TokioIo<Stream>;
-    type Error = std::io::Error;
-    type Future = Pin<Box<dyn Future<Output = Connected> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), std::io::Error>> {
-        Poll::Ready(Ok(()))
+    pub(crate) fn for_proxy(&self, address: &Address) -> Result<Handshake, Error> {
+        self.handshake(address, None, false)
     }
 
-    fn call(&mut self, _: http::Uri) -> Self::Future {
-        let tls = self.tls.clone();
-        let (host, port, limit) = (self.host.clone(), self.port, self.limit);
-        let connect = async move {
-            let tcp = TcpStream::connect((host.as_str(), port)).await?;
-            tcp.set_nodelay(true)?;
-            let stream = match tls {
-                Some((tls, name)) => Stream::new(tls.connect(name, tcp).await?),
-                None if tcp.peer_addr()?.ip().is_loopback() => Stream::new(tcp),
-                None => return Err(std::io::Error::other(NOT_THIS_MACHINE)),
-            };
-            Ok(TokioIo::new(stream))
-        };
-        Box::pin(async move {
-            runtime::within(limit, connect).await.ok_or(std::io::ErrorKind::TimedOut)?
-        })
+    fn handshake(
+        &self,
+        address: &Address,
+        name: Option<ServerName<'static>>,
+        http2: bool,
+    ) -> Result<Handshake, Error> {
+        if address.is_plain() {
+            return Ok(None);
+        }
+        let name = name.map_or_else(|| parse_server_name(address.host()), Ok)?;
+        let mut config = self.config.clone();
+        config.alpn_protocols.extend(http2.then(|| b"h2".to_vec()));
+        config.alpn_protocols.push(b"http/1.1".to_vec());
+        Ok(Some((TlsConnector::from(Arc::new(config)), name)))
     }
 }
 
 fn tls_config(config: &Config) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let trust = match &config.ca {
+        _ if config.danger_accept_invalid_certs => None,
+        Some(ca) => Some(OnceLock::from(Trust::of(ca)?)),
+        None => Some(OnceLock::new()),
+    };
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
-        .map_err(|error| Error::Config {
-            message: format!("TLS cannot be set up ({error}); report this as a bug"),
-        })?;
-    let builder = if config.danger_accept_invalid_certs {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAny(provider)))
-    } else {
-        builder.with_root_certificates(roots(config.ca.as_ref())?)
+        .map_err(|error| Error::Config { message: format!("cannot set up TLS: {error}") })?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(Verifier { provider, trust }));
+    let Some(own) = &config.client_certificate else { return Ok(builder.with_no_client_auth()) };
+    let load = || -> Result<_, Box<dyn std::error::Error>> {
+        let chain = read(&own.chain)?;
+        let chain = CertificateDer::pem_slice_iter(&chain).collect::<Result<_, _>>()?;
+        Ok(builder
+            .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&read(&own.key)?)?)?)
     };
-    let mut tls = match &config.client_certificate {
-        None => builder.with_no_client_auth(),
-        Some(own) => {
-            let (chain, key) = load(own).map_err(|error| unusable(own, &error))?;
-            builder.with_client_auth_cert(chain, key).map_err(|error| unusable(own, &error))?
+    load().map_err(|error| {
+        let ClientCertificate { chain, key } = own;
+        let (chain, key) = (chain.display(), key.display());
+        let message = format!(
+            "cannot load the client certificate {chain} with the key {key}: {error}; both must be \
+             PEM files"
+        );
+        Error::Config { message }
+    })
+}
+
+/// Trusted certificates.
+#[derive(Debug)]
+struct Trust {
+    roots: RootCertStore,
+    certificates: Vec<CertificateDer<'static>>,
+}
+
+impl Trust {
+    fn of(ca: &CertificateAuthority) -> Result<Self, Error> {
+        let (pem, source) = match ca {
+            CertificateAuthority::Pem(pem) => (utf8(pem.clone()), "the PEM text".to_owned()),
+            CertificateAuthority::File(path) => {
+                let source = path.display().to_string();
+                (read(path).map_err(|e| bad_ca(&format!("cannot read {source}: {e}")))?, source)
+            }
+        };
+        let invalid = |error: &dyn std::fmt::Display| {
+            bad_ca(&format!("{source} contains an invalid certificate ({error})"))
+        };
+        let certificates = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
+        let certificates = certificates.map_err(|error| invalid(&error))?;
+        let mut roots = RootCertStore::empty();
+        for certificate in &certificates {
+            roots.add(certificate.clone()).map_err(|error| invalid(&error))?;
         }
-    };
-    tls.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(tls)
-}
-
-type ChainAndKey = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
-
-fn load(own: &ClientCertificate) -> Result<ChainAndKey, pem::Error> {
-    let chain = CertificateDer::pem_file_iter(&own.chain)?.collect::<Result<_, _>>()?;
-    Ok((chain, PrivateKeyDer::from_pem_file(&own.key)?))
-}
-
-fn unusable(own: &ClientCertificate, error: &dyn std::fmt::Display) -> Error {
-    let (chain, key) = (own.chain.display(), own.key.display());
-    let message = format!(
-        "the client certificate {chain} with the key {key} cannot be used ({error}); give both as \
-         PEM files"
-    );
-    Error::Config { message }
-}
-
-fn roots(ca: Option<&CertificateAuthority>) -> Result<RootCertStore, Error> {
-    let (pem, source) = match ca {
-        None => return Err(refused(NO_AUTHORITY)),
-        Some(CertificateAuthority::Pem(pem)) => (pem.clone(), "the given PEM text".to_owned()),
-        Some(CertificateAuthority::File(path)) => {
-            let source = path.display().to_string();
-            let pem = read(path)
-                .map_err(|error| refused(&format!("{source} cannot be read: {error}")))?;
-            (pem, source)
+        if roots.is_empty() {
+            return Err(bad_ca(&format!("{source} contains no certificate")));
         }
-    };
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(&pem) {
-        let certificate =
-            certificate.map_err(|error| refused(&format!("{source} is damaged ({error})")))?;
-        roots.add(certificate).map_err(|error| {
-            refused(&format!("a certificate in {source} is unusable ({error})"))
-        })?;
+        Ok(Self { roots, certificates })
     }
-    if roots.is_empty() {
-        return Err(refused(&format!("{source} holds no certificate")));
+
+    /// The system's trust store, or what `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
+    fn of_system() -> Self {
+        let certificates = rustls_native_certs::load_native_certs().certs;
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        Self { roots, certificates }
     }
-    Ok(roots)
 }
 
-/// A file, or one after the other all that are in a folder.
+/// Reads a file, or concatenates the files in a directory.
 fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     if !path.is_dir() {
-        return std::fs::read(path);
+        return std::fs::read(path).map(utf8);
     }
     let mut text = Vec::new();
     for entry in std::fs::read_dir(path)? {
         let file = entry?.path();
         if file.is_file() {
-            text.extend(std::fs::read(file)?);
+            text.extend(read(&file)?);
             text.push(b'\n');
         }
     }
     Ok(text)
 }
 
-fn refused(what: &str) -> Error {
-    Error::Config { message: format!("{what}; give the cluster's CA certificate in PEM form") }
+/// Concatenated files may each have a byte order mark. Other encodings pass: PEM itself is ASCII.
+fn utf8(pem: Vec<u8>) -> Vec<u8> {
+    decode_text(&pem).map_or(pem, |text| text.replace('\u{feff}', "").into_bytes())
 }
 
-fn parse_server_name(name: String) -> Result<ServerName<'static>, Error> {
-    ServerName::try_from(name.clone()).map_err(|_| Error::Config {
-        message: format!("{name:?} is neither a host name nor an IP address; correct the address"),
+fn bad_ca(what: &str) -> Error {
+    Error::Config { message: format!("{what}; specify the cluster's CA certificate in PEM format") }
+}
+
+fn parse_server_name(name: &str) -> Result<ServerName<'static>, Error> {
+    ServerName::try_from(name.to_owned()).map_err(|_| Error::Config {
+        message: format!("{name:?} is not a valid host name or IP address"),
     })
 }
 
-/// Trusts every certificate, but still checks that its owner speaks.
+/// Standard path validation, which also accepts a server certificate that is itself trusted.
 #[derive(Debug)]
-struct AcceptAny(Arc<CryptoProvider>);
+struct Verifier {
+    provider: Arc<CryptoProvider>,
+    /// `None` accepts every certificate. An empty cell loads the system's store on first use.
+    trust: Option<OnceLock<Trust>>,
+}
 
-impl ServerCertVerifier for AcceptAny {
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
         _ocsp_response: &[u8],
-        _now: UnixTime,
+        now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        let Some(trust) = &self.trust else { return Ok(ServerCertVerified::assertion()) };
+        let Trust { roots, certificates } = trust.get_or_init(Trust::of_system);
+        let parsed = ParsedCertificate::try_from(end_entity)?;
+        let algorithms = self.provider.signature_verification_algorithms.all;
+        match verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            roots,
+            intermediates,
+            now,
+            algorithms,
+        ) {
+            Err(error) if lacks_issuer(&error) => {
+                if !certificates.iter().any(|trusted| trusted[..] == end_entity[..]) {
+                    return Err(CertificateError::UnknownIssuer.into());
+                }
+            }
+            result => result?,
+        }
+        verify_server_name(&parsed, server_name)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -232,7 +207,7 @@ impl ServerCertVerifier for AcceptAny {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
+        let algorithms = &self.provider.signature_verification_algorithms;
         rustls::crypto::verify_tls12_signature(message, cert, dss, algorithms)
     }
 
@@ -242,23 +217,26 @@ impl ServerCertVerifier for AcceptAny {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
+        let algorithms = &self.provider.signature_verification_algorithms;
         rustls::crypto::verify_tls13_signature(message, cert, dss, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }
 
-const NO_AUTHORITY: &str = "no certificate authority is given";
-const NOT_THIS_MACHINE: &str =
-    "the address has no TLS and its name is not of this machine; write https://host:8200";
-/// Of an answer's head: an error's data, which is longer by a third there, and all else.
-const HEAD_BYTES_MAX: u32 = ERROR_DATA_BYTES_MAX / 3 * 4 + (16 << 10);
-/// A dead peer is noticed after these two together, while requests wait.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(3);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Whether path validation found no issuer, or a CA certificate in the server's place, which is what
+/// `openssl req -x509` makes. webpki checks the validity period before either.
+fn lacks_issuer(error: &rustls::Error) -> bool {
+    match error {
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => true,
+        rustls::Error::InvalidCertificate(CertificateError::Other(other)) => {
+            matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
+        }
+        _ => false,
+    }
+}
 
 #[cfg(test)]
 mod tests {
@@ -302,6 +280,30 @@ mod tests {
         config.client_certificate = Some(ClientCertificate { key: own.chain.clone(), ..own });
         let refusal = tls_config(&config).expect_err("there is no key in it").to_string();
         assert!(refusal.contains("own.pem"), "{refusal}");
+    }
+
+    #[test]
+    fn a_certificate_that_is_itself_trusted_still_needs_its_name_and_dates() {
+        let make = |last_year| {
+            let mut params = rcgen::CertificateParams::new(vec!["a.example".to_owned()]).unwrap();
+            params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+            params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+            params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap()
+        };
+        let accepts = |trusted: &rcgen::Certificate, shown: &rcgen::Certificate, name| {
+            let pem = format!("\u{feff}{}", trusted.pem());
+            let utf16 = pem.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let trust = Some(Trust::of(&CertificateAuthority::Pem(utf16)).unwrap().into());
+            let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+            let name = parse_server_name(name).unwrap();
+            let verifier = Verifier { provider, trust };
+            verifier.verify_server_cert(shown.der(), &[], &name, &[], UnixTime::now()).is_ok()
+        };
+        let (valid, expired) = (make(4000), make(2001));
+        assert!(accepts(&valid, &valid, "a.example"));
+        assert!(!accepts(&valid, &valid, "b.example"));
+        assert!(!accepts(&valid, &make(4000), "a.example"));
+        assert!(!accepts(&expired, &expired, "a.example"));
     }
 
     /// A server with this certificate that takes clients of the same one only.

@@ -1,0 +1,142 @@
+//! The connection to one node: gRPC where it gets through, otherwise the HTTP API.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http::header::CONTENT_TYPE;
+use http::{Request, Response, Uri};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::transport::Endpoint;
+use tower_service::Service;
+
+use crate::address::Address;
+use crate::config::Config;
+use crate::connect::{Connector, Kind, NotSent};
+use crate::error::{ERROR_DATA_BYTES_MAX, Error};
+use crate::options::ConnectOptions;
+use crate::rest::Rest;
+use crate::tls::Tls;
+
+/// Creates channels.
+pub(crate) struct Dialer {
+    tls: Tls,
+    options: ConnectOptions,
+    connect_timeout: Duration,
+}
+
+impl Dialer {
+    pub(crate) fn new(config: &Config, options: ConnectOptions) -> Result<Self, Error> {
+        Ok(Self { tls: Tls::new(config)?, options, connect_timeout: config.timeouts.connect })
+    }
+
+    /// Returns a channel that connects on its first request and reconnects after a loss.
+    pub(crate) fn channel(&self, address: &Address) -> Result<Channel, Error> {
+        let uri = |text: String| {
+            text.parse::<Uri>().map_err(|_| Error::Config {
+                message: format!("the address {address} is not a URL; use https://host:8200"),
+            })
+        };
+        // The scheme `http` keeps tonic from adding its own TLS; the origin is what is sent.
+        let endpoint = Endpoint::from(uri(format!("http://{}", address.authority()))?)
+            .origin(uri(address.origin())?)
+            .http2_max_header_list_size(HEAD_BYTES_MAX)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+        let http1 = self.connector(address, false)?;
+        let uses_http = self.options.http1_only || !address.prefix().is_empty();
+        Ok(Channel {
+            uses_http: Arc::new(AtomicBool::new(uses_http || http1.is_forwarded())),
+            grpc: endpoint.connect_with_connector_lazy(self.connector(address, true)?),
+            rest: Rest::new(http1),
+        })
+    }
+
+    fn connector(&self, address: &Address, http2: bool) -> Result<Connector, Error> {
+        let direct = |address: &Address, tls, http2| Connector {
+            address: address.clone(),
+            tls,
+            proxy: None,
+            http2,
+            limit: self.connect_timeout,
+        };
+        let mut connector = direct(address, self.tls.for_node(address, http2)?, http2);
+        if let Some((proxy, authorization)) = self.options.proxy_for(address)? {
+            let proxy = direct(&proxy, self.tls.for_proxy(&proxy)?, false);
+            connector.proxy = Some((Box::new(proxy), authorization));
+        }
+        Ok(connector)
+    }
+}
+
+/// A transport for the generated gRPC clients.
+///
+/// The first call that proves that gRPC does not get through fails with [`Kind::NoGrpc`]. It was not
+/// executed, and the caller repeats it. From then on calls are translated to the HTTP API.
+#[derive(Clone)]
+pub(crate) struct Channel {
+    grpc: tonic::transport::Channel,
+    pub(crate) rest: Rest,
+    uses_http: Arc<AtomicBool>,
+}
+
+impl Channel {
+    pub(crate) fn uses_http(&self) -> bool {
+        self.uses_http.load(Ordering::Relaxed)
+    }
+
+    async fn call_grpc(mut self, request: Request<Body>) -> Result<Response<Body>, Status> {
+        let sent = match std::future::poll_fn(|context| self.grpc.poll_ready(context)).await {
+            Ok(()) => self.grpc.call(request).await,
+            Err(error) => Err(error),
+        };
+        let failure = match sent {
+            Ok(response) if is_grpc(&response) => return Ok(response),
+            // A gRPC proxy may return this after it has forwarded the call.
+            Ok(response) if matches!(response.status().as_u16(), 500 | 502..=504 | 520..) => {
+                let status = response.status();
+                return Err(Status::unavailable(format!("a proxy returned HTTP {status}")));
+            }
+            Ok(_) => NotSent::no_grpc(),
+            Err(error) => NotSent::find(&error).ok_or_else(|| Status::from_error(error.into()))?,
+        };
+        if failure.kind == Kind::NoGrpc {
+            self.uses_http.store(true, Ordering::Relaxed);
+        }
+        Err(failure.into())
+    }
+}
+
+impl Service<Request<Body>> for Channel {
+    type Response = Response<Body>;
+    type Error = Status;
+    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Status>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        if self.uses_http() {
+            let rest = self.rest.clone();
+            return Box::pin(async move { Ok(rest.translate(request).await) });
+        }
+        Box::pin(self.clone().call_grpc(request))
+    }
+}
+
+fn is_grpc(response: &Response<Body>) -> bool {
+    let content_type = response.headers().get(CONTENT_TYPE);
+    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+        || response.headers().contains_key("grpc-status")
+}
+
+/// Room for an error's data in base64, and for all other response headers.
+const HEAD_BYTES_MAX: u32 = ERROR_DATA_BYTES_MAX / 3 * 4 + (16 << 10);
+
+/// A dead peer is noticed after these two together, while requests wait.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(3);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,0 +1,235 @@
+//! Opens one connection: TCP or a Unix socket, a proxy tunnel, TLS, and a check for HTTP/2.
+//!
+//! Everything that can go wrong before a request is sent is found here and named by its cause.
+
+use std::error::Error as StdError;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http::{HeaderValue, Uri};
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, CertificateError};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tonic::Status;
+use tonic::metadata::MetadataValue;
+use tower_service::Service;
+
+use crate::address::Address;
+use crate::runtime;
+use crate::stream::Stream;
+
+/// Opens connections to one address, for tonic and for hyper.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    pub(crate) address: Address,
+    /// With the name that the certificate must have.
+    pub(crate) tls: Option<(TlsConnector, ServerName<'static>)>,
+    /// With its `Proxy-Authorization` value.
+    pub(crate) proxy: Option<(Box<Connector>, Option<HeaderValue>)>,
+    pub(crate) http2: bool,
+    /// For TCP and TLS together. tonic's own timeout does not report that nothing was sent.
+    pub(crate) limit: Duration,
+}
+
+/// Why a request did not reach a node.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct NotSent {
+    pub(crate) kind: Kind,
+    pub(crate) message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// A retry may succeed.
+    Transient,
+    /// The configuration of the client, the node or a proxy must change.
+    Permanent,
+    /// gRPC does not get through, but HTTP/1.1 may.
+    NoGrpc,
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Stream>;
+    type Error = NotSent;
+    type Future = Pin<Box<dyn Future<Output = Result<TokioIo<Stream>, NotSent>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), NotSent>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let this = self.clone();
+        Box::pin(async move {
+            let stream = this.connect().await.map_err(|error| {
+                let NotSent { kind, message } = NotSent::of(&error);
+                NotSent { kind, message: format!("{}: {message}", this.address) }
+            });
+            stream.map(TokioIo::new)
+        })
+    }
+}
+
+impl Connector {
+    /// Whether requests go to a proxy with their full URL, rather than through a tunnel.
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.proxy.is_some() && self.tls.is_none()
+    }
+
+    async fn connect(&self) -> io::Result<Stream> {
+        let timed_out = || {
+            let limit = self.limit.as_millis();
+            io::Error::other(format!("the connection timed out after {limit} ms"))
+        };
+        let mut stream = runtime::within(self.limit, self.open()).await.ok_or_else(timed_out)??;
+        if self.http2 && !stream.speaks_http2(self.limit).await? {
+            return Err(io::Error::other(NotSent::no_grpc()));
+        }
+        Ok(stream)
+    }
+
+    async fn open(&self) -> io::Result<Stream> {
+        let mut stream = match (&self.proxy, self.address.socket()) {
+            (Some((proxy, authorization)), _) => {
+                self.through(proxy, authorization.as_ref()).await.map_err(io::Error::other)?
+            }
+            #[cfg(unix)]
+            (None, Some(path)) => Stream::new(tokio::net::UnixStream::connect(path).await?),
+            #[cfg(not(unix))]
+            (None, Some(_)) => return Err(io::ErrorKind::Unsupported.into()),
+            (None, None) => {
+                let tcp = TcpStream::connect((self.address.host(), self.address.port())).await?;
+                tcp.set_nodelay(true)?;
+                Stream::new(tcp)
+            }
+        };
+        let Some((tls, name)) = &self.tls else {
+            stream.mark_plain(self.is_forwarded());
+            return Ok(stream);
+        };
+        let stream = tls.connect(name.clone(), stream.unbatched()).await?;
+        if self.http2 && stream.get_ref().1.alpn_protocol() == Some(b"http/1.1") {
+            return Err(io::Error::other(NotSent::no_grpc()));
+        }
+        Ok(Stream::new(stream))
+    }
+
+    async fn through(
+        &self,
+        proxy: &Self,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<Stream, NotSent> {
+        let target = self.address.origin().parse::<Uri>().unwrap_or_default();
+        let failed = |error: &(dyn StdError + 'static)| {
+            let mut failure = NotSent::find(error).unwrap_or_else(|| {
+                NotSent::transient(format!("{}: {}", proxy.address, describe(error)))
+            });
+            failure.message.insert_str(0, "proxy ");
+            failure
+        };
+        if self.is_forwarded() {
+            let mut proxy = proxy.clone();
+            return proxy.call(target).await.map(TokioIo::into_inner).map_err(|e| failed(&e));
+        }
+        let mut tunnel = Tunnel::new(Uri::default(), proxy.clone());
+        if let Some(authorization) = authorization {
+            tunnel = tunnel.with_auth(authorization.clone());
+        }
+        tunnel.call(target).await.map(TokioIo::into_inner).map_err(|error| failed(&error))
+    }
+}
+
+impl NotSent {
+    pub(crate) fn transient(message: String) -> Self {
+        Self { kind: Kind::Transient, message }
+    }
+
+    pub(crate) fn permanent(message: String) -> Self {
+        Self { kind: Kind::Permanent, message }
+    }
+
+    pub(crate) fn no_grpc() -> Self {
+        Self { kind: Kind::NoGrpc, message: "the server does not accept gRPC".into() }
+    }
+
+    /// Searches an error and its sources.
+    pub(crate) fn find(error: &(dyn StdError + 'static)) -> Option<Self> {
+        causes(error).find_map(|cause| cause.downcast_ref::<Self>()).cloned()
+    }
+
+    /// Explains why a connection could not be opened.
+    fn of(error: &io::Error) -> Self {
+        use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage};
+        if let Some(known) = Self::find(error) {
+            return known;
+        }
+        let Some(tls) = causes(error).find_map(|cause| cause.downcast_ref::<rustls::Error>())
+        else {
+            return Self::transient(match error.kind() {
+                io::ErrorKind::ConnectionRefused => {
+                    "connection refused; check the address and that the node is running".into()
+                }
+                _ => error.to_string(),
+            });
+        };
+        Self::permanent(match tls {
+            AlertReceived(AlertDescription::NoApplicationProtocol) => return Self::no_grpc(),
+            AlertReceived(AlertDescription::InternalError) => {
+                return Self::transient(tls.to_string());
+            }
+            AlertReceived(AlertDescription::CertificateRequired) => {
+                "the server requires a TLS client certificate".into()
+            }
+            AlertReceived(alert) => format!("the server rejected the TLS handshake ({alert:?})"),
+            InvalidMessage(_) => "the server does not use TLS; use an http:// address".into(),
+            InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature,
+            ) => {
+                "the server's certificate is signed by an unknown authority; specify the cluster's \
+                 CA certificate"
+                    .into()
+            }
+            other => other.to_string(),
+        })
+    }
+
+    /// Reads what the conversion to a [`Status`] wrote.
+    pub(crate) fn kind_of(status: &Status) -> Option<Kind> {
+        let number: u32 = status.metadata().get(KIND_KEY)?.to_str().ok()?.parse().ok()?;
+        [Kind::Transient, Kind::Permanent, Kind::NoGrpc].into_iter().find(|k| *k as u32 == number)
+    }
+}
+
+impl From<NotSent> for Status {
+    fn from(failure: NotSent) -> Self {
+        let mut status = Self::unavailable(failure.message);
+        status.metadata_mut().insert(KIND_KEY, MetadataValue::from(failure.kind as u32));
+        status
+    }
+}
+
+/// An error's text followed by that of its root cause.
+pub(crate) fn describe(error: &(dyn StdError + 'static)) -> String {
+    let (text, cause) = (error.to_string(), causes(error).last().map(ToString::to_string));
+    match cause {
+        Some(cause) if !text.contains(&cause) => format!("{text}: {cause}"),
+        _ => text,
+    }
+}
+
+/// The chain of sources, including the errors inside an [`io::Error`], which `source` skips.
+fn causes<'a>(
+    error: &'a (dyn StdError + 'static),
+) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    std::iter::successors(Some(error), |&error| match error.downcast_ref::<io::Error>() {
+        Some(io) => io.get_ref().map(|inner| inner as &(dyn StdError + 'static)),
+        None => error.source(),
+    })
+}
+
+const KIND_KEY: &str = "conclave-not-sent";

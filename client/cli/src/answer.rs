@@ -34,13 +34,16 @@ impl Answer {
         let data = match &response.data[..] {
             [] => Value::Null,
             text => numbers::parse(text).map_err(|error| Error::Answer {
-                message: format!("its data is no JSON, column {}", error.column()),
+                message: format!("invalid JSON in `data` at column {}", error.column()),
             })?,
         };
         let object = |part: Option<&[u8]>| {
             let object = part.map(serde_json::from_slice).transpose();
             object.map_err(|error| Error::Answer {
-                message: format!("its token is no JSON object, column {}", error.column()),
+                message: format!(
+                    "invalid JSON in the token information at column {}",
+                    error.column()
+                ),
             })
         };
         let auth = object(response.auth.as_deref())?;
@@ -119,7 +122,8 @@ impl Answer {
         if self.warnings.is_empty() {
             return String::new();
         }
-        let mut text = "WARNING! The cluster answered with a warning:\n\n".to_owned();
+        let mut text =
+            "WARNING! The following warnings were returned from the server:\n\n".to_owned();
         for warning in &self.warnings {
             text += &format!("  * {warning}\n");
         }
@@ -180,7 +184,9 @@ pub(crate) fn one_field(
     field: &str,
 ) -> Result<Output, Failure> {
     let value = value.ok_or_else(|| {
-        Failure::local(format!("Field {field:?} not present in secret; look without -field"))
+        Failure::local(format!(
+            "Field {field:?} not present in secret; omit -field to see all fields"
+        ))
     })?;
     Ok(output::single(format, &value))
 }

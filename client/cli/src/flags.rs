@@ -11,7 +11,7 @@ use clap::{Arg, ArgAction, Args, CommandFactory, Parser};
 use crate::commands::Command;
 use crate::output::Format;
 
-/// A replicated cluster that keeps secrets.
+/// Command-line client for Conclave, a replicated secrets manager with Vault's API.
 #[derive(Debug, Parser)]
 #[command(name = "conclave", version, arg_required_else_help = true, propagate_version = false)]
 #[command(after_help = AFTER_HELP, args_override_self = true)]
@@ -26,10 +26,11 @@ pub(crate) struct Cli {
 #[derive(Args, Default)]
 #[command(next_help_heading = "Connection and output")]
 pub(crate) struct Global {
-    /// URL of a node; several with commas, or by repeating the flag [env: CONCLAVE_ADDR]
+    /// URL of a node; separate several with commas or repeat the flag. Commands for a single node
+    /// use the first [env: CONCLAVE_ADDR]
     #[arg(long, global = true, value_name = "URL")]
     pub(crate) address: Vec<String>,
-    /// PEM file with the cluster's certificate authority [env: CONCLAVE_CACERT]
+    /// PEM file with CA certificates [default: the system's trust store] [env: CONCLAVE_CACERT]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) ca_cert: Option<PathBuf>,
     /// Folder of such files, where -ca-cert names none
@@ -41,24 +42,31 @@ pub(crate) struct Global {
     /// PEM file with its key
     #[arg(long, global = true, hide = true)]
     pub(crate) client_key: Option<PathBuf>,
-    /// The name that the nodes' certificates must carry [env: CONCLAVE_TLS_SERVER_NAME]
+    /// Host name to expect in the server's certificate [env: CONCLAVE_TLS_SERVER_NAME]
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) tls_server_name: Option<String>,
-    /// Accept any certificate: whoever sits between can read everything [env: CONCLAVE_SKIP_VERIFY]
+    /// Skip certificate verification, which allows interception [env: CONCLAVE_SKIP_VERIFY]
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     pub(crate) tls_skip_verify: Option<bool>,
-    /// The token to act with; other users see a command line, so prefer [env: CONCLAVE_TOKEN]
+    /// Token to use; prefer the variable, because other users can see command lines [env:
+    /// CONCLAVE_TOKEN]
     #[arg(long, global = true, value_name = "TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
-    /// The namespace [env: CONCLAVE_NAMESPACE]
+    /// Namespace of the request [env: CONCLAVE_NAMESPACE]
     #[arg(long, global = true, alias = "ns", value_name = "PATH")]
     pub(crate) namespace: Option<String>,
-    /// Have the answer wrapped in a token that opens it once and lives this long [env: CONCLAVE_WRAP_TTL]
+    /// Wrap the response in a single-use token with this TTL [env: CONCLAVE_WRAP_TTL]
     #[arg(long, global = true, value_name = "DURATION")]
     pub(crate) wrap_ttl: Option<String>,
-    /// How to print the answer [env: CONCLAVE_FORMAT]
+    /// Output format [env: CONCLAVE_FORMAT]
     #[arg(long, global = true, value_enum, ignore_case = true, value_name = "FORMAT")]
     pub(crate) format: Option<Format>,
+    /// URL of an agent, which takes precedence over -address
+    #[arg(long, global = true, hide = true, value_name = "URL")]
+    pub(crate) agent_address: Option<String>,
+    /// Accepted for compatibility: redirects are never followed
+    #[arg(long = "disable-redirects", global = true, hide = true)]
+    pub(crate) _disable_redirects: bool,
     /// A header for every request, NAME=VALUE
     #[arg(long, global = true, hide = true, value_name = "NAME=VALUE")]
     pub(crate) header: Vec<String>,
@@ -75,18 +83,22 @@ pub(crate) struct Global {
 
 /// Of the whole program: each command's own help is long enough.
 const AFTER_HELP: &str = "\
-Seldom needed, with every command:
-      --ca-path <FOLDER>      Like --ca-cert, with many files [env: CONCLAVE_CAPATH]
-      --client-cert <FILE>    PEM file with a certificate of your own, for proxies that ask for one [env: CONCLAVE_CLIENT_CERT]
-      --client-key <FILE>     PEM file with its key [env: CONCLAVE_CLIENT_KEY]
-      --header <NAME=VALUE>   Send this header too, for a proxy or the audit log; repeat the flag for more
-      --non-interactive       Fail instead of asking for a password, token, key or code
-      --output-curl-string    Print the request as a line for curl instead of sending it
+More options, accepted by every command:
+      --ca-path <FOLDER>      Directory of PEM files with CA certificates [env: CONCLAVE_CAPATH]
+      --client-cert <FILE>    PEM file with a TLS client certificate [env: CONCLAVE_CLIENT_CERT]
+      --client-key <FILE>     PEM file with the certificate's private key [env: CONCLAVE_CLIENT_KEY]
+      --agent-address <URL>   Send requests to this agent instead [env: CONCLAVE_AGENT_ADDR]
+      --header <NAME=VALUE>   Additional HTTP header; can be repeated
+      --non-interactive       Fail instead of prompting for a password, token, key or passcode
+      --output-curl-string    Print an equivalent curl command instead of sending the request
       --output-policy         Print the policy that the request needs instead of sending it
 
-Alone:
-      --autocomplete-install    Have your shells complete the words of this program
-      --autocomplete-uninstall  Take that back";
+Shell completion:
+      --autocomplete-install    Enable completion in your shell's startup file
+      --autocomplete-uninstall  Disable it again
+
+Flags take one dash or two. Each CONCLAVE_ variable can also be spelled BAO_ or VAULT_.
+CONCLAVE_PROXY_ADDR, or HTTPS_PROXY, HTTP_PROXY and NO_PROXY, select an HTTP proxy.";
 
 impl std::fmt::Debug for Global {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -199,8 +211,9 @@ fn with_value(mut word: OsString, next: impl FnOnce() -> Option<OsString>) -> Op
 /// Flags that scripts fill from variables that may be unset. To the others empty means something
 /// (`-description`, `-namespace`), or leaving them out would do more than was asked, or do it
 /// elsewhere: a token without `-role` gets all of its parent's policies, `-mount` says what is deleted.
-const ABSENT_IF_EMPTY: [&str; 8] = [
+const ABSENT_IF_EMPTY: [&str; 9] = [
     "after",
+    "agent-address",
     "ca-cert",
     "ca-path",
     "client-cert",

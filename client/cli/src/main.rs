@@ -1,16 +1,16 @@
-//! The `conclave` command: words of a shell to calls of the SDK, answers to text.
+//! The `conclave` command: it turns arguments into SDK calls and responses into text.
 //!
-//! It owns the command line's conventions: flags with one dash or two, `CONCLAVE_*` and the
-//! variables of the suites it takes the place of, tables, JSON and YAML on standard output, messages
-//! on standard error, and three exit codes. Called as `vault` or `bao` it also fails in their words. Its invariant: **a token or key is printed only by the
-//! command whose answer it is.** It must never know how a node works inside; what reads a node's
-//! files is the business of the sibling `conclaved`.
+//! It owns the command-line conventions: flags with one dash or two, the `CONCLAVE_*`, `BAO_*` and
+//! `VAULT_*` variables, output formats and exit codes. When run as `vault` or `bao`, it also uses
+//! their error format. **A token or key is printed only by the command that requested it.** It never
+//! reads a node's files; `conclaved` does that.
 
 mod answer;
 mod commands;
 mod duration;
 mod environment;
 mod flags;
+mod input;
 mod numbers;
 mod output;
 mod style;
@@ -73,7 +73,7 @@ fn execute(cli: flags::Cli, environment: Environment, style: Style) -> Result<Ou
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::local(format!("the runtime cannot start: {error}")))?;
+        .map_err(|error| Failure::local(format!("cannot start the async runtime: {error}")))?;
     runtime.block_on(commands::run(cli.command, &context))
 }
 
@@ -92,7 +92,7 @@ fn finish(result: Result<Output, Failure>, style: Style) -> ExitCode {
     let Err(error) = stdout.write_all(output.text.as_bytes()).and_then(|()| stdout.flush()) else {
         return ExitCode::from(output.code);
     };
-    let lost = format!("the command was carried out, but its answer cannot be written: {error}");
+    let lost = format!("the command succeeded, but its output could not be written: {error}");
     match output.advice_if_lost {
         Some(advice) => finish(Err(Failure::local(format!("{lost}; {advice}"))), style),
         // As with `| head`: the reader has had enough.

@@ -18,13 +18,13 @@ pub(crate) fn parse(text: &[u8]) -> Result<Value, Error> {
 }
 
 fn value_of(raw: &RawValue, depth_left: usize) -> Result<Value, Error> {
-    let depth_left = depth_left.checked_sub(1).ok_or_else(|| Error::custom("it is too deep"))?;
+    let depth_left = depth_left.checked_sub(1).ok_or_else(|| Error::custom("nested too deeply"))?;
     let text = raw.get();
     match text.as_bytes() {
         [b'{', ..] => serde_json::from_str::<BTreeMap<String, &RawValue>>(text)?
             .into_iter()
             .map(|(key, value)| match key.as_str() {
-                KEY => Err(Error::custom("it has a key that is reserved")),
+                KEY => Err(Error::custom("contains a reserved key")),
                 _ => Ok((key, value_of(value, depth_left)?)),
             })
             .collect(),

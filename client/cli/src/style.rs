@@ -58,7 +58,7 @@ impl Style {
     pub(crate) fn version_of_node(self, own: String) -> String {
         match self {
             Self::Conclave => own,
-            Self::Vault | Self::Bao => format!("{}+conclave.{own}", Self::Vault.version()),
+            Self::Vault | Self::Bao => format!("{}+conclave", Self::Vault.version()),
         }
     }
 }
@@ -75,7 +75,7 @@ mod tests {
         assert_eq!(style("./conclave"), Style::Conclave);
         assert_eq!(style("vaulted"), Style::Conclave);
         assert_eq!(Style::of_program(None), Style::Conclave);
-        assert_eq!(Style::Bao.version_of_node("0.1.0".into()), "1.17.0+conclave.0.1.0");
+        assert_eq!(Style::Bao.version_of_node("0.1.0".into()), "1.17.0+conclave");
         assert_eq!(Style::Conclave.version_of_node("0.1.0".into()), "0.1.0");
     }
 }

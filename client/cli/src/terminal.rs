@@ -13,11 +13,9 @@ pub(crate) fn read_secret(prompt: &str) -> Result<String, Failure> {
     let line = if std::io::stdin().is_terminal() {
         ask(prompt)
     } else {
-        let mut line = String::new();
-        std::io::stdin().lock().read_line(&mut line).map(|_| line)
+        crate::input::line(std::io::stdin().lock())
     };
-    let line =
-        line.map_err(|error| Failure::local(format!("what is asked for cannot be read: {error}")))?;
+    let line = line.map_err(|error| Failure::local(format!("cannot read the input: {error}")))?;
     Ok(line.trim().to_owned())
 }
 

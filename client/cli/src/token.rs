@@ -11,6 +11,7 @@ use conclave_hcl::Value;
 
 use crate::commands::Failure;
 use crate::environment::Environment;
+use crate::input;
 
 /// The token to act with at `address`, if there is any.
 pub(crate) fn find(
@@ -50,7 +51,15 @@ impl Store {
     fn get(&self, address: &str) -> Result<Option<String>, Failure> {
         let text = match self {
             // Most users have no such file; who needs a token then is told so by the cluster.
-            Self::File(path) => fs::read_to_string(path).unwrap_or_default(),
+            Self::File(path) => match input::file(path) {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    let path = path.display();
+                    return Err(Failure::local(format!(
+                        "cannot read the token in {path}: {error}"
+                    )));
+                }
+                read => read.unwrap_or_default(),
+            },
             Self::Helper(program) => ask(program, "get", address, None)?,
         };
         let token = text.trim();
@@ -62,7 +71,7 @@ impl Store {
         match self {
             Self::File(path) => replace(path, token).map_err(|error| {
                 let path = path.display();
-                Failure::local(format!("the token cannot be kept in {path}: {error}; correct it"))
+                Failure::local(format!("cannot store the token in {path}: {error}"))
             }),
             Self::Helper(program) => ask(program, "store", address, Some(token)).map(drop),
         }
@@ -90,7 +99,7 @@ fn replace(path: &Path, token: &str) -> io::Result<()> {
 fn ask(program: &Path, word: &str, address: &str, token: Option<&str>) -> Result<String, Failure> {
     let failed = |why: String| {
         let program = program.display();
-        Failure::local(format!("the token helper {program} cannot {word}: {why}; check it"))
+        Failure::local(format!("the token helper {program} failed to {word} the token: {why}"))
     };
     let asked = || -> io::Result<_> {
         let mut command = Command::new(program);
@@ -105,7 +114,7 @@ fn ask(program: &Path, word: &str, address: &str, token: Option<&str>) -> Result
     if !output.status.success() {
         return Err(failed(output.status.to_string()));
     }
-    String::from_utf8(output.stdout).map_err(|_| failed("its answer is no text".into()))
+    input::decode(&output.stdout).map_err(|_| failed("its output is not text".into()))
 }
 
 /// The program that the configuration file names under `token_helper`.
@@ -113,10 +122,10 @@ fn helper(environment: &Environment) -> Result<Option<PathBuf>, Failure> {
     let home = environment.home().unwrap_or_default();
     let named = environment.get("CONFIG_PATH").map(PathBuf::from);
     let files = named.into_iter().chain(CONFIGURATIONS.map(|name| home.join(name)));
-    let found = files.into_iter().find_map(|path| Some((fs::read_to_string(&path).ok()?, path)));
+    let found = files.into_iter().find_map(|path| Some((input::file(&path).ok()?, path)));
     let Some((text, path)) = found else { return Ok(None) };
     let body = conclave_hcl::parse(&text)
-        .map_err(|error| Failure::local(format!("{}:{error}; correct the file", path.display())))?;
+        .map_err(|error| Failure::local(format!("{}:{error}", path.display())))?;
     Ok(match body.get("token_helper").next().map(|item| &item.value) {
         Some(Value::String(program)) if !program.is_empty() => Some(program.into()),
         _ => None,

@@ -1,49 +1,79 @@
 //! `key=value`, `key=@file`, `key=-`, `@file.json` and `-` to one JSON object.
 
-use std::io::Read;
+use std::io::{self, Read};
 
 use serde_json::{Map, Value};
 
 use crate::commands::Failure;
-use crate::numbers;
+use crate::{input, numbers};
 
-/// Reads the words behind a path. A key that comes again makes a list. `stdin` is read at most
-/// once.
-pub(crate) fn parse(words: &[String], mut stdin: impl Read) -> Result<Map<String, Value>, Failure> {
-    let mut object = Map::new();
-    let mut stdin_used = false;
-    let mut read_stdin = || {
-        if std::mem::replace(&mut stdin_used, true) {
-            return Err(Failure::local("standard input can be used for one value only".into()));
-        }
-        let mut text = String::new();
-        match stdin.read_to_string(&mut text) {
-            Ok(_) => Ok(text),
-            Err(error) => Err(Failure::local(format!("standard input cannot be read: {error}"))),
-        }
-    };
-    for word in words {
-        match word.split_once('=') {
-            _ if word == "-" => object.extend(object_from(&read_stdin()?, "standard input")?),
-            _ if word.starts_with('@') => {
-                object.extend(object_from(&read_file(&word[1..])?, &word[1..])?);
+/// Parses the arguments after a path. A repeated key makes a list. `stdin` is read at most once.
+///
+/// The content of `key=@file` and `key=-` is decoded as text and loses its byte order mark.
+pub(crate) fn parse(words: &[String], stdin: impl Read) -> Result<Map<String, Value>, Failure> {
+    parse_with(words, stdin, |bytes| input::decode(&bytes))
+}
+
+/// Like [`parse`], for a secret: the content of `key=@file` and `key=-` is kept byte for byte.
+pub(crate) fn parse_exact(
+    words: &[String],
+    stdin: impl Read,
+) -> Result<Map<String, Value>, Failure> {
+    parse_with(words, stdin, |bytes| {
+        let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+        let found = if is_utf16 { "UTF-16" } else { "not UTF-8 text" };
+        String::from_utf8(bytes).map_err(|_| {
+            io::Error::other(format!("it is {found}; save it as UTF-8 or encode it as base64"))
+        })
+    })
+}
+
+fn parse_with(
+    words: &[String],
+    stdin: impl Read,
+    decode_value: fn(Vec<u8>) -> io::Result<String>,
+) -> Result<Map<String, Value>, Failure> {
+    let mut stdin = Some(stdin);
+    // `None` is standard input.
+    let mut read = |file: Option<&str>, decode: fn(Vec<u8>) -> io::Result<String>| {
+        let bytes = match (file, stdin.take_if(|_| file.is_none())) {
+            (Some(path), _) => std::fs::read(path),
+            (None, Some(mut stdin)) => {
+                let mut bytes = Vec::new();
+                stdin.read_to_end(&mut bytes).map(|_| bytes)
             }
-            Some(("", _)) => return Err(malformed(word)),
-            Some((key, "-")) => add(&mut object, key, Value::String(read_stdin()?)),
+            (None, None) => Err(io::Error::other("it can be used for one value only")),
+        };
+        let source = file.unwrap_or(STDIN);
+        let text = bytes.and_then(decode);
+        text.map_err(|error| Failure::local(format!("cannot read {source}: {error}")))
+    };
+    let mut object = Map::new();
+    // An empty argument is what an unset shell variable in quotes leaves.
+    for word in words.iter().filter(|word| !word.is_empty()) {
+        match word.split_once('=') {
+            _ if word == "-" || word.starts_with('@') => {
+                let file = word.strip_prefix('@');
+                let json = read(file, |bytes| input::decode(&bytes))?;
+                object.extend(object_from(&json, file.unwrap_or(STDIN))?);
+            }
+            Some(("", _)) | None => return Err(malformed(word)),
             Some((key, value)) => {
                 let value = match value.strip_prefix('@') {
-                    Some(path) => read_file(path)?,
+                    None if value == "-" => read(None, decode_value)?,
+                    Some(path) => read(Some(path), decode_value)?,
                     // A literal leading `@` is written `\@`.
                     None if value.starts_with("\\@") => value[1..].to_owned(),
                     None => value.to_owned(),
                 };
                 add(&mut object, key, Value::String(value));
             }
-            None => return Err(malformed(word)),
         }
     }
     Ok(object)
 }
+
+const STDIN: &str = "standard input";
 
 /// Puts a value beside the one that is there.
 fn add(object: &mut Map<String, Value>, key: &str, value: Value) {
@@ -58,32 +88,23 @@ fn add(object: &mut Map<String, Value>, key: &str, value: Value) {
 pub(crate) fn pairs(words: &[String]) -> Result<Map<String, Value>, Failure> {
     let pair = |word: &String| match word.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), Value::from(value))),
-        _ => Err(Failure::local("a value of a flag has no key; write -flag=key=value".into())),
+        _ => Err(Failure::local("invalid flag value; use -flag=key=value".into())),
     };
-    words.iter().map(pair).collect()
-}
-
-fn read_file(path: &str) -> Result<String, Failure> {
-    std::fs::read_to_string(path)
-        .map_err(|error| Failure::local(format!("the file {path:?} cannot be read: {error}")))
+    words.iter().filter(|word| !word.is_empty()).map(pair).collect()
 }
 
 fn object_from(text: &str, source: &str) -> Result<Map<String, Value>, Failure> {
     match numbers::parse(text.as_bytes()) {
         Ok(Value::Object(object)) if text.trim_start().starts_with('{') => Ok(object),
-        Ok(_) => Err(Failure::local(format!("{source} must hold a JSON object, {{…}}"))),
-        // The position is told; the text itself may be secret.
-        Err(error) => Err(Failure::local(format!(
-            "{source} is not JSON from line {}, column {} on; correct it",
-            error.line(),
-            error.column()
-        ))),
+        Ok(_) => Err(Failure::local(format!("{source} must contain a JSON object"))),
+        // A syntax error names its kind and position, never the text, which may be secret.
+        Err(error) => Err(Failure::local(format!("invalid JSON in {source}: {error}"))),
     }
 }
 
 /// The word may be a secret whose key was forgotten, so it is not repeated.
 fn malformed(_: &str) -> Failure {
-    Failure::local("a value has no key; write key=value, key=@file, key=-, @file.json or -".into())
+    Failure::local("invalid argument; use key=value, key=@file, key=-, @file.json or -".into())
 }
 
 #[cfg(test)]

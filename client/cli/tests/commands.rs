@@ -1,6 +1,11 @@
 //! Every command once against a real node, by this program's name and by Vault's: `commands.txt` has
 //! the lines as one would type them.
 
+#[path = "commands/pgp.rs"]
+mod pgp;
+#[path = "commands/proxies.rs"]
+mod proxies;
+
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
@@ -95,6 +100,13 @@ impl Dev {
         Self { process, _output: output, folder, address, unseal_key }
     }
 
+    /// Runs every step and reports all that fail.
+    #[track_caller]
+    fn expect(&self, steps: &[&str]) {
+        let faults: Vec<_> = steps.iter().filter_map(|step| self.fault(step)).collect();
+        assert!(faults.is_empty(), "unexpected output:\n{}", faults.join("\n"));
+    }
+
     /// Repeats a line until it says what stands below it.
     fn wait_for(&self, step: &str) {
         for _ in 0..POLLS_MAX {
@@ -112,6 +124,7 @@ impl Dev {
         let (line, expected) = step.split_once('\n').unwrap_or((step, ""));
         let mut command = shell(self.folder.path(), line);
         command.env("VAULT_ADDR", &self.address).env("UNSEAL_KEY", &self.unseal_key);
+        command.env("DEAD_ADDR", format!("http://127.0.0.1:{}", free_pair_of_ports()));
         let output = command.output().expect("there is a shell");
         let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
         let code = match output.status.code() {
@@ -152,15 +165,17 @@ fn behind(text: &str, mark: &str) -> String {
 #[test]
 fn every_command_does_at_a_node_what_its_words_say() {
     let dev = Dev::start("-dev-ha");
-    let faults: Vec<_> = SESSION.split("\n$ ").skip(1).filter_map(|step| dev.fault(step)).collect();
-    assert!(faults.is_empty(), "not as commands.txt has it:\n{}", faults.join("\n"));
+    dev.expect(&SESSION.split("\n$ ").skip(1).collect::<Vec<_>>());
 }
 
 #[test]
 fn a_node_with_tls_leaves_its_authority_where_it_was_told() {
     let dev = Dev::start("-dev-tls -dev-tls-cert-dir=tls -dev-kv-v1");
     for step in [
-        "vault kv put secret/app user=ada\ngive the cluster's CA certificate\n[1]",
+        "vault kv put secret/app user=ada\nspecify the cluster's CA certificate\n[2]",
+        "vault status -address=http:${VAULT_ADDR#https:}\nthis listener requires HTTPS\n[1]",
+        "vault status -address=http:${VAULT_ADDR#https:}/a\nthis listener requires HTTPS\n[1]",
+        "SSL_CERT_FILE=tls/vault-ca.pem vault status",
         "vault kv put -ca-path=tls secret/app user=ada\nSuccess! Data written to: secret/app",
         "VAULT_CACERT=tls/vault-ca.pem vault read -field=user secret/app\nada",
     ] {
@@ -175,9 +190,11 @@ fn a_closed_pipe_is_told_of_only_where_it_loses_shares() {
     let dev = Dev::start("");
     for step in [
         unread("vault status 2> said; test ! -s said"),
-        unread("vault namespace create -key-shares=1 -key-threshold=1 team\nheld the shares\n[1]"),
+        unread(
+            "vault namespace create -key-shares=1 -key-threshold=1 team\nthe namespace's key shares\n[1]",
+        ),
         "vault operator rekey -init -n=1 -t=1 | sed -n 's/^Nonce *//p' > nonce".to_owned(),
-        unread("vault operator rekey -nonce=$(cat nonce) $UNSEAL_KEY\nstop no node\n[1]"),
+        unread("vault operator rekey -nonce=$(cat nonce) $UNSEAL_KEY\ndo not stop any node\n[1]"),
     ] {
         assert_eq!(dev.fault(&step), None);
     }
@@ -217,8 +234,7 @@ fn a_node_joins_by_the_url_of_a_member_and_its_share() {
     first.wait_for(&format!("{root} vault operator raft list-peers\nleader"));
 
     for step in [
-        "conclave operator raft join http://127.0.0.1:1\nno member let this node in\n[2]"
-            .to_owned(),
+        "conclave operator raft join $DEAD_ADDR\nno member let this node in\n[2]".to_owned(),
         format!("conclave operator raft join {}", first.address),
         format!("conclave operator unseal {share}"),
     ] {

@@ -19,6 +19,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["mariadbd", "mariadb-install-db"], Package::Debian("mariadb-server")),
     (&["redis-server", "redis-cli"], Package::Debian("redis-server")),
     (&["nginx"], Package::Debian("nginx")),
+    (&["tinyproxy"], Package::Debian("tinyproxy-bin")),
     (&["gpg", "gpgconf"], Package::Debian("gnupg")),
     (&["openssl"], Package::Debian("openssl")),
     (&["rsyslogd"], Package::Debian("rsyslog")),

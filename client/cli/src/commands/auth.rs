@@ -12,22 +12,22 @@ use crate::output::Output;
 pub(crate) enum Auth {
     /// Enable an auth method
     Enable(Enable),
-    /// Disable an auth method; all that it stores is deleted, and its tokens end
+    /// Disable an auth method, delete its data and revoke its tokens
     Disable(Disable),
-    /// List the auth methods
+    /// List enabled auth methods
     List(List),
-    /// Change settings of an auth method
+    /// Change an auth method's settings
     Tune(Tune),
-    /// Move an auth method with all that it stores
+    /// Move an auth method and its data to another path
     Move(Relocate),
-    /// What an auth method is for
+    /// Show the API help for an auth method
     Help(Help),
 }
 
-/// What an auth method is for.
+/// Show the API help for an auth method
 #[derive(Debug, Args)]
 pub(crate) struct Help {
-    /// Where it is enabled
+    /// Mount path of the auth method
     #[arg(value_name = "PATH")]
     path: String,
 }

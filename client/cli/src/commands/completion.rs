@@ -14,12 +14,12 @@ use crate::flags::Cli;
 use crate::output::Output;
 use crate::style::Style;
 
-/// Print a script that completes words at a shell's prompt.
+/// Print a shell completion script
 #[derive(Debug, Args)]
 pub(crate) struct Completion {
-    /// The shell. Bash: `source <(conclave completion bash)` in ~/.bashrc; zsh: write it to a file
-    /// `_conclave` in a folder of $fpath; fish: to ~/.config/fish/completions/conclave.fish. Or let
-    /// `conclave -autocomplete-install` see to it
+    /// The shell. For bash, add `source <(conclave completion bash)` to ~/.bashrc. For zsh, save
+    /// the script as `_conclave` in a directory on $fpath. For fish, save it as
+    /// ~/.config/fish/completions/conclave.fish. `conclave -autocomplete-install` does this for you
     #[arg(value_enum, value_name = "SHELL")]
     shell: Shell,
 }
@@ -88,13 +88,15 @@ pub(crate) fn install(style: Style, environment: &Environment) -> Result<Output,
     let mut text = String::new();
     for (_, file, line) in shells(style).iter().filter(|(sign, ..)| home.join(sign).exists()) {
         add_line(&home.join(file), line).map_err(|error| {
-            Failure::local(format!("~/{file} cannot be changed: {error}; add this to it: {line}"))
+            Failure::local(format!("cannot update ~/{file}: {error}; add this line: {line}"))
         })?;
-        text += &format!("Success! ~/{file} has the line: {line}\n");
+        text += &format!("Success! Added to ~/{file}: {line}\n");
     }
     if text.is_empty() {
         return Err(Failure::local(
-            "there is no ~/.bashrc, ~/.zshrc or ~/.config/fish; make the one of your shell".into(),
+            "none of ~/.bashrc, ~/.zshrc and ~/.config/fish exists; create the one for your \
+             shell"
+                .into(),
         ));
     }
     Ok(Output::good(text))
@@ -106,15 +108,15 @@ pub(crate) fn uninstall(style: Style, environment: &Environment) -> Result<Outpu
     let mut text = String::new();
     for (_, file, line) in shells(style).iter().filter(|(_, file, _)| home.join(file).exists()) {
         remove_line(&home.join(file), line).map_err(|error| {
-            Failure::local(format!("~/{file} cannot be changed: {error}; take this out: {line}"))
+            Failure::local(format!("cannot update ~/{file}: {error}; remove this line: {line}"))
         })?;
-        text += &format!("Success! ~/{file} is without the line: {line}\n");
+        text += &format!("Success! Removed from ~/{file}: {line}\n");
     }
     Ok(Output::good(text))
 }
 
 fn home(environment: &Environment) -> Result<PathBuf, Failure> {
-    environment.home().ok_or_else(|| Failure::local("set HOME to your home".into()))
+    environment.home().ok_or_else(|| Failure::local("HOME is not set".into()))
 }
 
 /// What shows that a shell is used, the file, and the line.

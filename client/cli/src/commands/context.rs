@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use conclave_sdk::{Client, ClientCertificate, Config, ErrorCode, Header, Logical, Operation};
+use conclave_sdk::{
+    Address, Client, ClientCertificate, Config, ConnectOptions, ErrorCode, Header, Logical,
+    Operation,
+};
 use serde_json::Value;
 
 use super::Failure;
@@ -46,9 +49,7 @@ impl Context {
         match (self.global.format, self.environment.get("FORMAT")) {
             (Some(format), _) => Ok(format),
             (None, Some(name)) => clap::ValueEnum::from_str(name, true).map_err(|_| {
-                Failure::local(format!(
-                    "the format {name:?} is not known; use table, json, yaml or raw"
-                ))
+                Failure::local(format!("unknown format {name:?}; use table, json, yaml or raw"))
             }),
             (None, None) => Ok(Format::default()),
         }
@@ -78,10 +79,31 @@ impl Context {
         text.split(',').map(|address| address.trim().to_owned()).collect()
     }
 
+    /// Where requests go: the agent if there is one, else the nodes, with Vault's default ports
+    /// wherever the address was written for Vault.
+    fn endpoints(&self) -> Vec<String> {
+        let (addresses, flagged, variable) =
+            match self.global.agent_address.as_deref().or(self.environment.get("AGENT_ADDR")) {
+                Some(agent) => {
+                    (vec![agent.to_owned()], self.global.agent_address.is_some(), "AGENT_ADDR")
+                }
+                None => (self.addresses(), !self.global.address.is_empty(), "ADDR"),
+            };
+        let name = self.environment.name_of(variable).filter(|_| !flagged);
+        if self.style == Style::Conclave && name.is_none_or(|name| name.starts_with("CONCLAVE")) {
+            return addresses;
+        }
+        let as_url = |text: String| match (Address::from_url(&text), text.parse::<Address>()) {
+            (Ok(url), Ok(own)) if url != own => url.to_string(),
+            _ => text,
+        };
+        addresses.into_iter().map(as_url).collect()
+    }
+
     /// The one node that a command on a single node is for: the first address.
     pub(crate) fn node_address(&self) -> Result<String, Failure> {
-        let first = self.addresses().into_iter().next();
-        first.ok_or_else(|| Failure::local("no address is given; use -address".into()))
+        let first = self.endpoints().into_iter().next();
+        first.ok_or_else(|| Failure::local("no address specified; use -address".into()))
     }
 
     /// Whether to show all there is to know.
@@ -95,7 +117,7 @@ impl Context {
             let question = prompt.lines().last().unwrap_or_default();
             let what = question.split_once(" (").map_or(question, |(what, _)| what);
             return Err(Failure::local(format!(
-                "{what} is missing, and -non-interactive forbids to ask; give it with the command"
+                "{what} is required and -non-interactive disables prompts; pass it as an argument"
             )));
         }
         terminal::read_secret(prompt)
@@ -103,14 +125,32 @@ impl Context {
 
     /// A client as flags and environment describe it, for what has no path of its own.
     pub(crate) async fn client(&self) -> Result<Client, Failure> {
+        self.refuse_printing()?;
+        Ok(Client::connect_with(self.config(self.token()?)?, self.options()).await?)
+    }
+
+    /// A client for what only the HTTP API of the first node offers, outside any namespace.
+    pub(crate) async fn http_client(&self) -> Result<Client, Failure> {
+        self.refuse_printing()?;
+        let addresses = vec![self.node_address()?];
+        let config = Config { addresses, namespace: String::new(), ..self.config(self.token()?)? };
+        Ok(Client::connect_with(config, self.options().with_http1_only()).await?)
+    }
+
+    fn options(&self) -> ConnectOptions {
+        match self.environment.get("PROXY_ADDR").or(self.environment.get("HTTP_PROXY")) {
+            Some(url) => ConnectOptions::default().with_proxy(url),
+            None => ConnectOptions::default().with_proxy_from_environment(),
+        }
+    }
+
+    fn refuse_printing(&self) -> Result<(), Failure> {
         if self.global.output_curl_string || self.global.output_policy {
             return Err(Failure::local(
-                "this command asks for no path that could be printed; leave out \
-                 -output-curl-string and -output-policy"
-                    .into(),
+                "this command does not support -output-curl-string or -output-policy".into(),
             ));
         }
-        Ok(Client::connect(self.config(self.token()?)?).await?)
+        Ok(())
     }
 
     /// Operations on paths, as flags and environment describe them. Their answers come as they are:
@@ -141,7 +181,7 @@ impl Context {
         let name = self.environment.name_of("WRAP_TTL");
         let unset = name.map(|name| format!(", and unset {name}")).unwrap_or_default();
         Err(Failure::local(format!(
-            "this command shows secrets that cannot be wrapped; leave -wrap-ttl out{unset}"
+            "this command's output cannot be wrapped; omit -wrap-ttl{unset}"
         )))
     }
 
@@ -154,8 +194,8 @@ impl Context {
     pub(crate) async fn api_as(&self, token: Option<String>) -> Result<Api, Failure> {
         if self.global.wrap_ttl.is_some() && self.wrap_ttl().is_some() {
             return Err(Failure::local(
-                "this command shows its answer; leave -wrap-ttl out, or use read, write, list, \
-                 kv get, token create or a method's login -no-store, which wrap theirs"
+                "this command does not support -wrap-ttl; use read, write, list, kv get, token \
+                 create or login -no-store"
                     .into(),
             ));
         }
@@ -176,14 +216,14 @@ impl Context {
         let config = self.config(token)?;
         let curl = self.global.output_curl_string.then(|| self.curl(&config)).transpose()?;
         let base = self.node_address()?.trim_end_matches('/').to_owned();
-        let logical = Client::connect(config).await?.logical();
+        let logical = Client::connect_with(config, self.options()).await?.logical();
         let output_policy = self.global.output_policy;
         Ok(Api { logical, base, style: self.style, curl, output_policy })
     }
 
     fn config(&self, token: Option<String>) -> Result<Config, Failure> {
-        self.refuse_detours()?;
-        let mut config = Config::new(self.addresses());
+        self.refuse_srv_lookup()?;
+        let mut config = Config::new(self.endpoints());
         if let Some(token) = token {
             config = config.with_token(token);
         }
@@ -224,8 +264,8 @@ impl Context {
     /// Nought asks for no limit.
     fn timeout(&self) -> Result<Option<Duration>, Failure> {
         let Some(text) = self.environment.get("CLIENT_TIMEOUT") else { return Ok(None) };
-        let timeout =
-            duration::parse(text).ok_or_else(|| not_a("CLIENT_TIMEOUT", "time like 90 or 2m"))?;
+        let timeout = duration::parse(text)
+            .ok_or_else(|| not_a("CLIENT_TIMEOUT", "duration such as 90 or 2m"))?;
         Ok(Some(if timeout.is_zero() { TIMEOUT_MAX } else { timeout.min(TIMEOUT_MAX) }))
     }
 
@@ -252,8 +292,7 @@ impl Context {
     fn headers(&self) -> Result<Vec<(&str, &str)>, Failure> {
         let pairs = self.global.header.iter().map(|header| header.split_once('='));
         let pairs: Option<_> = pairs.collect();
-        pairs
-            .ok_or_else(|| Failure::local("a header has no value; write -header=NAME=VALUE".into()))
+        pairs.ok_or_else(|| Failure::local("invalid -header; use -header=NAME=VALUE".into()))
     }
 
     fn trusts_all(&self) -> bool {
@@ -273,8 +312,7 @@ impl Context {
             (Some(chain), Some(key)) => Ok(Some(ClientCertificate { chain, key })),
             (None, None) => Ok(None),
             _ => Err(Failure::local(
-                "a client certificate and its key go together; give -client-cert and -client-key"
-                    .into(),
+                "-client-cert and -client-key must be specified together".into(),
             )),
         }
     }
@@ -283,13 +321,13 @@ impl Context {
         flag.clone().or_else(|| self.environment.get(variable).map(PathBuf::from))
     }
 
-    /// Who is sent another way must not be taken to the nodes unasked.
-    fn refuse_detours(&self) -> Result<(), Failure> {
-        match DETOURS.into_iter().find_map(|variable| self.environment.name_of(variable)) {
+    /// Ignoring the variable would send the token to a different host or port than intended.
+    fn refuse_srv_lookup(&self) -> Result<(), Failure> {
+        let is_enabled = self.environment.get("SRV_LOOKUP").is_some_and(is_true);
+        match self.environment.name_of("SRV_LOOKUP").filter(|_| is_enabled) {
             None => Ok(()),
             Some(name) => Err(Failure::local(format!(
-                "the variable {name} is not served, for connections go straight to the nodes; \
-                 unset it, and name them by -address"
+                "{name} is not supported; unset it and list the nodes in -address"
             ))),
         }
     }
@@ -445,13 +483,11 @@ pub(super) fn is_true(text: &str) -> bool {
 }
 
 fn not_a(name: &str, what: &str) -> Failure {
-    Failure::local(format!("the variable {name} is not a {what}; correct or unset it"))
+    Failure::local(format!("the {name} variable must be a {what}"))
 }
 
 /// Tells what is mounted at the path behind it.
 pub(crate) const MOUNT_OF: &str = "sys/internal/ui/mounts/";
-/// Variables that lead to a cluster by an agent, a proxy or a name service.
-const DETOURS: [&str; 4] = ["AGENT_ADDR", "HTTP_PROXY", "PROXY_ADDR", "SRV_LOOKUP"];
 /// Where a node of one's own listens.
 const ADDRESS_DEFAULT: &str = "https://127.0.0.1:8200";
 /// Enough for an election; with the pauses, about five seconds.
@@ -508,9 +544,25 @@ mod tests {
         assert!(failure.to_string().contains("MAX_RETRIES"), "{failure}");
         assert_eq!(failure.exit_code(), crate::EXIT_LOCAL);
         assert!(context([("VAULT_FORMAT", "xml")]).format().is_err());
-        let detour = context([("VAULT_PROXY_ADDR", "http://a:1")]).config(None);
+        let detour = context([("VAULT_SRV_LOOKUP", "true")]).config(None);
         let detour = detour.expect_err("not served");
-        assert!(detour.to_string().contains("VAULT_PROXY_ADDR"), "{detour}");
+        assert!(detour.to_string().contains("VAULT_SRV_LOOKUP"), "{detour}");
+    }
+
+    #[test]
+    fn addresses_written_for_vault_have_the_default_ports_of_a_url() {
+        let endpoint = |variable, flag: Option<&str>, style| {
+            let address = Vec::from_iter(flag.map(str::to_owned));
+            let environment = Environment::of([(variable, "https://a")]);
+            let context = Context::new(Global { address, ..Global::default() }, environment, style);
+            context.node_address().unwrap().parse::<Address>().unwrap().to_string()
+        };
+        for variable in ["VAULT_ADDR", "BAO_ADDR", "VAULT_AGENT_ADDR"] {
+            assert_eq!(endpoint(variable, None, Style::Conclave), "https://a:443");
+        }
+        assert_eq!(endpoint("CONCLAVE_ADDR", None, Style::Conclave), "https://a:8200");
+        assert_eq!(endpoint("VAULT_ADDR", Some("https://b"), Style::Conclave), "https://b:8200");
+        assert_eq!(endpoint("CONCLAVE_ADDR", Some("http://b"), Style::Vault), "http://b:80");
     }
 
     #[test]

@@ -10,13 +10,13 @@ use crate::values;
 /// Delete a path.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
-    /// Print only this field's value of the answer
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// The path, as the API has it
+    /// API path, without /v1/
     #[arg(value_name = "PATH")]
     path: String,
-    /// Parameters, key=value
+    /// Query parameters as key=value
     #[arg(value_name = "DATA")]
     data: Vec<String>,
 }

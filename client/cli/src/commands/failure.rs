@@ -113,7 +113,7 @@ impl From<Error> for Failure {
 fn in_words(error: &Error) -> String {
     let message = error.to_string();
     // The text that Vault's clients look for does not say what to do.
-    if error.code() == Some(ErrorCode::Sealed) && !message.contains(';') {
+    if error.code() == Some(ErrorCode::Sealed) && message == "Vault is sealed" {
         return format!("{message}; {}", error.advice());
     }
     message
@@ -169,7 +169,7 @@ mod tests {
         };
         let expected = "Vault is sealed; run `conclave operator unseal` on the node";
         assert_eq!(refused("Vault is sealed"), expected);
-        assert_eq!(refused("sealed; do this"), "sealed; do this");
+        assert_eq!(refused("the namespace is locked"), "the namespace is locked");
     }
 
     #[test]

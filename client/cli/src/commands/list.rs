@@ -16,15 +16,15 @@ use crate::style::Style;
 /// List the names below a path.
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Print only this field of the answer
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// Show what the answer tells of each name, too [env: CONCLAVE_DETAILED]
+    /// Show details for each key [env: CONCLAVE_DETAILED]
     #[arg(long)]
     detailed: bool,
     #[command(flatten)]
     page: Page,
-    /// The path, as the API has it: `secret/metadata`
+    /// API path, such as `secret/metadata`
     #[arg(value_name = "PATH")]
     path: String,
 }
@@ -32,10 +32,10 @@ pub(crate) struct List {
 /// Which of the names.
 #[derive(Debug, Args)]
 pub(crate) struct Page {
-    /// Only names behind this one: the last of the page before
+    /// List only keys after this one, usually the last key of the previous page
     #[arg(long, value_name = "NAME")]
     after: Option<String>,
-    /// At most so many names; 0 or -1: no limit
+    /// Maximum number of keys; 0 or -1 means no limit
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     limit: Option<Count>,
 }

@@ -5,6 +5,7 @@ mod auth;
 pub(crate) mod completion;
 mod context;
 mod curl;
+mod debug;
 mod delete;
 mod dev_server;
 mod failure;
@@ -12,6 +13,7 @@ mod kv;
 mod lease;
 mod list;
 mod login;
+mod monitor;
 mod mount;
 mod namespace;
 mod needed;
@@ -43,60 +45,98 @@ use crate::output::Output;
 /// What can be done.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Read a path
+    /// Read data from a path
+    #[command(after_help = "Examples:
+  conclave read auth/approle/role/web/role-id
+  conclave read -field=password database/creds/app")]
     Read(read::Read),
-    /// Write to a path
+    /// Write data to a path
+    #[command(after_help = "Examples:
+  conclave write auth/userpass/users/ada password=s3cr3t token_policies=dev
+  conclave write auth/approle/role/web @role.json")]
     Write(write::Write),
-    /// Change some fields of what a path has
+    /// Update some fields at a path and keep the others
+    #[command(after_help = "Example:\n  conclave patch secret/metadata/app max_versions=5")]
     Patch(patch::Patch),
-    /// Delete a path
+    /// Delete the data at a path
+    #[command(after_help = "Example:\n  conclave delete auth/userpass/users/ada")]
     Delete(delete::Delete),
-    /// List the names below a path; those that end in `/` have more below them
+    /// List the keys under a path; keys that end in `/` are folders
+    #[command(after_help = "Example:\n  conclave list auth/approle/role")]
     List(list::List),
-    /// List the names below a path at any depth
+    /// List the keys under a path recursively
+    #[command(after_help = "Example:\n  conclave scan secret/metadata")]
     Scan(list::List),
-    /// Log in, and keep the token for the next commands
+    /// Authenticate and store the token for later commands
+    #[command(after_help = "Examples:
+  conclave login
+  conclave login -method=userpass username=ada")]
     Login(login::Login),
-    /// Open a wrapped answer, which can be done once
+    /// Unwrap a wrapped response; each can be unwrapped once
+    #[command(after_help = "Example:\n  conclave unwrap -field=secret_id \"$WRAPPING_TOKEN\"")]
     Unwrap(unwrap::Unwrap),
-    /// Secrets with and without versions
+    /// Manage secrets in a KV secrets engine
+    #[command(after_help = "Examples:
+  conclave kv put secret/app user=ada password=s3cr3t
+  conclave kv get secret/app")]
     #[command(subcommand)]
     Kv(kv::Kv),
-    /// Make, show, renew and revoke tokens
+    /// Create, look up, renew and revoke tokens
+    #[command(after_help = "Example:\n  conclave token create -policy=dev -ttl=1h")]
     #[command(subcommand)]
     Token(token::Token),
-    /// Show, renew and revoke what was lent for a while
+    /// Look up, renew and revoke leases
+    #[command(after_help = "Example:\n  conclave lease revoke -prefix database/creds/app")]
     #[command(subcommand)]
     Lease(lease::Lease),
-    /// Policies, and why they allow or deny
+    /// Manage and debug ACL policies
+    #[command(after_help = "Example:\n  conclave policy write dev dev.hcl")]
     #[command(subcommand)]
     Policy(policy::Policy),
-    /// Secrets engines
+    /// Manage secrets engines
+    #[command(after_help = "Example:\n  conclave secrets enable -path=team kv-v2")]
     #[command(subcommand)]
     Secrets(secrets::Secrets),
-    /// Auth methods
+    /// Manage auth methods
+    #[command(after_help = "Example:\n  conclave auth enable approle")]
     #[command(subcommand)]
     Auth(auth::Auth),
-    /// Tenants with secrets, policies and tokens of their own
+    /// Manage namespaces, which isolate secrets, policies and tokens
+    #[command(after_help = "Examples:
+  conclave namespace create team
+  conclave secrets list -namespace=team")]
     #[command(subcommand)]
     Namespace(namespace::Namespace),
-    /// Audit devices and logs
+    /// Manage audit devices and verify audit logs
+    #[command(after_help = "Example:
+  conclave audit enable file file_path=/var/log/conclave/audit.log")]
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// What a path is for, and what it takes
+    /// Show the API help for a path
+    #[command(after_help = "Example:\n  conclave path-help auth/token/create")]
     PathHelp(path_help::PathHelp),
-    /// Initialise, unseal, seal and look after the cluster
+    /// Initialize, unseal and administer the cluster
+    #[command(after_help = "Examples:
+  conclave operator init -key-shares=5 -key-threshold=3
+  conclave operator unseal")]
     #[command(subcommand)]
     Operator(operator::Operator),
-    /// Show the state of a node; the exit code is 0 unsealed, 1 error, 2 sealed
+    /// Show a node's seal and HA status; exits with 0 if unsealed, 1 on error, 2 if sealed
+    #[command(after_help = "Example:\n  conclave status -address=https://node-1:8200")]
     Status(status::Status),
-    /// Print what this program would use
+    /// Stream a node's log
+    #[command(after_help = "Example:\n  conclave monitor -log-level=debug")]
+    Monitor(monitor::Monitor),
+    /// Collect a node's configuration, status, metrics and log for troubleshooting
+    #[command(after_help = "Example:\n  conclave debug -duration=1m -output=node-1.tar.gz")]
+    Debug(debug::Capture),
+    /// Print runtime configuration
     #[command(subcommand)]
     Print(print::Print),
-    /// Run a node: hands all that follows to `conclaved`
+    /// Start a node by running `conclaved` with the arguments that follow
     #[command(disable_help_flag = true)]
     Server(server::Server),
-    /// Print a script that completes words at a shell's prompt
+    /// Print a shell completion script
     Completion(completion::Completion),
     /// Show the version of this program
     Version(version::Version),
@@ -124,6 +164,8 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::PathHelp(path_help) => path_help.run(context).await,
         Command::Operator(operator) => operator.run(context).await,
         Command::Status(status) => status.run(context).await,
+        Command::Monitor(monitor) => monitor.run(context).await,
+        Command::Debug(debug) => debug.run(context).await,
         Command::Print(print) => print.run(context),
         Command::Server(server) => server::replace_process(&server.arguments),
         Command::Completion(completion) => Ok(completion.run(context)),

@@ -10,17 +10,17 @@ use crate::output::Output;
 /// Change some fields of what a path has.
 #[derive(Args)]
 pub(crate) struct Patch {
-    /// Print only this field's value of the answer
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// Send no data
+    /// Allow a request without data
     #[arg(short, long)]
     force: bool,
-    /// The path, as the API has it
+    /// API path, without /v1/
     #[arg(value_name = "PATH")]
     path: String,
     /// key=value, key=@file, key=- (standard input), @file.json or - (JSON on standard input). A
-    /// field that is null in JSON is taken away
+    /// JSON null removes the field
     #[arg(value_name = "DATA")]
     data: Vec<String>,
 }

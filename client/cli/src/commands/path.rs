@@ -11,7 +11,9 @@ use crate::output;
 pub(crate) fn clean(path: &str) -> Result<String, Failure> {
     let path = tidy(path.trim());
     if path.is_empty() {
-        return Err(Failure::local("the path is empty; write for example secret/data/app".into()));
+        return Err(Failure::local(
+            "the path is empty; specify one such as secret/data/app".into(),
+        ));
     }
     Ok(path)
 }

@@ -13,7 +13,7 @@ use crate::output::{Format, Output};
 /// What a path is for, and what it takes; as JSON or YAML, the OpenAPI document about it.
 #[derive(Debug, Args)]
 pub(crate) struct PathHelp {
-    /// The path, as the API has it: `auth/token/create`
+    /// API path, such as `auth/token/create`
     #[arg(value_name = "PATH")]
     path: String,
 }
@@ -36,7 +36,7 @@ pub(crate) async fn of_path(context: &Context, path: &str) -> Result<Output, Fai
 }
 
 fn show(answer: &Answer, format: Format, path: &str) -> Result<Output, Failure> {
-    let no_help = || Failure::Server(format!("No help is there for {path}"));
+    let no_help = || Failure::Server(format!("No help available for {path}"));
     if !format.is_table() {
         let document = answer.data.get("openapi").ok_or_else(no_help)?;
         return Ok(Output::document(format, document));

@@ -9,7 +9,7 @@ use crate::output::Output;
 /// What this program would use.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Print {
-    /// Print the token that the next command would act with
+    /// Print the token that commands currently use
     Token,
 }
 

@@ -12,13 +12,13 @@ use crate::values;
 /// Read a path.
 #[derive(Debug, Args)]
 pub(crate) struct Read {
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// The path, as the API has it: `secret/data/app`
+    /// API path, such as `secret/data/app`
     #[arg(value_name = "PATH")]
     path: String,
-    /// Parameters, key=value
+    /// Query parameters as key=value
     #[arg(value_name = "DATA")]
     data: Vec<String>,
 }

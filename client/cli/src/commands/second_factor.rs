@@ -40,7 +40,7 @@ fn ask<'a>(
             }
             let (id, name) = (text(method, "id"), text(method, "name"));
             let name = if name.is_empty() { id } else { name };
-            let code = read(&format!("Code of {name:?} (will be hidden): "))?;
+            let code = read(&format!("Passcode for {name:?} (will be hidden): "))?;
             is_met = !code.is_empty();
             if is_met {
                 codes.insert(id.to_owned(), json!([code]));
@@ -48,7 +48,7 @@ fn ask<'a>(
         }
         if !is_met {
             return Err(Failure::local(
-                "this login needs a code of a second factor; type it when asked, or give it as \
+                "this login requires MFA; enter the passcode at the prompt or use \
                  -mfa=METHOD:CODE"
                     .into(),
             ));
@@ -82,7 +82,7 @@ mod tests {
         let rules = json!([{"any": [phone]}, {"any": [key, phone]}]);
         let (codes, prompts) = asked(&rules, &["123456"]);
         assert_eq!(codes.expect("met"), json!({"i-1": ["123456"]}));
-        assert_eq!(prompts, ["Code of \"phone\" (will be hidden): "]);
+        assert_eq!(prompts, ["Passcode for \"phone\" (will be hidden): "]);
 
         let either = json!([{"any": [key, phone]}]);
         let (codes, prompts) = asked(&either, &["", "123456"]);

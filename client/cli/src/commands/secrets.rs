@@ -11,13 +11,13 @@ use crate::output::Output;
 pub(crate) enum Secrets {
     /// Enable a secrets engine
     Enable(Enable),
-    /// Disable a secrets engine; all that it stores is deleted
+    /// Disable a secrets engine and delete its data
     Disable(Disable),
-    /// List the secrets engines
+    /// List enabled secrets engines
     List(List),
-    /// Change settings of a secrets engine
+    /// Change a secrets engine's settings
     Tune(Tune),
-    /// Move a secrets engine with all that it stores
+    /// Move a secrets engine and its data to another path
     Move(Relocate),
 }
 

@@ -14,7 +14,7 @@ pub(crate) fn replace_process<S: AsRef<OsStr>>(words: impl IntoIterator<Item = S
     let program = program();
     let error = Command::new(&program).args(words).exec();
     Failure::local(format!(
-        "{} cannot be started: {error}; install {PROGRAM} beside conclave or on the PATH",
+        "cannot run {}: {error}; install {PROGRAM} next to conclave or on the PATH",
         program.display()
     ))
 }

@@ -11,7 +11,7 @@ use crate::output::{self, Format, Output};
 /// Show the state of the node at the first address.
 #[derive(Debug, Args)]
 pub(crate) struct Status {
-    /// Print only this field's value: `sealed`
+    /// Print only this field, such as `sealed`
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
 }
@@ -73,7 +73,7 @@ fn rows(status: &NodeStatus) -> Vec<Vec<String>> {
         ("Raft Applied Index", status.applied_index.to_string()),
     ]);
     if !status.reason.is_empty() {
-        rows.push(("Takes No Part", status.reason.clone()));
+        rows.push(("Inactive Reason", status.reason.clone()));
     }
     rows.into_iter().map(|(key, value)| vec![key.to_owned(), value]).collect()
 }

@@ -11,10 +11,10 @@ use crate::terminal;
 /// Open a wrapped answer, which can be done once.
 #[derive(Args)]
 pub(crate) struct Unwrap {
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// The wrapping token, `-` to be asked for it; without it, the token to act with
+    /// Wrapping token, or - to be prompted [default: the current token]
     #[arg(value_name = "TOKEN")]
     wrapping: Option<String>,
 }

@@ -12,17 +12,17 @@ use crate::values;
 /// Write to a path.
 #[derive(Args)]
 pub(crate) struct Write {
-    /// Print only this field's value of the answer
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// Write without data, which some paths take for an order
+    /// Allow a request without data
     #[arg(short, long)]
     force: bool,
-    /// For a login: a code of a second factor behind its method, by name or id: phone:123456
-    /// [env: CONCLAVE_MFA]
+    /// For a login path, the MFA method name or ID and passcode, such as phone:123456 [env:
+    /// CONCLAVE_MFA]
     #[arg(long, value_name = "METHOD:CODE")]
     mfa: Vec<String>,
-    /// The path, as the API has it: `auth/userpass/users/bob`
+    /// API path, such as `auth/userpass/users/bob`
     #[arg(value_name = "PATH")]
     path: String,
     /// key=value, key=@file, key=- (standard input), @file.json or - (JSON on standard input)
@@ -61,10 +61,11 @@ impl Change<'_> {
     ) -> Result<Output, Failure> {
         let format = context.format()?;
         let path = path::clean(path)?;
-        if data.is_empty() && !force {
+        if data.iter().all(String::is_empty) && !force {
             return Err(Failure::local("Must supply data or use -force".into()));
         }
-        let body = Value::Object(values::parse(data, std::io::stdin())?);
+        let parse = if is_configuration(&path) { values::parse } else { values::parse_exact };
+        let body = Value::Object(parse(data, std::io::stdin())?);
         let doing = format!("writing data to {path}");
         let query = std::collections::BTreeMap::new();
         let is_login =
@@ -82,6 +83,13 @@ impl Change<'_> {
         }
         answer.show(format, self.field)
     }
+}
+
+/// Whether values at this path are settings, such as policies and certificates, rather than secrets.
+fn is_configuration(path: &str) -> bool {
+    let segments: Vec<&str> = path.split('/').take(2).collect();
+    segments != ["sys", "wrapping"]
+        && matches!(segments[..], ["sys" | "auth" | "identity", ..] | [_, "config" | "roles"])
 }
 
 /// Scripts look for these words.

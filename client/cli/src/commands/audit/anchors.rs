@@ -21,7 +21,8 @@ pub(super) fn parse(document: &Value) -> Result<Vec<LogAnchors>, Failure> {
     let logs = logs.and_then(|logs| logs.iter().map(LogAnchors::of).collect());
     logs.ok_or_else(|| {
         Failure::local(
-            "these are no anchors; save what `conclave read -format=json sys/audit-anchors` says"
+            "no anchors found; pass the output of `conclave read -format=json \
+             sys/audit-anchors`"
                 .into(),
         )
     })
@@ -55,16 +56,17 @@ pub(super) fn choose(
     match all.len() {
         1 => Ok(all.remove(0)),
         0 => Err(Failure::local(
-            "the cluster has no anchor of such a log; see `conclave read sys/audit-anchors`".into(),
+            "no anchors match this node and device; see `conclave read sys/audit-anchors`".into(),
         )),
         _ => {
             let names = all.iter().map(|log| {
-                format!("  -node={} -device={}  (newest of {})", log.node, log.device, log.time)
+                format!(
+                    "  -node={} -device={}  (last anchored at {})",
+                    log.node, log.device, log.time
+                )
             });
             let names = names.collect::<Vec<_>>().join("\n");
-            Err(Failure::local(format!(
-                "several logs have anchors; say which one this is:\n{names}"
-            )))
+            Err(Failure::local(format!("several logs have anchors; select one:\n{names}")))
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::output::Output;
 /// Disable an audit device.
 #[derive(Debug, Args)]
 pub(crate) struct Disable {
-    /// Its name
+    /// Path of the audit device
     #[arg(value_name = "PATH")]
     path: String,
 }

@@ -10,19 +10,19 @@ use crate::values;
 /// Enable an audit device.
 #[derive(Debug, Args)]
 pub(crate) struct Enable {
-    /// Its name; without it, that of the type
+    /// Path of the audit device [default: the type]
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
-    /// For people
+    /// Human-readable description
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// Keep it to this cluster where others replicate it
+    /// Mark as local to this cluster; accepted for compatibility
     #[arg(long)]
     local: bool,
-    /// The type: file, syslog or socket
+    /// Device type: file, syslog or socket
     #[arg(value_name = "TYPE")]
     kind: String,
-    /// What the type takes, key=value: file_path=/var/log/conclave/audit.log
+    /// Device options as key=value, such as file_path=/var/log/conclave/audit.log
     #[arg(value_name = "DATA")]
     data: Vec<String>,
 }

@@ -8,10 +8,10 @@ use serde_json::{Map, Value};
 use super::{Context, Failure};
 use crate::output::{self, Format, Output};
 
-/// List the audit devices.
+/// List enabled audit devices
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Show all there is to know
+    /// Show detailed information
     #[arg(long)]
     detailed: bool,
 }

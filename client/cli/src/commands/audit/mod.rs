@@ -18,9 +18,9 @@ pub(crate) enum Audit {
     Enable(enable::Enable),
     /// Disable an audit device
     Disable(disable::Disable),
-    /// List the audit devices
+    /// List enabled audit devices
     List(list::List),
-    /// Check that no line of a log is missing or was changed
+    /// Verify that no record of an audit log is missing or modified
     Verify(verify::Verify),
 }
 

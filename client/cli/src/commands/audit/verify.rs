@@ -13,34 +13,34 @@ use super::{Context, Failure, anchors};
 use crate::commands::sibling;
 use crate::output::{Format, Output};
 
-/// Check that no line of a log is missing or was changed.
+/// Verify that no record of an audit log is missing or modified
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
-    /// A head of this log that the cluster committed; repeat the flag for more
+    /// An anchor that the cluster committed for this log; can be repeated
     #[arg(long, value_name = "SEQ:HASH")]
     anchor: Vec<String>,
-    /// What `conclave read -format=json sys/audit-anchors` said
+    /// File with the output of `conclave read -format=json sys/audit-anchors`
     #[arg(long, value_name = "FILE", conflicts_with = "ask_cluster")]
     anchors: Option<PathBuf>,
-    /// Ask the cluster for the heads it committed; takes a token with sudo on sys/audit-anchors
+    /// Fetch the anchors from the cluster; requires sudo on sys/audit-anchors
     #[arg(long)]
     ask_cluster: bool,
-    /// The node whose log it is, where anchors of several are there
+    /// The node that wrote the log, if several nodes have anchors
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
-    /// The device whose log it is, where anchors of several are there
+    /// The device that wrote the log, if several devices have anchors
     #[arg(long, value_name = "PATH")]
     device: Option<String>,
-    /// The log is given from its very first line on: records missing before it are a fault
+    /// Require the files to start with the log's first record
     #[arg(long)]
     from_start: bool,
-    /// What stands before each line, as the device's option `prefix` says
+    /// The device's `prefix` option, which precedes each record
     #[arg(long, value_name = "TEXT", conflicts_with = "any_prefix")]
     prefix: Option<String>,
-    /// Anything may stand before a line, as collectors put it there
+    /// Ignore any text before each record, such as a syslog header
     #[arg(long)]
     any_prefix: bool,
-    /// The files of one log, from the oldest to the newest
+    /// The log files, oldest first
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
 }
@@ -85,11 +85,10 @@ impl Verify {
 
 fn read_document(file: &Path) -> Result<Value, Failure> {
     let failed = |error: &dyn std::fmt::Display| {
-        Failure::local(format!("{} cannot be read: {error}", file.display()))
+        Failure::local(format!("cannot read {}: {error}", file.display()))
     };
     let opened = File::open(file).map_err(|error| failed(&error))?;
-    let mut text = String::new();
-    opened.take(ANCHORS_BYTES_MAX).read_to_string(&mut text).map_err(|error| failed(&error))?;
+    let text = crate::input::all(opened.take(ANCHORS_BYTES_MAX)).map_err(|error| failed(&error))?;
     serde_json::from_str(&text).map_err(|error| failed(&error))
 }
 

@@ -13,10 +13,10 @@ use crate::output::Output;
 pub(crate) struct Delete {
     #[command(flatten)]
     place: Place,
-    /// The versions, with commas; without it the newest
+    /// Comma-separated version numbers [default: the latest]
     #[arg(long, value_name = "VERSIONS", value_delimiter = ',')]
     versions: Vec<u64>,
-    /// Print only this field's value of the answer, which has none: nothing is printed
+    /// Accepted for compatibility; suppresses all output
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
 }

@@ -7,10 +7,10 @@ use super::{Context, Failure};
 use crate::commands::path;
 use crate::output::Output;
 
-/// Let a mount keep versions from now on.
+/// Upgrade a KV version 1 mount to version 2; this cannot be undone
 #[derive(Debug, Args)]
 pub(crate) struct EnableVersioning {
-    /// Where it is
+    /// Mount path
     #[arg(value_name = "MOUNT")]
     mount: String,
 }

@@ -17,10 +17,10 @@ use crate::style::Style;
 pub(crate) struct Get {
     #[command(flatten)]
     place: Place,
-    /// The version; without it the newest
+    /// Version to read [default: the latest]
     #[arg(long, value_name = "VERSION")]
     version: Option<u64>,
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
 }
@@ -79,7 +79,7 @@ impl Get {
 
 /// What became of a version, where `body` is that of the 404 for one without data.
 pub(crate) fn why_absent(body: &Value) -> Option<String> {
-    Some(Deleted::of(body)?.in_words("the secret's path below undelete/"))
+    Some(Deleted::of(body)?.in_words("the secret's undelete/ path"))
 }
 
 /// A version without data.
@@ -106,10 +106,10 @@ impl Deleted {
         let version = self.version;
         match &self.at {
             Some(at) => format!(
-                "version {version} was deleted at {at}; write {{\"versions\": [{version}]}} to \
-                 {undelete} to bring it back, or use 'kv undelete'"
+                "version {version} was deleted at {at}; restore it with 'kv undelete', or write \
+                 {{\"versions\": [{version}]}} to {undelete}"
             ),
-            None => format!("version {version} was destroyed; read another one with -version"),
+            None => format!("version {version} was destroyed; select another with -version"),
         }
     }
 }

@@ -16,16 +16,16 @@ use crate::commands::write::written;
 use crate::flags::Count;
 use crate::output::{self, Output};
 
-/// Settings and history of a secret.
+/// Manage a secret's metadata and version history
 #[derive(Debug, Subcommand)]
 pub(crate) enum Metadata {
-    /// Show settings and history
+    /// Show a secret's metadata and version history
     Get(Get),
-    /// Change settings; all custom metadata is replaced
+    /// Write a secret's metadata, replacing all custom metadata
     Put(Put),
-    /// Change settings; custom metadata that is not named stays
+    /// Update a secret's metadata, keeping other custom metadata
     Patch(Patch),
-    /// Remove a secret with all versions and its history
+    /// Permanently delete a secret with all versions and metadata
     Delete(Delete),
 }
 
@@ -42,12 +42,12 @@ impl Metadata {
     }
 }
 
-/// Show settings and history.
+/// Show a secret's metadata and version history
 #[derive(Debug, Args)]
 pub(crate) struct Get {
     #[command(flatten)]
     place: Place,
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
 }
@@ -91,19 +91,19 @@ fn render(path: &str, data: &Map<String, Value>) -> String {
     text
 }
 
-/// Change settings; all custom metadata is replaced.
+/// Write a secret's metadata, replacing all custom metadata
 #[derive(Debug, Args)]
 pub(crate) struct Put {
     #[command(flatten)]
     settings: Settings,
 }
 
-/// Change settings; custom metadata that is not named stays.
+/// Update a secret's metadata, keeping other custom metadata
 #[derive(Debug, Args)]
 pub(crate) struct Patch {
     #[command(flatten)]
     settings: Settings,
-    /// A key of the custom metadata to take away; may be repeated
+    /// Custom metadata key to remove; can be repeated
     #[arg(long, value_name = "KEY")]
     remove_custom_metadata: Vec<String>,
 }
@@ -112,16 +112,16 @@ pub(crate) struct Patch {
 struct Settings {
     #[command(flatten)]
     place: Place,
-    /// How many versions are kept; 0: as many as the mount says; -1: as before
+    /// Number of versions to keep; 0 uses the mount's setting, -1 leaves it unchanged
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     max_versions: Option<Count>,
-    /// Whether every write must name the version that it replaces
+    /// Require -cas on every write
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     cas_required: Option<bool>,
-    /// After this time a version is deleted by itself: 30m, 768h
+    /// Soft-delete each version after this duration, such as 30m or 768h
     #[arg(long, value_name = "DURATION")]
     delete_version_after: Option<String>,
-    /// key=value, shown to whoever reads the metadata; may be repeated
+    /// Custom metadata as key=value; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     custom_metadata: Vec<String>,
 }
@@ -157,7 +157,9 @@ impl Settings {
         let mut custom = Map::new();
         for pair in &self.custom_metadata {
             let (key, value) = pair.split_once('=').ok_or_else(|| {
-                Failure::local(format!("-custom-metadata takes key=value, and {pair:?} has no '='"))
+                Failure::local(format!(
+                    "-custom-metadata expects key=value, but {pair:?} has no '='"
+                ))
             })?;
             custom.insert(key.to_owned(), value.into());
         }
@@ -169,7 +171,7 @@ impl Settings {
     }
 }
 
-/// Remove a secret with all versions and its history.
+/// Permanently delete a secret with all versions and metadata
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     #[command(flatten)]

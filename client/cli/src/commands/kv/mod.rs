@@ -24,31 +24,38 @@ use crate::output::Output;
 /// Secrets in key-value mounts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Kv {
-    /// Write a secret, in mounts with versions as a new one
+    /// Write a secret; KV version 2 stores it as a new version
+    #[command(after_help = "Examples:
+  conclave kv put secret/app user=ada password=@password.txt
+  conclave kv put -mount=secret -cas=3 app @app.json")]
     Put(put::Put),
     /// Read a secret
+    #[command(after_help = "Example:\n  conclave kv get -field=password secret/app")]
     Get(get::Get),
-    /// Change some fields of a secret
+    /// Update some fields of a secret and keep the others
+    #[command(after_help = "Example:\n  conclave kv patch secret/app user=grace")]
     Patch(patch::Patch),
-    /// List the names below a path; those that end in `/` have more below them
+    /// List the secrets under a path; keys that end in `/` are folders
+    #[command(after_help = "Example:\n  conclave kv list secret/")]
     List(list::List),
-    /// List the names below a path at any depth
+    /// List the secrets under a path recursively
     Scan(list::List),
-    /// Delete versions of a secret, the newest by default; they can be brought back
+    /// Soft-delete versions of a secret, by default the latest
+    #[command(after_help = "Example:\n  conclave kv delete -versions=1,2 secret/app")]
     Delete(delete::Delete),
-    /// Bring deleted versions of a secret back
+    /// Restore soft-deleted versions of a secret
     Undelete(versions::Undelete),
-    /// Remove the data of versions of a secret for good
+    /// Permanently destroy versions of a secret
     Destroy(versions::Destroy),
-    /// Make an old version the newest again
+    /// Write an earlier version of a secret as its latest version
     Rollback(rollback::Rollback),
-    /// Give a secret another path, with all its versions
+    /// Move a secret with all its versions
     Move(transfer::Transfer),
-    /// Put a secret under a second path, with all its versions
+    /// Copy a secret with all its versions
     Copy(transfer::Transfer),
-    /// Let a mount keep versions from now on; there is no way back
+    /// Upgrade a KV version 1 mount to version 2; this cannot be undone
     EnableVersioning(enable_versioning::EnableVersioning),
-    /// Settings and history of a secret
+    /// Manage a secret's metadata and version history
     #[command(subcommand)]
     Metadata(metadata::Metadata),
 }

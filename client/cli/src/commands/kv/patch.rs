@@ -20,21 +20,21 @@ use crate::values;
 pub(crate) struct Patch {
     #[command(flatten)]
     place: Place,
-    /// Write only if this is the current version; 0 or -1: whichever it is
+    /// Check-and-set: write only if this is the current version; 0 or -1 disables the check
     #[arg(long, value_name = "VERSION", allow_negative_numbers = true)]
     cas: Option<Count>,
-    /// How: by one call, or by reading and writing, which needs no right to patch and replaces
-    /// an inner object whole. Without it, the second where the first is denied
+    /// patch sends one PATCH request. rw reads and then writes, which needs no patch capability and
+    /// replaces nested objects. By default, rw is used if patch is denied
     #[arg(long, value_enum, value_name = "METHOD")]
     method: Option<Method>,
-    /// A field to take away; may be given again
+    /// Field to remove; can be repeated
     #[arg(long, value_name = "KEY")]
     remove_data: Vec<String>,
-    /// Print only this field of what was written: `version`
+    /// Print only this field of the response, such as `version`
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
     /// key=value, key=@file, key=- (standard input), @file.json or - (JSON on standard input). A
-    /// field that is null in JSON is taken away
+    /// JSON null removes the field
     #[arg(value_name = "DATA", required_unless_present = "remove_data")]
     data: Vec<String>,
 }
@@ -56,7 +56,7 @@ impl Patch {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         self.place.check_name()?;
-        let mut data = values::parse(&self.data, std::io::stdin())?;
+        let mut data = values::parse_exact(&self.data, std::io::stdin())?;
         data.extend(self.remove_data.iter().map(|key| (key.clone(), Value::Null)));
         let api = context.api().await?;
         let target = self.place.secret(&api).await?;

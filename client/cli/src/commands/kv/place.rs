@@ -12,10 +12,10 @@ use crate::commands::path::tidy;
 /// Which secret.
 #[derive(Debug, Args)]
 pub(super) struct Place {
-    /// The mount; without it the cluster knows which part of the path it is
+    /// Mount path of the KV engine [default: detected from PATH]
     #[arg(long, value_name = "MOUNT")]
     mount: Option<String>,
-    /// The path, `secret/app/database`, or with -mount `app/database`
+    /// Path of the secret, such as `secret/app/database`, or `app/database` with -mount
     #[arg(value_name = "PATH")]
     path: String,
 }
@@ -44,7 +44,7 @@ impl Place {
     pub(super) async fn directory(&self, api: &Api) -> Result<Target, Failure> {
         let asked = tidy(self.mount.as_ref().unwrap_or(&self.path));
         let path = format!("{MOUNT_OF}{asked}");
-        let doing = format!("asking what is mounted at {asked}");
+        let doing = format!("looking up the mount of {asked}");
         match api.call(&doing, Operation::Read, &path, &BTreeMap::new(), None).await {
             Ok(answer) => {
                 // An auth method is told of without what stands before all of them.
@@ -80,7 +80,9 @@ impl Place {
             if self.mount.is_some() { Some(typed) } else { typed.strip_prefix(&target.mount) };
         let name = name.filter(|name| !name.is_empty()).ok_or_else(|| {
             let mount = &target.mount;
-            Failure::local(format!("{typed:?} is no secret in the same mount; write {mount}NAME"))
+            Failure::local(format!(
+                "the destination {typed:?} must be in the same mount, as {mount}NAME"
+            ))
         })?;
         Ok(name.to_owned())
     }
@@ -116,13 +118,14 @@ impl Target {
         }
         let mount = self.mount.trim_end_matches('/');
         Err(Failure::local(format!(
-            "the mount {mount} keeps no versions; tune it to version 2, or use 'delete'"
+            "this operation requires KV version 2, but {mount} is version 1; upgrade it with \
+             'kv enable-versioning'"
         )))
     }
 }
 
 fn nameless() -> Failure {
-    let message = "the path names no secret; write secret/NAME, or -mount=secret NAME";
+    let message = "the path has no secret name; use secret/NAME or -mount=secret NAME";
     Failure::local(message.into())
 }
 
@@ -169,6 +172,6 @@ mod tests {
     #[test]
     fn what_needs_versions_says_so() {
         let failure = place(None, "kv/a").target("kv/", false).versioned("undelete").unwrap_err();
-        assert!(failure.to_string().contains("keeps no versions"), "{failure}");
+        assert!(failure.to_string().contains("requires KV version 2"), "{failure}");
     }
 }

@@ -16,10 +16,11 @@ use crate::values;
 pub(crate) struct Put {
     #[command(flatten)]
     place: Place,
-    /// Write only if this is the current version; 0: only if there is none; -1: in any case
+    /// Check-and-set: write only if this is the current version; 0 requires a new secret, -1
+    /// disables the check
     #[arg(long, value_name = "VERSION", allow_negative_numbers = true)]
     cas: Option<Count>,
-    /// Print only this field of what was written: `version`
+    /// Print only this field of the response, such as `version`
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
     /// key=value, key=@file, key=- (standard input), @file.json or - (JSON on standard input)
@@ -37,14 +38,18 @@ impl Put {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         self.place.check_name()?;
-        let data = values::parse(&self.data, std::io::stdin())?;
+        // Nothing but unset shell variables must not replace a secret with an empty one.
+        if self.data.iter().all(String::is_empty) {
+            return Err(Failure::local("Must supply data".into()));
+        }
+        let data = values::parse_exact(&self.data, std::io::stdin())?;
         let api = context.api().await?;
         let target = self.place.secret(&api).await?;
         let cas = self.cas.and_then(Count::given);
         let body = match target.has_versions() {
             true => json!({ "data": data, "options": options(cas) }),
             false if cas.is_some() => {
-                return Err(Failure::local("-cas needs a mount with versions".into()));
+                return Err(Failure::local("-cas requires a KV version 2 mount".into()));
             }
             false => Value::Object(data),
         };

@@ -12,12 +12,12 @@ use crate::commands::context::Api;
 use crate::commands::read::nothing_at;
 use crate::output::Output;
 
-/// Make an old version the newest again.
+/// Write an earlier version of a secret as its latest version
 #[derive(Debug, Args)]
 pub(crate) struct Rollback {
     #[command(flatten)]
     place: Place,
-    /// The version to go back to
+    /// Version to restore
     #[arg(long, value_name = "VERSION")]
     version: u64,
 }
@@ -36,7 +36,7 @@ impl Rollback {
         let data = old.map(|mut old| old.data["data"].take()).filter(Value::is_object);
         let data = data.ok_or_else(|| {
             let version = self.version;
-            Failure::Server(format!("version {version} of {path} has no data; choose another one"))
+            Failure::Server(format!("version {version} of {path} is deleted, destroyed or missing"))
         })?;
         let body = json!({ "data": data, "options": options(Some(current)) });
         let answer = api.write(&format!("writing data to {path}"), &path, &body).await?;

@@ -12,13 +12,13 @@ use crate::output::{self, Output};
 pub(crate) struct Transfer {
     #[command(flatten)]
     place: Place,
-    /// All that is below the path goes along
+    /// Include every secret under the path
     #[arg(short, long)]
     recursive: bool,
-    /// Only if this is the current version
+    /// Check-and-set: proceed only if this is the current version
     #[arg(long, value_name = "VERSION", conflicts_with = "recursive")]
     cas: Option<u64>,
-    /// The new path, typed as the old one; nothing may be there
+    /// Destination in the same mount; it must not exist
     #[arg(value_name = "NEW-PATH")]
     to: String,
 }

@@ -8,14 +8,14 @@ use super::{Context, Failure};
 use crate::commands::write::written;
 use crate::output::Output;
 
-/// Bring deleted versions of a secret back.
+/// Restore soft-deleted versions of a secret
 #[derive(Debug, Args)]
 pub(crate) struct Undelete {
     #[command(flatten)]
     chosen: Chosen,
 }
 
-/// Remove the data of versions of a secret for good.
+/// Permanently destroy versions of a secret
 #[derive(Debug, Args)]
 pub(crate) struct Destroy {
     #[command(flatten)]
@@ -26,7 +26,7 @@ pub(crate) struct Destroy {
 struct Chosen {
     #[command(flatten)]
     place: Place,
-    /// The versions, with commas
+    /// Comma-separated version numbers
     #[arg(long, value_name = "VERSIONS", value_delimiter = ',', required = true)]
     versions: Vec<u64>,
 }

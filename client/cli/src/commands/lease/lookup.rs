@@ -6,13 +6,13 @@ use serde_json::json;
 use super::{Context, Failure, clean_id};
 use crate::output::Output;
 
-/// Show until when something is lent.
+/// Show a lease's expiry time
 #[derive(Debug, Args)]
 pub(crate) struct Lookup {
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// The lease, as the answer that lent something named it: `database/creds/app/…`
+    /// Lease ID, such as `database/creds/app/…`
     #[arg(value_name = "ID")]
     id: String,
 }

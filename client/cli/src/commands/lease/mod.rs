@@ -12,11 +12,11 @@ use crate::output::Output;
 /// Show, renew and revoke leases.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Lease {
-    /// Show until when something is lent
+    /// Show a lease's expiry time
     Lookup(lookup::Lookup),
-    /// Prolong a lease
+    /// Renew a lease
     Renew(renew::Renew),
-    /// End leases and take back what they lent
+    /// Revoke leases and their credentials
     Revoke(revoke::Revoke),
 }
 

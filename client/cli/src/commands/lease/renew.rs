@@ -6,16 +6,16 @@ use serde_json::json;
 use super::{Context, Failure, clean_id};
 use crate::output::Output;
 
-/// Prolong a lease.
+/// Renew a lease
 #[derive(Debug, Args)]
 pub(crate) struct Renew {
-    /// For how long from now; the cluster may grant less
+    /// Requested TTL from now; the server may grant less
     #[arg(short, long, value_name = "DURATION")]
     increment: Option<String>,
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// The lease
+    /// Lease ID
     #[arg(value_name = "ID")]
     id: String,
 }

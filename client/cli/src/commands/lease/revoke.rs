@@ -7,19 +7,19 @@ use super::{Context, Failure, clean_id};
 use crate::commands::path;
 use crate::output::Output;
 
-/// End leases and take back what they lent. The cluster goes on trying until it has worked.
+/// Revoke leases and their credentials
 #[derive(Debug, Args)]
 pub(crate) struct Revoke {
-    /// Forget the leases even where what they lent cannot be taken back; needs -prefix
+    /// Remove the leases even if their credentials cannot be revoked; requires -prefix
     #[arg(short, long)]
     force: bool,
-    /// Every lease whose id begins with this path
+    /// Revoke every lease whose ID starts with this prefix
     #[arg(long)]
     prefix: bool,
-    /// Wait until it is done, and fail where it cannot be
+    /// Wait for the revocation and report a failure
     #[arg(long)]
     sync: bool,
-    /// The lease, or the path
+    /// Lease ID or prefix
     #[arg(value_name = "ID")]
     id: String,
 }
@@ -84,7 +84,7 @@ struct Request {
 
 const QUEUED: &str = "All revocation operations queued successfully!";
 const FORCED: &str =
-    "WARNING! What the leases lent may still be there: look at where it was made.\n";
+    "WARNING! The credentials may still exist; check the system that holds them.\n";
 
 #[cfg(test)]
 mod tests {

@@ -8,7 +8,7 @@ use crate::output::Output;
 /// Disable a secrets engine or an auth method; all that it stores is deleted.
 #[derive(Debug, Args)]
 pub(crate) struct Disable {
-    /// Where it is
+    /// Mount path
     #[arg(value_name = "PATH")]
     path: String,
 }

@@ -10,24 +10,24 @@ use crate::output::Output;
 /// Enable a secrets engine or an auth method.
 #[derive(Debug, Args)]
 pub(crate) struct Enable {
-    /// Where; without it, under the name of the type
+    /// Mount path [default: the type]
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
     #[command(flatten)]
     settings: Settings,
-    /// Keep it to this cluster where others replicate it
+    /// Mark as local to this cluster; accepted for compatibility
     #[arg(long)]
     local: bool,
-    /// Taken for compatibility: everything that is stored is sealed
+    /// Accepted for compatibility; all stored data is encrypted
     #[arg(long)]
     seal_wrap: bool,
-    /// Taken for compatibility: an engine reads what is stored, whatever this says
+    /// Accepted for compatibility; has no effect
     #[arg(long)]
     force_no_cache: bool,
-    /// The type that is meant where TYPE is `plugin`
+    /// Name of the built-in plugin, if TYPE is `plugin`
     #[arg(long, value_name = "NAME")]
     plugin_name: Option<String>,
-    /// The type: kv, approle, userpass
+    /// Type, such as kv, transit, database, approle, userpass or jwt
     #[arg(value_name = "TYPE")]
     kind: String,
 }
@@ -54,7 +54,7 @@ impl Enable {
             return Ok(self.kind.as_str());
         }
         let name = self.plugin_name.as_deref().filter(|name| !name.is_empty());
-        name.ok_or_else(|| Failure::local("the plugin has no name; give -plugin-name".into()))
+        name.ok_or_else(|| Failure::local("the type `plugin` requires -plugin-name".into()))
     }
 
     fn body(&self) -> Result<Value, Failure> {

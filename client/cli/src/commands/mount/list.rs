@@ -11,7 +11,7 @@ use crate::output::{self, Format, Output};
 /// List the secrets engines or auth methods.
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Show all there is to know
+    /// Show detailed information
     #[arg(long)]
     detailed: bool,
 }

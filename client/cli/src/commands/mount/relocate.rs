@@ -13,10 +13,10 @@ use crate::output::Output;
 /// Move a secrets engine or an auth method with all that it stores.
 #[derive(Debug, Args)]
 pub(crate) struct Relocate {
-    /// Where it is
+    /// Mount path
     #[arg(value_name = "SOURCE")]
     source: String,
-    /// Where it shall be
+    /// New mount path
     #[arg(value_name = "DESTINATION")]
     destination: String,
 }
@@ -53,13 +53,11 @@ async fn finished(api: &Api, id: &str) -> Result<(), Failure> {
             Some("success") => return Ok(()),
             Some("in-progress") => std::thread::sleep(PAUSE),
             _ => {
-                return Err(Failure::Server(format!(
-                    "the move {id} has failed; look at the node's log"
-                )));
+                return Err(Failure::Server(format!("migration {id} failed; see the server log")));
             }
         }
     }
-    Err(Failure::Server(format!("the move {id} still goes on; ask for it at {path}")))
+    Err(Failure::Server(format!("migration {id} is still running; read {path} for its status")))
 }
 
 const PAUSE: Duration = Duration::from_secs(1);

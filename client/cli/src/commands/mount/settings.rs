@@ -9,40 +9,40 @@ use crate::values;
 /// Flags that `enable` and `tune` share.
 #[derive(Debug, Args)]
 pub(super) struct Settings {
-    /// For people
+    /// Human-readable description
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// How long a lease or token lives where nothing else says
+    /// Default lease TTL, such as 1h
     #[arg(long, value_name = "DURATION")]
     default_lease_ttl: Option<String>,
-    /// How long a lease or token lives at most
+    /// Maximum lease TTL, such as 24h
     #[arg(long, value_name = "DURATION")]
     max_lease_ttl: Option<String>,
-    /// hidden, or unauth: shown to who has not logged in
+    /// hidden, or unauth to list the mount for unauthenticated clients
     #[arg(long, value_name = "VISIBILITY")]
     listing_visibility: Option<String>,
-    /// A field of requests that audit logs show; repeat the flag for more
+    /// Request field that audit logs record without HMAC; can be repeated
     #[arg(long, value_name = "FIELD")]
     audit_non_hmac_request_keys: Vec<String>,
-    /// A field of answers that audit logs show; repeat the flag for more
+    /// Response field that audit logs record without HMAC; can be repeated
     #[arg(long, value_name = "FIELD")]
     audit_non_hmac_response_keys: Vec<String>,
-    /// A header that the mount may see; repeat the flag for more
+    /// Request header to pass to the mount; can be repeated
     #[arg(long, value_name = "HEADER")]
     passthrough_request_headers: Vec<String>,
-    /// A header that the mount may answer with; repeat the flag for more
+    /// Response header that the mount may set; can be repeated
     #[arg(long, value_name = "HEADER")]
     allowed_response_headers: Vec<String>,
-    /// Of an auth method: default-service, default-batch, service or batch
+    /// Token type of an auth method: default-service, default-batch, service or batch
     #[arg(long, value_name = "TYPE")]
     token_type: Option<String>,
-    /// The version of the plugin; the built-in ones have none
+    /// Plugin version; built-in plugins have none
     #[arg(long, value_name = "VERSION")]
     plugin_version: Option<String>,
-    /// An option of the type, key=value; repeat the flag for more
+    /// Mount option as key=value; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     options: Vec<String>,
-    /// Of a KV engine: 1, or 2 with versions
+    /// KV engine version: 1, or 2 for versioned secrets
     #[arg(long, value_name = "NUMBER")]
     version: Option<u8>,
 }

@@ -15,7 +15,7 @@ pub(crate) struct Tune {
     settings: Settings,
     #[command(flatten)]
     lock_out: LockOut,
-    /// Where it is
+    /// Mount path
     #[arg(value_name = "PATH")]
     path: String,
 }
@@ -23,16 +23,16 @@ pub(crate) struct Tune {
 /// When failed logins lock a name out.
 #[derive(Debug, Args)]
 struct LockOut {
-    /// Of an auth method: so many failed logins lock a name out
+    /// Number of failed logins after which an auth method locks a user out
     #[arg(long, value_name = "COUNT")]
     user_lockout_threshold: Option<u64>,
-    /// How long the name stays locked out
+    /// How long a user stays locked out
     #[arg(long, value_name = "DURATION")]
     user_lockout_duration: Option<String>,
-    /// After this time without another, failed logins are forgotten
+    /// Time without a failed login after which the counter resets
     #[arg(long, value_name = "DURATION")]
     user_lockout_counter_reset_duration: Option<String>,
-    /// Lock nobody out
+    /// Disable user lockout
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     user_lockout_disable: Option<bool>,
 }

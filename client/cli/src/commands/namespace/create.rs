@@ -8,22 +8,22 @@ use crate::answer::Answer;
 use crate::output::Output;
 use crate::values;
 
-/// Make a namespace.
+/// Create a namespace
 #[derive(Debug, Args)]
 pub(crate) struct Create {
-    /// key=value, shown to whoever reads the namespace; may be repeated
+    /// Custom metadata as key=value; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     custom_metadata: Vec<String>,
-    /// Give it a seal of its own: into how many shares the key is split, which are shown once
+    /// Give the namespace its own seal with this many key shares, which are shown only once
     #[arg(long, value_name = "NUMBER", requires = "key_threshold")]
     key_shares: Option<u8>,
-    /// How many of the shares unseal it
+    /// Number of key shares required to unseal the namespace
     #[arg(long, value_name = "NUMBER", requires = "key_shares")]
     key_threshold: Option<u8>,
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// The namespace, seen from this one; the ones above it must be there
+    /// Path relative to the current namespace; its parent must exist
     #[arg(value_name = "PATH")]
     path: String,
 }
@@ -58,10 +58,11 @@ fn take_shares(answer: &mut Answer) -> String {
     let shares = (1..).zip(shares.iter().filter_map(Value::as_str));
     let lines: String =
         shares.map(|(place, share)| format!("Unseal Key {place}: {share}\n")).collect();
-    lines + "\nThey are shown this once: give each to another person.\n\n"
+    lines + "\nThe shares are shown only once. Give each to a different person.\n\n"
 }
 
-const SHARES_LOST: &str = "it held the shares of the namespace: delete that and create it again";
+const SHARES_LOST: &str =
+    "it contained the namespace's key shares; delete the namespace and create it again";
 
 #[cfg(test)]
 mod tests {

@@ -6,10 +6,10 @@ use super::{Context, Failure, place};
 use crate::answer::Answer;
 use crate::output::{Format, Output};
 
-/// Delete a namespace with all that it holds. Nobody reaches it from the answer on.
+/// Delete a namespace and all its data
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
-    /// The namespace, seen from this one; it must have none below it
+    /// Path relative to the current namespace; it must have no child namespaces
     #[arg(value_name = "PATH")]
     path: String,
 }

@@ -14,7 +14,7 @@ use crate::style::Style;
 /// List namespaces.
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Show all there is to know
+    /// Show detailed information
     #[arg(long)]
     detailed: bool,
 }

@@ -6,10 +6,10 @@ use serde_json::json;
 use super::{Context, Failure, lock_place};
 use crate::output::Output;
 
-/// Refuse all requests to a namespace and those below. The key that ends this is shown once.
+/// Lock a namespace and its descendants against all requests
 #[derive(Debug, Args)]
 pub(crate) struct Lock {
-    /// The namespace, seen from this one; without it, this one
+    /// Path relative to the current namespace [default: the current namespace]
     #[arg(value_name = "PATH")]
     path: Option<String>,
 }

@@ -11,10 +11,10 @@ use crate::output::Output;
 /// Show a namespace.
 #[derive(Debug, Args)]
 pub(crate) struct Lookup {
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// The namespace, seen from this one
+    /// Path relative to the current namespace
     #[arg(value_name = "PATH")]
     path: String,
 }

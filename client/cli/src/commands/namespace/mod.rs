@@ -17,21 +17,21 @@ use crate::output::Output;
 /// Namespaces: each has its own secrets, policies, tokens and identities.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Namespace {
-    /// List the namespaces right below this one
+    /// List child namespaces
     List(list::List),
-    /// List the namespaces below this one at any depth
+    /// List child namespaces recursively
     Scan(list::List),
-    /// Make a namespace
+    /// Create a namespace
     Create(create::Create),
     /// Show a namespace
     Lookup(lookup::Lookup),
-    /// Change what is noted on a namespace
+    /// Update a namespace's custom metadata
     Patch(patch::Patch),
-    /// Delete a namespace with all that it holds
+    /// Delete a namespace and all its data
     Delete(delete::Delete),
-    /// Refuse all requests to a namespace and those below
+    /// Lock a namespace and its descendants against all requests
     Lock(lock::Lock),
-    /// End the lock of a namespace
+    /// Unlock a namespace
     Unlock(unlock::Unlock),
 }
 

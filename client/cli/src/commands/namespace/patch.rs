@@ -10,19 +10,19 @@ use super::{Context, Failure, not_found, place};
 use crate::output::Output;
 use crate::values;
 
-/// Change what is noted on a namespace; what is not named stays.
+/// Update a namespace's custom metadata
 #[derive(Debug, Args)]
 pub(crate) struct Patch {
-    /// key=value, shown to whoever reads the namespace; may be repeated
+    /// Custom metadata as key=value; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     custom_metadata: Vec<String>,
-    /// A key of the custom metadata to take away; may be repeated
+    /// Custom metadata key to remove; can be repeated
     #[arg(long, value_name = "KEY")]
     remove_custom_metadata: Vec<String>,
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// The namespace, seen from this one
+    /// Path relative to the current namespace
     #[arg(value_name = "PATH")]
     path: String,
 }

@@ -6,13 +6,13 @@ use serde_json::json;
 use super::{Context, Failure, lock_place};
 use crate::output::Output;
 
-/// End the lock of a namespace.
+/// Unlock a namespace
 #[derive(Args)]
 pub(crate) struct Unlock {
-    /// What locking it was answered with; a root token needs none
+    /// The key returned by `namespace lock`; not needed with a root token
     #[arg(long, value_name = "KEY")]
     unlock_key: Option<String>,
-    /// The namespace, seen from this one; without it, this one
+    /// Path relative to the current namespace [default: the current namespace]
     #[arg(value_name = "PATH")]
     path: Option<String>,
 }

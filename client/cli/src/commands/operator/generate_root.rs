@@ -9,7 +9,7 @@ use conclave_sdk::Operation;
 use serde_json::{Value, json};
 
 use super::attempt::Attempt;
-use super::{Context, Failure};
+use super::{Context, Failure, pgp};
 use crate::answer::Answer;
 use crate::commands::Api;
 use crate::output::{self, Format, Output};
@@ -18,29 +18,32 @@ use crate::terminal;
 /// Make a root token with unseal keys.
 #[derive(Args)]
 pub(crate) struct GenerateRoot {
-    /// Begin; prints a one-time password, without which the token cannot be read
+    /// Start a root token generation; prints the one-time password that decodes the token
     #[arg(long, conflicts_with_all = ["cancel", "status", "generate_otp", "decode"])]
     init: bool,
-    /// Give up
+    /// Cancel the root token generation
     #[arg(long, conflicts_with_all = ["status", "generate_otp", "decode"])]
     cancel: bool,
-    /// Show how far it is
+    /// Show the progress of the current attempt
     #[arg(long, conflicts_with_all = ["generate_otp", "decode"])]
     status: bool,
-    /// Make a one-time password for -init
+    /// Generate a one-time password for -init
     #[arg(long, conflicts_with = "decode")]
     generate_otp: bool,
-    /// Turn what the last share was answered with into the token, without any cluster
+    /// Decode this encoded token with -otp; needs no server
     #[arg(long, value_name = "TEXT")]
     decode: Option<String>,
     /// The one-time password, for -init and -decode; - reads it from standard input
     #[arg(long, value_name = "OTP")]
     otp: Option<String>,
-    /// The attempt that the key is for, as -init showed it
+    /// File with a PGP public key that encrypts the token, for -init
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["otp", "decode"])]
+    pgp_key: Option<String>,
+    /// Nonce of the attempt, as printed by -init
     #[arg(long, value_name = "NONCE")]
     nonce: Option<String>,
-    /// An unseal key. Better leave it out, for other users see a command line: it is then asked
-    /// for; - reads it from standard input
+    /// A key share, or - for standard input. Omit it to be prompted, because other users can see
+    /// command lines
     #[arg(value_name = "KEY")]
     key: Option<String>,
 }
@@ -66,9 +69,10 @@ impl GenerateRoot {
         }
         let api = context.api().await?;
         if self.init {
-            let body = match &self.otp {
-                Some(_) => json!({ "otp": self.otp()? }),
-                None => json!({}),
+            let body = match (&self.otp, &self.pgp_key) {
+                (Some(_), _) => json!({ "otp": self.otp()? }),
+                (None, Some(file)) => json!({ "pgp_key": pgp::read_key(file)? }),
+                (None, None) => json!({}),
             };
             let doing = "initializing root generation";
             return Ok(render(&api.write(doing, ATTEMPT, &body).await?, format));
@@ -115,9 +119,8 @@ fn make_otp() -> Result<String, Failure> {
     let mut otp = String::new();
     while otp.len() < OTP_LENGTH {
         let mut bytes = [0; 64];
-        rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()).map_err(
-            |error| Failure::local(format!("there is no randomness: {error}; try again")),
-        )?;
+        rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty())
+            .map_err(|error| Failure::local(format!("cannot generate random bytes: {error}")))?;
         let letters = bytes.iter().filter(|byte| **byte < 62 * 4);
         otp.extend(letters.map(|byte| char::from(ALPHABET[usize::from(byte % 62)])));
     }
@@ -130,12 +133,13 @@ fn decode(encoded: &str, otp: &str) -> Result<String, Failure> {
     let wrong = |why: &str| Failure::local(format!("Error decoding root token: {why}"));
     let hidden = STANDARD_NO_PAD
         .decode(encoded.trim_end_matches('='))
-        .map_err(|_| wrong("it is not base64; copy it again"))?;
+        .map_err(|_| wrong("the encoded token is not valid base64"))?;
     if hidden.len() != otp.len() {
-        return Err(wrong("it is not as long as the one-time password; check both"));
+        return Err(wrong("the encoded token and the one-time password differ in length"));
     }
     let token = hidden.iter().zip(otp.bytes()).map(|(hidden, pad)| hidden ^ pad).collect();
-    String::from_utf8(token).map_err(|_| wrong("the one-time password is another's; check it"))
+    String::from_utf8(token)
+        .map_err(|_| wrong("the one-time password does not match the encoded token"))
 }
 
 fn show_word(format: Format, name: &str, word: &str) -> Output {

@@ -3,30 +3,42 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use conclave_sdk::InitResult;
+use conclave_sdk::{InitResult, Operation};
 use serde_json::{Value, json};
 
-use super::{Context, Failure};
+use super::{Context, Failure, pgp};
 use crate::output::{Format, Output};
 use crate::style::Style;
 
 /// Initialise a new cluster.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Init {
-    /// Into how many shares the unseal key is split [default: 5]
-    #[arg(long, value_name = "NUMBER")]
+    /// Number of shares to split the unseal key into [default: 5]
+    #[arg(short = 'n', long, value_name = "NUMBER")]
     key_shares: Option<u32>,
-    /// How many of them unseal a node [default: 3]
-    #[arg(long, value_name = "NUMBER")]
+    /// Number of key shares required to unseal [default: 3]
+    #[arg(short = 't', long, value_name = "NUMBER")]
     key_threshold: Option<u32>,
-    /// Into how many shares the recovery key is split, where the nodes unseal by themselves. With 0
-    /// a lost root token cannot be replaced [default: as -key-shares]
+    /// With auto-unseal, the number of recovery key shares; with 0, a lost root token cannot be
+    /// replaced [default: -key-shares]
     #[arg(long, value_name = "NUMBER")]
     recovery_shares: Option<u32>,
-    /// How many of them are the recovery key [default: as -key-threshold]
+    /// Number of recovery key shares required [default: -key-threshold]
     #[arg(long, value_name = "NUMBER")]
     recovery_threshold: Option<u32>,
-    /// Only tell whether it is done; the exit code is 0 if so, 1 for an error, 2 if not
+    /// Comma-separated files with PGP public keys that encrypt the key shares, one per share
+    #[arg(long, value_name = "FILES", value_delimiter = ',')]
+    pgp_keys: Vec<String>,
+    /// The same for the recovery key shares
+    #[arg(long, value_name = "FILES", value_delimiter = ',')]
+    recovery_pgp_keys: Vec<String>,
+    /// File with a PGP public key that encrypts the root token
+    #[arg(long, value_name = "FILE")]
+    root_token_pgp_key: Option<String>,
+    /// Accepted for compatibility; has no effect
+    #[arg(long = "stored-shares", hide = true, allow_negative_numbers = true)]
+    _stored_shares: Option<i32>,
+    /// Only report the status; exits with 0 if initialized, 1 on error, 2 if not initialized
     #[arg(long)]
     status: bool,
 }
@@ -45,20 +57,48 @@ impl Init {
         let operator = context.client().await?.operator();
         let status = operator.status(Some(&address)).await?;
         let (shares, threshold) = self.split(&status.seal_type)?;
-        let made = operator.init(&address, shares, threshold).await;
-        let made = made.map_err(|error| next_step(error.into(), status.initialized))?;
+        let encrypts = !(self.pgp_keys.is_empty() && self.recovery_pgp_keys.is_empty())
+            || self.root_token_pgp_key.is_some();
+        let made = if encrypts {
+            self.init_encrypted(context, shares, threshold).await
+        } else {
+            operator.init(&address, shares, threshold).await.map_err(Failure::from)
+        };
+        let made = made.map_err(|failure| next_step(failure, status.initialized))?;
         let shown = if format.is_table() {
             Output::good(render(&made, &status.seal_type, shares, threshold))
+                .with_notes(if encrypts { pgp::HOW_TO_DECRYPT } else { "" })
         } else {
             Output::document(format, &document(&made, &status.seal_type, shares, threshold))
         };
         Ok(shown.told_once(KEYS_LOST))
     }
 
+    async fn init_encrypted(
+        &self,
+        context: &Context,
+        shares: u32,
+        threshold: u32,
+    ) -> Result<InitResult, Failure> {
+        let body = json!({
+            "secret_shares": shares,
+            "secret_threshold": threshold,
+            "pgp_keys": pgp::read_keys(&self.pgp_keys)?,
+            "recovery_pgp_keys": pgp::read_keys(&self.recovery_pgp_keys)?,
+            "root_token_pgp_key": self.root_token_pgp_key.as_deref().map(pgp::read_key).transpose()?,
+        });
+        let logical = context.http_client().await?.logical();
+        let made = logical.call(Operation::Write, "sys/init", Some(&body)).await?.value()?;
+        let keys = ["keys", "recovery_keys"].into_iter().filter_map(|name| made[name].as_array());
+        let keys = keys.flatten().filter_map(|key| Some(hex::decode(key.as_str()?).ok()?.into()));
+        let root_token = made["root_token"].as_str().unwrap_or_default().to_owned();
+        Ok(InitResult { keys: keys.collect(), root_token })
+    }
+
     /// How many shares there are to be, and how many of them are enough.
     fn split(&self, seal_type: &str) -> Result<(u32, u32), Failure> {
         if seal_type == SHAMIR && self.recovery_shares.or(self.recovery_threshold).is_some() {
-            let message = "this seal has no recovery key; use -key-shares and -key-threshold";
+            let message = "the Shamir seal has no recovery key; use -key-shares, -key-threshold and -pgp-keys";
             return Err(Failure::local(message.into()));
         }
         let shares = self.recovery_shares.or(self.key_shares).unwrap_or(5);
@@ -95,11 +135,12 @@ fn render(made: &InitResult, seal_type: &str, shares: u32, threshold: u32) -> St
         text += &format!("{kind} Key {place}: {}\n", STANDARD.encode(key));
     }
     text += &format!("\nInitial Root Token: {}\n\n", made.root_token);
-    text += if seal_type == SHAMIR { "" } else { "The nodes unseal by themselves.\n" };
+    text += if seal_type == SHAMIR { "" } else { "The nodes unseal automatically.\n" };
     if !made.keys.is_empty() {
         text += &format!(
-            "The key is split into {shares} shares, of which any {threshold} are needed. They are\n\
-             shown this once: give each to another person, and keep none beside the nodes.\n"
+            "The key is split into {shares} shares with a threshold of {threshold}. The shares \
+             are shown only\nonce. Give each to a different person, and do not store them on \
+             the nodes.\n"
         );
     }
     text
@@ -132,8 +173,8 @@ fn document(made: &InitResult, seal_type: &str, shares: u32, threshold: u32) -> 
 }
 
 /// A cluster that was just founded has nothing to lose.
-const KEYS_LOST: &str = "it held the new cluster's shares and root token: stop its nodes, empty \
-    their data directories and begin again";
+const KEYS_LOST: &str = "it contained the new cluster's key shares and root token; stop the nodes, empty their data \
+ directories and initialize again";
 /// `-status` asked, and there is no cluster yet.
 const EXIT_NOT_DONE: u8 = 2;
 /// The seal whose keys people hold.

@@ -6,10 +6,10 @@ use serde_json::json;
 use super::{Context, Failure};
 use crate::output::{Format, Output};
 
-/// Make a token with which one new node can join.
+/// Create a single-use token that lets a node join the cluster
 #[derive(Debug, Args)]
 pub(crate) struct JoinToken {
-    /// How long it lives, in seconds, at most 600
+    /// TTL in seconds, at most 600
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     ttl: u64,
 }

@@ -10,7 +10,7 @@ use crate::answer::Answer;
 use crate::commands::Api;
 use crate::output::{self, Format, Output};
 
-/// Show the key that encrypts what is written.
+/// Show the status of the active encryption key
 #[derive(Debug, Args)]
 pub(crate) struct KeyStatus {}
 

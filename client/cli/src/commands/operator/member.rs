@@ -8,23 +8,23 @@ use crate::output::Output;
 /// Remove a member.
 #[derive(Debug, Args)]
 pub(crate) struct Remove {
-    /// The member's name, or its id as `operator members` shows it
+    /// Name or ID of the member, as shown by `operator members`
     #[arg(value_name = "NAME-OR-ID")]
     server_id: String,
 }
 
-/// Make a learner a voter.
+/// Promote a non-voter to a voter
 #[derive(Debug, Args)]
 pub(crate) struct Promote {
-    /// The member's name, or its id as `operator members` shows it
+    /// Name or ID of the member, as shown by `operator members`
     #[arg(value_name = "NAME-OR-ID")]
     server_id: String,
 }
 
-/// Make a voter a learner.
+/// Demote a voter to a permanent non-voter
 #[derive(Debug, Args)]
 pub(crate) struct Demote {
-    /// The member's name, or its id as `operator members` shows it
+    /// Name or ID of the member, as shown by `operator members`
     #[arg(value_name = "NAME-OR-ID")]
     server_id: String,
 }
@@ -33,7 +33,7 @@ impl Remove {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         context.client().await?.operator().remove_member(&self.server_id).await?;
-        Ok(success(format, "The member is removed."))
+        Ok(success(format, "Removed the member."))
     }
 }
 
@@ -41,7 +41,7 @@ impl Promote {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         context.client().await?.operator().promote_member(&self.server_id).await?;
-        Ok(success(format, "The member is a voter."))
+        Ok(success(format, "Promoted the member to a voter."))
     }
 }
 
@@ -49,6 +49,6 @@ impl Demote {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         context.client().await?.operator().demote_member(&self.server_id).await?;
-        Ok(success(format, "The member is a learner."))
+        Ok(success(format, "Demoted the member to a non-voter."))
     }
 }

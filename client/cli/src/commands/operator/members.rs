@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Context, Failure, join_token, member};
 use crate::output::{self, Format, Output};
 
-/// List the members, or change one.
+/// List or change cluster members
 #[derive(Debug, Args)]
 pub(crate) struct Members {
     #[command(subcommand)]
@@ -16,15 +16,15 @@ pub(crate) struct Members {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// List the members; the same as no verb
+    /// List cluster members (the default)
     List(List),
-    /// Make a learner a voter
+    /// Promote a non-voter to a voter
     Promote(member::Promote),
-    /// Make a voter a learner, which it stays
+    /// Demote a voter to a permanent non-voter
     Demote(member::Demote),
-    /// Remove a member; it never comes back under its id
+    /// Remove a member; its ID cannot be used again
     Remove(member::Remove),
-    /// Make a token with which one new node can join
+    /// Create a single-use token that lets a node join the cluster
     Token(join_token::JoinToken),
 }
 

@@ -8,6 +8,7 @@ mod key_status;
 mod member;
 mod members;
 mod peers;
+mod pgp;
 mod raft;
 mod rekey;
 mod rotate;
@@ -25,33 +26,51 @@ use crate::output::{Format, Output};
 /// Initialise, unseal, seal and look after the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Operator {
-    /// Initialise a new cluster with the node at the first address; prints keys and root token once
+    /// Initialize a new cluster and print its key shares and root token, once only
+    #[command(after_help = "Examples:
+  conclave operator init -key-shares=5 -key-threshold=3
+  conclave operator init -n=2 -t=2 -pgp-keys=ada.asc,grace.asc -root-token-pgp-key=ada.asc")]
     Init(init::Init),
-    /// Give the node at the first address one unseal key
+    /// Submit one unseal key share to a node
+    #[command(after_help = "Example:\n  conclave operator unseal -address=https://node-2:8200")]
     Unseal(unseal::Unseal),
-    /// Seal the node at the first address, or all with -all
+    /// Seal a node, or every node with -all
     Seal(seal::Seal),
-    /// Make a root token with unseal keys, where none is left
+    /// Generate a root token from a quorum of key shares
+    #[command(after_help = "Examples:
+  conclave operator generate-root -init
+  conclave operator generate-root -nonce=NONCE
+  conclave operator generate-root -decode=ENCODED_TOKEN -otp=OTP")]
     GenerateRoot(generate_root::GenerateRoot),
-    /// Split the unseal key anew, among other people or into other numbers
+    /// Replace the unseal or recovery key shares
+    #[command(after_help = "Examples:
+  conclave operator rekey -init -key-shares=5 -key-threshold=3 -verify
+  conclave operator rekey -nonce=NONCE
+  conclave operator rekey -verify -nonce=VERIFICATION_NONCE")]
     #[command(alias = "rotate-keys")]
     Rekey(rekey::Rekey),
-    /// Encrypt what is written from now on with a new key
+    /// Rotate the encryption key used for new writes
     Rotate(rotate::Rotate),
-    /// Show the key that encrypts what is written
+    /// Show the status of the active encryption key
     KeyStatus(key_status::KeyStatus),
-    /// List the members, or change one
+    /// List or change cluster members
     Members(members::Members),
-    /// Make a token with which one new node can join
+    /// Create a single-use token that lets a node join the cluster
     JoinToken(join_token::JoinToken),
-    /// Make the leader hand leadership to another node
+    /// Transfer leadership to another node
     StepDown(step_down::StepDown),
-    /// Remove a member; it never comes back under its id
+    /// Remove a member; its ID cannot be used again
     RemovePeer(member::Remove),
-    /// Save, check and restore backups of the whole cluster
+    /// Save, verify and restore snapshots of the cluster
+    #[command(after_help = "Examples:
+  conclave operator snapshot save backup.snap
+  conclave operator snapshot restore backup.snap")]
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
-    /// The members and backups, by the words of other suites
+    /// Manage Raft peers and snapshots with Vault's command names
+    #[command(after_help = "Examples:
+  conclave operator raft list-peers
+  conclave operator raft join -address=https://node-2:8200 https://node-1:8200")]
     #[command(subcommand)]
     Raft(raft::Raft),
 }

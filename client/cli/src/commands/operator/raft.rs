@@ -15,17 +15,17 @@ use crate::style::Style;
 /// The members and backups, by the words of other suites.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Raft {
-    /// List the members, as `operator members`
+    /// List cluster members
     ListPeers(List),
-    /// Remove a member, as `operator members remove`
+    /// Remove a member; its ID cannot be used again
     RemovePeer(member::Remove),
-    /// Make a learner a voter, as `operator members promote`
+    /// Promote a non-voter to a voter
     Promote(member::Promote),
-    /// Make a voter a learner, as `operator members demote`
+    /// Demote a voter to a permanent non-voter
     Demote(member::Demote),
-    /// Make the node at the first address, which belongs to no cluster, a member of one
+    /// Join the node at -address to a cluster
     Join(Join),
-    /// Save, check and restore backups, as `operator snapshot`
+    /// Save, verify and restore snapshots of the cluster
     #[command(subcommand)]
     Snapshot(Snapshot),
 }
@@ -33,16 +33,17 @@ pub(crate) enum Raft {
 /// Join a cluster.
 #[derive(Debug, Args)]
 pub(crate) struct Join {
-    /// A token of `operator join-token`; without one the node proves itself by its join secret
+    /// Token from `operator join-token`; without it the node uses its configured join secret
     #[arg(long, value_name = "TOKEN")]
     join_token: Option<String>,
-    /// The peer listener of a member; without it the token says whom to ask. A node with `retry_join` asks only those
+    /// Cluster address of a member [default: from the join token]. A node with `retry_join`
+    /// contacts only those peers
     #[arg(long, value_name = "HOST:PORT")]
     leader_cluster_addr: Option<String>,
-    /// Stay a learner
+    /// Join as a permanent non-voter
     #[arg(long)]
     non_voter: bool,
-    /// Wait and try again, for ten minutes or more, while the cluster is away or not ready
+    /// Keep retrying for at least ten minutes while the cluster is unavailable
     #[arg(long)]
     retry: bool,
     /// Taken for compatibility, as the next two: nodes prove to each other that they know a secret
@@ -52,7 +53,7 @@ pub(crate) struct Join {
     leader_client_cert: Option<String>,
     #[arg(long, hide = true)]
     leader_client_key: Option<String>,
-    /// The URL of a member whose peer listener is one port up, in place of -leader-cluster-addr
+    /// API URL of a member whose cluster port is its API port plus one
     #[arg(value_name = "URL", conflicts_with_all = ["join_token", "leader_cluster_addr"])]
     leader_api_addr: Option<String>,
 }
@@ -103,7 +104,7 @@ impl Join {
 fn joined(style: Style, format: Format) -> Output {
     match style {
         Style::Conclave => {
-            success(format, "The node has joined; it is sealed until it is unsealed.")
+            success(format, "The node has joined the cluster. Unseal it if it is sealed.")
         }
         _ if format.is_table() => Output::good(output::pairs([("Joined", "true".to_owned())])),
         _ => Output::document(format, &json!({ "joined": true })),
@@ -118,7 +119,7 @@ fn may_pass(code: Option<ErrorCode>, data: Option<&[u8]>) -> bool {
 }
 
 const NO_CERTIFICATES: &str =
-    "The leader's certificates were not used: nodes prove to each other that they know a secret.\n";
+    "The -leader-* certificate flags are ignored: nodes authenticate with a shared secret.\n";
 /// With the pauses, as long as a join token lives.
 const RETRIES_MAX: u32 = 300;
 const PAUSE: Duration = Duration::from_secs(2);

@@ -7,7 +7,7 @@ use conclave_sdk::{ErrorCode, Operation};
 use serde_json::{Value, json};
 
 use super::attempt::Attempt;
-use super::{Context, Failure};
+use super::{Context, Failure, pgp};
 use crate::answer::Answer;
 use crate::commands::Api;
 use crate::output::{self, Format, Output};
@@ -15,16 +15,16 @@ use crate::output::{self, Format, Output};
 /// Split the unseal key anew.
 #[derive(Args)]
 pub(crate) struct Rekey {
-    /// Begin
+    /// Start a rekey
     #[arg(long, conflicts_with_all = ["cancel", "status"])]
     init: bool,
-    /// Give up; with -verify, begin giving the new shares back over
+    /// Cancel the rekey; with -verify, restart the verification
     #[arg(long, conflicts_with = "status")]
     cancel: bool,
-    /// Show how far it is
+    /// Show the progress of the current attempt
     #[arg(long)]
     status: bool,
-    /// Into how many shares, for -init [default: 5]
+    /// Number of new key shares, for -init [default: 5]
     #[arg(
         short = 'n',
         long,
@@ -33,7 +33,7 @@ pub(crate) struct Rekey {
         hide_default_value = true
     )]
     key_shares: u32,
-    /// How many of them unseal a node, for -init [default: 3]
+    /// Number of new key shares required to unseal, for -init [default: 3]
     #[arg(
         short = 't',
         long,
@@ -42,18 +42,31 @@ pub(crate) struct Rekey {
         hide_default_value = true
     )]
     key_threshold: u32,
-    /// With -init: the new shares count only once enough of them were given back. Without it: gives
-    /// one of them back
+    /// With -init, require the new shares to be verified before they take effect; otherwise submit
+    /// a new share for verification
     #[arg(long)]
     verify: bool,
-    /// The attempt that the key is for, as -init showed it
+    /// Comma-separated files with PGP public keys that encrypt the new shares, one per share, for
+    /// -init
+    #[arg(long, value_name = "FILES", value_delimiter = ',')]
+    pgp_keys: Vec<String>,
+    /// Store a copy of the PGP-encrypted shares in the cluster, for -init
+    #[arg(long)]
+    backup: bool,
+    /// Show the stored copy of the PGP-encrypted shares
+    #[arg(long, conflicts_with_all = ["init", "cancel", "status", "backup_delete"])]
+    backup_retrieve: bool,
+    /// Delete the stored copy of the PGP-encrypted shares
+    #[arg(long, conflicts_with_all = ["init", "cancel", "status"])]
+    backup_delete: bool,
+    /// Nonce of the attempt, as printed by -init
     #[arg(long, value_name = "NONCE")]
     nonce: Option<String>,
-    /// barrier: the unseal key; recovery: the recovery key of a seal that opens by itself
+    /// The key to replace: barrier (the unseal key) or recovery (with auto-unseal)
     #[arg(long, value_enum, default_value = "barrier", value_name = "KEY")]
     target: Target,
-    /// An unseal key. Better leave it out, for other users see a command line: it is then asked
-    /// for; - reads it from standard input
+    /// A key share, or - for standard input. Omit it to be prompted, because other users can see
+    /// command lines
     #[arg(value_name = "KEY")]
     key: Option<String>,
 }
@@ -79,8 +92,12 @@ impl Rekey {
             context.refuse_wrapping()?;
         }
         let api = context.api().await?;
+        if self.backup_retrieve || self.backup_delete {
+            return self.manage_backup(&api, format).await;
+        }
         if self.init {
             let body = json!({
+                "pgp_keys": pgp::read_keys(&self.pgp_keys)?, "backup": self.backup,
                 "secret_shares": self.key_shares, "secret_threshold": self.key_threshold,
                 "require_verification": self.verify,
             });
@@ -104,6 +121,19 @@ impl Rekey {
             )));
         };
         self.give(&api, &share, format).await
+    }
+
+    async fn manage_backup(&self, api: &Api, format: Format) -> Result<Output, Failure> {
+        let path = match self.target {
+            Target::Barrier => "sys/rekey/backup",
+            Target::Recovery => "sys/rekey/recovery-key-backup",
+        };
+        if self.backup_delete {
+            api.delete("deleting rekey stored keys", path).await?;
+            return Ok(Output::done(format, "Success! Delete stored keys (if they existed)"));
+        }
+        let doing = "retrieving rekey stored keys";
+        api.call(doing, Operation::Read, path, &BTreeMap::new(), None).await?.show(format, None)
     }
 
     async fn give(&self, api: &Api, share: &Value, format: Format) -> Result<Output, Failure> {
@@ -165,6 +195,10 @@ fn render_status(answer: &Answer, is_verification: bool, format: Format) -> Outp
         rows.push(("New Shares", of("n")));
         rows.push(("New Threshold", of("t")));
     }
+    if answer.data["pgp_fingerprints"].is_array() {
+        rows.push(("PGP Fingerprints", of("pgp_fingerprints")));
+        rows.push(("Backup", of("backup")));
+    }
     if answer.data.get("verification_required").is_some() {
         rows.push(("Verification Required", of("verification_required")));
     }
@@ -182,36 +216,45 @@ fn render_keys(answer: &Answer, plan: &Answer, format: Format) -> Output {
     let keys = answer.data.get("keys_base64").and_then(Value::as_array).cloned();
     let keys = keys.unwrap_or_default();
     let mut shown = String::new();
-    for (place, key) in (1..).zip(&keys) {
-        shown += &format!("Key {place}: {}\n", output::plain(key));
+    for (place, key) in (1_usize..).zip(&keys) {
+        let key = output::plain(key);
+        shown += &match answer.data["pgp_fingerprints"][place - 1].as_str() {
+            Some(fingerprint) => format!("Key {place} fingerprint: {fingerprint}; value: {key}\n"),
+            None => format!("Key {place}: {key}\n"),
+        };
     }
     shown += &format!("\nOperation nonce: {}\n\n", text(answer, "nonce"));
     let (shares, threshold) = (keys.len(), text(plan, "t"));
     let waits = text(answer, "verification_required") == "true";
     shown += &if waits {
         format!(
-            "The unseal key is split into {shares} new shares. They do not count until {threshold} \
-             of them\nwere given back with `operator rekey -verify`; until then the old ones \
-             unseal.\n\nVerification nonce: {}\n",
+            "The key is split into {shares} new shares. They take effect once {threshold} of \
+             them are\nsubmitted with `operator rekey -verify`. Until then the old shares stay \
+             valid.\n\nVerification nonce: {}\n",
             text(answer, "verification_nonce")
         )
     } else {
         format!(
-            "The unseal key is split into {shares} new shares, which are shown this once: give each \
-             to\nanother person. The old ones are worthless from now on.\n"
+            "The key is split into {shares} new shares, which are shown only once. Give each to \
+             a\ndifferent person. The old shares are no longer valid.\n"
         )
     };
-    Output::good(shown)
+    if answer.data["backup"] == true {
+        shown +=
+            "\nThe cluster stores the encrypted shares until `operator rekey -backup-delete`.\n";
+    }
+    let is_encrypted = answer.data["pgp_fingerprints"].is_array();
+    Output::good(shown).with_notes(if is_encrypted { pgp::HOW_TO_DECRYPT } else { "" })
 }
 
 /// A leader that dies cannot say so itself.
-const ANSWER_LOST: &str = "the answer was lost: if this was the last share of a rekey without -verify, \
-    new shares may be in force that nobody has; stop no node, give it again, and if that is refused \
-    see \"A rekey whose answer is lost\" in OPERATING.md";
-const SHARES_LOST: &str = "it held new shares that are in force: stop no node and see \
-    \"A rekey whose answer is lost\" in OPERATING.md";
+const ANSWER_LOST: &str = "the response was lost; if this was the last share of a rekey without -verify, new shares that \
+ nobody has may be in effect; do not stop any node, submit the share again, and if that fails \
+ see \"Lost rekey response\" in docs/sealing.md";
+const SHARES_LOST: &str = "it contained new shares that are already in effect; do not stop any node, and see \"Lost rekey \
+ response\" in docs/sealing.md";
 const UNVERIFIED_SHARES_LOST: &str =
-    "it held new shares that do not count yet: cancel the rekey and begin again";
+    "it contained new shares that are not in effect yet; cancel the rekey and start again";
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Context, Failure, key_status};
 use crate::output::Output;
 
-/// Encrypt what is written from now on with a new key.
+/// Rotate the encryption key used for new writes
 #[derive(Debug, Args)]
 pub(crate) struct Rotate {}
 

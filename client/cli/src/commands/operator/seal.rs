@@ -9,7 +9,7 @@ use crate::output::{Format, Output};
 /// Seal a node.
 #[derive(Debug, Args)]
 pub(crate) struct Seal {
-    /// Seal every member, the leader last
+    /// Seal every member, ending with the leader
     #[arg(long)]
     all: bool,
 }
@@ -50,7 +50,7 @@ fn outcome(format: Format, attempts: &[(String, Result<(), Error>)]) -> Result<O
     }
     let (failed, all) = (open.len(), attempts.len());
     Err(Failure::Server(format!(
-        "{failed} of {all} nodes could not be sealed and may be open; try again:{}",
+        "{failed} of {all} nodes could not be sealed and may still be unsealed:{}",
         open.concat()
     )))
 }

@@ -3,7 +3,8 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -17,25 +18,26 @@ use crate::commands::sibling;
 use crate::output::{self, Format, Output};
 use crate::style::Style;
 
-/// Save, check and restore backups of the whole cluster.
+/// Save, verify and restore snapshots of the cluster
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
-    /// Save a signed backup of everything acknowledged until now
+    /// Save a signed snapshot that contains every acknowledged write
     Save(Save),
-    /// Replace everything in the cluster by a backup of it
+    /// Replace all data in the cluster with a snapshot
     Restore(Restore),
-    /// Check every byte of a backup, without any cluster
+    /// Verify a snapshot's checksums and signature; needs no server
     Verify(Verify),
-    /// Show what a backup says of itself, unchecked unless called as vault or bao
+    /// Show a snapshot's metadata; when run as vault or bao, also verify it
     Inspect(Inspect),
 }
 
 /// Save a backup.
 #[derive(Debug, Args)]
 pub(crate) struct Save {
-    /// Where to; a file that is there is replaced once the new one is whole. It is verified in
-    /// as much room again: in TMPDIR where that is set, else beside it. Its signing key is compared
-    /// with the cluster's only if the token may read sys/storage/raft/configuration
+    /// Output file or pipe, such as /dev/stdout. An existing file is replaced only after the
+    /// snapshot is complete and verified. Verification needs temporary space in TMPDIR, or else
+    /// next to the file. The signing key is checked if the token can read
+    /// sys/storage/raft/configuration
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
@@ -43,11 +45,10 @@ pub(crate) struct Save {
 /// Restore a backup.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// Also a backup of another cluster: all nodes are sealed then, and open with the keys of the
-    /// cluster that made it
+    /// Accept a snapshot of another cluster; all nodes are then sealed and need that cluster's keys
     #[arg(long)]
     force: bool,
-    /// The backup
+    /// The snapshot file
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
@@ -55,10 +56,10 @@ pub(crate) struct Restore {
 /// Check a backup.
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
-    /// The key that must have signed it, as `operator members` shows it
+    /// The expected signing key, as shown by `operator members`
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// The backup
+    /// The snapshot file
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
@@ -66,7 +67,7 @@ pub(crate) struct Verify {
 /// Show what a backup says of itself.
 #[derive(Debug, Args)]
 pub(crate) struct Inspect {
-    /// The backup
+    /// The snapshot file
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
@@ -101,14 +102,24 @@ impl Save {
         };
         let unwritable = |error: io::Error| {
             let file = self.file.display();
-            Failure::local(format!("{file} cannot be written: {error}; choose another place"))
+            Failure::local(format!("cannot write {file}: {error}"))
         };
-        let mut draft = Draft::create(&self.file).map_err(unwritable)?;
+        // A pipe gets nothing until the snapshot is verified, so it is staged in a temporary file.
+        let pipe = open_pipe(&self.file).map_err(unwritable)?;
+        let target = if pipe.is_some() { std::env::temp_dir() } else { self.file.clone() };
+        let draft = if pipe.is_some() { Draft::staged(&target) } else { Draft::create(&target) };
+        let mut draft = draft.map_err(unwritable)?;
         let mut pieces = operator.save_snapshot().await?;
         while let Some(piece) = pieces.next().await? {
             draft.file.write_all(&piece).map_err(unwritable)?;
         }
         let checked = check(&draft, key.as_deref())?;
+        if let Some(mut pipe) = pipe {
+            let copied = draft.file.reopen().and_then(|mut file| io::copy(&mut file, &mut pipe));
+            let bytes = copied.map_err(unwritable)?;
+            let summary = told(&self.file, bytes, key.as_deref(), checked.as_ref(), format);
+            return Ok(Output::silent().with_notes(&summary.text));
+        }
         let bytes = draft.finish().map_err(unwritable)?;
         Ok(told(&self.file, bytes, key.as_deref(), checked.as_ref(), format))
     }
@@ -123,6 +134,18 @@ struct Draft {
 impl Draft {
     fn create(path: &Path) -> io::Result<Self> {
         let target = follow_links(std::path::absolute(path)?, geteuid().as_raw())?;
+        if fs::metadata(&target).is_ok_and(|found| !found.is_file()) {
+            return Err(io::Error::other("not a regular file"));
+        }
+        Self::beside(target)
+    }
+
+    /// A draft in `folder` that is never finished.
+    fn staged(folder: &Path) -> io::Result<Self> {
+        Self::beside(folder.join("snapshot"))
+    }
+
+    fn beside(target: PathBuf) -> io::Result<Self> {
         let folder = folder_of(&target);
         let file =
             tempfile::Builder::new().prefix(".backup").suffix(".part").tempfile_in(folder)?;
@@ -142,7 +165,36 @@ fn folder_of(target: &Path) -> &Path {
     target.parent().expect("a target is absolute, and the root is no regular file")
 }
 
-/// The regular file that a path leads to, or would: a rename replaces a link or a device itself.
+/// Opens `path` if it is standard output, a pipe or a character device. As with links, one that
+/// another user has put there is refused.
+fn open_pipe(path: &Path) -> io::Result<Option<File>> {
+    let Ok(found) = fs::metadata(path) else { return Ok(None) };
+    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    if stdout.metadata().is_ok_and(|own| (own.dev(), own.ino()) == (found.dev(), found.ino())) {
+        return Ok(Some(stdout));
+    }
+    if !found.file_type().is_fifo() && !found.file_type().is_char_device() {
+        return Ok(None);
+    }
+    let user = geteuid().as_raw();
+    follow_links(std::path::absolute(path)?, user)?;
+    if ![user, 0].contains(&found.uid()) {
+        return Err(io::Error::other("the pipe belongs to another user"));
+    }
+    File::options().write(true).open(path).map(Some)
+}
+
+/// Copies a pipe to a temporary file, because a retry reads the snapshot again.
+fn spool(path: &Path) -> io::Result<Option<NamedTempFile>> {
+    if fs::metadata(path)?.is_file() {
+        return Ok(None);
+    }
+    let mut copy = NamedTempFile::new()?;
+    io::copy(&mut File::open(path)?, &mut copy)?;
+    Ok(Some(copy))
+}
+
+/// The file that a path leads to, or would: a rename replaces a link or a device itself.
 /// Only links of `user` and of root count, or whoever may write to the folder would choose the file.
 /// Links among the folders on the way are followed whoever owns them.
 fn follow_links(mut path: PathBuf, user: u32) -> io::Result<PathBuf> {
@@ -151,18 +203,15 @@ fn follow_links(mut path: PathBuf, user: u32) -> io::Result<PathBuf> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(path),
             found => found?,
         };
-        if found.is_file() {
+        if !found.is_symlink() {
             return Ok(path);
         }
-        if !found.is_symlink() {
-            return Err(io::Error::other("it is no regular file"));
-        }
         if ![user, 0].contains(&found.uid()) {
-            return Err(io::Error::other("it is another user's link"));
+            return Err(io::Error::other("the symbolic link belongs to another user"));
         }
         path.set_file_name(fs::read_link(&path)?);
     }
-    Err(io::Error::other("its links go round"))
+    Err(io::Error::other("too many levels of symbolic links"))
 }
 
 /// As many as Linux follows (`path_resolution(7)`).
@@ -171,18 +220,17 @@ const MOST_LINKS: usize = 40;
 /// What `conclaved` found; `None` where it is not there to look.
 fn check(draft: &Draft, key: Option<&str>) -> Result<Option<Value>, Failure> {
     let words = verify_words(Format::Json, key, draft.file.path());
-    let asked = sibling::ask(&words, folder_of(&draft.target)).map_err(|error| {
-        Failure::local(format!("conclaved cannot be started: {error}; check it"))
-    })?;
+    let asked = sibling::ask(&words, folder_of(&draft.target))
+        .map_err(|error| Failure::local(format!("cannot run conclaved: {error}")))?;
     let Some(answer) = asked else { return Ok(None) };
     if !answer.status.success() {
         let why = String::from_utf8_lossy(&answer.stderr).trim().to_owned();
         return Err(Failure::Server(format!(
-            "the backup was not verified, and is not kept: {why}"
+            "the snapshot failed verification and was discarded: {why}"
         )));
     }
     let document = serde_json::from_slice(&answer.stdout).map_err(|_| {
-        Failure::local("conclaved's answer cannot be read; install both of one version".into())
+        Failure::local("cannot parse the output of conclaved; install matching versions".into())
     })?;
     Ok(Some(document))
 }
@@ -207,8 +255,8 @@ fn told(
         return Output::document(format, &document);
     }
     let verified = match checked {
-        Some(_) => "every byte",
-        None => "no: conclaved is not installed here; run `snapshot verify` where it is",
+        Some(_) => "yes",
+        None => "no (conclaved is not installed; run `snapshot verify` on a host that has it)",
     };
     let mut rows = vec![
         ("File", file.display().to_string()),
@@ -226,14 +274,18 @@ impl Restore {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let operator = context.client().await?.operator();
-        let restored = operator.restore_snapshot(self.force, || File::open(&self.file)).await?;
+        let copy = spool(&self.file).map_err(|error| {
+            Failure::local(format!("cannot read {}: {error}", self.file.display()))
+        })?;
+        let path = copy.as_ref().map_or(self.file.as_path(), NamedTempFile::path);
+        let restored = operator.restore_snapshot(self.force, || File::open(path)).await?;
         let mut text = format!(
-            "Success! The backup is the cluster's state since revision {}, epoch {}.\n",
+            "Success! Restored the snapshot at revision {}, epoch {}.\n",
             restored.revision, restored.epoch
         );
         if self.force {
-            text += "Nodes whose keys it does not fit are sealed: unseal each with the keys of the \
-                     cluster that made it.\n";
+            text += "Nodes with different keys are now sealed. Unseal them with the keys of the cluster \
+             that saved the snapshot.\n";
         }
         if format.is_table() {
             return Ok(Output::good(text));
@@ -257,7 +309,7 @@ fn words(verb: &str, format: Format, file: &Path) -> Vec<OsString> {
     all
 }
 
-const KEY_UNKNOWN: &str = "not compared: the token may not read sys/storage/raft/configuration";
+const KEY_UNKNOWN: &str = "not checked (the token cannot read sys/storage/raft/configuration)";
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,7 @@ use clap::Args;
 use super::{Context, Failure, success};
 use crate::output::Output;
 
-/// Make the leader hand leadership to another node.
+/// Transfer leadership to another node
 #[derive(Debug, Args)]
 pub(crate) struct StepDown {}
 

@@ -11,12 +11,11 @@ use crate::output::Output;
 /// Give a node one unseal key.
 #[derive(Args)]
 pub(crate) struct Unseal {
-    /// The key, base64 or hexadecimal; of a cluster without shares, its static key. Better leave it
-    /// out, for other users see a command line: it is then asked for, or read as one line from
-    /// standard input
+    /// A key share in base64 or hex, or the static key of a cluster without shares. Omit it to be
+    /// prompted or to read a line from standard input, because other users can see command lines
     #[arg(value_name = "KEY")]
     key: Option<String>,
-    /// Make the node forget the keys given so far
+    /// Discard the key shares submitted so far
     #[arg(long)]
     reset: bool,
 }
@@ -55,9 +54,8 @@ impl Unseal {
 /// repeat the key.
 fn decode(text: &str) -> Result<Vec<u8>, Failure> {
     let key = hex::decode(text).ok().or_else(|| STANDARD.decode(text).ok());
-    key.filter(|key| !key.is_empty()).ok_or_else(|| {
-        Failure::local("the key is neither hexadecimal nor base64; copy the whole line".into())
-    })
+    key.filter(|key| !key.is_empty())
+        .ok_or_else(|| Failure::local("the key must be a valid hex or base64 string".into()))
 }
 
 #[cfg(test)]

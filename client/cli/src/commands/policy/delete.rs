@@ -8,7 +8,7 @@ use crate::output::Output;
 /// Delete a policy.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
-    /// The policy
+    /// Name of the policy
     #[arg(value_name = "NAME")]
     name: String,
 }

@@ -10,16 +10,16 @@ use crate::output::{self, Output};
 /// Tell whether a token or policies allow an operation, and which rule decides.
 #[derive(Args)]
 pub(crate) struct Explain {
-    /// Ask about these policies together; repeat the flag, or write commas
+    /// Evaluate these policies together; comma-separated or repeated
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "of_token")]
     policy: Vec<String>,
-    /// Ask about this token; without it and -policy, about the one that asks
+    /// Evaluate this token [default: the current token]
     #[arg(long, value_name = "TOKEN")]
     of_token: Option<String>,
-    /// The operation
+    /// Operation to evaluate
     #[arg(long, value_enum, default_value = "read", value_name = "OPERATION")]
     operation: Operation,
-    /// The path, as the API has it
+    /// API path, without /v1/
     #[arg(value_name = "PATH")]
     path: String,
 }
@@ -87,13 +87,14 @@ fn render(answer: &Answer) -> String {
         Some(rule) => format!("\nDecided by:\n  {rule}\n"),
         None => "\nNo rule decided.\n".to_owned(),
     };
-    text += &section("Lost:", data, "lost", |rule| {
+    text += &section("Overridden rules:", data, "lost", |rule| {
         format!("{}: {}", rule_line(rule), loss(&word(rule, "reason")))
     });
-    text += &section("Without a path for this token:", data, "unrendered", |rule| {
-        let source = rule.get("source").map(source_words).unwrap_or_default();
-        format!("path {:?}{source}: {}", word(rule, "path"), word(rule, "reason"))
-    });
+    text +=
+        &section("Templated rules that do not apply to this token:", data, "unrendered", |rule| {
+            let source = rule.get("source").map(source_words).unwrap_or_default();
+            format!("path {:?}{source}: {}", word(rule, "path"), word(rule, "reason"))
+        });
     text
 }
 
@@ -124,14 +125,14 @@ fn source_words(source: &Value) -> String {
 /// Why a rule lost; a reason that is new to this program stands for itself.
 fn loss(reason: &str) -> String {
     let words = match reason {
-        "not_exact" => "the deciding rule names exactly this path",
-        "earlier_wildcard" => "its first wildcard stands further left",
+        "not_exact" => "the deciding rule is an exact match",
+        "earlier_wildcard" => "its first wildcard comes earlier",
         "glob" => "it ends in '*' and the deciding rule does not",
         "more_segments" => "it has more '+' segments",
         "shorter" => "it is shorter",
         "sorts_earlier" => "it sorts before the deciding rule",
-        "other_spelling" => "it is about the other spelling of the path, with or without the slash",
-        "withheld" => "a templated rule without a path for this token refuses this path",
+        "other_spelling" => "it matches the path only with a different trailing slash",
+        "withheld" => "a templated rule that cannot be resolved for this token denies this path",
         other => other,
     };
     words.to_owned()

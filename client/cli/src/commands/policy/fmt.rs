@@ -7,10 +7,10 @@ use clap::Args;
 use super::{Context, Failure, layout, read_text};
 use crate::output::Output;
 
-/// Lay a policy's file out as policies usually look.
+/// Format a policy file
 #[derive(Debug, Args)]
 pub(crate) struct Fmt {
-    /// The file, which is rewritten; - reads standard input and prints the text
+    /// File to rewrite in place; - reads standard input and prints the result
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
@@ -26,9 +26,8 @@ impl Fmt {
             return Ok(Output::good(laid_out));
         }
         if laid_out != text {
-            std::fs::write(&self.file, &laid_out).map_err(|error| {
-                Failure::local(format!("{name} cannot be written: {error}; check its rights"))
-            })?;
+            std::fs::write(&self.file, &laid_out)
+                .map_err(|error| Failure::local(format!("cannot write {name}: {error}")))?;
         }
         Ok(Output::done(format, &format!("Success! Formatted policy: {name}")))
     }

@@ -9,13 +9,13 @@ use conclave_hcl::{Body, Value};
 pub(super) fn lay_out(text: &str) -> Result<String, String> {
     let before = conclave_hcl::parse(text).map_err(|error| error.to_string())?;
     if text.trim_start().starts_with('{') {
-        return Err("1:1: it is JSON, which has no usual layout; write HCL".into());
+        return Err("1:1: JSON policies cannot be formatted, only HCL".into());
     }
     let text = text.replace("\r\n", "\n");
     let laid_out = join(align(indent(&text)));
     match conclave_hcl::parse(&laid_out) {
         Ok(after) if meaning(&after) == meaning(&before) => Ok(laid_out),
-        _ => Err("1:1: its layout is too unusual to be changed safely; lay it out by hand".into()),
+        _ => Err("1:1: formatting would change the policy's meaning; format it by hand".into()),
     }
 }
 

@@ -9,10 +9,10 @@ use super::rules::{Finding, check};
 use super::{Context, Failure, read_text};
 use crate::output::{Format, Output};
 
-/// Check a policy's file without any cluster.
+/// Check a policy file for mistakes; needs no server
 #[derive(Debug, Args)]
 pub(crate) struct Lint {
-    /// The file, or - for standard input
+    /// Policy file, or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }

@@ -7,7 +7,7 @@ use super::{Context, Failure};
 use crate::answer::Answer;
 use crate::output::{self, Format, Output};
 
-/// List the names of all policies.
+/// List policies
 #[derive(Debug, Args)]
 pub(crate) struct List {}
 

@@ -10,30 +10,33 @@ mod read;
 mod rules;
 mod write;
 
-use std::io::Read as _;
 use std::path::Path;
 
 use clap::Subcommand;
 
 use super::{Context, Failure};
+use crate::input;
 use crate::output::Output;
 
 /// Policies, and why they allow or deny.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Policy {
-    /// List the names of all policies
+    /// List policies
     List(list::List),
     /// Print a policy
     Read(read::Read),
-    /// Write a policy from a file or standard input
+    /// Create or update a policy from a file or standard input
+    #[command(after_help = "Example:\n  conclave policy write dev dev.hcl")]
     Write(write::Write),
     /// Delete a policy
     Delete(delete::Delete),
-    /// Lay a policy's file out as policies usually look
+    /// Format a policy file
     Fmt(fmt::Fmt),
-    /// Check a policy's file without any cluster
+    /// Check a policy file for mistakes; needs no server
     Lint(lint::Lint),
-    /// Tell whether a token or policies allow an operation, and which rule decides
+    /// Explain whether a token or policy allows an operation, and which rule decides
+    #[command(after_help = "Example:
+  conclave policy explain -policy=dev -operation=update secret/data/app")]
     Explain(explain::Explain),
 }
 
@@ -53,23 +56,19 @@ impl Policy {
 
 /// Names are compared in lower case.
 fn clean_name(name: &str) -> Result<String, Failure> {
-    let name = name.trim().to_lowercase();
-    if name.is_empty() || name.contains('/') {
-        return Err(Failure::local("a policy's name is one word without a slash".into()));
+    let name = name.trim().trim_matches('/').to_lowercase();
+    if name.is_empty() {
+        return Err(Failure::local("the policy name is empty".into()));
     }
     Ok(name)
 }
 
 /// The text in the file, or for `-` on standard input.
 fn read_text(file: &Path) -> Result<String, Failure> {
-    let text = if file == Path::new("-") {
-        let mut text = String::new();
-        std::io::stdin().lock().read_to_string(&mut text).map(|_| text)
-    } else {
-        std::fs::read_to_string(file)
-    };
+    let text =
+        if file == Path::new("-") { input::all(std::io::stdin()) } else { input::file(file) };
     text.map_err(|error| {
         let file = file.display();
-        Failure::local(format!("Error opening policy file: {file}: {error}; choose a file, or -"))
+        Failure::local(format!("Error opening policy file: {file}: {error}"))
     })
 }

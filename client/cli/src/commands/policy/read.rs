@@ -11,7 +11,7 @@ use crate::output::{Format, Output};
 /// Print a policy.
 #[derive(Debug, Args)]
 pub(crate) struct Read {
-    /// The policy
+    /// Name of the policy
     #[arg(value_name = "NAME")]
     name: String,
 }

@@ -24,13 +24,13 @@ pub(super) fn check(text: &str) -> Vec<Finding> {
             ["name"] => {}
             [other, ..] => findings.push(Finding {
                 position: item.position,
-                message: format!("{other:?} means nothing in a policy; write path \"…\" {{ … }}"),
+                message: format!("unknown key {other:?}; expected path \"…\" {{ … }}"),
             }),
             [] => {}
         }
     }
     if body.get("path").next().is_none() && findings.is_empty() {
-        let message = "there is no rule, so it grants nothing; write path \"…\" { … }".into();
+        let message = "the policy has no rules and grants nothing; add path \"…\" { … }".into();
         findings.push(Finding { position: START, message });
     }
     findings
@@ -42,7 +42,7 @@ fn check_rules_of_json(item: &Item, findings: &mut Vec<Finding>) {
         Value::Object(body) => vec![body],
         Value::List(items) => items.iter().filter_map(|item| as_body(&item.value)).collect(),
         other => {
-            let message = format!("'path' is {}; give it an object of paths", other.kind_name());
+            let message = format!("'path' is {}; expected an object of paths", other.kind_name());
             return findings.push(Finding { position: item.position, message });
         }
     };
@@ -53,7 +53,7 @@ fn check_rules_of_json(item: &Item, findings: &mut Vec<Finding>) {
 
 fn check_rule(value: &Value, position: Position, findings: &mut Vec<Finding>) {
     let Some(body) = as_body(value) else {
-        let message = format!("a path's rule is {}; write {{ … }}", value.kind_name());
+        let message = format!("the rule is {}; expected a block, {{ … }}", value.kind_name());
         return findings.push(Finding { position, message });
     };
     for item in &body.items {
@@ -64,12 +64,12 @@ fn check_rule(value: &Value, position: Position, findings: &mut Vec<Finding>) {
             _ if KEYS.contains(&key) => {}
             _ => findings.push(Finding {
                 position: item.position,
-                message: format!("a path has no {key:?}; it may have {}", KEYS.join(", ")),
+                message: format!("unknown key {key:?}; expected one of {}", KEYS.join(", ")),
             }),
         }
     }
     if !body.items.iter().any(|item| ["capabilities", "policy"].contains(&&*item.keys[0].text)) {
-        let message = "the rule names no capabilities, so it grants nothing; name some".into();
+        let message = "the rule has no capabilities and grants nothing".into();
         findings.push(Finding { position, message });
     }
 }
@@ -77,7 +77,7 @@ fn check_rule(value: &Value, position: Position, findings: &mut Vec<Finding>) {
 fn check_capabilities(item: &Item, findings: &mut Vec<Finding>) {
     let Value::List(list) = &item.value else {
         let kind = item.value.kind_name();
-        let message = format!("'capabilities' is {kind}; write a list, [\"read\"]");
+        let message = format!("'capabilities' is {kind}; expected a list, such as [\"read\"]");
         return findings.push(Finding { position: item.position, message });
     };
     let unknown = |element: &&Element| match &element.value {
@@ -86,14 +86,14 @@ fn check_capabilities(item: &Item, findings: &mut Vec<Finding>) {
     };
     findings.extend(list.iter().filter(unknown).map(|element| Finding {
         position: element.position,
-        message: format!("there is no such capability; choose of {}", CAPABILITIES.join(", ")),
+        message: format!("unknown capability; expected one of {}", CAPABILITIES.join(", ")),
     }));
 }
 
 fn check_old_word(item: &Item, findings: &mut Vec<Finding>) {
     let known = matches!(&item.value, Value::String(word) if OLD_WORDS.contains(&word.as_str()));
     if !known {
-        let message = format!("'policy' is one of {}", OLD_WORDS.join(", "));
+        let message = format!("'policy' must be one of {}", OLD_WORDS.join(", "));
         findings.push(Finding { position: item.position, message });
     }
 }

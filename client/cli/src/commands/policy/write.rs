@@ -11,10 +11,10 @@ use crate::output::Output;
 /// Write a policy.
 #[derive(Debug, Args)]
 pub(crate) struct Write {
-    /// The policy
+    /// Name of the policy
     #[arg(value_name = "NAME")]
     name: String,
-    /// A file with its text, or - for standard input
+    /// Policy file, or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }

@@ -6,13 +6,13 @@ use serde_json::{Value, json};
 use super::{Context, Failure};
 use crate::output::{self, Format, Output};
 
-/// What a token may do at a path.
+/// Show a token's capabilities on a path
 #[derive(Args)]
 pub(crate) struct Capabilities {
-    /// The first word is an accessor
+    /// Treat the first argument as a token accessor
     #[arg(long)]
     accessor: bool,
-    /// The path; before it the token, or without that the one that asks
+    /// The path, optionally preceded by a token [default: the current token]
     #[arg(value_name = "[TOKEN] PATH", required = true, num_args = 1..=2)]
     words: Vec<String>,
 }

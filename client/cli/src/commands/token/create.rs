@@ -11,49 +11,49 @@ use crate::values;
 /// Make a token.
 #[derive(Args)]
 pub(crate) struct Create {
-    /// A policy; repeat the flag for more. Without it, those of the token that asks
+    /// Policy to attach; can be repeated [default: the current token's policies]
     #[arg(long, value_name = "NAME")]
     policy: Vec<String>,
-    /// How long it lives; it can be prolonged up to its longest life
+    /// Initial TTL, such as 1h; the token can be renewed up to its maximum TTL
     #[arg(long, value_name = "DURATION")]
     ttl: Option<String>,
-    /// Lets it live for ever, as long as it is renewed once in this time
+    /// Create a periodic token, which never expires if renewed within each period
     #[arg(long, value_name = "DURATION")]
     period: Option<String>,
-    /// No renewal goes beyond this
+    /// Hard limit on the token's lifetime, including renewals
     #[arg(long, value_name = "DURATION")]
     explicit_max_ttl: Option<String>,
-    /// How often it can be used; 0: without a limit
+    /// Number of requests the token can make; 0 means no limit
     #[arg(long, value_name = "NUMBER")]
     use_limit: Option<u64>,
-    /// A name for logs
+    /// Display name, shown in audit logs
     #[arg(long, value_name = "NAME")]
     display_name: Option<String>,
-    /// What goes with it into the audit log, key=value; repeat the flag for more
+    /// Metadata as key=value, shown in audit logs; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     metadata: Vec<String>,
-    /// Make it survive the token that asks
+    /// Create the token without a parent, so that it outlives the current token
     #[arg(long)]
     orphan: bool,
-    /// Leave out the policy `default`
+    /// Do not attach the `default` policy
     #[arg(long)]
     no_default_policy: bool,
-    /// Whether it can be prolonged [default: true]
+    /// Whether the token can be renewed [default: true]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     renewable: Option<bool>,
-    /// The token role to follow
+    /// Token role to create the token from
     #[arg(long, value_name = "NAME")]
     role: Option<String>,
-    /// service, or batch: one that is not stored [default: service]
+    /// service, or batch for a token that is not stored [default: service]
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
-    /// The token's own text; only root may choose it
+    /// Custom token value; requires a root token
     #[arg(long, value_name = "TOKEN")]
     id: Option<String>,
-    /// The entity alias that it belongs to
+    /// Entity alias to associate with the token
     #[arg(long, value_name = "NAME")]
     entity_alias: Option<String>,
-    /// Print only this field's value: `token`
+    /// Print only this field, such as `token`
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
 }

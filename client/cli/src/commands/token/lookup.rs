@@ -11,13 +11,13 @@ use crate::output::Output;
 /// Show a token.
 #[derive(Args)]
 pub(crate) struct Lookup {
-    /// The word is an accessor; the token's text is not shown then
+    /// Treat the argument as a token accessor
     #[arg(long)]
     accessor: bool,
-    /// Print only this field's value
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// The token; without it, the one that asks
+    /// The token [default: the current token]
     #[arg(value_name = "TOKEN")]
     subject: Option<String>,
 }

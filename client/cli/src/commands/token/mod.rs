@@ -14,15 +14,17 @@ use crate::output::Output;
 /// Make, show, renew and revoke tokens.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Token {
-    /// Make a token, a child of the one that asks
+    /// Create a token as a child of the current token
+    #[command(after_help = "Example:\n  conclave token create -policy=dev -ttl=1h")]
     Create(Box<create::Create>),
-    /// Show a token, by default the one that asks
+    /// Show a token's properties, by default those of the current token
     Lookup(lookup::Lookup),
-    /// Prolong a token, by default the one that asks
+    /// Renew a token, by default the current token
+    #[command(after_help = "Example:\n  conclave token renew -increment=1h")]
     Renew(renew::Renew),
-    /// End a token and its children
+    /// Revoke a token and its children
     Revoke(revoke::Revoke),
-    /// What a token may do at a path
+    /// Show a token's capabilities on a path
     Capabilities(capabilities::Capabilities),
 }
 

@@ -8,16 +8,19 @@ use crate::output::Output;
 /// Prolong a token.
 #[derive(Args)]
 pub(crate) struct Renew {
-    /// The word is an accessor
+    /// Treat the argument as a token accessor
     #[arg(long)]
     accessor: bool,
-    /// For how long from now; the cluster may grant less
+    /// Requested TTL from now; the server may grant less
     #[arg(short, long, value_name = "DURATION")]
     increment: Option<String>,
-    /// Print only this field's value
+    /// Exit with 1 if the server grants less than -increment
+    #[arg(long)]
+    fail_if_not_fulfilled: bool,
+    /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// The token; without it, the one that asks
+    /// The token [default: the current token]
     #[arg(value_name = "TOKEN")]
     subject: Option<String>,
 }
@@ -37,6 +40,13 @@ impl Renew {
             body["increment"] = increment.as_str().into();
         }
         let answer = context.wrapping_api().await?.write("renewing token", &path, &body).await?;
+        let granted = answer.auth.as_ref().and_then(|auth| auth.get("lease_duration")?.as_u64());
+        let wanted = self.increment.as_deref().and_then(crate::duration::parse);
+        let is_short =
+            granted.zip(wanted).is_some_and(|(granted, wanted)| granted < wanted.as_secs());
+        if self.fail_if_not_fulfilled && is_short {
+            return Err(Failure::local("the token was renewed for less than -increment".into()));
+        }
         answer.show(format, self.field.as_deref())
     }
 }

@@ -7,19 +7,19 @@ use super::{Context, Failure, Subject};
 use crate::commands::path;
 use crate::output::Output;
 
-/// End a token and its children.
+/// Revoke a token and its children
 #[derive(Args)]
 pub(crate) struct Revoke {
-    /// The word is an accessor
+    /// Treat the argument as a token accessor
     #[arg(long, conflicts_with_all = ["own", "mode"])]
     accessor: bool,
-    /// The token that asks
+    /// Revoke the current token
     #[arg(long = "self", conflicts_with = "mode")]
     own: bool,
-    /// orphan: leave the children alive; path: every token that came from this path
+    /// orphan: keep the token's children; path: revoke every token created under a path
     #[arg(long, value_enum, value_name = "MODE")]
     mode: Option<Mode>,
-    /// The token, the accessor, or the path
+    /// The token, accessor or path
     #[arg(value_name = "TOKEN")]
     subject: Option<String>,
 }

@@ -69,8 +69,6 @@ pub(super) async fn row_005_what_decoders_disagree_about_is_refused_or_one_key(
         "a%e2%80%8bb",
         "a%ef%bb%bf",
         "a%e2%80%aeb",
-        "a%252Fb",
-        "a%5cb",
     ];
     for name in refused {
         let path = format!("{mount}/data/{name}");

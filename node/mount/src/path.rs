@@ -11,7 +11,7 @@ pub const SEGMENT_BYTES_MAX: usize = 1000;
 pub const SEGMENTS_MAX: usize = 64;
 
 /// Checks a path's spelling: segments that are not empty, `.` or `..`, joined by single slashes,
-/// nothing hidden and no escape in them.
+/// without control or invisible characters. A backslash and `%` are ordinary characters.
 ///
 /// # Errors
 /// The rule that it breaks.
@@ -23,10 +23,10 @@ pub fn check(path: &str) -> Result<(), String> {
         return Err(format!("it is longer than {PATH_BYTES_MAX} bytes"));
     }
     if path.chars().any(is_forbidden) {
-        return Err("it has a control character, an invisible character or a backslash".into());
+        return Err("it has a control character or an invisible character".into());
     }
-    if has_percent_code(path) {
-        return Err("it is percent-encoded more than once".into());
+    if hides_dot_segment(path) {
+        return Err("it has a '.' or '..' segment behind a backslash or percent-encoding".into());
     }
     if path.split('/').count() > SEGMENTS_MAX {
         return Err(format!("it has more than {SEGMENTS_MAX} segments"));
@@ -47,17 +47,17 @@ fn check_segment(segment: &str) -> Result<(), String> {
     }
 }
 
-/// Whether a value may become part of a path: nothing in it is hidden or an escape.
+/// Whether a value may become part of a path: it has no invisible character and no disguised `..`.
 #[must_use]
 pub fn is_plain(value: &str) -> bool {
-    !value.chars().any(is_forbidden) && !has_percent_code(value)
+    !value.chars().any(is_forbidden) && !hides_dot_segment(value)
 }
 
 /// Two names that look the same must be the same.
 fn is_forbidden(c: char) -> bool {
     // Nearly every one is, and few rules are about those.
     if c.is_ascii() {
-        return c == '\\' || c.is_ascii_control();
+        return c.is_ascii_control();
     }
     c.is_control()
         || matches!(c, '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{feff}')
@@ -65,12 +65,23 @@ fn is_forbidden(c: char) -> bool {
         || matches!(c, '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }
 
-/// Whether `%` and two hexadecimal digits are left after decoding once: somebody encoded twice,
-/// perhaps hoping that somebody decodes twice.
-fn has_percent_code(path: &str) -> bool {
-    path.split('%').skip(1).any(|after| {
-        after.as_bytes().get(..2).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit))
-    })
+/// Whether a proxy that decodes the path again, or reads a backslash as a slash, would find a `.` or
+/// `..` segment and resolve it to another path than the policy check saw.
+fn hides_dot_segment(path: &str) -> bool {
+    if !path.contains(['%', '\\']) {
+        return false;
+    }
+    let mut parts = path.split('%');
+    let mut decoded = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let code = part.trim_start_matches("25").to_ascii_lowercase();
+        match code.split_at_checked(2) {
+            Some(("2e", rest)) => decoded.extend([".", rest]),
+            Some(("2f" | "5c", rest)) => decoded.extend(["/", rest]),
+            _ => decoded.extend(["%", part]),
+        }
+    }
+    decoded.split(['/', '\\']).any(|segment| matches!(segment, "." | ".."))
 }
 
 #[cfg(test)]
@@ -80,14 +91,16 @@ mod tests {
     #[test]
     fn one_name_has_one_spelling() {
         let deep = vec!["a"; SEGMENTS_MAX].join("/");
-        for path in ["a", "a/b", "a b", "a%b", "\u{e4}", &deep] {
+        for path in
+            ["a", "a/b", "a b", "a%b", "\u{e4}", "CORP\\svc", "feature%2Fx", "v1%2e2", &deep]
+        {
             assert_eq!(check(path), Ok(()), "{path:?}");
         }
         let (long, deep) = ("a".repeat(SEGMENT_BYTES_MAX + 1), format!("{deep}/a"));
         let wide = vec!["a".repeat(SEGMENT_BYTES_MAX); 5].join("/");
-        let wrong =
-            ["", "/", "a/", "/a", "a//b", ".", "a/../b", "a\\b", "a%2fb", "a\u{200b}", "a\n"];
-        for path in wrong.into_iter().chain([long.as_str(), &deep, &wide]) {
+        let wrong = ["", "/", "a/", "/a", "a//b", ".", "a/../b", "a\u{200b}", "a\n"];
+        let disguised = ["a\\..\\b", "a/%2E%2e/b", "..%2fb", "a%5c.", "%25252e"];
+        for path in wrong.into_iter().chain(disguised).chain([long.as_str(), &deep, &wide]) {
             assert!(check(path).is_err(), "{path:?}");
         }
     }

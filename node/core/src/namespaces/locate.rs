@@ -218,7 +218,7 @@ mod tests {
             assert_eq!(check_name(team).unwrap(), "team/");
         }
         assert_eq!(check_name("team/root").unwrap(), "team/root/", "which is none: it has no name");
-        for bad in ["..", ".", "//", "team//", "team//a", "team/..", "a/%2e%2e", "a\\b", "a\0"] {
+        for bad in ["..", ".", "//", "team//", "team//a", "team/..", "a/%2e%2e", "a\\..", "a\0"] {
             assert!(check_name(bad).is_err(), "{bad:?}");
         }
     }

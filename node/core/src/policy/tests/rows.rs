@@ -87,7 +87,7 @@ fn row_008_a_slash_in_a_value_grants_nothing() {
     for selector in SCOPES {
         let text = format!("path \"kv/data/{{{{{selector}}}}}/*\" {{ policy = \"write\" }}");
         assert!(may(&acl(&text, Some(&with_scope("edge"))), Capability::Read, "kv/data/edge/x"));
-        for value in ["edge/core", "/edge", "..", "edge/", "edge\\core", "edge%2fcore"] {
+        for value in ["edge/core", "/edge", "..", "edge/", "edge\\..", "edge%2f%2e%2e"] {
             let acl = acl(&text, Some(&with_scope(value)));
             for path in ["kv/data/edge/core/x", "kv/data/edge/x", "kv/data/core/x"] {
                 assert!(!may(&acl, Capability::Read, path), "{selector} {value} {path}");

@@ -135,7 +135,7 @@ fn names_that_no_request_could_have_are_refused() {
         json!({"to": "new", "recursive": true, "cas": 3}),
         json!({"to": deep}),
     ];
-    for to in ["", "/", "b/", "/b", "b//c", "..", "b/../c", "b\\c", "b%2fc", "b\u{200b}", "b\n"] {
+    for to in ["", "/", "b/", "/b", "b//c", "..", "b/../c", "b\\..", "..%2fc", "b\u{200b}", "b\n"] {
         bodies.push(json!({ "to": to }));
     }
     for body in bodies {

@@ -87,7 +87,7 @@ async fn logins(cell: &Cell) -> anyhow::Result<Finding> {
         let body = br#"{"password":"wrong"}"#;
         let request = Request { method: "POST", target, token: "", headers: &[], body };
         let begun = pace::now();
-        session.ask(&request).await?.is(&[403], "a failed login")?;
+        session.ask(&request).await?.is(&[400], "a failed login")?;
         times[who].push(begun.elapsed());
     }
     let z = mann_whitney_z(&times[0], &times[1]).abs();

@@ -22,7 +22,7 @@ pub(super) async fn row_018_spellings_share_one_count_of_failures_at_all_nodes(
     let right = json!({"password": "right"});
     for door in &cell.nodes {
         let sixth = cell.log_in(door, &mount, "bob", &right).await?;
-        sixth.is(&[403], "the right password after five failures")?;
+        sixth.is(&[400], "the right password after five failures")?;
         let other = cell.log_in(door, &mount, "carl", &right).await?;
         other.is(&[200], "the right password of somebody else")?;
     }
@@ -46,7 +46,7 @@ pub(super) async fn row_020_a_lock_tells_nothing_about_a_user(cell: &Cell) -> an
         seen.push(answers);
     }
     ensure!(seen[0] == seen[1], "anna: {:?}\nnobody: {:?}", seen[0], seen[1]);
-    ensure!(seen[0].iter().all(|reply| reply.status == 403), "{:?}", seen[0]);
+    ensure!(seen[0].iter().all(|reply| reply.status == 400), "{:?}", seen[0]);
     Ok(())
 }
 
@@ -76,7 +76,7 @@ pub(super) async fn row_021_whatever_is_wrong_with_a_login_has_one_answer(
     for (what, user, body) in tries {
         for door in &cell.nodes {
             let reply = cell.log_in(door, &mount, user, body).await?.shown();
-            ensure!(reply.status == 403, "{what}: {reply}");
+            ensure!(reply.status == 400, "{what}: {reply}");
             let first = first.get_or_insert_with(|| reply.clone());
             ensure!(reply == *first, "{what}: {reply:?}, not {first:?}");
         }

@@ -86,7 +86,7 @@ pub(crate) const TOGETHER: &[Row] = rows![
     policies::row_004_no_page_is_longer_than_the_policy_allows,
     paths::row_005_what_decoders_disagree_about_is_refused_or_one_key,
     paths::row_006_doubled_and_trailing_slashes_are_refused,
-    namespaces::row_007_a_policy_gives_nothing_in_a_namespace_made_later,
+    namespaces::row_007_a_policy_covers_a_namespace_created_later,
     identity::row_008_a_slash_in_metadata_adds_no_segment,
     identity::row_009_a_wildcard_in_metadata_opens_nothing,
     policies::row_010_a_deny_whose_template_cannot_be_rendered_denies,

@@ -26,7 +26,7 @@ pub(super) async fn row_019_a_missing_user_costs_a_whole_password_hash(
             let body = br#"{"password":"wrong"}"#;
             let headers = &[];
             let request = Request { method: "POST", target: &target, token: "", headers, body };
-            samples.take(number, &mut session, &request).await?.is(&[403], "a failed login")?;
+            samples.take(number, &mut session, &request).await?.is(&[400], "a failed login")?;
         }
     }
     samples.are_alike(0.5, Duration::from_millis(5))

@@ -17,7 +17,20 @@ use crate::policy::{Acl, Capability, Decision, PageLimit, Question, RuleId};
 use crate::shown::Shown;
 use crate::sys::EXPLAIN_PATH;
 use crate::token::{self, Caller, TokenRecord};
-use crate::{Core, Error, ErrorCode, Operation, Request, Response, call, errors, storage};
+use crate::{
+    Core, Error, ErrorCode, Operation, Request, Response, call, errors, letter_case, storage,
+};
+
+/// Paths that concern only the calling token.
+const SELF_PATHS: [&str; 7] = [
+    "auth/token/lookup-self",
+    "auth/token/renew-self",
+    "auth/token/revoke-self",
+    "sys/capabilities-self",
+    "sys/internal/ui/resultant-acl",
+    "sys/sessions/open",
+    "sys/sessions/close",
+];
 
 /// Proof that a request was authorised: its token lives and its policies allow the request, or its
 /// route asks for no token. One for a replay runs no handler: see `may_run`. Nothing outside this
@@ -41,8 +54,8 @@ pub(crate) struct Permit {
 enum Ground {
     /// Its route asks for no token.
     Open,
-    /// The rule that decided; none for the policy `root`.
-    Policy { capability: Capability, rule: Option<RuleId> },
+    /// The rule of `acl` that decided; none for the policy `root`.
+    Policy { capability: Capability, acl: Arc<Acl>, rule: Option<RuleId> },
     /// It may have run before, and may have that answer alone. Where there is none it is told `refusal`.
     Replay { refusal: String },
 }
@@ -91,8 +104,8 @@ impl Permit {
 
     /// Whether the answer may be wrapped for so long: what comes of a wish may be less than it.
     pub(crate) fn may_wrap(&self, ttl_ms: u64) -> bool {
-        let Ground::Policy { rule: Some(rule), .. } = self.ground else { return true };
-        self.acl().rule(rule).grant.may_wrap(ttl_ms)
+        let Ground::Policy { acl, rule: Some(rule), .. } = &self.ground else { return true };
+        acl.rule(*rule).grant.may_wrap(ttl_ms)
     }
 
     /// The caller, where the request uses up one of the times that its token may be used.
@@ -103,7 +116,7 @@ impl Permit {
 
     /// The policies that let the request through.
     pub(crate) fn granting(&self) -> Vec<GrantingPolicy> {
-        let Ground::Policy { capability, rule } = &self.ground else { return Vec::new() };
+        let Ground::Policy { capability, acl, rule } = &self.ground else { return Vec::new() };
         let namespace_id = self
             .caller
             .as_ref()
@@ -114,7 +127,7 @@ impl Permit {
             kind: "acl",
         };
         let Some(rule) = rule else { return vec![granting(token::ROOT_POLICY)] };
-        let sources = self.acl().rule(*rule).sources.iter();
+        let sources = acl.rule(*rule).sources.iter();
         let sources = sources.filter(|source| source.capabilities.contains(*capability));
         sources.map(|source| granting(&source.policy)).collect()
     }
@@ -145,20 +158,23 @@ impl Core {
             return Ok(Permit::bare(Standing { acl, holder: None }, Ground::Open));
         }
         let (caller, rights) = self.caller(request, &place.namespace, now_ms, tx)?;
-        let parameters = rights.acl.reads_parameters().then(|| parameters(request)).transpose()?;
         let capability = self.capability(request, target, &caller, tx)?;
+        let asked = Question::new(place.path.as_str(), capability);
+        let acl = self.deciding_acl(&asked, &caller.record, &rights, now_ms, tx)?;
+        let parameters = acl.reads_parameters().then(|| parameters(request)).transpose()?;
+        let path = letter_case::for_policy(&acl, place.path.as_str(), target.ok(), capability, tx)?;
         let question = |capability| Question {
             needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
             parameters: parameters.as_ref(),
             wrap_ttl_ms: request.wrap.map(|wrap| wrap.ttl_ms),
             limit: limit(request),
-            ..Question::new(place.path.as_str(), capability)
+            ..Question::new(&path, capability)
         };
-        let decision = rights.acl.decide(&question(capability));
+        let decision = acl.decide(&question(capability));
         if !decision.allowed {
-            let refusal = denied(&rights.acl, &decision);
+            let refusal = denied(&acl, &decision);
             if !may_have_created(request, target, capability)
-                || !rights.acl.decide(&question(Capability::Create)).allowed
+                || !acl.decide(&question(Capability::Create)).allowed
             {
                 return Err(refusal);
             }
@@ -166,13 +182,36 @@ impl Core {
             return Ok(Permit { caller: Some(caller), ..Permit::bare(rights, ground) });
         }
         let (sudo, shown) = (decision.sudo, Shown::new(request, &decision)?);
-        let ground = Ground::Policy { capability, rule: decision.rule };
+        let ground = Ground::Policy { capability, acl: acl.clone(), rule: decision.rule };
         let ignored = match target {
             Ok(target) => target.ignored(&request.body),
             Err(_) => Vec::new(),
         };
         let is_free = caller.record.uses_left > 0 && is_free(request, target, &caller);
         Ok(Permit { caller: Some(caller), sudo, shown, ignored, is_free, rights, ground })
+    }
+
+    /// The policies that decide a request. A token manages itself from a child namespace with the
+    /// rights that it has in its own, unless a rule allows or denies that path in the child.
+    fn deciding_acl(
+        &self,
+        asked: &Question<'_>,
+        token: &TokenRecord,
+        rights: &Standing,
+        now_ms: u64,
+        tx: &mut Transaction,
+    ) -> Result<Arc<Acl>, Error> {
+        if token.is_of(tx)
+            || !SELF_PATHS.contains(&asked.path)
+            || rights.acl.denies(asked.path)
+            || rights.acl.decide(asked).allowed
+        {
+            return Ok(rights.acl.clone());
+        }
+        let at_home = self.at_home(tx, token.namespace()?, |tx| {
+            self.policies.rights(tx, &token.policies, &token.entity_id, now_ms)
+        })?;
+        Ok(at_home.acl)
     }
 
     /// What the request's token may do in a namespace, for what is asked without a permit.

@@ -20,8 +20,8 @@ use crate::quotas::Quotas;
 use crate::sweep::Round;
 use crate::turns::Turns;
 use crate::{
-    Access, EngineRegistry, Error, ErrorCode, Operation, Operator, Request, errors, help, identity,
-    namespaces, respelling, routes, sweep, sys, token,
+    Access, EngineRegistry, Error, ErrorCode, Operation, Operator, Request, Settings, errors, help,
+    identity, namespaces, respelling, routes, sweep, sys, token,
 };
 
 /// What a core is built of.
@@ -46,6 +46,7 @@ pub struct Core {
     pub(crate) engines: EngineRegistry,
     pub(crate) operator: Arc<dyn Operator>,
     pub(crate) ports: Ports,
+    pub(crate) settings: Settings,
     pub(crate) audits: Audits,
     pub(crate) mounts: MountCache,
     pub(crate) namespaces: Namespaces,
@@ -71,9 +72,17 @@ impl Core {
     /// # Errors
     /// `NotInitialized` where the ledger has no mount table, `Internal` where it is damaged.
     pub fn open(parts: CoreParts) -> Result<Self, Error> {
+        Self::open_with(parts, Settings::default())
+    }
+
+    /// [`Core::open`] with the settings of the node's configuration.
+    ///
+    /// # Errors
+    /// As [`Core::open`].
+    pub fn open_with(parts: CoreParts, settings: Settings) -> Result<Self, Error> {
         let CoreParts { barrier, engines, operator, audit_places, ports, workers } = parts;
         let audits = Audits::new(barrier.clone(), ports.clone(), audit_places);
-        let mounts = MountCache::open(&barrier)?;
+        let mounts = MountCache::open(&barrier, settings.clone())?;
         let services = Services {
             ports: ports.clone(),
             network: engines.network.clone(),
@@ -85,6 +94,7 @@ impl Core {
             engines,
             operator,
             ports,
+            settings,
             audits,
             mounts,
             namespaces: Namespaces::default(),

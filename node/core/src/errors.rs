@@ -6,12 +6,23 @@ use conclave_mount::StorageError;
 
 use crate::{Error, ErrorCode};
 
-/// For every token that does not open the door, whatever the reason: clients compare the text.
+/// For a missing token, or one whose policies do not allow the request: clients compare the text.
 pub(crate) fn permission_denied() -> Error {
     Error::new(ErrorCode::PermissionDenied, "permission denied")
 }
 
-/// The same for who may know why. Holds what stands in policies, nothing that the caller sent.
+/// For a token that is unknown, revoked or expired. Vault Agent and other clients log in again when a
+/// 403 says `invalid token`.
+pub(crate) fn invalid_token() -> Error {
+    Error::new(ErrorCode::PermissionDenied, "permission denied: invalid token")
+}
+
+/// For a wrong password, an unknown user and a locked user alike.
+pub(crate) fn invalid_credentials() -> Error {
+    Error::invalid("invalid username or password")
+}
+
+/// [`permission_denied`] for a caller who may know why. Holds what stands in policies, nothing that the caller sent.
 pub(crate) fn permission_denied_because(because: &dyn std::fmt::Display) -> Error {
     Error::new(ErrorCode::PermissionDenied, format!("permission denied: {because}"))
 }

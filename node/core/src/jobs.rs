@@ -164,7 +164,7 @@ async fn execute(
     }
     let table = core.mounts.at(tx)?;
     let Some(mount) = table.by_id(&job.mount) else { return Ok(Ok(None)) };
-    let request = Request::internal(&job.name, now_ms, Arc::new(mount.view()));
+    let request = Request::internal(&job.name, now_ms, Arc::new(mount.view(&core.settings)));
     let mut host = MountHost::new(core, tx, mount, now_ms);
     let work = core.engines.of(mount)?.run_job(host.context(&request));
     let timed_out = |_| Error::new(ErrorCode::Unavailable, "the job timed out and will be retried");

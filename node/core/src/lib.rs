@@ -19,6 +19,7 @@ pub mod audit;
 mod audited;
 mod call;
 mod canonical;
+mod letter_case;
 mod limits;
 
 mod authority;
@@ -66,10 +67,12 @@ mod registry;
 mod request;
 mod respelling;
 mod rows;
+mod settings;
 mod sweep;
 mod turns;
 mod update;
 mod uuid;
+mod wall_time;
 
 // What the node asks for beside requests.
 mod cluster_secrets;
@@ -103,5 +106,6 @@ pub use pipeline::Admitted;
 pub use quotas::Standing;
 pub use registry::EngineRegistry;
 pub use request::{Idempotency, ReadLevel, Request, RequestNumber, Response, Token};
+pub use settings::{Settings, UserLockout};
 pub use sys::{API_VERSION, CorsRules};
 pub use wrapping::{Wrap, WrapFormat};

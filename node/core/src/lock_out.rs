@@ -38,8 +38,9 @@ use prost::Message;
 
 use crate::canonical::fold_name;
 use crate::mounts::MountRecord;
+use crate::settings::milliseconds;
 use crate::update::update;
-use crate::{Error, errors, rows};
+use crate::{Core, Error, Settings, errors, rows};
 
 /// Rows. A power of two, for ever: it is part of where a name is counted.
 const BUCKETS: u16 = 1024;
@@ -74,9 +75,27 @@ pub(crate) struct LockOutRecord {
     /// Nobody is locked out.
     #[prost(bool, tag = "4")]
     pub(crate) disabled: bool,
+    /// The mount was tuned to lock out, whatever the server's configuration says.
+    #[prost(bool, tag = "5")]
+    pub(crate) enabled: bool,
 }
 
 impl LockOutRecord {
+    /// The settings in force at a mount: its own, and the server's where it has none.
+    pub(crate) fn of(mount: &MountRecord, settings: &Settings) -> Self {
+        let (own, system) = (mount.lock_out.unwrap_or_default(), settings.lockout_of(&mount.kind));
+        Self {
+            threshold: or(own.threshold, system.threshold.unwrap_or(0)),
+            duration_ms: or(own.duration_ms, system.duration.map_or(0, milliseconds)),
+            counter_reset_ms: or(
+                own.counter_reset_ms,
+                system.counter_reset.map_or(0, milliseconds),
+            ),
+            disabled: own.disabled || (!own.enabled && system.disabled == Some(true)),
+            enabled: own.enabled,
+        }
+    }
+
     pub(crate) fn threshold(&self) -> u64 {
         or(self.threshold, THRESHOLD_DEFAULT)
     }
@@ -134,8 +153,8 @@ pub(crate) struct Suspect {
 
 impl Suspect {
     /// The one with this name; none where the mount does not lock out.
-    pub(crate) fn new(barrier: &Barrier, mount: &MountRecord, name: &str) -> Option<Self> {
-        let settings = mount.lock_out.unwrap_or_default();
+    pub(crate) fn new(core: &Core, mount: &MountRecord, name: &str) -> Option<Self> {
+        let (barrier, settings) = (&core.barrier, LockOutRecord::of(mount, &core.settings));
         if settings.disabled {
             return None;
         }
@@ -229,10 +248,11 @@ impl BucketRecord {
 pub(crate) fn locked_out<'a>(
     tx: &mut Transaction,
     mounts: impl Iterator<Item = &'a MountRecord>,
+    system: &Settings,
     now_ms: u64,
 ) -> Result<BTreeMap<String, Vec<String>>, Error> {
     let settings: BTreeMap<&str, LockOutRecord> = mounts
-        .map(|mount| (mount.accessor.as_str(), mount.lock_out.unwrap_or_default()))
+        .map(|mount| (mount.accessor.as_str(), LockOutRecord::of(mount, system)))
         .filter(|(_, settings)| !settings.disabled)
         .collect();
     let locks = |name: &NameRecord| {

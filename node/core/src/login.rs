@@ -24,7 +24,7 @@ pub(crate) async fn conclude(
     call: &Call<'_>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let suspect = name.and_then(|name| Suspect::new(&core.barrier, mount, name));
+    let suspect = name.and_then(|name| Suspect::new(core, mount, name));
     let locked_out = match &suspect {
         Some(suspect) => is_locked_out(core, suspect, call.now_ms, tx)?,
         None => false,
@@ -32,7 +32,7 @@ pub(crate) async fn conclude(
     match answer {
         Ok(mut answer) => match answer.login.take() {
             None => Ok(answer.into()),
-            Some(_) if locked_out => Err(errors::permission_denied()),
+            Some(_) if locked_out => Err(errors::invalid_credentials()),
             Some(login) => {
                 if let Some(suspect) = &suspect {
                     suspect.forget(tx, call.now_ms)?;
@@ -45,7 +45,7 @@ pub(crate) async fn conclude(
             if let Some(suspect) = suspect.filter(|_| !locked_out) {
                 Box::pin(suspect.count(&core.barrier)).await?;
             }
-            Err(errors::permission_denied())
+            Err(errors::invalid_credentials())
         }
         Err(error) => Err(error),
     }
@@ -94,7 +94,7 @@ async fn grant(
         kind: kind(login.kind, &mount.token_type),
         ..NewToken::default()
     }
-    .given_at(mount);
+    .given_at(mount, &core.settings);
     if new.policies.iter().any(|policy| policy == token::ROOT_POLICY) {
         return Err(Error::invalid("auth methods cannot create root tokens"));
     }

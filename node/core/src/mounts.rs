@@ -15,7 +15,7 @@ use crate::built_in::BuiltIn;
 use crate::canonical::CanonicalPath;
 use crate::lock_out::LockOutRecord;
 use crate::routes::{self, CoreRoute, Found};
-use crate::{EngineRegistry, Error, Request, errors, pattern, rows, token};
+use crate::{EngineRegistry, Error, Request, Settings, errors, pattern, rows};
 
 /// The mount table as it is stored, in one row: tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -142,24 +142,24 @@ impl MountRecord {
     }
 
     /// What its engine may know of it.
-    pub(crate) fn view(&self) -> MountView {
+    pub(crate) fn view(&self, settings: &Settings) -> MountView {
         MountView {
             path: self.path.clone(),
             accessor: self.accessor.clone(),
             options: self.options.clone(),
-            default_lease_ttl_ms: self.default_ttl_ms(),
-            max_lease_ttl_ms: self.max_ttl_ms(),
+            default_lease_ttl_ms: self.default_ttl_ms(settings),
+            max_lease_ttl_ms: self.max_ttl_ms(settings),
         }
     }
 
     /// How long what it hands out lives where nobody says.
-    pub(crate) fn default_ttl_ms(&self) -> u64 {
-        or(self.default_lease_ttl_ms, token::DEFAULT_TTL_MS).min(self.max_ttl_ms())
+    pub(crate) fn default_ttl_ms(&self, settings: &Settings) -> u64 {
+        or(self.default_lease_ttl_ms, settings.default_ttl_ms()).min(self.max_ttl_ms(settings))
     }
 
     /// How long that lives at the most.
-    pub(crate) fn max_ttl_ms(&self) -> u64 {
-        or(self.max_lease_ttl_ms, token::MAX_TTL_MS)
+    pub(crate) fn max_ttl_ms(&self, settings: &Settings) -> u64 {
+        or(self.max_lease_ttl_ms, settings.max_ttl_ms())
     }
 
     /// The place of its rows. `MountTable::decode` has checked the length.
@@ -209,8 +209,9 @@ pub(crate) enum Target {
 }
 
 impl MountTable {
-    fn new(revision: u64, MountTableRecord { mounts, of_tokens }: MountTableRecord) -> Self {
-        let views = mounts.iter().map(|mount| Arc::new(mount.view())).collect();
+    fn new(revision: u64, record: MountTableRecord, settings: &Settings) -> Self {
+        let MountTableRecord { mounts, of_tokens } = record;
+        let views = mounts.iter().map(|mount| Arc::new(mount.view(settings))).collect();
         Self { revision, mounts: mounts.into_iter().map(Arc::new).collect(), views, of_tokens }
     }
 
@@ -337,14 +338,14 @@ impl MountTable {
         })
     }
 
-    fn decode(row: Plain) -> Result<Self, Error> {
+    fn decode(row: Plain, settings: &Settings) -> Result<Self, Error> {
         let mut record = MountTableRecord::decode(row.value)
             .map_err(|error| Error::internal(format!("the mount table cannot be read: {error}")))?;
         if record.mounts.iter().chain(&record.of_tokens).any(|mount| mount.id.len() != 16) {
             return Err(Error::internal("a mount's id has the wrong length"));
         }
         record.mounts.push(cubbyhole());
-        Ok(Self::new(row.revision, record))
+        Ok(Self::new(row.revision, record, settings))
     }
 }
 
@@ -464,14 +465,15 @@ impl Target {
 pub(crate) struct MountCache {
     /// Bounded by [`TABLES_MAX`]; the root's is always there.
     newest: RwLock<BTreeMap<NamespaceId, Arc<MountTable>>>,
+    settings: Settings,
 }
 
 impl MountCache {
     /// Reads the table at the newest revision this node has.
-    pub(crate) fn open(barrier: &Arc<Barrier>) -> Result<Self, Error> {
+    pub(crate) fn open(barrier: &Arc<Barrier>, settings: Settings) -> Result<Self, Error> {
         let mut tx = barrier.transaction(barrier.ledger().view());
-        let table = Arc::new(MountTable::decode(read_row(&mut tx)?)?);
-        Ok(Self { newest: RwLock::new(BTreeMap::from([(NamespaceId::ROOT, table)])) })
+        let table = Arc::new(MountTable::decode(read_row(&mut tx)?, &settings)?);
+        Ok(Self { newest: RwLock::new(BTreeMap::from([(NamespaceId::ROOT, table)])), settings })
     }
 
     /// The table of the namespace that the transaction is in, in its view; the row becomes a condition
@@ -483,7 +485,7 @@ impl MountCache {
         if let Some(newest) = newest.filter(|_| known == revision) {
             return Ok(newest);
         }
-        let table = Arc::new(MountTable::decode(read_row(tx)?)?);
+        let table = Arc::new(MountTable::decode(read_row(tx)?, &self.settings)?);
         if table.revision > known {
             let mut newest = self.newest.write().unwrap_or_else(PoisonError::into_inner);
             if newest.len() >= TABLES_MAX {
@@ -622,7 +624,8 @@ mod tests {
     #[test]
     fn the_longest_mount_wins_and_prefixes_end_at_slashes() {
         let mounts = vec![mount("a/"), mount("a/b/"), mount("ab/")];
-        let table = MountTable::new(1, MountTableRecord { mounts, of_tokens: None });
+        let table =
+            MountTable::new(1, MountTableRecord { mounts, of_tokens: None }, &Settings::default());
         let find = |path| table.find(path).map(|mount| mount.path.as_str());
         assert_eq!(find("a/x"), Some("a/"));
         assert_eq!(find("a/b/x"), Some("a/b/"));
@@ -634,8 +637,9 @@ mod tests {
 
     #[test]
     fn a_damaged_table_is_a_fault_and_no_panic() {
-        let decode =
-            |value: Vec<u8>| MountTable::decode(Plain { value: value.into(), revision: 1 });
+        let decode = |value: Vec<u8>| {
+            MountTable::decode(Plain { value: value.into(), revision: 1 }, &Settings::default())
+        };
         assert!(decode(vec![0xff; 4]).is_err());
         let short = MountRecord { id: vec![7; 15], ..mount("a/") };
         assert!(

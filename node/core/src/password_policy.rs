@@ -10,8 +10,8 @@
 //!
 //! A password is drawn whole, each of its characters from all charsets together, until one keeps
 //! every rule. So all passwords that keep the rules are equally likely, which they would not be if
-//! each rule first put its own characters in. A policy that hardly any drawn password keeps, or that
-//! leaves too few passwords, is refused when it is written: generating ends in bounded time.
+//! each rule first put its own characters in. A policy that hardly any drawn password keeps is
+//! refused when it is written: generating ends in bounded time.
 
 use conclave_hcl::{Body, Item, Value};
 use conclave_ports::Rng;
@@ -23,9 +23,6 @@ const LENGTH_MIN: usize = 4;
 const LENGTH_MAX: usize = 100;
 const RULES_MAX: usize = 32;
 const CHARSET_CHARS_MAX: usize = 4096;
-
-/// The fewest passwords that a policy may leave, as a power of two.
-const ENTROPY_BITS_MIN: f64 = 32.0;
 
 /// How many are drawn to see how many keep the rules, and how many of those must.
 const TRIALS: u32 = 2048;
@@ -101,7 +98,7 @@ impl PasswordPolicy {
         Ok(Self { length, chars, rules, minima })
     }
 
-    /// Whether passwords can be made by it in bounded time, and enough of them.
+    /// Whether passwords can be made by it in bounded time.
     pub(crate) fn check(&self, rng: &dyn Rng) -> Result<(), PasswordPolicyError> {
         let mut draws = Draws::new(rng, self.chars.len());
         let mut drawn = Vec::with_capacity(self.length);
@@ -116,20 +113,7 @@ impl PasswordPolicy {
                 "hardly any password keeps all rules; lower 'min-chars' or raise 'length'",
             ));
         }
-        let bits = self.entropy_bits(f64::from(kept) / f64::from(TRIALS)).floor();
-        if bits < ENTROPY_BITS_MIN {
-            return Err(bad(format!(
-                "there are only 2^{bits:.0} such passwords, and 2^{ENTROPY_BITS_MIN:.0} are the \
-                 fewest; raise 'length' or allow more characters"
-            )));
-        }
         Ok(())
-    }
-
-    /// `log2` of how many passwords there are, of which this share keeps the rules.
-    #[expect(clippy::cast_precision_loss, reason = "both figures are at most a few thousand")]
-    fn entropy_bits(&self, kept: f64) -> f64 {
-        (self.chars.len() as f64).log2() * self.length as f64 + kept.log2()
     }
 
     /// Makes a password.

@@ -30,7 +30,7 @@ use crate::namespaces::Place;
 use crate::turns::Turn;
 use crate::update::ATTEMPTS_MAX;
 use crate::{Access, Core, Error, Request, Response};
-use crate::{errors, help, idempotency, limits, wrapping};
+use crate::{errors, help, idempotency, letter_case, limits, wrapping};
 use settle::{Done, Sequel, without_entry};
 use start::{Start, may_be_tried};
 pub use stream::Admitted;
@@ -42,6 +42,7 @@ impl Core {
     /// Whatever the caller is to be told. `OutcomeUnknown` and `Internal` are the only errors after
     /// which a write may have been executed.
     pub async fn handle(&self, request: &Request) -> Result<Response, Error> {
+        self.check_role_quota(request)?;
         let (progress, trail) = (Progress::default(), Trail::new(self, request));
         let serve = Box::pin(self.serve(request, &progress, &trail));
         let answer = match self.ports.within(idempotency::time_limit(request), serve).await {
@@ -162,8 +163,11 @@ impl Core {
         tx: &mut Transaction,
     ) -> Result<(Place<'a>, Target, Permit), Error> {
         call::check_read_level(request.read_level, tx)?;
-        let place = self.locate(request, path, tx)?;
-        let target = self.target_of(&place, request.operation, tx);
+        let mut place = self.locate(request, path, tx)?;
+        let mut target = self.target_of(&place, request.operation, tx);
+        if let Ok(target) = &mut target {
+            letter_case::fold(&mut place, target, request.operation, tx)?;
+        }
         let permit = self.authorise(request, &place, target.as_ref(), now_ms, tx)?;
         let target = target?;
         if !place.namespace.is_root() && target.is_of_cluster() {

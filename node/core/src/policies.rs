@@ -60,6 +60,10 @@ pub(crate) struct PolicyRecord {
     /// From when on it is as if it were not there; 0: never.
     #[prost(uint64, tag = "5")]
     pub(crate) expires_ms: u64,
+    /// Whether it applies in namespaces that are created after it. Not set by version 0.1.0, whose
+    /// policies must not widen by an upgrade.
+    #[prost(bool, tag = "6")]
+    pub(crate) covers_later_namespaces: bool,
 }
 
 impl PolicyRecord {
@@ -90,15 +94,18 @@ pub(crate) struct Below<'a> {
 pub(crate) struct Written(u64);
 
 impl Written {
-    /// Of the policy with this name. `root` counts as newer than everything.
+    /// Of the policy with this name. `root` and a policy that covers later namespaces count as newer
+    /// than everything.
     pub(crate) fn of(tx: &mut Transaction, name: &str) -> Result<Self, Error> {
-        if name == ROOT_POLICY {
+        if name == ROOT_POLICY
+            || load_even_ended(tx, name)?.is_some_and(|record| record.covers_later_namespaces)
+        {
             return Ok(Self(u64::MAX));
         }
         tx.revision_of(&rows::policy(name)).map(Self).map_err(errors::from_barrier)
     }
 
-    /// The rule of age: a policy gives something in a namespace below only if that was there when it was written.
+    /// Whether the policy grants anything in a child namespace that was created after this revision.
     pub(crate) fn reaches(self, made_after: u64) -> bool {
         self.0 > made_after
     }
@@ -503,8 +510,9 @@ mod tests {
             version: 2,
             cas_required: true,
             expires_ms: 3,
+            covers_later_namespaces: true,
         };
-        assert_eq!(hex::encode(record.encode_to_vec()), "0a01741001180220012803");
+        assert_eq!(hex::encode(record.encode_to_vec()), "0a017410011802200128033001");
     }
 
     /// Every set of names is compiled by itself, and names without a policy cost nothing to make up.

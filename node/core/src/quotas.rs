@@ -9,6 +9,8 @@
 //!   allows nothing.
 //! - Counts are this node's own. A request that is handed to the leader was counted where it
 //!   arrived, and is not counted again.
+//! - A role that stands in a login's body is known only later: its quota is charged on the node that serves
+//!   the login, in addition to the quota that the path has.
 //! - Memory is fixed: no caller allocates anything by asking.
 //! - The most specific quota alone counts: a name before a path, a path before a mount, a mount
 //!   before everything; of two paths with a `*`, the longer one.
@@ -16,6 +18,7 @@
 //! The counts end with the core: a node that was sealed begins anew.
 
 mod pace;
+mod refusals;
 mod rules;
 
 use std::borrow::Cow;
@@ -25,9 +28,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use conclave_barrier::Transaction;
 use prost::Message;
 
-use crate::canonical::{fold_name, fold_path};
+use crate::canonical::{CanonicalPath, fold_name, fold_path};
 use crate::mounts::Target;
-use crate::{Core, Error, Operation, Token, call, errors, leases, rows};
+use crate::storage::MountStorage;
+use crate::{Core, Error, Operation, Request, Token, call, errors, leases, rows};
 use pace::{Pacer, Who};
 use rules::Rules;
 
@@ -62,6 +66,9 @@ pub(crate) struct QuotaTable {
     /// Absent: the default.
     #[prost(message, optional, tag = "3")]
     pub(crate) exempt_paths: Option<PathList>,
+    /// Whether refused requests are written to the audit log.
+    #[prost(bool, tag = "4")]
+    pub(crate) audits_refusals: bool,
 }
 
 /// Tags are never reused.
@@ -194,9 +201,46 @@ impl Core {
         let now = self.ports.clock.monotonic();
         let pacing = self.quotas.pacer.charge(rule.id, &rule.pace, who, now, &self.ports);
         if !pacing.allowed {
-            metrics::counter!("conclave_core_quota_refusals_total").increment(1);
+            self.note_refusal(&rules, path, client);
         }
         Some(Standing { shown: rules.shows_headers, ..pacing })
+    }
+
+    /// Counts a login whose role stands in its body against the quota of that role.
+    ///
+    /// # Errors
+    /// `Busy` if that quota is exceeded.
+    pub(crate) fn check_role_quota(&self, request: &Request) -> Result<(), Error> {
+        if request.operation != Operation::Write || !request.path.contains("login") {
+            return Ok(());
+        }
+        let rules = self.known_rules();
+        let login = rules.have_roles().then(|| self.login_role(request)).flatten();
+        let Some((path, role)) = login else { return Ok(()) };
+        let rule = rules.find(&path, Some(&role)).filter(|rule| rule.has_role());
+        let Some(rule) = rule else { return Ok(()) };
+        let (who, now) = (Who::Address(request.client), self.ports.clock.monotonic());
+        if self.quotas.pacer.charge(rule.id, &rule.pace, who, now, &self.ports).allowed {
+            return Ok(());
+        }
+        self.note_refusal(&rules, &path, request.client);
+        Err(refusals::exceeded(&request.path))
+    }
+
+    /// The path from the root namespace on and the folded role of a login whose path names no role.
+    fn login_role(&self, request: &Request) -> Option<(String, String)> {
+        let mut tx = self.barrier.transaction(self.barrier.ledger().view());
+        let path = CanonicalPath::new(&request.path, request.operation).ok()?;
+        let place = self.locate(request, &path, &mut tx).ok()?;
+        let target = self.target_of(&place, request.operation, &mut tx).ok()?;
+        let is_public = target.needs_no_token(request, false);
+        let Target::Mount { engine, mount, path, .. } = target else { return None };
+        if !is_public || engine.login_name(&call::unread(request.operation, &path)).is_some() {
+            return None;
+        }
+        let login = call::unauthorised(request, &path);
+        let role = engine.login_role(&login, &mut MountStorage::new(&mut tx, &mount))?;
+        Some((place.whole(place.path.as_str()), fold_name(&role)))
     }
 
     /// A path from the root namespace on, in the one spelling of all that lead to the same: a quota is about
@@ -207,6 +251,12 @@ impl Core {
         }
         if let Some(((login, _), name)) = path.rsplit_once('/').zip(self.login_name(path)) {
             return [login, "/", &name].concat().into();
+        }
+        if let Ok((place, Ok(Target::Mount { engine, mount, path, .. }))) =
+            self.known_target("", path, Operation::Write)
+            && let Some(folded) = engine.fold_case(&path)
+        {
+            return [place.namespace.path.as_str(), &mount.path, &folded].concat().into();
         }
         let (namespace, inside) = path.split_at(self.namespace_bytes("", path));
         [namespace, &fold_path(inside)].concat().into()

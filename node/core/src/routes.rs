@@ -158,6 +158,14 @@ impl<'a> Ask<'a> {
     pub(crate) fn name(&self) -> &str {
         pattern::capture(self.route.pattern, &self.request.path).unwrap_or_default()
     }
+
+    /// [`Self::name`] in the letter case that the client sent, for a name that ends the path.
+    pub(crate) fn name_as_sent(&self) -> &str {
+        let (name, sent) = (self.name(), self.call.request.path.as_str());
+        let start = sent.rmatch_indices('/').nth(name.matches('/').count());
+        let spelled = start.map(|(slash, _)| &sent[slash + 1..]);
+        spelled.filter(|spelled| spelled.to_lowercase() == name).unwrap_or(name)
+    }
 }
 
 impl CoreRoute {

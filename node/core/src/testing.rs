@@ -18,10 +18,13 @@ use zeroize::Zeroizing;
 use crate::key_ceremonies::{
     KeyCeremonies, RekeyPlan, RekeyProgress, RekeyStep, RootProgress, RootStep, Share, ShareSet,
 };
+use crate::policies::{self, PolicyRecord};
+use crate::policy::Policy;
+use crate::update::update;
 use crate::{
     Core, CoreParts, EngineRegistry, Error, ErrorCode, Idempotency, Member, MemberList,
     NoAuditPlaces, Operation, Operator, PassCodes, ReadLevel, Request, RequestNumber, Response,
-    Token,
+    Settings, Token,
 };
 
 mod ledger;
@@ -37,6 +40,10 @@ pub(crate) struct World {
     pub(crate) out_of_time: AtomicBool,
     /// What [`Clock::monotonic`] tells.
     pub(crate) monotonic_ms: AtomicU64,
+    /// The wall clock follows the time of this ledger.
+    ledger: Option<Arc<MemoryLedger>>,
+    /// How far the wall clock is behind the cluster's time.
+    pub(crate) wall_behind_ms: AtomicU64,
     /// Tasks that were started and wait for [`World::run_tasks`].
     tasks: Mutex<Vec<BoxFuture<'static, ()>>>,
 }
@@ -55,7 +62,9 @@ impl World {
 
 impl Clock for World {
     fn wall_ms(&self) -> u64 {
-        START_MS
+        let ledger = self.ledger.as_ref();
+        let cluster_ms = ledger.map_or(START_MS, |ledger| ledger.now_ms.load(Ordering::Relaxed));
+        cluster_ms - self.wall_behind_ms.load(Ordering::Relaxed)
     }
 
     fn monotonic(&self) -> Duration {
@@ -94,6 +103,8 @@ pub(crate) struct Node {
     pub(crate) hang: AtomicBool,
     /// Whether anybody may begin key ceremonies.
     pub(crate) open: AtomicBool,
+    /// Replaces the address of the cluster.
+    pub(crate) api_addr: Mutex<Option<String>>,
     root: Mutex<Option<(Zeroizing<String>, u8)>>,
     rekey: Mutex<Option<RekeyPlan>>,
 }
@@ -132,7 +143,7 @@ impl Operator for Node {
     }
 
     fn api_addr(&self) -> String {
-        "https://127.0.0.1:8200".into()
+        self.api_addr.lock().unwrap().clone().unwrap_or_else(|| "https://127.0.0.1:8200".into())
     }
 
     fn remove_member(&self, server_id: String) -> BoxFuture<'_, Result<(), Error>> {
@@ -255,12 +266,14 @@ pub(crate) struct Bench {
     /// Of all cores on this ledger.
     pub(crate) workers: Arc<Counted>,
     pub(crate) root_token: String,
+    /// For the cores that are opened from now on.
+    pub(crate) settings: Settings,
 }
 
 impl Bench {
     pub(crate) fn new() -> Self {
         let ledger = Arc::new(MemoryLedger::new());
-        let world = Arc::new(World::default());
+        let world = Arc::new(World { ledger: Some(ledger.clone()), ..World::default() });
         let ports = Ports { clock: world.clone(), rng: world.clone(), spawn: world.clone() };
         let new = new_barrier(&ledger, &ports);
         let secrets = vec![("ca".to_owned(), zeroize::Zeroizing::new(b"ca key".to_vec()))];
@@ -272,7 +285,7 @@ impl Bench {
         let node = Arc::new(Node::default());
         let workers = Arc::new(Counted::default());
         let engine = Arc::new(conclave_engines::Kv::new());
-        let core = open_core(&barrier, &node, &ports, &workers, vec![engine]);
+        let core = open_core(&barrier, &node, &ports, &workers, vec![engine], Settings::default());
         let bench = Self {
             core,
             methods: Vec::new(),
@@ -283,6 +296,7 @@ impl Bench {
             ports,
             workers,
             root_token,
+            settings: Settings::default(),
         };
         let kv = serde_json::json!({ "type": "kv", "options": { "version": "2" } });
         bench.call(Operation::Write, "sys/mounts/secret", &kv).unwrap();
@@ -297,7 +311,8 @@ impl Bench {
     /// A core on the same ledger with this engine in place of KV.
     pub(crate) fn core_with(&self, engine: Arc<dyn conclave_mount::Engine>) -> Arc<Core> {
         let engines = self.methods.iter().cloned().chain([engine]).collect();
-        open_core(&self.barrier, &self.node, &self.ports, &self.workers, engines)
+        let settings = self.settings.clone();
+        open_core(&self.barrier, &self.node, &self.ports, &self.workers, engines, settings)
     }
 
     /// The same, whose cores all have this auth method: each use of a token asks the one that gave it.
@@ -309,6 +324,30 @@ impl Bench {
             .get(conclave_mount::Class::Secret, "kv")
             .expect("every core here has one");
         Self { core: self.core_with(kv.clone()), ..self }
+    }
+
+    /// The same after a restart with these settings.
+    pub(crate) fn with_settings(self, settings: Settings) -> Self {
+        let bench = Self { settings, ..self };
+        let kv = bench
+            .core
+            .engines
+            .get(conclave_mount::Class::Secret, "kv")
+            .expect("every core here has one");
+        Self { core: bench.core_with(kv.clone()), ..bench }
+    }
+
+    /// Writes a policy as version 0.1.0 stored it. `namespace` is a path with its slash, or empty.
+    pub(crate) fn write_old_policy(&self, namespace: &str, name: &str, text: &str) {
+        let record = PolicyRecord { text: text.into(), ..PolicyRecord::default() };
+        let parsed = Policy::parse(name, text).unwrap();
+        let write = update(&self.barrier, |tx, _| {
+            if let Some(namespace) = self.core.namespaces.at(tx)?.get(namespace) {
+                self.core.enter(tx, namespace.id()?)?;
+            }
+            policies::put(tx, name, record.clone(), &parsed)
+        });
+        finish(write).unwrap();
     }
 
     pub(crate) fn request(&self, operation: Operation, path: &str, body: &[u8]) -> Request {
@@ -397,17 +436,18 @@ fn open_core(
     ports: &Ports,
     workers: &Arc<Counted>,
     mut engines: Vec<Arc<dyn conclave_mount::Engine>>,
+    settings: Settings,
 ) -> Arc<Core> {
     engines.push(Arc::new(conclave_engines::Cubbyhole::new()));
-    let core = Core::open(CoreParts {
+    let parts = CoreParts {
         barrier: barrier.clone(),
         engines: EngineRegistry::new(engines),
         operator: node.clone(),
         audit_places: Arc::new(NoAuditPlaces),
         ports: ports.clone(),
         workers: workers.clone(),
-    });
-    Arc::new(core.unwrap_or_else(|error| panic!("{error}")))
+    };
+    Arc::new(Core::open_with(parts, settings).unwrap_or_else(|error| panic!("{error}")))
 }
 
 /// Runs what needs no waiting here.

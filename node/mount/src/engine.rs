@@ -206,10 +206,32 @@ pub trait Engine: Send + Sync + 'static {
         true
     }
 
-    /// The path with its names in lower case, if the engine ignores their case and that changes it.
-    /// Policies are checked against the result.
+    /// The path with its names in lower case, if the engine ignores their case; also if that changes
+    /// nothing. Policies are checked against the result.
     fn fold_case(&self, _path: &str) -> Option<String> {
         None
+    }
+
+    /// The path as the engine's handlers get it. An engine that has stored names with capitals
+    /// overrides this to find them. It is called before the policy check and must only read.
+    ///
+    /// # Errors
+    /// As a read.
+    fn stored_path(
+        &self,
+        path: &str,
+        _storage: &mut dyn Storage,
+    ) -> Result<Option<String>, EngineError> {
+        Ok(self.fold_case(path))
+    }
+
+    /// The role that a login names in its body, for rate quotas with a `role`. Must only read.
+    fn login_role(&self, request: &Request, _storage: &mut dyn Storage) -> Option<String> {
+        #[derive(serde::Deserialize)]
+        struct Body {
+            role: String,
+        }
+        request.parse::<Body>().ok().map(|body| body.role)
     }
 
     /// The OpenAPI schema of the `data` that a route returns.

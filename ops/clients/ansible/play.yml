@@ -39,7 +39,7 @@
         that:
           - login.results[0].login.auth.policies == ['app', 'default']
           - login.results[0].login.auth.lease_duration == 1800
-          - login.results[1].msg is search('permission denied')
+          - login.results[1].msg is search('invalid username or password')
 
     - name: a token for a job
       community.hashi_vault.vault_token_create:

@@ -33,6 +33,7 @@ path "legacy/app/*" { capabilities = ["create", "read", "update", "delete", "lis
 path "auth/token/create" { capabilities = ["update"] }
 `
 	denied   = "permission denied"
+	badToken = "permission denied: invalid token"
 	mismatch = "check-and-set parameter did not match the current version"
 
 	// The client's own retries carry a call over an election.
@@ -103,7 +104,7 @@ func tokens() {
 	check("login-refused", func() {
 		for _, name := range []string{"alice", "nobody"} {
 			_, err := loginAs(next(""), name, "wrong")
-			refused(http.StatusForbidden, denied, err)
+			refused(http.StatusBadRequest, "invalid username or password", err)
 		}
 	})
 	check("approle", func() {
@@ -175,7 +176,7 @@ func childToken(token string) {
 	refusedEverywhere(child)
 	for _, node := range nodes {
 		_, err := secret(at(node, child)).Get(ctx, "app/child")
-		refused(http.StatusForbidden, denied, err)
+		refused(http.StatusForbidden, badToken, err)
 	}
 }
 
@@ -261,7 +262,7 @@ func plainSecretsAndErrors() {
 			refused(http.StatusForbidden, denied, err)
 			refused(http.StatusForbidden, denied, at(node, token).Sys().PutPolicy("app", ""))
 			_, err = secret(at(node, "hvs.none")).Get(ctx, "app/one")
-			refused(http.StatusForbidden, denied, err)
+			refused(http.StatusForbidden, badToken, err)
 		}
 	})
 	check("error-404", func() {
@@ -346,7 +347,7 @@ func leaderOf(candidates []string) string {
 func refusedEverywhere(token string) {
 	for _, node := range nodes {
 		_, err := at(node, token).Auth().Token().LookupSelf()
-		refused(http.StatusForbidden, denied, err)
+		refused(http.StatusForbidden, badToken, err)
 	}
 }
 

@@ -38,6 +38,8 @@ public final class Check {
         path "auth/token/create" { capabilities = ["update"] }
         """;
     private static final String DENIED = "{\"errors\":[\"permission denied\"]}";
+    private static final String BAD_TOKEN = "permission denied: invalid token";
+    private static final String BAD_LOGIN = "invalid username or password";
     private static final String NOTHING = "{\"errors\":[]}";
     private static final String MISMATCH =
         "{\"errors\":[\"check-and-set parameter did not match the current version\"]}";
@@ -110,8 +112,8 @@ public final class Check {
             holds(!login.getTokenAccessor().isEmpty(), "no accessor");
         });
         check("login-refused", () -> {
-            refused(403, DENIED, () -> plain("none").auth().loginByUserPass("alice", "wrong"));
-            refused(403, DENIED, () -> plain("none").auth().loginByUserPass("nobody", "wrong"));
+            refused(400, BAD_LOGIN, () -> plain("none").auth().loginByUserPass("alice", "wrong"));
+            refused(400, BAD_LOGIN, () -> plain("none").auth().loginByUserPass("nobody", "wrong"));
         });
         check("approle", () -> {
             String role = "auth/approle/role/machine";
@@ -179,7 +181,7 @@ public final class Check {
         plain(child).auth().revokeSelf();
         refusedEverywhere(child);
         for (String node : nodes) {
-            refused(403, DENIED, () -> at(node, child, 2).logical().read("secret/app/child"));
+            refused(403, BAD_TOKEN, () -> at(node, child, 2).logical().read("secret/app/child"));
         }
     }
 
@@ -260,7 +262,7 @@ public final class Check {
                 refused(403, DENIED, () -> at(node, token, 2).logical().read("secret/other"));
                 refused(403, DENIED,
                     () -> at(node, token, 1).logical().write("sys/policy/app", Map.of("policy", "")));
-                refused(403, DENIED, () -> at(node, "hvs.none", 2).logical().read("secret/app/one"));
+                refused(403, BAD_TOKEN, () -> at(node, "hvs.none", 2).logical().read("secret/app/one"));
             }
         });
         check("error-404", () -> {
@@ -339,7 +341,7 @@ public final class Check {
 
     private void refusedEverywhere(String token) throws Exception {
         for (String node : nodes) {
-            refused(403, DENIED, () -> at(node, token, 1).auth().lookupSelf());
+            refused(403, BAD_TOKEN, () -> at(node, token, 1).auth().lookupSelf());
         }
     }
 

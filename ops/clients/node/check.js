@@ -20,6 +20,8 @@ const POLICY = `
   path "auth/token/create" { capabilities = ["update"] }
 `;
 const DENIED = 'permission denied';
+const INVALID_TOKEN = 'permission denied: invalid token';
+const WRONG_PASSWORD = 'invalid username or password';
 
 const requestOptions = { ca: readFileSync(process.env.VAULT_CACERT) };
 const root = process.env.VAULT_TOKEN;
@@ -79,8 +81,8 @@ async function tokens() {
   });
 
   await check('login-refused', async () => {
-    await refused(403, DENIED, login('alice', 'wrong'));
-    await refused(403, DENIED, login('nobody', 'wrong'));
+    await refused(400, WRONG_PASSWORD, login('alice', 'wrong'));
+    await refused(400, WRONG_PASSWORD, login('nobody', 'wrong'));
   });
 
   await check('approle', async () => {
@@ -131,8 +133,8 @@ async function tokens() {
     await refused(403, DENIED, next(token).tokenRevoke({ token: auth.client_token }));
     await next(auth.client_token).tokenRevokeSelf();
     for (const node of nodes) {
-      await refused(403, DENIED, at(node, auth.client_token).tokenLookupSelf());
-      await refused(403, DENIED, at(node, auth.client_token).read('secret/data/app/child'));
+      await refused(403, INVALID_TOKEN, at(node, auth.client_token).tokenLookupSelf());
+      await refused(403, INVALID_TOKEN, at(node, auth.client_token).read('secret/data/app/child'));
     }
   });
 
@@ -142,8 +144,8 @@ async function tokens() {
     await next(child).tokenLookupSelf();
     await next(root).tokenRevoke({ token: parent });
     for (const node of nodes) {
-      await refused(403, DENIED, at(node, parent).tokenLookupSelf());
-      await refused(403, DENIED, at(node, child).tokenLookupSelf());
+      await refused(403, INVALID_TOKEN, at(node, parent).tokenLookupSelf());
+      await refused(403, INVALID_TOKEN, at(node, child).tokenLookupSelf());
     }
   });
 
@@ -151,7 +153,7 @@ async function tokens() {
     const mine = (await login()).client_token;
     await next(mine).tokenRevokeSelf();
     for (const node of nodes) {
-      await refused(403, DENIED, at(node, mine).tokenLookupSelf());
+      await refused(403, INVALID_TOKEN, at(node, mine).tokenLookupSelf());
     }
     await next(token).tokenLookupSelf();
   });
@@ -230,7 +232,7 @@ async function plainSecretsAndErrors() {
     for (const node of nodes) {
       await refused(403, DENIED, at(node, token).read('secret/data/other'));
       await refused(403, DENIED, at(node, token).write('sys/policy/app', { policy: '' }));
-      await refused(403, DENIED, at(node, 'hvs.none').read('secret/data/app/one'));
+      await refused(403, INVALID_TOKEN, at(node, 'hvs.none').read('secret/data/app/one'));
     }
   });
 
@@ -270,7 +272,7 @@ async function failover() {
     await next(later).write('secret/data/app/later', { data: { value: 'later' } });
     await next(later).tokenRevokeSelf();
     for (const node of nodes) {
-      await refused(403, DENIED, at(node, later).tokenLookupSelf());
+      await refused(403, INVALID_TOKEN, at(node, later).tokenLookupSelf());
     }
   });
 }

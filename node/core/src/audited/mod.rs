@@ -9,6 +9,7 @@
 
 mod anchors;
 mod places;
+mod rate_limited;
 mod table;
 
 mod ceremony;
@@ -30,6 +31,7 @@ pub use anchors::AuditHead;
 pub(crate) use anchors::{DeviceAnchors, read_anchors};
 pub use ceremony::{Ceremony, CeremonyTrail};
 pub use places::{AuditPlaces, NoAuditPlaces, WantedDevice};
+pub(crate) use rate_limited::log_rate_limited;
 pub(crate) use table::{AuditTable, DeviceRecord, HeaderRecord, read_table, write_table};
 pub(crate) use trail::{OpenTrail, Trail};
 

@@ -59,6 +59,12 @@ fn create(
     let foreign = [DEFAULT_POLICY.to_owned()];
     let held = if is_here || parent.is_root() { &parent.policies[..] } else { &foreign };
     let policies = policies(&body, role, held, ask.sudo)?;
+    let is_root = policies.iter().any(|policy| policy == ROOT_POLICY);
+    if is_root && role.is_some() && !ask.core.settings.development {
+        return Err(Error::invalid(
+            "a token role cannot create root tokens outside development mode; use 'auth/token/create'",
+        ));
+    }
     check_root(&policies, parent, &body)?;
     let orphan = orphan || (body.no_parent() && role.is_none());
     let holder = match (role, body.entity_alias()) {
@@ -77,7 +83,7 @@ fn create(
         new.bound_cidrs.clone_from(&parent.bound_cidrs);
     }
     let core = ask.core;
-    let new = new.given_at(core.mounts.at(ask.tx)?.of_tokens());
+    let new = new.given_at(core.mounts.at(ask.tx)?.of_tokens(), &core.settings);
     let made = token::make(&core.barrier, &core.ports, ask.tx, new, ask.call.now_ms)?;
     let mut warnings = made.warnings;
     warnings.extend(missing_policies(ask, &made.record)?);
@@ -127,9 +133,6 @@ fn policies(
         }
         _ => return Err(Error::invalid("child policies must be subset of parent")),
     };
-    if role.is_some() && policies.iter().any(|policy| policy == ROOT_POLICY) {
-        return Err(Error::invalid("a role makes no root tokens; use 'auth/token/create'"));
-    }
     if body.no_default_policy() || role.is_some_and(|(_, role)| role.no_default_policy) {
         policies.retain(|policy| *policy != default);
     } else if adds_default {

@@ -55,7 +55,7 @@ fn view<'a>(
     holder: Option<&'a Holder>,
 ) -> Result<LookupView<'a>, Error> {
     let namespaces = ask.core.namespaces.at(ask.tx)?;
-    let mut view = LookupView::new(text, record, holder, ask.call.now_ms);
+    let mut view = LookupView::new(text, record, holder, ask.core.wall_time(ask.call.now_ms));
     view.namespace_path = namespaces.path_of(record.namespace()?).map(str::to_owned);
     view.orphan |= token::has_lost_parent(ask.tx, record)?;
     Ok(view)

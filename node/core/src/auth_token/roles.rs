@@ -208,6 +208,8 @@ struct RoleView<'a> {
     allowed_policies_glob: &'a [String],
     disallowed_policies: &'a [String],
     disallowed_policies_glob: &'a [String],
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    bound_cidrs: &'a [String],
     explicit_max_ttl: u64,
     name: &'a str,
     orphan: bool,
@@ -231,6 +233,7 @@ impl<'a> RoleView<'a> {
             allowed_policies_glob: &role.allowed_policies_glob,
             disallowed_policies: &role.disallowed_policies,
             disallowed_policies_glob: &role.disallowed_policies_glob,
+            bound_cidrs: &role.bound_cidrs,
             explicit_max_ttl: role.explicit_max_ttl_ms / 1000,
             name,
             orphan: role.orphan,

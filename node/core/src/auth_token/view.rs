@@ -4,11 +4,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use conclave_mount::format_time;
 use serde::Serialize;
 
 use crate::identity::Holder;
 use crate::token::{CEREMONY_PATH, TokenRecord};
+use crate::wall_time::WallTime;
 use crate::{Error, Response};
 
 /// `data` of a lookup.
@@ -58,7 +58,7 @@ impl<'a> LookupView<'a> {
         id: &'a str,
         record: &'a TokenRecord,
         holder: Option<&'a Holder>,
-        now_ms: u64,
+        wall: WallTime,
     ) -> Self {
         let ends = record.expires_ms > 0;
         // Vault says nothing of these for the root tokens of its ceremonies, which have no lease there.
@@ -67,17 +67,17 @@ impl<'a> LookupView<'a> {
         Self {
             accessor: &record.accessor,
             bound_cidrs: &record.bound_cidrs,
-            creation_time: record.created_ms / 1000,
+            creation_time: wall.of(record.created_ms) / 1000,
             creation_ttl: record.ttl_ms / 1000,
             display_name: &record.display_name,
             entity_id: entity_id(record, holder),
-            expire_time: ends.then(|| format_time(record.expires_ms)),
+            expire_time: ends.then(|| wall.format(record.expires_ms)),
             explicit_max_ttl: record.explicit_max_ttl_ms / 1000,
             id,
             identity_policies: identity_policies(holder),
-            issue_time: is_leased.then(|| format_time(record.created_ms)),
-            last_renewal: renewed.then(|| format_time(record.renewed_ms)),
-            last_renewal_time: renewed.then_some(record.renewed_ms / 1000),
+            issue_time: is_leased.then(|| wall.format(record.created_ms)),
+            last_renewal: renewed.then(|| wall.format(record.renewed_ms)),
+            last_renewal_time: renewed.then_some(wall.of(record.renewed_ms) / 1000),
             meta: (!record.metadata.is_empty()).then_some(&record.metadata),
             namespace_path: None,
             num_uses: record.uses_left.into(),
@@ -87,7 +87,7 @@ impl<'a> LookupView<'a> {
             policies: &record.policies,
             renewable: is_leased.then_some(record.renewable),
             role: &record.role,
-            ttl: record.ttl_s(now_ms),
+            ttl: record.ttl_s(wall.cluster_ms),
             kind: kind(record),
         }
     }

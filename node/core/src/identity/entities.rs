@@ -30,8 +30,9 @@ pub(super) fn write_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) fn write_by_name(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = ask.request.parse()?;
     // The path is in lower case; templates have the name as it was given.
-    let name =
-        Some(ENTITIES.by_name(ask)?.map_or_else(|| ask.name().to_owned(), |entity| entity.name));
+    let name = Some(
+        ENTITIES.by_name(ask)?.map_or_else(|| ask.name_as_sent().to_owned(), |entity| entity.name),
+    );
     // Policies have judged the path: no id in the body leads to another one.
     update(ask, Body { id: None, name, ..body })
 }

@@ -263,7 +263,7 @@ async fn end_piece(
                     Some(lender)
                         if !lender.engine.lends_outside() && !failed.contains(&lease.mount) =>
                     {
-                        revoke_inside(lender, tx, id, &lease, now_ms).inspect_err(|_| {
+                        revoke_inside(core, lender, tx, id, &lease, now_ms).inspect_err(|_| {
                             failed.insert(lease.mount.clone());
                         })?;
                     }
@@ -290,7 +290,7 @@ pub(crate) async fn end_now(
 ) -> Result<(), Error> {
     let lender = take_back::lender(core, tx, id, lease)?;
     if let Some(lender) = lender.filter(|lender| !lender.engine.lends_outside()) {
-        return revoke_inside(&lender, tx, id, lease, now_ms);
+        return revoke_inside(core, &lender, tx, id, lease, now_ms);
     }
     // The lease goes first: whatever happens between, none is left on what is there no more.
     update(&core.barrier, |tx, _| match store::load(tx, id)? {
@@ -303,13 +303,14 @@ pub(crate) async fn end_now(
 
 /// Takes back at once what an engine has lent of its own rows, and the lease with it.
 fn revoke_inside(
+    core: &Core,
     lender: &Lender,
     tx: &mut Transaction,
     id: &LeaseId,
     lease: &LeaseRecord,
     now_ms: u64,
 ) -> Result<(), Error> {
-    let view = store::view_for(id, lease, &lender.mount, now_ms);
+    let view = store::view_for(core, id, lease, &lender.mount, now_ms);
     let mut storage = MountStorage::new(tx, &lender.mount);
     let outcome = lender.engine.revoke(&view, &mut storage).now_or_never();
     outcome.unwrap_or_else(|| Err(Error::internal("an engine waits to revoke its own rows")))?;

@@ -63,7 +63,8 @@ pub(crate) fn lend(
     let id = LeaseId::make(&core.ports, tx.namespace(), &[mount.path.as_str(), path].concat());
     quota::check(core, tx, &call.place.whole(id.path()))?;
     let effect = new.effect.take();
-    let (ttl_ms, latest_ms) = times(&new, mount, caller, call.now_ms, &mut answer.warnings);
+    let (ttl_ms, latest_ms) =
+        times(&new, &mount.view(&core.settings), caller, call.now_ms, &mut answer.warnings);
     let lives_ms = effect.as_ref().map_or(ttl_ms, |effect| intent_ms(effect.limit));
     let holder = caller.and_then(holders::holder_of);
     let lease = LeaseRecord {
@@ -97,12 +98,11 @@ fn intent_ms(limit: Duration) -> u64 {
 /// How long a new lease lives, and until when at the latest. What a batch token is lent ends with it.
 fn times(
     new: &NewLease,
-    mount: &MountRecord,
+    view: &conclave_mount::MountView,
     caller: Option<&Caller>,
     now_ms: u64,
     warnings: &mut Vec<String>,
 ) -> (u64, u64) {
-    let view = mount.view();
     let max_ttl_ms = match new.max_ttl_ms {
         0 => view.max_lease_ttl_ms,
         own => own.min(view.max_lease_ttl_ms),

@@ -26,15 +26,25 @@ pub(crate) async fn renew(
     now_ms: u64,
     warnings: &mut Vec<String>,
 ) -> Result<u64, Error> {
-    let explicit_end_ms = Some(lease.latest_ms);
-    let bounds = Bounds { max_ttl_ms: u64::MAX, explicit_end_ms, end_ms: None };
-    let asked_ms = if asked_ms == 0 { lease.ttl_ms } else { asked_ms };
-    let ttl_ms = bounds.cap(asked_ms, 0, now_ms, warnings);
-    let expires_ms = now_ms.saturating_add(ttl_ms);
     let lender = take_back::lender(core, tx, id, &lease)?;
     let lender = lender.ok_or_else(|| Error::internal("a lease is of no engine that is here"))?;
-    let view =
-        store::view_for(id, &LeaseRecord { expires_ms, ..lease.clone() }, &lender.mount, now_ms);
+    let explicit_end_ms = Some(lease.latest_ms);
+    // The maximum may have been lowered since the lease was issued.
+    let end_ms = Some(lease.issued_ms.saturating_add(lender.mount.max_ttl_ms(&core.settings)));
+    let bounds = Bounds { max_ttl_ms: u64::MAX, explicit_end_ms, end_ms };
+    let asked_ms = if asked_ms == 0 { lease.ttl_ms } else { asked_ms };
+    let ttl_ms = bounds.cap(asked_ms, 0, now_ms, warnings);
+    if ttl_ms == 0 {
+        return Err(Error::invalid("past the max TTL, cannot renew"));
+    }
+    let expires_ms = now_ms.saturating_add(ttl_ms);
+    let view = store::view_for(
+        core,
+        id,
+        &LeaseRecord { expires_ms, ..lease.clone() },
+        &lender.mount,
+        now_ms,
+    );
     let request = Request::internal(&view.path, now_ms, view.mount.clone());
     let mut host = MountHost::new(core, tx, &lender.mount, now_ms);
     let renewal = lender.engine.renew_lease(host.context(&request), &view);

@@ -76,6 +76,7 @@ pub(crate) fn end(
 
 /// The lease as its engine is shown it.
 pub(crate) fn view_for(
+    core: &crate::Core,
     id: &LeaseId,
     lease: &LeaseRecord,
     mount: &MountRecord,
@@ -87,7 +88,7 @@ pub(crate) fn view_for(
         issued_ms: lease.issued_ms,
         expires_ms: lease.expires_ms,
         now_ms,
-        mount: Arc::new(mount.view()),
+        mount: Arc::new(mount.view(&core.settings)),
     }
 }
 

@@ -177,7 +177,7 @@ async fn revoke(
     let lender = lender.ok_or_else(|| {
         Error::invalid("the lease's engine is unknown to this version, or its namespace is sealed")
     })?;
-    let view = store::view_for(id, lease, &lender.mount, now_ms);
+    let view = store::view_for(core, id, lease, &lender.mount, now_ms);
     let request = Request::internal(&view.path, now_ms, view.mount.clone());
     let mut host = MountHost::new(core, tx, &lender.mount, now_ms);
     let revocation = lender.engine.revoke_lease(host.context(&request), &view);

@@ -21,9 +21,14 @@ fn golden_layout() {
         "0a270a10070707070707070707070707070707071206617574685f611a02\
          6e37200128e8073088ff36"
     );
-    let settings =
-        LockOutRecord { threshold: 1, duration_ms: 2, counter_reset_ms: 3, disabled: true };
-    assert_eq!(hex::encode(settings.encode_to_vec()), "0801100218032001");
+    let settings = LockOutRecord {
+        threshold: 1,
+        duration_ms: 2,
+        counter_reset_ms: 3,
+        disabled: true,
+        enabled: true,
+    };
+    assert_eq!(hex::encode(settings.encode_to_vec()), "08011002180320012801");
 }
 
 #[test]

@@ -12,8 +12,8 @@
 //! - Whoever enters a namespace reads its secret, which becomes a condition of the commit. Nothing is
 //!   written into a namespace that was sealed or deleted meanwhile.
 //! - A token counts in the namespace that it was made in and in those below, never above or beside it.
-//!   What it may do below is decided by its own namespace's policies, of which those alone count that
-//!   were written when the namespace below was there already (THREATS row 7).
+//!   What it may do below is decided by its own namespace's policies. One that version 0.1.0 stored
+//!   grants nothing in namespaces that were created after it, until it is written again.
 //! - An id is never used again, so a new namespace finds nothing of an old one with the same path.
 //!
 //! The root namespace has no record: its rows stood there before any other did.

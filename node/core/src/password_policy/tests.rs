@@ -78,10 +78,10 @@ fn draws_are_uniform() {
 }
 
 #[test]
-fn what_leaves_few_passwords_or_takes_long_is_refused() {
+fn a_pin_is_accepted_and_what_takes_long_is_refused() {
     let world = World::default();
     let digits = policy("length = 8\nrule \"charset\" {\n charset = \"0123456789\"\n}");
-    assert!(digits.check(&world).unwrap_err().to_string().contains("2^26"));
+    digits.check(&world).unwrap();
     let text = format!(
         "length = 20\nrule \"charset\" {{\n charset = \"{LOWER}\"\n}}\n\
          rule \"charset\" {{\n charset = \"0\"\n min-chars = 15\n}}"

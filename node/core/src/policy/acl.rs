@@ -35,8 +35,10 @@ pub(crate) struct Acl {
     withheld: Trie,
     valid_until_ms: Option<u64>,
     reads_parameters: bool,
+    /// The rules whose patterns have capitals.
+    pub(super) capitalized: Vec<RuleId>,
     /// What stands before each path that is asked about: see [`Acl::seen_from`].
-    base: Box<str>,
+    pub(super) base: Box<str>,
 }
 
 /// What all policies together say about one pattern.
@@ -173,6 +175,9 @@ impl Acl {
                 }
             }
         }
+        let has_capitals =
+            |id: &RuleId| rules[id.0 as usize].pattern.literal().contains(char::is_uppercase);
+        let capitalized = rule_ids(&rules).filter(has_capitals).collect();
         let (valid_until_ms, base) = (None, Box::default());
         Self {
             root: false,
@@ -183,6 +188,7 @@ impl Acl {
             withheld,
             valid_until_ms,
             reads_parameters,
+            capitalized,
             base,
         }
     }

@@ -31,6 +31,7 @@ mod identity;
 mod list_filter;
 mod parameters;
 mod pattern;
+mod spelling;
 mod template;
 mod trie;
 pub(crate) mod weight;

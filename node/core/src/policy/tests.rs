@@ -5,4 +5,5 @@ mod golden;
 mod oracle;
 mod random;
 mod rows;
+#[cfg(feature = "timing-tests")]
 mod speed;

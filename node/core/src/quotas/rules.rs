@@ -13,6 +13,7 @@ pub(super) struct Rules {
     /// Of the row that they were read from.
     pub(super) revision: u64,
     pub(super) shows_headers: bool,
+    pub(super) audits_refusals: bool,
     rules: Vec<Rule>,
     exempt: Vec<Scope>,
 }
@@ -29,6 +30,12 @@ pub(super) struct Rule {
     role: Option<String>,
     /// Whether it counts identities.
     pub(super) by_entity: bool,
+}
+
+impl Rule {
+    pub(super) fn has_role(&self) -> bool {
+        self.role.is_some()
+    }
 }
 
 /// The paths that a rule is about, those that are more specific last.
@@ -99,6 +106,7 @@ impl Rules {
         Self {
             revision,
             shows_headers: table.shows_headers,
+            audits_refusals: table.audits_refusals,
             rules: numbered.map(rule).collect(),
             exempt: exempt.filter(|scope| !scope.is_of_no_route()).collect(),
         }
@@ -110,7 +118,7 @@ impl Rules {
 
     /// Whether any rule is about the names of logins.
     pub(super) fn have_roles(&self) -> bool {
-        self.rules.iter().any(|rule| rule.role.is_some())
+        self.rules.iter().any(Rule::has_role)
     }
 
     /// Whether this is one of the exempt paths.

@@ -31,11 +31,12 @@ fn golden_layout() {
         quotas: vec![QuotaRecord { path: "p".into(), ..quota }],
         shows_headers: true,
         exempt_paths,
+        audits_refusals: true,
     };
     assert_eq!(
         hex::encode(table.encode_to_vec()),
         "0a190a016e1201701a017221000000000000f03f28e80730023801\
-         10011a030a0165"
+         10011a030a01652001"
             .replace(' ', "")
     );
 }

@@ -30,7 +30,7 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let found = found.ok_or_else(|| {
         Error::invalid("could not find header in config; `request-headers` lists them")
     })?;
-    Response::json(&BTreeMap::from([(name.as_str(), view(found))]))
+    Response::json(&BTreeMap::from([(ask.name_as_sent(), view(found))]))
 }
 
 pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {

@@ -7,10 +7,12 @@ use conclave_mount::{BodyFields, word};
 use serde::{Deserialize, Serialize};
 
 use crate::auth_token::{self, find_accessor};
-use crate::canonical::fold_path;
+use crate::canonical::{CanonicalPath, fold_path};
+use crate::mounts::Target;
+use crate::policy::Capability;
 use crate::routes::Ask;
 use crate::token::TokenRecord;
-use crate::{Error, Response};
+use crate::{Error, Operation, Response, letter_case};
 
 /// Of the token in the body.
 pub(super) fn of_token(ask: &mut Ask<'_>) -> Result<Response, Error> {
@@ -58,13 +60,23 @@ fn of_record(ask: &mut Ask<'_>, record: &TokenRecord) -> Result<Response, Error>
             )));
         }
         let acl = ask.core.acl_in(record, &namespace, ask.call.now_ms, ask.tx)?;
-        by_path.insert(path.clone(), acl.capabilities(&fold_path(own)));
+        let is_here = namespace.id == ask.call.place.namespace.id;
+        let target = if is_here { target_of(ask, own)? } else { None };
+        let own = fold_path(own);
+        let own = letter_case::for_policy(&acl, &own, target.as_ref(), Capability::Read, ask.tx)?;
+        by_path.insert(path.clone(), acl.capabilities(&own));
     }
     let capabilities = match paths.as_slice() {
         [only] => by_path.get(only).cloned(),
         _ => None,
     };
     Response::json(&View { capabilities, by_path })
+}
+
+/// Where a path of the request's namespace leads, if anywhere.
+fn target_of(ask: &mut Ask<'_>, path: &str) -> Result<Option<Target>, Error> {
+    let Ok(path) = CanonicalPath::new(path, Operation::Read) else { return Ok(None) };
+    Ok(ask.core.mounts.at(ask.tx)?.route(&path, Operation::Read, &ask.core.engines).ok())
 }
 
 /// Paths in one request.

@@ -18,7 +18,7 @@ use crate::{Error, ErrorCode, Response};
 pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let tenants = tenants(ask)?;
     let mounts = tenants.iter().flat_map(|tenant| tenant.mounts.mounts());
-    let mut locked = lock_out::locked_out(ask.tx, mounts, ask.call.now_ms)?;
+    let mut locked = lock_out::locked_out(ask.tx, mounts, &ask.core.settings, ask.call.now_ms)?;
     if let Some(accessor) = ask.request.query.get("mount_accessor") {
         locked.retain(|of, _| of == accessor);
     }
@@ -68,7 +68,7 @@ pub(super) fn unlock(ask: &mut Ask<'_>) -> Result<Response, Error> {
              namespace that the user is of",
         )
     })?;
-    if let Some(suspect) = Suspect::new(&ask.core.barrier, mount, ask.name()) {
+    if let Some(suspect) = Suspect::new(ask.core, mount, ask.name()) {
         suspect.forget(ask.tx, ask.call.now_ms)?;
     }
     Ok(Response::empty())

@@ -119,6 +119,7 @@ fn change(
         version: 0,
         cas_required: body.cas_required.map_or(base.cas_required, |Flag(required)| required),
         expires_ms: body.expires_ms(now_ms)?.unwrap_or(base.expires_ms),
+        covers_later_namespaces: true,
     };
     policies::put(ask.tx, &name, record, &parsed)?;
     Ok(Response::empty())

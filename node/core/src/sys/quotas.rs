@@ -7,7 +7,6 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::canonical::{fold_name, is_plain};
-use crate::mounts::AUTH_PREFIX;
 use crate::quotas::{
     EXEMPT_PATHS_MAX, PathList, QUOTAS_MAX, QuotaRecord, QuotaTable, TEXT_BYTES_MAX,
 };
@@ -88,7 +87,7 @@ pub(super) fn read_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let table = QuotaTable::load(ask.tx)?;
     Response::json(&json!({
         "absolute_rate_limit_exempt_paths": [],
-        "enable_rate_limit_audit_logging": false,
+        "enable_rate_limit_audit_logging": table.audits_refusals,
         "enable_rate_limit_response_headers": table.shows_headers,
         "rate_limit_exempt_paths": table.exempt_paths(),
     }))
@@ -97,11 +96,8 @@ pub(super) fn read_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) fn write_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(body): Object<ConfigBody> = ask.request.parse()?;
     let mut table = QuotaTable::load(ask.tx)?;
-    if matches!(body.enable_rate_limit_audit_logging, Some(Flag(true))) {
-        return Err(Error::invalid(
-            "what a quota refuses is counted in the metrics and not in the audit log, which it \
-             would flood; leave out 'enable_rate_limit_audit_logging'",
-        ));
+    if let Some(Flag(audits)) = body.enable_rate_limit_audit_logging {
+        table.audits_refusals = audits;
     }
     if let Some(Flag(shows)) = body.enable_rate_limit_response_headers {
         table.shows_headers = shows;
@@ -254,15 +250,10 @@ pub(super) fn path(ask: &mut Ask<'_>, asked: &str, role: &str) -> Result<String,
     core.enter(ask.tx, NamespaceId::ROOT)?;
     let is_whole = inside.is_empty() || table.get(inside).is_some() || BUILT_IN.contains(&inside);
     let is_mount = star.is_empty() && is_whole;
-    let is_auth = is_mount && inside.starts_with(AUTH_PREFIX);
+    let is_auth = is_mount && table.get(inside).is_some_and(|mount| mount.is_auth());
     if !role.is_empty() && !is_auth {
         return Err(Error::invalid(
             "a quota with a 'role' is about an auth method; send the path of one",
-        ));
-    }
-    if !role.is_empty() && core.login_name(&format!("{with_slash}login/name")).is_none() {
-        return Err(Error::invalid(
-            "logins of this method name their role in the body, and quotas are asked before that is read; leave 'role' out",
         ));
     }
     if is_mount {
@@ -398,6 +389,10 @@ mod tests {
         bench.write("sys/quotas/config", &json!({"rate_limit_exempt_paths": []})).unwrap();
         assert_eq!(bench.read("sys/quotas/config").unwrap()["rate_limit_exempt_paths"], json!([]));
         let audit = json!({"enable_rate_limit_audit_logging": true});
-        assert_eq!(code(bench.write("sys/quotas/config", &audit)), ErrorCode::InvalidRequest);
+        bench.write("sys/quotas/config", &audit).unwrap();
+        assert_eq!(
+            bench.read("sys/quotas/config").unwrap()["enable_rate_limit_audit_logging"],
+            true
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, format_time, word};
+use conclave_mount::{BodyFields, word};
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use serde::Deserialize;
@@ -32,7 +32,7 @@ fn look(ask: Anybody<'_>) -> Result<Response, Error> {
     let Closed { record, .. } = Closed::find(ask.core, ask.tx, &text, ask.call.now_ms)?;
     Response::json(&json!({
         "creation_path": record.path,
-        "creation_time": format_time(record.created_ms),
+        "creation_time": ask.core.wall_time(ask.call.now_ms).format(record.created_ms),
         "creation_ttl": record.ttl_ms / 1000,
     }))
 }

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
 use crate::testing::{Bench, code, finish};
-use crate::{Core, Error, ErrorCode, Operation, Token};
+use crate::{Core, Error, ErrorCode, Operation, Settings, Token, UserLockout};
 
 /// Knows `bob` and `anna`, whose password is `right`.
 #[derive(Default)]
@@ -107,7 +107,7 @@ impl House {
         let error = self.log_in(name, "wrong").unwrap_err();
         assert_eq!(
             (error.code, error.message.as_str()),
-            (ErrorCode::PermissionDenied, "permission denied")
+            (ErrorCode::InvalidRequest, "invalid username or password")
         );
         assert!(error.data.is_none() && error.internal.is_none());
     }
@@ -150,7 +150,7 @@ fn row_018_spellings_and_nodes_share_one_count() {
     }
     house.fail_over();
     for name in ["bob", "BOB"] {
-        assert_eq!(code(house.log_in(name, "right")), ErrorCode::PermissionDenied, "{name}");
+        assert_eq!(code(house.log_in(name, "right")), ErrorCode::InvalidRequest, "{name}");
     }
     assert!(house.log_in("anna", "right").unwrap(), "nobody else is locked out");
     house.pass_minutes(15);
@@ -225,7 +225,7 @@ fn a_failure_counts_once_also_where_it_brings_a_token_to_a_leader() {
     house.bench.ledger.leads.store(true, Ordering::Relaxed);
     for _ in 0..4 {
         let refused = house.write("auth/door/login/bob", &json!({"password": "wrong"}));
-        assert_eq!(code(refused), ErrorCode::PermissionDenied);
+        assert_eq!(code(refused), ErrorCode::InvalidRequest);
     }
     assert_eq!(house.door.hashes.load(Ordering::Relaxed), 4);
     assert!(house.log_in("bob", "right").unwrap(), "the fifth would lock it out");
@@ -371,7 +371,7 @@ fn a_login_that_races_with_the_last_failure_is_refused() {
             assert!(finish(rival.core.handle(&wrong)).is_err());
         }
     }));
-    assert_eq!(code(house.log_in("bob", "right")), ErrorCode::PermissionDenied);
+    assert_eq!(code(house.log_in("bob", "right")), ErrorCode::InvalidRequest);
 }
 
 /// A quota about a name counts logins as that name, before anybody looks at the password.
@@ -387,4 +387,31 @@ fn a_quota_is_about_one_name() {
     assert_eq!(ask("auth/door/login/bob"), Some(true));
     assert_eq!(ask("auth/door/login/BOB"), Some(false));
     assert_eq!(ask("auth/door/login/anna"), None);
+}
+
+#[test]
+fn the_configuration_sets_the_threshold_and_a_mount_overrides_it() {
+    let mut house = House::new();
+    let configure = |house: &mut House, all, door| {
+        let user_lockout = [("all".to_owned(), all), ("door".to_owned(), door)].into();
+        house.bench.settings = Settings { user_lockout, ..Settings::default() };
+        house.fail_over();
+    };
+    let one_minute = Some(std::time::Duration::from_secs(60));
+    let all = UserLockout { threshold: Some(9), duration: one_minute, ..UserLockout::default() };
+    configure(&mut house, all, UserLockout { threshold: Some(1), ..UserLockout::default() });
+    house.fail("bob");
+    assert!(house.log_in("bob", "right").is_err());
+    assert_eq!(house.locked()["total"], 1);
+    house.pass_minutes(1);
+    assert!(house.log_in("bob", "right").unwrap());
+
+    let disabled = UserLockout { threshold: Some(1), disabled: Some(true), ..all };
+    configure(&mut house, disabled, UserLockout::default());
+    house.fail("bob");
+    assert!(house.log_in("bob", "right").unwrap());
+    let tuning = json!({"user_lockout_config": {"lockout_disable": false}});
+    house.write("sys/auth/door/tune", &tuning).unwrap();
+    house.fail("bob");
+    assert!(house.log_in("bob", "right").is_err());
 }

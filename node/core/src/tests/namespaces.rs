@@ -120,12 +120,41 @@ fn a_token_counts_in_its_namespace_and_below_and_nowhere_else() {
     }
 }
 
-/// THREATS row 7: a policy is about nothing that its author could not have known of.
 #[test]
-fn row_007_a_policy_does_not_reach_into_namespaces_made_later() {
+fn a_policy_covers_namespaces_created_later() {
+    let bench = Bench::new();
+    bench.write("sys/policies/acl/all", &json!({"policy": EVERYTHING})).unwrap();
+    let root = Tenant::root(&bench, "");
+    let admin = root.with("", &root.make_token(&["all"]).0);
+    admin.write("sys/namespaces/team", &json!({})).unwrap();
+    admin.write("team/sys/mounts/kv", &json!({"type": "kv"})).unwrap();
+    assert_eq!(admin.read("sys/internal/ui/namespaces").unwrap()["keys"], json!(["team/"]));
+}
+
+#[test]
+fn a_token_manages_itself_from_a_child_namespace() {
+    let bench = two_tenants();
+    let deny = r#"path "b/auth/token/*" { capabilities = ["deny"] }"#;
+    bench.write("sys/policies/acl/not-in-b", &json!({"policy": deny})).unwrap();
+    let root = Tenant::root(&bench, "");
+    let (token, accessor) = root.make_token(&["default", "not-in-b"]);
+    let (in_a, in_b) = (root.with("a", &token), root.with("b", &token));
+    assert_eq!(in_a.read("auth/token/lookup-self").unwrap()["accessor"], accessor);
+    in_a.write("auth/token/renew-self", &json!({})).unwrap();
+    let own = in_a.write("sys/capabilities-self", &json!({"path": "cubbyhole/x"})).unwrap();
+    assert_eq!(own["capabilities"], json!(["deny"]), "it gains no other rights there");
+    assert_eq!(code(in_a.read("kv/x")), ErrorCode::PermissionDenied);
+    assert_eq!(code(in_b.read("auth/token/lookup-self")), ErrorCode::PermissionDenied);
+    in_a.write("auth/token/revoke-self", &json!({})).unwrap();
+    let revoked = root.with("", &token).read("auth/token/lookup-self").unwrap_err();
+    assert_eq!(revoked.message, "permission denied: invalid token");
+}
+
+#[test]
+fn a_policy_stored_by_the_first_release_does_not_widen_until_it_is_rewritten() {
     let bench = Bench::new();
     let rules = json!({"policy": r#"path "team/*" { capabilities = ["read"] }"#});
-    bench.write("sys/policies/acl/p", &rules).unwrap();
+    bench.write_old_policy("", "p", rules["policy"].as_str().unwrap());
     let root = Tenant::root(&bench, "");
     let (token, _) = root.make_token(&["p"]);
     bench.write("sys/namespaces/team", &json!({})).unwrap();
@@ -148,7 +177,7 @@ fn row_007_what_a_policy_keeps_back_holds_in_namespaces_made_later() {
     let bench = Bench::new();
     let write = |name: &str, path: &str, capability: &str| {
         let policy = format!("path {path:?} {{ capabilities = [{capability:?}] }}");
-        bench.write(&format!("sys/policies/acl/{name}"), &json!({"policy": policy})).unwrap();
+        bench.write_old_policy("", name, &policy);
     };
     write("guard", "team/kv/top", "deny");
     write("narrow", "team/kv/drop", "create");
@@ -361,7 +390,7 @@ fn identities_and_their_tokens_name_the_namespace_that_they_are_of() {
 fn callers_are_told_of_the_namespaces_that_they_may_ask_in() {
     let bench = two_tenants();
     let rules = json!({"policy": r#"path "a/kv/*" { capabilities = ["read"] }"#});
-    bench.write("sys/policies/acl/p", &rules).unwrap();
+    bench.write_old_policy("", "p", rules["policy"].as_str().unwrap());
     let root = Tenant::root(&bench, "");
     let (token, _) = root.make_token(&["p"]);
     let path = "sys/internal/ui/namespaces";

@@ -85,7 +85,7 @@ fn a_login_that_loses_races_checks_the_password_once() {
 fn a_password_that_changes_during_a_login_is_checked_anew() {
     let people = People::new();
     people.race(&[json!({"password_hash": OTHER})]);
-    assert_eq!(code(people.log_in()), ErrorCode::PermissionDenied);
+    assert_eq!(code(people.log_in()), ErrorCode::InvalidRequest);
     assert_eq!(people.hashes(), 2);
 }
 
@@ -95,7 +95,7 @@ fn a_new_password_is_hashed_once() {
     people.race_often();
     people.write(ANNA, &json!({"password": "other"})).unwrap();
     assert_eq!(people.hashes(), 1);
-    assert_eq!(code(people.log_in()), ErrorCode::PermissionDenied);
+    assert_eq!(code(people.log_in()), ErrorCode::InvalidRequest);
 }
 
 #[test]

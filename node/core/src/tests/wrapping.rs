@@ -286,6 +286,7 @@ fn a_mark_is_swept_once_the_tokens_time_is_over() {
 #[test]
 fn a_jwt_says_where_to_open_it_and_is_opened_like_any() {
     let bench = Bench::with_secret();
+    bench.world.wall_behind_ms.store(3_600_000, std::sync::atomic::Ordering::Relaxed);
     let mut request = bench.wrapped(Operation::Read, "secret/data/app", &json!({}), 60);
     request.wrap = Some(Wrap { ttl_ms: 60_000, format: WrapFormat::Jwt });
     let told = info(&bench.send(&request).unwrap());
@@ -296,6 +297,7 @@ fn a_jwt_says_where_to_open_it_and_is_opened_like_any() {
         (&claims["type"], &claims["addr"]),
         (&json!("wrapping"), &json!("https://127.0.0.1:8200"))
     );
+    assert_eq!(claims["iat"], bench.core.wall_ms() / 1000);
     assert_eq!(claims["exp"].as_u64().unwrap() - claims["iat"].as_u64().unwrap(), 60);
     let path = "sys/wrapping/unwrap";
     let answer = bench.as_token(token(&told), Operation::Write, path, &json!({})).unwrap();

@@ -20,8 +20,8 @@ pub(crate) struct Caller {
 }
 
 /// Checks the token and every ancestor in the request's own view; their rows become conditions of
-/// the commit, so that a token revoked meanwhile cannot win. Every failure is the same to the
-/// caller.
+/// the commit, so that a token revoked meanwhile cannot win. An unknown, a revoked and an
+/// expired token get the same error.
 pub(crate) fn authenticate(
     barrier: &Barrier,
     tx: &mut Transaction,
@@ -30,12 +30,12 @@ pub(crate) fn authenticate(
     address: Option<IpAddr>,
 ) -> Result<Caller, Error> {
     let found = store::find(barrier, tx, token.expose())?;
-    let (hash, record) = found.ok_or_else(errors::permission_denied)?;
+    let (hash, record) = found.ok_or_else(errors::invalid_token)?;
     if record.was_opened(now_ms) {
-        return Err(errors::permission_denied().alarming(wrapping::SECOND_USE));
+        return Err(errors::invalid_token().alarming(wrapping::SECOND_USE));
     }
     if !lives(tx, &record, now_ms)? {
-        return Err(errors::permission_denied());
+        return Err(errors::invalid_token());
     }
     check_address(&record.bound_cidrs, address)?;
     Ok(Caller { hash, record: Arc::new(record) })

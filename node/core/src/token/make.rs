@@ -14,13 +14,7 @@ use super::{
     sweep, text,
 };
 use crate::mounts::MountRecord;
-use crate::{Error, errors, leases, namespaces};
-
-/// How long what is lent lives where nobody says: 32 days, as clients of this API expect.
-pub(crate) const DEFAULT_TTL_MS: u64 = 768 * 3_600_000;
-
-/// The longest that anything lent may live where nobody says.
-pub(crate) const MAX_TTL_MS: u64 = 768 * 3_600_000;
+use crate::{Error, Settings, errors, leases, namespaces};
 
 /// Metadata of one token.
 const METADATA_KEYS_MAX: usize = 64;
@@ -46,7 +40,7 @@ pub(crate) struct NewToken {
     pub(crate) metadata: BTreeMap<String, String>,
     /// 0: the default; a root token's lives for ever then.
     pub(crate) ttl_ms: u64,
-    /// The longest by role or mount; 0: the system's.
+    /// The maximum of the role, the mount or the system; 0: the built-in one.
     pub(crate) max_ttl_ms: u64,
     pub(crate) explicit_max_ttl_ms: u64,
     pub(crate) period_ms: u64,
@@ -64,10 +58,10 @@ pub(crate) struct NewToken {
 impl NewToken {
     /// The same with the lifetimes of the mount that gives it: the default where it names none, and never more
     /// than the longest.
-    pub(crate) fn given_at(mut self, mount: &MountRecord) -> Self {
-        self.max_ttl_ms = tighter(self.max_ttl_ms, mount.max_ttl_ms());
+    pub(crate) fn given_at(mut self, mount: &MountRecord, settings: &Settings) -> Self {
+        self.max_ttl_ms = tighter(self.max_ttl_ms, mount.max_ttl_ms(settings));
         if self.ttl_ms == 0 && !self.policies.iter().any(|policy| policy == ROOT_POLICY) {
-            self.ttl_ms = mount.default_ttl_ms().min(self.max_ttl_ms);
+            self.ttl_ms = mount.default_ttl_ms(settings).min(self.max_ttl_ms);
         }
         self
     }
@@ -104,7 +98,10 @@ pub(crate) fn make(
         true => new.explicit_max_ttl_ms,
         false => {
             let bounds = Bounds {
-                max_ttl_ms: if new.max_ttl_ms == 0 { MAX_TTL_MS } else { new.max_ttl_ms },
+                max_ttl_ms: match new.max_ttl_ms {
+                    0 => Settings::default().max_ttl_ms(),
+                    own => own,
+                },
                 explicit_end_ms: explicit_end(now_ms, new.explicit_max_ttl_ms),
                 end_ms: None,
             };
@@ -276,7 +273,7 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// How long it may live from now on. `ttl_ms` 0 asks for the default.
+    /// How long it may live from now on. `ttl_ms` 0 asks for the maximum.
     pub(crate) fn cap(
         &self,
         ttl_ms: u64,
@@ -285,7 +282,7 @@ impl Bounds {
         warnings: &mut Vec<String>,
     ) -> u64 {
         let asked = match (period_ms, ttl_ms) {
-            (0, 0) => DEFAULT_TTL_MS.min(self.max_ttl_ms),
+            (0, 0) => self.max_ttl_ms,
             (0, ttl_ms) => ttl_ms,
             (period_ms, _) => period_ms,
         };

@@ -34,8 +34,7 @@ pub(crate) use authenticate::{
 pub(crate) use known::KnownTokens;
 pub(crate) use lease::{find_by_lease, list_leases, visit};
 pub(crate) use make::{
-    Bounds, DEFAULT_TTL_MS, MAX_TTL_MS, NewToken, create_root, derive_policies, explicit_end, make,
-    tighter,
+    Bounds, NewToken, create_root, derive_policies, explicit_end, make, tighter,
 };
 pub(crate) use order::revoke_below;
 pub(crate) use record::{Kind, TokenRecord};

@@ -63,12 +63,12 @@ fn refresh_here(
             return Err(not_renewed("policies have changed"));
         }
         token.period_ms = fields.period_ms;
-        token.max_ttl_ms = tighter(fields.max_ttl_ms, mount.max_ttl_ms());
+        token.max_ttl_ms = tighter(fields.max_ttl_ms, mount.max_ttl_ms(&core.settings));
         token.explicit_max_ttl_ms = tighter(token.explicit_max_ttl_ms, fields.explicit_max_ttl_ms);
-        let default_ms = mount.default_ttl_ms().min(token.max_ttl_ms);
+        let default_ms = mount.default_ttl_ms(&core.settings).min(token.max_ttl_ms);
         return Ok(Some(if fields.ttl_ms > 0 { fields.ttl_ms } else { default_ms }));
     }
-    token.max_ttl_ms = table.of_tokens().max_ttl_ms();
+    token.max_ttl_ms = table.of_tokens().max_ttl_ms(&core.settings);
     if !token.role.is_empty() {
         let role = store::load_role(tx, &token.role)?.filter(|role| !role.fixed);
         let role = role.ok_or_else(|| not_renewed("its role is gone or allows no renewals"))?;

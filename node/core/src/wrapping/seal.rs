@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use conclave_barrier::Transaction;
-use conclave_mount::format_time;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -134,6 +133,7 @@ async fn seal(
         no_default_policy: true,
         path: path.into(),
         ttl_ms: wish.ttl_ms,
+        max_ttl_ms: core.settings.max_ttl_ms(),
         explicit_max_ttl_ms: wish.ttl_ms,
         num_uses: 1,
         wraps: true,
@@ -147,14 +147,16 @@ async fn seal(
         .ok_or_else(|| Error::internal("a wrapping token cannot be looked up"))?;
     let body = json!({ "response": answer }).to_string();
     cubbyhole(core, &hash, Operation::Write, body.into(), tx).await?;
+    let wall = core.wall_time(call.now_ms);
     let token = match wish.format {
         WrapFormat::Token => made.text,
         WrapFormat::Jwt => {
+            let wall_ms = core.wall_ms();
             let claims = JwtClaims {
                 accessor: wrapped_accessor.into(),
                 addr: leader_address(core).await?.into(),
-                exp: made.record.expires_ms / 1000,
-                iat: made.record.created_ms / 1000,
+                exp: wall_ms.saturating_add(made.record.ttl_ms) / 1000,
+                iat: wall_ms / 1000,
                 jti: made.text.as_str().into(),
                 ..JwtClaims::default()
             };
@@ -165,7 +167,7 @@ async fn seal(
         token: token.as_str().into(),
         accessor: made.record.accessor.into(),
         ttl: made.record.ttl_ms / 1000,
-        creation_time: format_time(made.record.created_ms).into(),
+        creation_time: wall.format(made.record.created_ms).into(),
         creation_path: path.into(),
         wrapped_accessor: wrapped_accessor.into(),
     };

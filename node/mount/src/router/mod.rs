@@ -127,8 +127,7 @@ impl Engine for Router {
 
     fn fold_case(&self, path: &str) -> Option<String> {
         let mut folding = self.endpoints.iter().filter(|endpoint| endpoint.lowercase);
-        let folds = path.chars().any(char::is_uppercase)
-            && folding.any(|endpoint| pattern::matches(endpoint.route.pattern, path));
+        let folds = folding.any(|endpoint| pattern::matches(endpoint.route.pattern, path));
         folds.then(|| path.to_lowercase())
     }
 

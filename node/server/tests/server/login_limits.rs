@@ -73,7 +73,7 @@ async fn names_that_exist_answer_like_others(cluster: &Cluster) -> anyhow::Resul
     }
     ensure!(seen[0] == seen[1], "{seen:?}");
     ensure!(seen[0].iter().all(|answer| *answer == seen[0][0]), "{seen:?}");
-    ensure!(seen[0][0].status == 403, "{seen:?}");
+    ensure!(seen[0][0].status == 400, "{seen:?}");
     Ok(())
 }
 
@@ -81,15 +81,15 @@ async fn a_count_survives_its_leader(cluster: &Cluster) -> anyhow::Result<()> {
     let leader = cluster.leader()?;
     let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
     for (node, name) in [(0, "bob"), (1, "BOB"), (2, "%20bob")] {
-        ensure!(cluster.log_in(node, name, "wrong").await?.status == 403);
+        ensure!(cluster.log_in(node, name, "wrong").await?.status == 400);
     }
     cluster.kill(leader)?;
     for (node, name) in [(others[0], "bob%20"), (others[1], "Bob")] {
-        ensure!(cluster.log_in(node, name, "wrong").await?.status == 403);
+        ensure!(cluster.log_in(node, name, "wrong").await?.status == 400);
     }
     for node in others {
         let locked_out = cluster.log_in(node, "bob", "right").await?;
-        ensure!(locked_out.status == 403, "{locked_out:?}");
+        ensure!(locked_out.status == 400, "{locked_out:?}");
         let other = cluster.log_in(node, "carl", "right").await?;
         ensure!(other.status == 200, "{other:?}");
     }

@@ -51,6 +51,13 @@ pub(super) fn log_in(
     Ok(Response { login: Some(Box::new(login)), ..Response::default() })
 }
 
+/// The name of the role that a login request is for, if its role id is known.
+pub(super) fn role_name(request: &Request, storage: &mut dyn Storage) -> Option<String> {
+    let Object(body): Object<LoginBody> = request.parse().ok()?;
+    let (name, _) = RoleRecord::of_login(storage, &given(body.role_id)?).ok()?;
+    Some(name).filter(|name| !name.is_empty())
+}
+
 /// Nothing but spaces is nothing.
 fn given(id: Option<String>) -> Option<String> {
     id.map(|id| id.trim().to_owned()).filter(|id| !id.is_empty())

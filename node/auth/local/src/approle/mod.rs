@@ -7,6 +7,8 @@
 //! secret-ids/<role>/<accessor>     SecretIdRecord: until when, how often, from where
 //! ends/<hour>/<role>.<accessor>    a secret id that ends in that hour
 //! counted/<epoch>/<role>.<accessor>   one that ends when its uses are over, or a restore gives them back
+//! spellings/<name in lower case>   the roles that an earlier version stored with capitals
+//! spellings-indexed                how far that index is built
 //! gone/<role>                      a role that was deleted and may still have secret ids
 //! ```
 //!
@@ -22,7 +24,7 @@
 //! - **Whoever may not log in learns no more than that.** An unknown role id, a wrong secret id, one that
 //!   has ended and one from elsewhere cost the same look-ups and have one answer. Where a secret id was
 //!   right and came from a wrong address, the node's log says so: it may have been stolen.
-//! - **A role has one name**, with its case: nothing is folded behind a policy's back.
+//! - **Role names ignore case.** The core resolves a name before the policy check; see `spellings.rs`.
 //!
 //! Failed logins lock nobody out. A role id is no secret and stands for all machines of a kind, so whoever
 //! knew it could keep them out, and nobody guesses 122 bits. Nor does a failure cost a password hash here, so
@@ -38,6 +40,7 @@ mod secret_id;
 mod secret_ids;
 mod settings;
 mod single;
+mod spellings;
 mod sweep;
 mod terms;
 
@@ -140,6 +143,23 @@ impl Engine for AppRole {
         }
     }
 
+    fn fold_case(&self, path: &str) -> Option<String> {
+        crate::name::fold(path, "role/")
+    }
+
+    fn stored_path(
+        &self,
+        path: &str,
+        storage: &mut dyn Storage,
+    ) -> Result<Option<String>, EngineError> {
+        let Some((name, rest)) = crate::name::split(path, "role/") else { return Ok(None) };
+        Ok(Some(["role/", &spellings::stored_name(storage, name)?, rest].concat()))
+    }
+
+    fn login_role(&self, request: &Request, storage: &mut dyn Storage) -> Option<String> {
+        login::role_name(request, storage)
+    }
+
     fn token_fields(
         &self,
         metadata: &BTreeMap<String, String>,
@@ -150,6 +170,7 @@ impl Engine for AppRole {
     }
 
     fn sweep(&self, now_ms: u64, storage: &mut dyn Storage) -> Result<(), EngineError> {
+        spellings::index_some(storage)?;
         sweep::sweep(now_ms, storage)
     }
 

@@ -71,9 +71,9 @@ pub(super) fn serve(
             let (field, value) = given.ok_or_else(|| {
                 EngineError::invalid(format!("missing {}", single.old_name.unwrap_or(single.field)))
             })?;
-            change(name, field, value, storage)
+            change(request, name, field, value, storage)
         }
-        Operation::Delete => change(name, single.field, (single.default)(), storage),
+        Operation::Delete => change(request, name, single.field, (single.default)(), storage),
         _ => Err(unserved(request)),
     }
 }
@@ -96,15 +96,16 @@ fn read(name: &str, fields: &[&str], storage: &mut dyn Storage) -> Result<Respon
 
 /// Writes the role with this field alone in the body.
 fn change(
+    request: &Request,
     name: &str,
     field: &str,
     value: Value,
     storage: &mut dyn Storage,
 ) -> Result<Response, EngineError> {
-    let wrong = |_| EngineError::invalid(format!("'{field}' has the wrong type"));
-    let body = json!({ field: value });
-    let settings: Settings = serde_json::from_value(body.clone()).map_err(wrong)?;
-    let fields: TokenFieldsBody = serde_json::from_value(body).map_err(wrong)?;
+    let mut request = Request::internal(&request.path, request.now_ms, request.mount.clone());
+    request.body = json!({ field: value }).to_string().into();
+    let Object(settings): Object<Settings> = request.parse()?;
+    let Object(fields): Object<TokenFieldsBody> = request.parse()?;
     let mut role = RoleRecord::load_known(storage, name)?;
     settings.apply(&mut role, false)?;
     fields.apply(&mut role.token)?;

@@ -110,6 +110,10 @@ impl Engine for Userpass {
         }
     }
 
+    fn fold_case(&self, path: &str) -> Option<String> {
+        crate::name::fold(path, "users/").or_else(|| crate::name::fold(path, "login/"))
+    }
+
     fn login_name<'a>(&self, request: &'a Request) -> Option<Cow<'a, str>> {
         let name = request.path.strip_prefix("login/").filter(|name| !name.contains('/'))?;
         (request.operation == Operation::Write).then_some(Cow::Borrowed(name))

@@ -9,12 +9,12 @@ pub(super) fn canonical(name: &str) -> Option<String> {
     name::is_name(name, b".-+@").then(|| name.to_ascii_lowercase())
 }
 
-/// The same for those who manage users, who are told what is wrong. They write a name as it is kept:
-/// their policies were asked about the name as they wrote it.
+/// The same with an error, for requests that manage users. The core has folded the name before the
+/// policy check, so no other spelling is accepted here.
 pub(super) fn check(name: &str) -> Result<String, EngineError> {
     canonical(name).filter(|canonical| canonical == name).ok_or_else(|| {
         EngineError::invalid(format!(
-            "a user name has at most {NAME_BYTES_MAX} small letters (a-z), digits, '_', and between \
+            "a user name has at most {NAME_BYTES_MAX} letters (a-z), digits, '_', and between \
              them '.', '-', '+', '@'; choose such a one"
         ))
     })

@@ -96,13 +96,26 @@ impl OldNames {
 struct UserView<'a> {
     #[serde(flatten)]
     token: TokenFieldsView<'a>,
-    /// Tools that know the old name look for it where a user has policies.
+    /// The deprecated names of fields, which older tools read back.
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     policies: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_ttl: Option<u64>,
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    bound_cidrs: &'a [String],
 }
 
 impl<'a> UserView<'a> {
     fn new(token: &'a TokenFields) -> Self {
-        Self { token: token.view(), policies: &token.policies }
+        let seconds = |ms: u64| (ms > 0).then_some(ms / 1000);
+        Self {
+            token: token.view(),
+            policies: &token.policies,
+            ttl: seconds(token.ttl_ms),
+            max_ttl: seconds(token.max_ttl_ms),
+            bound_cidrs: &token.bound_cidrs,
+        }
     }
 }

@@ -73,3 +73,27 @@ fn the_policies_of_a_caller_are_its_tokens_and_its_entitys() {
         assert_eq!(record["auth"]["token_policies"], json!(["default", "own"]));
     }
 }
+
+#[test]
+fn refusals_of_a_rate_quota_are_audited_on_request_and_up_to_a_bound() {
+    let (bench, node) = node();
+    let quota = json!({"rate": 1, "interval": "1h", "path": "secret/"});
+    bench.write("sys/quotas/rate-limit/slow", &quota).unwrap();
+    let flood = || {
+        for _ in 0..100 {
+            node.core.within_quota("secret/data/x", "192.0.2.1".parse().ok(), &|| None, &|| true);
+        }
+        bench.world.run_tasks();
+        node.read(&bench, "sys/mounts").unwrap();
+        let mut records = node.records("file/");
+        records.retain(|record| record["request"]["operation"] == "rate-limited");
+        records
+    };
+    assert_eq!(flood().len(), 0);
+    bench.write("sys/quotas/config", &json!({"enable_rate_limit_audit_logging": true})).unwrap();
+    let records = flood();
+    assert_eq!(records.len(), 10);
+    let request = &records[0]["request"];
+    assert_eq!([&request["path"], &request["remote_address"]], ["secret/data/x", "192.0.2.1"]);
+    assert!(records[0]["error"].as_str().unwrap().contains("rate limit quota exceeded"));
+}

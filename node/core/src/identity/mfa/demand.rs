@@ -76,7 +76,7 @@ impl Demand {
         for method in self.methods() {
             let Some(code) = codes.of(method) else { continue };
             tried.push(method);
-            if keys::use_code(tx, method, &self.entity_id, code, now_ms)? {
+            if keys::use_code(tx, method, &self.entity_id, code, now_ms, core.wall_ms())? {
                 right.insert(&method.id);
             }
         }

@@ -61,6 +61,7 @@ fn add(ask: &mut Ask<'_>, method_id: &str, entity_id: &str) -> Result<Response, 
         method_id: method_id.to_owned(),
         key: std::mem::take(&mut *key),
         step_used: 0,
+        step_used_ahead: 0,
         failures: 0,
         failed_ms: 0,
         period_s: method.period_s,
@@ -146,12 +147,16 @@ pub(super) fn use_code(
     entity_id: &str,
     code: &str,
     now_ms: u64,
+    wall_ms: u64,
 ) -> Result<bool, Error> {
     let mut keys = load(tx, entity_id)?;
     let Some(key) = keys.of(&method.id) else { return Ok(false) };
-    let step = key.totp(method.skew).find_step(&key.key, code, now_ms);
+    let step = key.totp(method.skew).find_step(&key.key, code, wall_ms);
     let is_open = !key.is_locked(method, now_ms);
-    let Some(step) = step.filter(|step| is_open && *step > key.step_used) else { return Ok(false) };
+    let Some(step) = step.filter(|step| is_open && key.is_unused(*step)) else { return Ok(false) };
+    if step < key.step_used {
+        key.step_used_ahead = key.step_used;
+    }
     (key.step_used, key.failures) = (step, 0);
     store(tx, entity_id, &keys)?;
     Ok(true)
@@ -187,6 +192,12 @@ impl KeysRecord {
 }
 
 impl KeyRecord {
+    /// Steps are used in order, unless the last one was used while the clocks were far ahead.
+    fn is_unused(&self, step: u64) -> bool {
+        let ahead_ms = self.step_used.saturating_sub(step).saturating_mul(self.period_s * 1000);
+        step != self.step_used_ahead && (step > self.step_used || ahead_ms > LOCKED_MS)
+    }
+
     fn is_locked(&self, method: &MethodRecord, now_ms: u64) -> bool {
         self.failures >= method.attempts_max && !self.is_over(now_ms)
     }

@@ -70,8 +70,8 @@ pub(crate) fn ask_for_more(
     }
     let auth = json!({
         "client_token": "", "accessor": "", "policies": null, "token_policies": null,
-        "metadata": null, "lease_duration": 0, "renewable": false, "entity_id": "", "token_type": "",
-        "orphan": false, "num_uses": 0,
+        "metadata": null, "lease_duration": 0, "renewable": false, "entity_id": "",
+        "token_type": "default", "orphan": false, "num_uses": 0,
         "mfa_requirement": { "mfa_request_id": *id, "mfa_constraints": demand.constraints() },
     });
     let warning = "this login has no token yet: it needs a second factor; write its code and the \

@@ -97,6 +97,9 @@ pub(super) struct KeyRecord {
     pub(super) algorithm: i32,
     #[prost(uint32, tag = "8")]
     pub(super) digits: u32,
+    /// The last step that was used while the clocks were ahead. It stays used when its time comes.
+    #[prost(uint64, tag = "9")]
+    pub(super) step_used_ahead: u64,
 }
 
 impl KeyRecord {
@@ -154,6 +157,7 @@ mod tests {
             method_id: "m".into(),
             key: vec![9],
             step_used: 1,
+            step_used_ahead: 0,
             failures: 2,
             failed_ms: 3,
             period_s: 4,

@@ -19,12 +19,15 @@ struct ConfigRecord {
     /// `https://host:port`; empty: the cluster's own address.
     #[prost(string, tag = "1")]
     issuer: String,
+    /// The cluster's address when the namespace got its first signing key. It outlives that member.
+    #[prost(string, tag = "2")]
+    default_issuer: String,
 }
 
 pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let ConfigRecord { issuer } = load(ask.tx)?;
+    let ConfigRecord { issuer, default_issuer } = load(ask.tx)?;
     let mut response = Response::json(&json!({"issuer": issuer}))?;
-    if issuer.is_empty() && ask.core.operator.api_addr().is_empty() {
+    if issuer.is_empty() && default_issuer.is_empty() && ask.core.operator.api_addr().is_empty() {
         response.warnings.push(
             "neither \"issuer\" nor the nodes' \"api_addr\" is set, so tokens name no issuer that \
              anybody could reach"
@@ -38,23 +41,49 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(Body { issuer }) = ask.request.parse()?;
     let Some(issuer) = issuer else { return Ok(Response::empty()) };
     let warnings = check_issuer(&issuer)?;
-    store::write(ask.tx, &rows::oidc(&["config"]), &ConfigRecord { issuer })?;
+    let mut config = load(ask.tx)?;
+    // Clearing an explicit issuer is how an operator moves the default to the current address.
+    if issuer.is_empty() && !config.issuer.is_empty() {
+        config.default_issuer = ask.core.operator.api_addr();
+    }
+    store::write(ask.tx, &rows::oidc(&["config"]), &ConfigRecord { issuer, ..config })?;
     Ok(Response { warnings, ..Response::empty() })
 }
 
-/// What `iss` begins with in tokens of all kinds: what was configured, or the address of the cluster.
-/// That is one for all nodes, and outlives a leader, because verifiers compare it.
-pub(super) fn base(core: &Core, place: &Place<'_>, configured: &str) -> String {
-    let address = match configured {
-        "" => core.operator.api_addr(),
-        configured => configured.to_owned(),
-    };
-    format!("{}/v1/{}", address.trim_end_matches('/'), place.whole("identity/oidc"))
+/// What `iss` begins with in tokens of all kinds: the configured origin, or else the default one.
+pub(super) fn base(
+    core: &Core,
+    place: &Place<'_>,
+    configured: &str,
+    tx: &mut Transaction,
+) -> Result<String, Error> {
+    let mut origin = configured.to_owned();
+    if origin.is_empty() {
+        origin = load(tx)?.default_issuer;
+    }
+    if origin.is_empty() {
+        origin = core.operator.api_addr();
+    }
+    Ok(format!("{}/v1/{}", origin.trim_end_matches('/'), place.whole("identity/oidc")))
 }
 
 /// The issuer of identity tokens.
 pub(super) fn issuer(call: &Call<'_>, core: &Core, tx: &mut Transaction) -> Result<String, Error> {
-    Ok(base(core, call.place, &load(tx)?.issuer))
+    base(core, call.place, &load(tx)?.issuer, tx)
+}
+
+/// Stores the cluster's address as the default issuer, unless one is stored. Verifiers compare the
+/// issuer, so it must not change when members come and go.
+pub(super) fn store_default(core: &Core, tx: &mut Transaction) -> Result<(), Error> {
+    let config = load(tx)?;
+    if !config.default_issuer.is_empty() {
+        return Ok(());
+    }
+    let default_issuer = core.operator.api_addr();
+    if default_issuer.is_empty() {
+        return Ok(());
+    }
+    store::write(tx, &rows::oidc(&["config"]), &ConfigRecord { default_issuer, ..config })
 }
 
 /// Checks what is to stand in `iss`; what its writer should know comes back.
@@ -145,7 +174,7 @@ mod tests {
     /// The layout on disk.
     #[test]
     fn golden_layout() {
-        let record = ConfigRecord { issuer: "i".into() };
-        assert_eq!(hex::encode(record.encode_to_vec()), "0a0169");
+        let record = ConfigRecord { issuer: "i".into(), default_issuer: "d".into() };
+        assert_eq!(hex::encode(record.encode_to_vec()), "0a0169120164");
     }
 }

@@ -44,7 +44,7 @@ fn find_fault(
     if !client_id.is_empty() && text("aud") != client_id {
         return Ok(Some("error validating claims: it is for another client"));
     }
-    if has_ended(&claims, now_ms) {
+    if has_ended(&claims, ask.core.wall_ms()) {
         return Ok(Some("error validating claims: token is expired"));
     }
     Ok(match entity(ask.tx, text("sub"))? {
@@ -54,9 +54,9 @@ fn find_fault(
     })
 }
 
-fn has_ended(claims: &Map<String, Value>, now_ms: u64) -> bool {
+fn has_ended(claims: &Map<String, Value>, wall_ms: u64) -> bool {
     let ends_s = claims.get("exp").and_then(Value::as_u64).unwrap_or(0);
-    now_ms / 1000 > ends_s.saturating_add(LEEWAY_S)
+    wall_ms / 1000 > ends_s.saturating_add(LEEWAY_S)
 }
 
 pub(super) const INTROSPECT: BodyFields = BodyFields::of::<Body>(&[

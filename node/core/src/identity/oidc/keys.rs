@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::algorithm::Algorithm;
+use super::config;
 use super::key::{KeyRecord, NewPair};
 use super::key_users::{self, User};
 use super::provider::ClientRecord;
@@ -118,6 +119,7 @@ async fn begin(ask: &mut Ask<'_>, key: &mut KeyRecord) -> Result<(), Error> {
         NewPair::make(core, computed, algorithm, 0).await?,
         NewPair::make(core, computed, algorithm, 1).await?,
     ];
+    config::store_default(core, ask.tx)?;
     key.begin(ask.tx, &pairs, ask.call.now_ms)
 }
 

@@ -11,7 +11,7 @@ use super::store;
 use crate::testing::{Bench, code as code_of, finish};
 use crate::token::{self, NewToken};
 use crate::update::update;
-use crate::{Error, ErrorCode, Operation, Response, Token, rows};
+use crate::{Error, ErrorCode, Operation, Response, Token, errors, rows};
 
 const ISSUER: &str = "https://127.0.0.1:8200/v1/identity/oidc";
 
@@ -579,4 +579,50 @@ fn a_client_of_another_namespace_cannot_spend_a_code() {
     let refused = bench.ask_as(None, Operation::Write, &path, &stranger.exchange(&code));
     assert_eq!(refused.unwrap_err().message, "authorization grant is invalid or expired");
     redeem(&bench, &app.exchange(&code)).unwrap();
+}
+
+#[test]
+fn tokens_carry_wall_time_when_the_cluster_time_is_ahead() {
+    let bench = with_role("ES256");
+    let caller = bench.caller("anna");
+    let lookup = || {
+        let path = "auth/token/lookup-self";
+        data(bench.ask_as(Some(&caller.token), Operation::Read, path, &json!({})).unwrap())
+    };
+    let before = lookup();
+    bench.world.wall_behind_ms.store(3 * 3_600_000, Ordering::Relaxed);
+    let wall_s = bench.core.wall_ms() / 1000;
+    let token = bench.identity_token(&caller);
+    let issued = claims(&bench, "k", &token);
+    assert_eq!([&issued["iat"], &issued["exp"]], [wall_s, wall_s + 7200]);
+    assert_eq!(bench.is_active(&token), Value::Null);
+    let after = lookup();
+    assert_eq!((&after["creation_time"], &after["ttl"]), (&json!(wall_s), &before["ttl"]));
+}
+
+#[test]
+fn the_default_issuer_is_stored_once() {
+    let bench = with_role("ES256");
+    let move_to = |address: &str| *bench.node.api_addr.lock().unwrap() = Some(address.to_owned());
+    let issuers = || {
+        ["", "/provider/default"].map(|below| {
+            let path = format!("identity/oidc{below}/.well-known/openid-configuration");
+            bench.public(&path)["issuer"].as_str().unwrap().trim_end_matches(below).to_owned()
+        })
+    };
+    move_to("https://second");
+    assert_eq!(issuers(), [ISSUER; 2]);
+
+    // The first release stored no issuer.
+    let row = rows::oidc(&["config"]);
+    let forget = update(&bench.barrier, |tx, _| tx.delete(&row).map_err(errors::from_barrier));
+    finish(forget).unwrap();
+    bench.upkeep();
+    move_to("https://third");
+    assert_eq!(issuers(), ["https://second/v1/identity/oidc"; 2]);
+
+    for issuer in ["https://explicit", ""] {
+        bench.write("identity/oidc/config", &json!({"issuer": issuer})).unwrap();
+    }
+    assert_eq!(issuers(), ["https://third/v1/identity/oidc"; 2]);
 }

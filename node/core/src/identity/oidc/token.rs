@@ -31,8 +31,9 @@ pub(super) fn generate(ask: &mut Ask<'_>) -> Result<Response, Error> {
     // The key may have been told a shorter time since.
     let ttl_ms = role.ttl_ms.min(key.verification_ttl_ms);
     let issuer = config::issuer(ask.call, ask.core, ask.tx)?;
-    let mut claims = Template::new(&role.template)?.fill(&holder.view, ask.call.now_ms);
-    claims.extend(standard(ask.call, &issuer, holder.id(), &role.client_id, ttl_ms));
+    let wall_ms = ask.core.wall_ms();
+    let mut claims = Template::new(&role.template)?.fill(&holder.view, wall_ms);
+    claims.extend(standard(ask.call, &issuer, holder.id(), &role.client_id, wall_ms, ttl_ms));
     let token = jws::sign(ask.tx, &key, &claims)?;
     let ttl = ttl_ms / 1000;
     Response::json(&json!({"client_id": role.client_id, "token": token, "ttl": ttl}))
@@ -44,16 +45,16 @@ pub(super) fn standard(
     issuer: &str,
     subject: &str,
     audience: &str,
+    wall_ms: u64,
     ttl_ms: u64,
 ) -> Map<String, Value> {
-    let now_ms = call.now_ms;
     let claims: [(&str, Value); 6] = [
         ("iss", issuer.into()),
         ("namespace", shown_id(&call.place.namespace.id).into()),
         ("sub", subject.into()),
         ("aud", audience.into()),
-        ("iat", (now_ms / 1000).into()),
-        ("exp", (now_ms.saturating_add(ttl_ms) / 1000).into()),
+        ("iat", (wall_ms / 1000).into()),
+        ("exp", (wall_ms.saturating_add(ttl_ms) / 1000).into()),
     ];
     claims.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }

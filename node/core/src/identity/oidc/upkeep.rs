@@ -8,7 +8,7 @@ use conclave_barrier::{NamespaceId, Transaction};
 use conclave_mount::Computed;
 
 use super::key::{KeyRecord, NewPair};
-use super::store;
+use super::{config, store};
 use crate::update::update;
 use crate::{Core, Error, call, errors};
 
@@ -33,6 +33,15 @@ pub(crate) async fn step(core: &Core, namespace: NamespaceId) -> Result<(), Erro
     let keys = in_use(&mut tx)?;
     if keys.is_empty() {
         return Ok(());
+    }
+    // Keys from earlier versions have no stored issuer yet. This transaction is never committed.
+    config::store_default(core, &mut tx)?;
+    if !tx.is_empty() {
+        update(&core.barrier, |tx, _| {
+            core.enter(tx, namespace)?;
+            config::store_default(core, tx)
+        })
+        .await?;
     }
     let point = ledger.read_barrier().await.map_err(errors::from_ledger)?;
     let now_ms = call::now_ms(&point, &tx);

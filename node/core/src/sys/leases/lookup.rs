@@ -1,12 +1,12 @@
 //! Showing leases.
 
-use conclave_mount::format_time;
 use serde::Serialize;
 use serde_json::json;
 
 use super::lease_id;
 use crate::leases::LeaseId;
 use crate::routes::Ask;
+use crate::wall_time::WallTime;
 use crate::{Error, Response, errors, leases, rows, token};
 
 /// Names in one answer; `after` continues.
@@ -17,7 +17,7 @@ pub(super) fn one(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (id, now_ms) = (lease_id(ask)?, ask.call.now_ms);
     if let Some((_, token)) = token::find_by_lease(ask.core, ask.tx, &id, now_ms)? {
         let times = [token.created_ms, token.expires_ms, token.renewed_ms];
-        return Response::json(&View::new(&id, times, token.renewable, now_ms));
+        return Response::json(&View::new(&id, times, token.renewable, ask.core.wall_time(now_ms)));
     }
     let lease = match LeaseId::named(ask.tx.namespace(), &id) {
         Some(id) => leases::find(ask.tx, &id, now_ms)?,
@@ -26,7 +26,7 @@ pub(super) fn one(ask: &mut Ask<'_>) -> Result<Response, Error> {
     // Clients know a lease that is gone by these words.
     let lease = lease.ok_or_else(|| Error::invalid("invalid lease"))?;
     let times = [lease.issued_ms, lease.expires_ms, lease.renewed_ms];
-    Response::json(&View::new(&id, times, lease.renewable, now_ms))
+    Response::json(&View::new(&id, times, lease.renewable, ask.core.wall_time(now_ms)))
 }
 
 #[derive(Serialize)]
@@ -44,15 +44,15 @@ impl<'a> View<'a> {
         id: &'a str,
         [issued_ms, expires_ms, renewed_ms]: [u64; 3],
         renewable: bool,
-        now_ms: u64,
+        wall: WallTime,
     ) -> Self {
         Self {
             id,
-            issue_time: format_time(issued_ms),
-            expire_time: format_time(expires_ms),
-            last_renewal: Some(format_time(renewed_ms)).filter(|time| !time.is_empty()),
+            issue_time: wall.format(issued_ms),
+            expire_time: wall.format(expires_ms),
+            last_renewal: Some(wall.format(renewed_ms)).filter(|time| !time.is_empty()),
             renewable,
-            ttl: expires_ms.saturating_sub(now_ms).div_ceil(1000),
+            ttl: expires_ms.saturating_sub(wall.cluster_ms).div_ceil(1000),
         }
     }
 }

@@ -178,7 +178,7 @@ impl LockOutBody {
             tuned.counter_reset_ms = ms;
         }
         if let Some(Flag(disabled)) = self.lockout_disable {
-            tuned.disabled = disabled;
+            (tuned.disabled, tuned.enabled) = (disabled, !disabled);
         }
         if tuned.threshold > THRESHOLD_MAX {
             return Err(Error::invalid(format!(
@@ -281,22 +281,23 @@ pub(in crate::sys) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
         Error::invalid(format!("cannot fetch sysview for path {path:?}; nothing is mounted there"))
     };
     let mount = listed_at(&table, &path).map_err(missing)?;
+    let settings = &ask.core.settings;
     Response::json(&TuningView {
         allowed_response_headers: &mount.allowed_response_headers,
         audit_non_hmac_request_keys: &mount.audit_non_hmac_request_keys,
         audit_non_hmac_response_keys: &mount.audit_non_hmac_response_keys,
-        default_lease_ttl: mount.default_ttl_ms() / 1000,
+        default_lease_ttl: mount.default_ttl_ms(settings) / 1000,
         description: &mount.description,
         force_no_cache: mount.force_no_cache,
         listing_visibility: &mount.listing_visibility,
-        max_lease_ttl: mount.max_ttl_ms() / 1000,
+        max_lease_ttl: mount.max_ttl_ms(settings) / 1000,
         options: (!mount.options.is_empty()).then_some(&mount.options),
         passthrough_request_headers: &mount.passthrough_request_headers,
         token_type: mount.is_auth().then_some(match mount.token_type.as_str() {
             "" => "default-service",
             kind => kind,
         }),
-        user_lockout: mount.lock_out.as_ref().map(LockOutView::new),
+        user_lockout: mount.lock_out.map(|_| LockOutView::new(&LockOutRecord::of(mount, settings))),
     })
 }
 

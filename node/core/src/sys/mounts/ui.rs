@@ -20,7 +20,7 @@ pub(in crate::sys) fn all(mut ask: Anybody<'_>) -> Result<Response, Error> {
     if ask.call.request.token.is_none() {
         return Response::json(&Mounts::new(shown, BriefView::new));
     }
-    Response::json(&Mounts::new(shown, MountView::new))
+    Response::json(&Mounts::new(shown, |mount| MountView::effective(mount, &ask.core.settings)))
 }
 
 /// The mount that serves a path, which may lead into a namespace below. One that is not there and one that the
@@ -45,7 +45,7 @@ pub(in crate::sys) fn one(mut ask: Anybody<'_>) -> Result<Response, Error> {
     })?;
     let path = &path[..path.len() - own.len() + mount.path.len()];
     let path = path.strip_prefix(AUTH_PREFIX).unwrap_or(path);
-    Response::json(&Mount { path, mount: MountView::new(mount) })
+    Response::json(&Mount { path, mount: MountView::effective(mount, &core.settings) })
 }
 
 #[derive(Serialize)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::Settings;
 use crate::lock_out::LockOutRecord;
 use crate::mounts::MountRecord;
 use crate::uuid::format_uuid;
@@ -99,6 +100,14 @@ impl<'a> MountView<'a> {
             kind: mount.shown_kind(),
             uuid: format_uuid(&mount.id().0),
         }
+    }
+
+    /// The same with the lease TTLs in force in place of zero, as `sys/internal/ui/mounts` shows them.
+    pub(super) fn effective(mount: &'a MountRecord, settings: &Settings) -> Self {
+        let mut view = Self::new(mount);
+        view.config.default_lease_ttl = mount.default_ttl_ms(settings) / 1000;
+        view.config.max_lease_ttl = mount.max_ttl_ms(settings) / 1000;
+        view
     }
 }
 

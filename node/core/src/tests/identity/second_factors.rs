@@ -521,3 +521,18 @@ fn a_rule_holds_in_the_namespaces_below_its_own() {
     refused(go_on(json!({"own": own})));
     go_on(json!({"own": own, "phone": code_at(&phone, now_ms())})).unwrap();
 }
+
+#[test]
+fn codes_follow_the_wall_clock_after_it_is_corrected() {
+    let guarded = Guarded::at_gate();
+    let used_ahead = guarded.code(0);
+    guarded.at_once(&used_ahead).unwrap();
+    let wall_behind_ms = &guarded.town.bench.world.wall_behind_ms;
+    wall_behind_ms.store(60 * MINUTE_MS, std::sync::atomic::Ordering::Relaxed);
+    let current = guarded.code(-120);
+    guarded.at_once(&current).unwrap();
+    assert_eq!(code(guarded.at_once(&current)), ErrorCode::PermissionDenied);
+    guarded.pass(60 * MINUTE_MS);
+    assert_eq!(code(guarded.at_once(&used_ahead)), ErrorCode::PermissionDenied);
+    guarded.at_once(&guarded.code(-119)).unwrap();
+}

@@ -6,8 +6,9 @@ use super::{EVERYTHING, Tenant, two_tenants};
 use crate::testing::{Bench, code};
 use crate::{ErrorCode, Operation};
 
+/// As the first release stored it: it does not cover namespaces that are created later.
 fn write_policy(bench: &Bench, name: &str, text: &str) {
-    bench.write(&format!("sys/policies/acl/{name}"), &json!({"policy": text})).unwrap();
+    bench.write_old_policy("", name, text);
 }
 
 fn make(bench: &Bench, paths: &[&str]) {
@@ -176,7 +177,7 @@ fn row_007_the_resultant_acl_has_no_rights_in_a_namespace_that_is_newer_than_the
     let write = |name: &str, paths: &[&str], capability: &str| {
         let rule = |path: &&str| format!("path {path:?} {{ capabilities = [{capability:?}] }}\n");
         let policy: String = paths.iter().map(rule).collect();
-        a.write(&format!("sys/policies/acl/{name}"), &json!({"policy": policy})).unwrap();
+        bench.write_old_policy("a/", name, &policy);
     };
     write("older", &["kv/*", "team/*", "team/kv/*"], "update");
     make(&bench, &["a/team"]);

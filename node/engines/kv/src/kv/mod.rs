@@ -167,8 +167,8 @@ fn unsupported() -> EngineError {
 fn wrong_path() -> EngineError {
     EngineError::new(
         ErrorCode::NotFound,
-        "this mount keeps versions (KV version 2) and has no such path; put 'data/' or \
-         'metadata/' between mount and name, or use the 'kv' commands, which do",
+        "Invalid path for a versioned K/V secrets engine. Put 'data/' or 'metadata/' between the \
+         mount and the name, or use the 'kv' commands, which add it.",
     )
     .with_data(Bytes::from_static(b"null"))
 }

@@ -47,9 +47,9 @@ pub(super) fn authorize(ask: &mut Ask<'_>) -> Result<Response, Error> {
     if !assignments::admit(ask.tx, &client.assignments, &holder.view)? {
         return refuse(ACCESS_DENIED, "identity entity not authorized by client assignment");
     }
-    let logged_in_s = ask.caller.record.created_ms / 1000;
     let now_ms = ask.call.now_ms;
-    let age_s = (now_ms / 1000).saturating_sub(logged_in_s);
+    let age_s = (now_ms / 1000).saturating_sub(ask.caller.record.created_ms / 1000);
+    let logged_in_s = (ask.core.wall_ms() / 1000).saturating_sub(age_s);
     if asked.max_age.is_some_and(|Whole(max_s)| age_s > max_s) {
         return refuse("max_age_violation", "active re-authentication is required by max_age");
     }

@@ -66,11 +66,13 @@ fn redeem(
         expires_ms: now_ms.saturating_add(client.access_token_ttl_ms),
     };
     let access_token = access_token.seal(&ask.core.barrier, &ask.core.ports)?;
-    let mut claims = scopes::tell(ask.tx, &code.scopes, &holder.view, now_ms)?;
-    let issuer = provider.issuer(ask.core, ask.call, ask.name());
+    let wall_ms = ask.core.wall_ms();
+    let mut claims = scopes::tell(ask.tx, &code.scopes, &holder.view, wall_ms)?;
+    let issuer = provider.issuer(ask.core, ask.call, ask.name(), ask.tx)?;
     // The key may have been told a shorter time since.
     let ttl_ms = client.id_token_ttl_ms.min(key.verification_ttl_ms);
-    claims.extend(token::standard(ask.call, &issuer, holder.id(), &client.client_id, ttl_ms));
+    let (subject, audience) = (holder.id(), &client.client_id);
+    claims.extend(token::standard(ask.call, &issuer, subject, audience, wall_ms, ttl_ms));
     let algorithm = key.algorithm();
     claims.insert("at_hash".into(), algorithm.half_hash(&access_token).into());
     claims.insert("c_hash".into(), algorithm.half_hash(&body.code).into());

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_barrier::Transaction;
 use conclave_mount::fields::{Object, TextList};
 use conclave_mount::{BodyFields, word};
 use prost::Message;
@@ -49,8 +50,14 @@ impl ProviderRecord {
     }
 
     /// What its tokens name as their issuer.
-    pub(super) fn issuer(&self, core: &Core, call: &Call<'_>, name: &str) -> String {
-        format!("{}/provider/{name}", config::base(core, call.place, &self.issuer))
+    pub(super) fn issuer(
+        &self,
+        core: &Core,
+        call: &Call<'_>,
+        name: &str,
+        tx: &mut Transaction,
+    ) -> Result<String, Error> {
+        Ok(format!("{}/provider/{name}", config::base(core, call.place, &self.issuer, tx)?))
     }
 }
 
@@ -64,7 +71,7 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
             client_id.as_ref().is_none_or(|id| id.is_empty() || provider.allows(id))
         };
         if let Some(provider) = provider.filter(fits) {
-            let view = ProviderView::new(ask, &name, provider);
+            let view = ProviderView::new(ask, &name, provider)?;
             views.insert(name, view);
         }
     }
@@ -77,7 +84,7 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let name = ask.name().to_owned();
     let provider = store::load(ask.tx, &name)?.ok_or_else(Error::not_found)?;
-    Response::json(&ProviderView::new(ask, &name, provider))
+    Response::json(&ProviderView::new(ask, &name, provider)?)
 }
 
 /// Changes what the body names; makes the provider where it is not there yet.
@@ -122,7 +129,7 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) fn discovery(ask: Anybody<'_>) -> Result<Response, Error> {
     let name = ask.name();
     let provider: ProviderRecord = store::load(ask.tx, name)?.ok_or_else(Error::not_found)?;
-    let issuer = provider.issuer(ask.core, ask.call, name);
+    let issuer = provider.issuer(ask.core, ask.call, name, ask.tx)?;
     let scopes = provider.scopes.iter().map(String::as_str).chain([OPENID]);
     Response::json(&json!({
         "issuer": issuer,
@@ -188,12 +195,12 @@ struct ProviderView {
 }
 
 impl ProviderView {
-    fn new(ask: &Ask<'_>, name: &str, provider: ProviderRecord) -> Self {
-        Self {
-            issuer: provider.issuer(ask.core, ask.call, name),
+    fn new(ask: &mut Ask<'_>, name: &str, provider: ProviderRecord) -> Result<Self, Error> {
+        Ok(Self {
+            issuer: provider.issuer(ask.core, ask.call, name, ask.tx)?,
             allowed_client_ids: provider.allowed_client_ids,
             scopes_supported: provider.scopes,
-        }
+        })
     }
 }
 

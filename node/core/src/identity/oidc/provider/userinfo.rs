@@ -36,7 +36,7 @@ pub(super) fn userinfo(ask: Anybody<'_>) -> Result<Response, Error> {
     // The provider may have been told fewer scopes since.
     let granted: Vec<_> =
         token.scopes.into_iter().filter(|scope| provider.scopes.contains(scope)).collect();
-    let mut claims = scopes::tell(ask.tx, &granted, &holder.view, now_ms)?;
+    let mut claims = scopes::tell(ask.tx, &granted, &holder.view, ask.core.wall_ms())?;
     claims.insert("sub".into(), Value::from(holder.id()));
     Response::json(&claims)
 }

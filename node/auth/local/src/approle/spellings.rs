@@ -1,0 +1,94 @@
+//! Role names ignore case, and new roles are stored in lower case.
+//!
+//! Version 0.1.0 stored names as they were sent. Those roles keep their names, and the leader indexes
+//! them once, so that every spelling finds them. Stored names that differ only in case stay separate
+//! roles, each under its exact spelling.
+
+use conclave_mount::{EngineError, SWEEP_ROWS_MAX, Storage};
+use prost::Message;
+
+use super::record::ROLES;
+use super::roles::check_name;
+
+const SPELLINGS: &str = "spellings";
+const PROGRESS: &str = "spellings-indexed";
+
+/// The stored names that fold to one name. Deleting a role leaves its name here, so that a repeated
+/// delete cannot reach another of them. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+struct SpellingsRecord {
+    #[prost(string, repeated, tag = "1")]
+    names: Vec<String>,
+}
+
+/// How far the roles are indexed. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+struct ProgressRecord {
+    #[prost(string, optional, tag = "1")]
+    after: Option<String>,
+    #[prost(bool, tag = "2")]
+    done: bool,
+}
+
+/// The name under which the role that `name` means is stored, or would be.
+pub(super) fn stored_name(storage: &mut dyn Storage, name: &str) -> Result<String, EngineError> {
+    if check_name(name).is_err() || exists(storage, name)? {
+        return Ok(name.to_owned());
+    }
+    let folded = name.to_ascii_lowercase();
+    let SpellingsRecord { names } = load(storage, &format!("{SPELLINGS}/{folded}"))?;
+    Ok(match names.as_slice() {
+        [only] if exists(storage, only)? => only.clone(),
+        [_, _, ..] if names.iter().any(|stored| stored == name) => name.to_owned(),
+        _ => folded,
+    })
+}
+
+/// Indexes the next page of roles, until all are indexed.
+pub(super) fn index_some(storage: &mut dyn Storage) -> Result<(), EngineError> {
+    let ProgressRecord { after, done } = load(storage, PROGRESS)?;
+    if done {
+        return Ok(());
+    }
+    let page = storage.list(ROLES, after.as_deref(), SWEEP_ROWS_MAX)?;
+    if page.names.is_empty() && after.is_none() {
+        return Ok(());
+    }
+    for name in page.names.iter().filter(|name| name.contains(char::is_uppercase)) {
+        let folded = name.to_ascii_lowercase();
+        let row = format!("{SPELLINGS}/{folded}");
+        let mut record: SpellingsRecord = load(storage, &row)?;
+        if record.names.is_empty() && exists(storage, &folded)? {
+            record.names.push(folded);
+        }
+        record.names.push(name.clone());
+        storage.put(&row, record.encode_to_vec().into())?;
+    }
+    let after = page.names.last().filter(|_| page.more).cloned();
+    let progress = ProgressRecord { after, done: !page.more };
+    Ok(storage.put(PROGRESS, progress.encode_to_vec().into())?)
+}
+
+fn exists(storage: &mut dyn Storage, name: &str) -> Result<bool, EngineError> {
+    Ok(storage.get(&format!("{ROLES}/{name}"))?.is_some())
+}
+
+fn load<T: Message + Default>(storage: &mut dyn Storage, row: &str) -> Result<T, EngineError> {
+    let Some(entry) = storage.get(row)? else { return Ok(T::default()) };
+    T::decode(entry.value).map_err(|error| {
+        EngineError::internal(format!("the index of role names cannot be read: {error}"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let spellings = SpellingsRecord { names: vec!["A".into()] };
+        assert_eq!(hex::encode(spellings.encode_to_vec()), "0a0141");
+        let progress = ProgressRecord { after: Some("a".into()), done: true };
+        assert_eq!(hex::encode(progress.encode_to_vec()), "0a01611001");
+    }
+}

@@ -1,0 +1,71 @@
+//! Names in an engine's paths that ignore case, such as users and roles.
+//!
+//! The path is rewritten to the stored spelling before the policy check, so that policy, audit log and
+//! engine see the same name, and no other spelling gets past a deny rule.
+
+use std::borrow::Cow;
+
+use conclave_barrier::Transaction;
+use conclave_mount::Engine;
+
+use crate::canonical::CanonicalPath;
+use crate::mounts::{MountRecord, Target};
+use crate::namespaces::Place;
+use crate::policy::{Acl, Capability};
+use crate::storage::MountStorage;
+use crate::{Error, Operation};
+
+/// Rewrites the request's path to the spelling that its engine stores.
+pub(crate) fn fold(
+    place: &mut Place<'_>,
+    target: &mut Target,
+    operation: Operation,
+    tx: &mut Transaction,
+) -> Result<(), Error> {
+    let Target::Mount { engine, mount, path, .. } = target else { return Ok(()) };
+    let stored = stored_path(&**engine, mount, place.path.as_str(), tx)?;
+    if let Some(stored) = stored.filter(|stored| stored != place.path.as_str()) {
+        place.path = Cow::Owned(CanonicalPath::new(&stored, operation)?);
+        stored[mount.path.len()..].clone_into(path);
+    }
+    Ok(())
+}
+
+/// The spelling of `path`, which leads to `target`, that the policy check uses: rules may write a name
+/// in any case.
+pub(crate) fn for_policy<'p>(
+    acl: &Acl,
+    path: &'p str,
+    target: Option<&Target>,
+    capability: Capability,
+    tx: &mut Transaction,
+) -> Result<Cow<'p, str>, Error> {
+    let Some(Target::Mount { engine, mount, path: inside, .. }) = target else {
+        return Ok(path.into());
+    };
+    let Some(folded) = engine.fold_case(inside) else { return Ok(path.into()) };
+    let Some(stored) = stored_path(&**engine, mount, path, tx)? else { return Ok(path.into()) };
+    let mut others = acl.spellings(&stored);
+    others.insert([mount.path.as_str(), &folded].concat());
+    others.remove(&stored);
+    let mut spellings = Vec::new();
+    for other in others {
+        if stored_path(&**engine, mount, &other, tx)?.as_ref() == Some(&stored) {
+            spellings.push(other);
+        }
+    }
+    spellings.push(stored);
+    Ok(acl.deciding_spelling(spellings, capability).map_or(path.into(), Cow::Owned))
+}
+
+/// Both paths begin with the mount's. `None`: the path has no name that ignores case.
+fn stored_path(
+    engine: &dyn Engine,
+    mount: &MountRecord,
+    path: &str,
+    tx: &mut Transaction,
+) -> Result<Option<String>, Error> {
+    let Some(inside) = path.strip_prefix(&mount.path) else { return Ok(None) };
+    let stored = engine.stored_path(inside, &mut MountStorage::new(tx, mount))?;
+    Ok(stored.map(|stored| [mount.path.as_str(), &stored].concat()))
+}

@@ -1,0 +1,37 @@
+//! Metrics and audit records of requests that a rate quota refused.
+
+use std::net::IpAddr;
+
+use super::QuotaRecord;
+use super::pace::{Pace, Who};
+use super::rules::Rules;
+use crate::{Core, Error, ErrorCode, audited};
+
+/// Audit records that a node writes per second, so that a flood cannot fill the audit device's disk.
+const RECORDS_PER_SECOND_MAX: f64 = 10.0;
+
+/// No quota has this id.
+const RECORDS_ID: u64 = u64::MAX;
+
+pub(super) fn exceeded(path: &str) -> Error {
+    Error::new(ErrorCode::Busy, format!("request path {path:?}: rate limit quota exceeded"))
+}
+
+impl Core {
+    /// Counts a refusal and, if the configuration asks for it, audits it. Waits for nothing.
+    pub(super) fn note_refusal(&self, rules: &Rules, path: &str, client: Option<IpAddr>) {
+        metrics::counter!("conclave_core_quota_refusals_total").increment(1);
+        if !rules.audits_refusals {
+            return;
+        }
+        let limit =
+            QuotaRecord { rate: RECORDS_PER_SECOND_MAX, interval_ms: 1000, ..Default::default() };
+        let (pace, now) = (Pace::new(&limit), self.ports.clock.monotonic());
+        if self.quotas.pacer.charge(RECORDS_ID, &pace, Who::Address(None), now, &self.ports).allowed
+        {
+            audited::log_rate_limited(self, path, client, exceeded(path));
+        } else {
+            metrics::counter!("conclave_core_quota_refusals_unaudited_total").increment(1);
+        }
+    }
+}

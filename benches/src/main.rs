@@ -7,6 +7,7 @@
 
 mod big_state;
 mod cluster;
+mod engines;
 mod etcd;
 mod fail_over;
 mod floor;
@@ -53,11 +54,13 @@ struct Arguments {
 enum Command {
     /// Fills a cluster under a memory limit; watches memory and pauses as snapshots come and go.
     BigState(big_state::Arguments),
-    /// How long nobody can write when the leader is killed.
+    /// Transit, JWT login and PostgreSQL credentials.
+    Engines(engines::Arguments),
+    /// How long writes fail after the leader is killed.
     FailOver(fail_over::Arguments),
     /// KV over HTTP with a service token, a policy of 20 rules and an audit log in a file.
     Kv(kv::Arguments),
-    /// Lending, many leases that end at once, their memory, and changes of leader with and without them.
+    /// Issuing leases, mass expiry, memory per lease, and failover with many leases.
     Leases(leases::Arguments),
     /// AppRole logins, making tokens, and logins with passwords, over HTTP with an audit log in a file.
     Logins(logins::Arguments),
@@ -99,6 +102,7 @@ async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     match arguments.command {
         Some(Command::BigState(arguments)) => big_state::run(arguments).await,
+        Some(Command::Engines(arguments)) => engines::run(arguments).await,
         Some(Command::FailOver(arguments)) => fail_over::run(arguments).await,
         Some(Command::Kv(arguments)) => kv::run(arguments).await,
         Some(Command::Leases(arguments)) => leases::run(arguments).await,

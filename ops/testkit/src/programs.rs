@@ -22,6 +22,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["tinyproxy"], Package::Debian("tinyproxy-bin")),
     (&["gpg", "gpgconf"], Package::Debian("gnupg")),
     (&["openssl"], Package::Debian("openssl")),
+    (&["jq"], Package::Debian("jq")),
     (&["rsyslogd"], Package::Debian("rsyslog")),
     (&["node"], Package::Debian("nodejs")),
     (&["npm"], Package::Debian("npm")),

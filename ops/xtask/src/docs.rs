@@ -9,14 +9,30 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use conclave_testkit::Postgres;
 use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::step;
+use crate::{needs, step};
 
-/// The pages whose examples need only a development cluster.
+/// Its example also needs a database and a CI system's JWT.
+const README: &str = "README.md";
+
+/// Plays the CI system: writes its public key and an artifact, and issues `CI_JWT`.
+const CI_SYSTEM: &str = r#"
+openssl genrsa -out ci-key.pem 2048 2>/dev/null
+openssl rsa -in ci-key.pem -pubout -out ci-public-key.pem 2>/dev/null
+echo artifact > shop.tar.gz
+encode() { base64 -w0 | tr '+/' '-_' | tr -d =; }
+claims='{"sub":"repo:acme/shop","aud":"conclave","iat":%d,"exp":%d}'
+CI_JWT=$(printf '{"alg":"RS256"}' | encode).$(printf "$claims" $EPOCHSECONDS $((EPOCHSECONDS + 600)) | encode)
+CI_JWT+=.$(printf %s "$CI_JWT" | openssl dgst -sha256 -sign ci-key.pem | encode)
+"#;
+
+/// The pages whose examples are run.
 pub(crate) const PAGES: &[&str] = &[
+    README,
     "docs/getting-started.md",
     "docs/auth/approle.md",
     "docs/auth/token.md",
@@ -62,6 +78,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
 /// # Errors
 /// A command fails, or its output differs from the page.
 pub(crate) fn run_pages(pages: &[&str], programs: &Path) -> anyhow::Result<()> {
+    needs::programs(&["jq", "openssl", "postgres"])?;
     let mut failed = Vec::new();
     for page in pages {
         match run_page(&step::root().join(page), programs) {
@@ -84,6 +101,13 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
     let mut cluster = Cluster::start(programs, home)?;
 
     let mut script = format!("set -eo pipefail\n{}\n", cluster.exports(home)?);
+    let postgres = page.ends_with(README).then(Postgres::start);
+    if let Some(Postgres { port, .. }) = &postgres {
+        let psql = conclave_testkit::program("psql");
+        let (psql, password) = (psql.display(), Postgres::PASSWORD);
+        script += &format!("export PGHOST=127.0.0.1 PGPORT={port} ADMIN_PASSWORD={password}\n");
+        script += &format!("hash -p '{psql}' psql{CI_SYSTEM}");
+    }
     // The CLI prints a single field without a newline when its output is not a terminal.
     script.push_str("conclave() { command conclave \"$@\" && echo; }\n");
     for (index, example) in examples.iter().enumerate() {

@@ -264,7 +264,7 @@ impl Core {
         match self.rights_of(token, namespace, now_ms, tx) {
             Ok(rights) => Ok(rights.acl),
             Err(error) if error.code == ErrorCode::PermissionDenied => {
-                Err(Error::invalid("the token may do nothing: its entity is disabled or gone"))
+                Err(Error::invalid("permission denied: the token's entity is disabled or deleted"))
             }
             Err(error) => Err(error),
         }

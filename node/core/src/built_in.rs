@@ -26,7 +26,7 @@ impl BuiltIn {
         kind: "identity",
         accessor: "identity_00000001",
         class: "secret",
-        description: "who is behind tokens",
+        description: "identity store",
     };
     pub(crate) const TOKEN: Self = Self {
         path: "auth/token/",

@@ -122,7 +122,7 @@ impl Progress {
         }
         Error::new(
             ErrorCode::DeadlineExceeded,
-            "the request's time ran out and nothing was executed; try again",
+            "the request timed out and nothing was executed; try again",
         )
     }
 }
@@ -147,7 +147,8 @@ pub(crate) fn check_read_level(level: ReadLevel, tx: &Transaction) -> Result<(),
     match level {
         ReadLevel::AtRevision(revision) if revision > tx.view().revision() => {
             Err(Error::invalid(format!(
-                "this cluster has not reached revision {revision}; ask the cluster it came from"
+                "this cluster has not reached revision {revision}; the revision may be from \
+                 another cluster"
             )))
         }
         _ => Ok(()),

@@ -55,19 +55,20 @@ pub(crate) fn unsupported_operation() -> Error {
 pub(crate) fn not_a_stream() -> Error {
     Error::new(
         ErrorCode::UnsupportedOperation,
-        "a backup travels as raw bytes; use the HTTP endpoint, or SaveSnapshot and RestoreSnapshot",
+        "a backup is a byte stream; use the HTTP endpoint, or the SaveSnapshot and \
+         RestoreSnapshot RPCs",
     )
 }
 
 pub(crate) fn outcome_unknown() -> Error {
     Error::new(
         ErrorCode::OutcomeUnknown,
-        "the request may or may not have been executed; read before you send it again",
+        "the request may or may not have been executed; read the current state before retrying",
     )
 }
 
 pub(crate) fn lost_too_many_races() -> Error {
-    Error::new(ErrorCode::Busy, "other requests kept changing the same data; try again")
+    Error::new(ErrorCode::Busy, "too many concurrent changes to the same data; try again")
 }
 
 pub(crate) fn from_barrier(error: BarrierError) -> Error {
@@ -75,13 +76,13 @@ pub(crate) fn from_barrier(error: BarrierError) -> Error {
         BarrierError::Ledger(error) => from_ledger(error),
         BarrierError::NotInitialized => not_initialized(),
         BarrierError::AlreadyInitialized => {
-            Error::invalid("the cluster is initialised already; unseal it instead")
+            Error::invalid("the cluster is already initialised; unseal it instead")
         }
         BarrierError::BadName(why) => Error::invalid(why),
         BarrierError::TooLarge { bytes, bytes_max } => too_large(bytes, bytes_max),
         BarrierError::WrongKey => Error::new(
             ErrorCode::Sealed,
-            "the key of this node no longer opens the cluster; unseal the node again",
+            "this node's root key is no longer valid; unseal the node again",
         ),
         BarrierError::Damaged(detail) => Error::internal(detail),
     }
@@ -95,12 +96,13 @@ pub(crate) fn from_ledger(error: LedgerError) -> Error {
         LedgerError::Busy => (ErrorCode::Busy, "too many requests are waiting; try again later"),
         LedgerError::DiskFull => (
             ErrorCode::DiskFull,
-            "the disks of the nodes that could lead are full, or their audit devices take nothing; \
-             free space there or mend the devices to write",
+            "writes are refused: every node that could lead has a full disk or failing audit \
+             devices",
         ),
         LedgerError::Unavailable => (
             ErrorCode::Unavailable,
-            "no quorum answered and nothing was executed; check that a majority of nodes runs",
+            "no quorum responded and nothing was executed; check that a majority of nodes are \
+             running",
         ),
         LedgerError::ViewExpired => (ErrorCode::Busy, "too many reads at old revisions; try again"),
         LedgerError::OutcomeUnknown => return outcome_unknown(),
@@ -141,7 +143,7 @@ fn too_large(bytes: usize, bytes_max: usize) -> Error {
 pub(crate) fn log_internal(request_id: &str, mut error: Error) -> Error {
     if let Some(alarm) = error.alarm.take() {
         metrics::counter!("conclave_alarms_total", "alarm" => alarm).increment(1);
-        tracing::warn!(request_id, alarm, "a request was refused that somebody should look into");
+        tracing::warn!(request_id, alarm, "a suspicious request was refused");
     }
     if let Some(detail) = error.internal.take() {
         tracing::error!(request_id, detail, "a request failed");

@@ -243,7 +243,7 @@ struct Asked {
 /// What the document is asked for with.
 pub(crate) const ASKED: BodyFields = BodyFields::of::<Asked>(&[word(
     "generic_mount_paths",
-    "Whether each type of mount stands there once, with a parameter for where it is mounted.",
+    "Describe each mount type once, with its mount path as a parameter.",
 )]);
 
 #[cfg(test)]

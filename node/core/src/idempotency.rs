@@ -68,7 +68,8 @@ impl IdempotencyKey {
             return Ok(Self(text.to_owned()));
         }
         Err(Error::invalid(format!(
-            "an Idempotency-Key has 1 to {KEY_BYTES_MAX} visible ASCII characters; a UUID is a good one"
+            "an Idempotency-Key must have 1 to {KEY_BYTES_MAX} visible ASCII characters, such as \
+             a UUID"
         )))
     }
 
@@ -81,9 +82,9 @@ impl IdempotencyKey {
 /// Checks what a request's id says without any state.
 pub(crate) fn check(request: &Request) -> Result<(), Error> {
     match &request.idempotency {
-        Some(Idempotency::Numbered(id)) if id.low_water > id.sequence => Err(Error::invalid(
-            "the request id's low-water mark is above its number; number requests upwards",
-        )),
+        Some(Idempotency::Numbered(id)) if id.low_water > id.sequence => {
+            Err(Error::invalid("the request ID's low-water mark exceeds its sequence number"))
+        }
         _ => Ok(()),
     }
 }
@@ -103,7 +104,8 @@ pub(crate) fn check_target(
     }
     if request.idempotency.is_some() && !request.operation.reads() && target.acts_outside() {
         let mut refusal = Error::invalid(
-            "this path keeps no request id and nothing was executed; send the request once, without one",
+            "this path does not support request IDs, and nothing was executed; send the request \
+             once, without an ID",
         );
         refusal.data = Some(Bytes::from_static(NUMBER_NOT_KEPT));
         return Err(refusal);
@@ -115,8 +117,7 @@ pub(crate) fn check_target(
 const NUMBER_NOT_KEPT: &[u8] = br#"{"request_id_kept":false}"#;
 
 /// What is said where a key would mean nothing.
-pub const KEY_NOT_KEPT: &str =
-    "this path keeps no Idempotency-Key; leave it out, and look before you send the request again";
+pub const KEY_NOT_KEPT: &str = "this path does not support Idempotency-Key; omit the header";
 
 /// How long the request may take.
 pub(crate) fn time_limit(request: &Request) -> Duration {
@@ -166,7 +167,7 @@ pub(crate) async fn open_key(barrier: &Arc<Barrier>, request: &Request) -> Resul
         Err(error) if error.code == ErrorCode::OutcomeUnknown => {
             return Err(Error::new(
                 ErrorCode::Unavailable,
-                "no quorum kept the Idempotency-Key in time and nothing was executed; try again",
+                "timed out storing the Idempotency-Key, and nothing was executed; try again",
             ));
         }
         Err(error) => return Err(error),
@@ -178,7 +179,7 @@ pub(crate) async fn open_key(barrier: &Arc<Barrier>, request: &Request) -> Resul
         CommitOutcome::Replayed { .. }
         | CommitOutcome::RequestConflict
         | CommitOutcome::SessionUnknown => {
-            Err(Error::internal("a key's session was not opened as sessions are"))
+            Err(Error::internal("unexpected outcome when opening an idempotency session"))
         }
     }
 }
@@ -212,7 +213,7 @@ pub(crate) fn conclude(
         CommitOutcome::SessionUnknown if keyed => Ok(None),
         CommitOutcome::SessionUnknown => Err(Error::new(
             ErrorCode::SessionUnknown,
-            "unknown or ended session: whether the request ran before is unknown; open a new session",
+            "unknown or expired session: the request may have run before; open a new session",
         )),
         CommitOutcome::SessionLimit => Err(session_limit(keyed)),
     }

@@ -96,7 +96,7 @@ impl JoinToken {
     ) -> Result<(), Error> {
         if ttl.is_zero() || ttl > TTL_MAX {
             return Err(Error::invalid(format!(
-                "a join token lives from 1 to {} seconds; choose a 'ttl' in between",
+                "a join token's 'ttl' must be from 1 to {} seconds",
                 TTL_MAX.as_secs()
             )));
         }
@@ -147,7 +147,7 @@ fn read(tx: &mut Transaction, id: &[u8], now_ms: u64) -> Result<Zeroizing<Vec<u8
 fn refused() -> Error {
     Error::new(
         ErrorCode::PermissionDenied,
-        "the join token was used, is over, was made before a restore or never existed; make a new one",
+        "the join token is invalid, used, expired or from before a restore; create a new one",
     )
 }
 

@@ -15,7 +15,7 @@ pub(crate) fn check(request: &Request) -> Result<(), Error> {
         request.query.iter().map(|(name, value)| name.len() + value.len()).sum();
     if query_bytes > QUERY_BYTES_MAX {
         return Err(Error::invalid(format!(
-            "the query has {query_bytes} bytes, the limit is {QUERY_BYTES_MAX}; send less"
+            "the query has {query_bytes} bytes, the limit is {QUERY_BYTES_MAX}"
         )));
     }
     check_body(&request.body)

@@ -274,7 +274,7 @@ fn known_buckets(tx: &Transaction) -> Result<Vec<u16>, Error> {
     let names =
         tx.survey(&rows::lock_outs(), usize::from(BUCKETS)).map_err(errors::from_barrier)?;
     let number = |name: &String| {
-        u16::from_str_radix(name, 16).map_err(|_| Error::internal("a bucket's name is no number"))
+        u16::from_str_radix(name, 16).map_err(|_| Error::internal("invalid lockout bucket name"))
     };
     names.names.iter().map(number).collect()
 }

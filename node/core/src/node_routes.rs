@@ -16,13 +16,18 @@ pub(crate) struct NodeRoute {
 }
 
 pub(crate) const NODE_ROUTES: &[NodeRoute] = &[
-    route("sys/health", Read, "Whether the node that is asked serves, by its status code.", &[]),
-    route("sys/leader", Read, "Which node leads the cluster.", &[]),
-    route("sys/seal-status", Read, "Whether the node that is asked is sealed.", &[]),
-    route("sys/init", Read, "Whether the cluster was initialised.", &[]),
-    route("sys/init", Write, "Makes a cluster, its shares and its root token.", &[INIT]),
-    route("sys/unseal", Write, "Takes a share of the key that unseals the node.", &[UNSEAL]),
-    route("sys/storage/raft/join", Write, "Lets the node join a cluster.", &[JOIN]),
+    route("sys/health", Read, "Report this node's health in the status code.", &[]),
+    route("sys/leader", Read, "Read the cluster's leader.", &[]),
+    route("sys/seal-status", Read, "Read this node's seal status.", &[]),
+    route("sys/init", Read, "Read whether the cluster is initialised.", &[]),
+    route(
+        "sys/init",
+        Write,
+        "Initialise the cluster and return its key shares and root token.",
+        &[INIT],
+    ),
+    route("sys/unseal", Write, "Submit an unseal key share.", &[UNSEAL]),
+    route("sys/storage/raft/join", Write, "Join this node to a cluster.", &[JOIN]),
 ];
 
 const fn route(
@@ -35,14 +40,11 @@ const fn route(
 }
 
 const INIT: BodyFields = BodyFields::elsewhere(&[
-    word("secret_shares", "How many shares of the unseal key to make.").holds(Kind::Whole),
-    word("secret_threshold", "How many of them unseal a node.").holds(Kind::Whole),
-    word(
-        "recovery_shares",
-        "How many shares of the recovery key to make, where a seal opens by itself.",
-    )
-    .holds(Kind::Whole),
-    word("recovery_threshold", "How many of them are the recovery key.").holds(Kind::Whole),
+    word("secret_shares", "Number of unseal key shares.").holds(Kind::Whole),
+    word("secret_threshold", "Number of shares required to unseal.").holds(Kind::Whole),
+    word("recovery_shares", "Number of recovery key shares, with auto-unseal.").holds(Kind::Whole),
+    word("recovery_threshold", "Number of shares required to reconstruct the recovery key.")
+        .holds(Kind::Whole),
     word("pgp_keys", "PGP public keys that encrypt the unseal key shares, one per share.")
         .holds(Kind::Texts),
     word(
@@ -54,18 +56,18 @@ const INIT: BodyFields = BodyFields::elsewhere(&[
 ]);
 
 const UNSEAL: BodyFields = BodyFields::elsewhere(&[
-    word("key", "A share, in hex or base64.").holds(Kind::Text),
-    word("reset", "Whether the shares given so far are to be forgotten.").holds(Kind::Flag),
+    word("key", "A key share, in hex or base64.").holds(Kind::Text),
+    word("reset", "Discard the shares submitted so far.").holds(Kind::Flag),
     word("migrate", "Not supported: must be false.").holds(Kind::Flag),
 ]);
 
 const JOIN: BodyFields = BodyFields::elsewhere(&[
-    word("join_token", "A secret that the cluster made for one new node.").holds(Kind::Text),
-    word("leader_cluster_addr", "The address of a member, for other nodes.").holds(Kind::Text),
+    word("join_token", "A single-use join token.").holds(Kind::Text),
+    word("leader_cluster_addr", "Cluster address of an existing member.").holds(Kind::Text),
     word(
         "leader_api_addr",
-        "The address of a member, for clients; its peer listener is one port up.",
+        "API address of an existing member. Its cluster port is assumed to be the next port.",
     )
     .holds(Kind::Text),
-    word("non_voter", "Whether the node only learns.").holds(Kind::Flag),
+    word("non_voter", "Join as a non-voter.").holds(Kind::Flag),
 ]);

@@ -41,7 +41,7 @@ pub(crate) fn document(described: impl IntoIterator<Item = Described>) -> Value 
         "openapi": "3.0.2",
         "info": {
             "title": "Conclave API",
-            "description": "HTTP API of a cluster that keeps secrets. All paths stand below /v1.",
+            "description": "The Conclave HTTP API. All paths are prefixed with /v1.",
             "version": env!("CARGO_PKG_VERSION"),
         },
         "paths": document.paths,
@@ -146,7 +146,7 @@ fn head(one: &Described) -> Map<String, Value> {
         .map(|name| match (&one.mounted_at, name.strip_suffix(MOUNT_PATH)) {
             (Some(path), Some(_)) => json!({
                 "name": name, "in": "path", "required": true,
-                "description": "Where the mount is.",
+                "description": "The mount path.",
                 "schema": {"type": "string", "default": path},
             }),
             _ => {

@@ -70,8 +70,7 @@ impl PasswordPolicy {
                 _ => return Err(not_understood(item)),
             }
         }
-        let length =
-            length.ok_or_else(|| bad("'length' is missing; write how long it is to be"))?;
+        let length = length.ok_or_else(|| bad("'length' is required"))?;
         Self::new(length, charsets)
     }
 
@@ -80,11 +79,11 @@ impl PasswordPolicy {
             return Err(bad(format!("'length' must be from {LENGTH_MIN} to {LENGTH_MAX}")));
         }
         if charsets.is_empty() || charsets.len() > RULES_MAX {
-            return Err(bad(format!("a policy has from 1 to {RULES_MAX} rules; write so many")));
+            return Err(bad(format!("a password policy must have 1 to {RULES_MAX} rules")));
         }
         let minima: Vec<usize> = charsets.iter().map(|charset| charset.min).collect();
         if minima.iter().any(|min| *min > length) {
-            return Err(bad("a rule asks for more characters than the password has; lower it"));
+            return Err(bad("a rule's 'min-chars' exceeds the password length"));
         }
         let mut chars: Vec<char> =
             charsets.iter().flat_map(|set| set.chars.iter().copied()).collect();
@@ -110,7 +109,7 @@ impl PasswordPolicy {
         drawn.zeroize();
         if kept < KEPT_MIN {
             return Err(bad(
-                "hardly any password keeps all rules; lower 'min-chars' or raise 'length'",
+                "the rules are too hard to satisfy; lower 'min-chars' or raise 'length'",
             ));
         }
         Ok(())
@@ -132,7 +131,10 @@ impl PasswordPolicy {
                 return Ok(password);
             }
         }
-        Err(Error::new(ErrorCode::Busy, "no password was found that keeps all rules; try again"))
+        Err(Error::new(
+            ErrorCode::Busy,
+            "could not generate a password that satisfies all rules; try again",
+        ))
     }
 
     /// Draws a password as places in `chars`.
@@ -211,10 +213,10 @@ fn each(
     if let Some(body) = value.as_object() {
         return take(body);
     }
-    let list = value.as_list().ok_or_else(|| bad("a rule is a block; write it in braces"))?;
+    let list = value.as_list().ok_or_else(|| bad("a rule must be a block in braces"))?;
     for element in list {
         let body = element.value.as_object();
-        take(body.ok_or_else(|| bad("a rule is a block; write it in braces"))?)?;
+        take(body.ok_or_else(|| bad("a rule must be a block in braces"))?)?;
     }
     Ok(())
 }
@@ -231,16 +233,16 @@ fn charset(body: &Body) -> Result<Charset, PasswordPolicyError> {
             _ => return Err(not_understood(item)),
         }
     }
-    let text = chars.ok_or_else(|| bad("a rule has no 'charset'; write its characters in it"))?;
+    let text = chars.ok_or_else(|| bad("a rule must have a 'charset'"))?;
     let mut chars: Vec<char> = text.chars().collect();
     let printable =
         |char: &char| !char.is_control() && crate::canonical::is_plain(&char.to_string());
     // A backslash is no part of a path, and of a password all the same.
     if chars.iter().any(|char| *char != '\\' && !printable(char)) {
-        return Err(bad("a charset has a character that cannot be seen; leave it out"));
+        return Err(bad("a charset contains a non-printable character"));
     }
     if chars.is_empty() || chars.len() > CHARSET_CHARS_MAX {
-        return Err(bad(format!("a charset has from 1 to {CHARSET_CHARS_MAX} characters")));
+        return Err(bad(format!("a charset must have 1 to {CHARSET_CHARS_MAX} characters")));
     }
     chars.sort_unstable();
     chars.dedup();
@@ -257,10 +259,7 @@ fn whole(item: &Item, name: &str) -> Result<usize, PasswordPolicyError> {
 
 fn not_understood(item: &Item) -> PasswordPolicyError {
     let (line, column) = (item.position.line, item.position.column);
-    bad(format!(
-        "{line}:{column}: {:?} is not understood here, or stands twice; remove it",
-        item.keys_text().join(" ")
-    ))
+    bad(format!("{line}:{column}: unknown or duplicate key {:?}", item.keys_text().join(" ")))
 }
 
 #[cfg(test)]

@@ -284,7 +284,7 @@ impl Core {
         let row = match tx.get(&rows::quotas()) {
             Ok(row) => row,
             Err(error) => {
-                tracing::warn!(%error, "the quotas cannot be read; those known before go on");
+                tracing::warn!(%error, "cannot read the quotas; the previous ones stay in effect");
                 return known;
             }
         };
@@ -296,7 +296,7 @@ impl Core {
             Ok(_) if revision == known.revision => known,
             Ok(table) => Arc::new(Rules::new(&table, revision, &known)),
             Err(error) => {
-                tracing::error!(%error, "the quotas are damaged; those known before go on");
+                tracing::error!(%error, "the stored quotas are corrupt; the previous ones stay in effect");
                 return known;
             }
         };

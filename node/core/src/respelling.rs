@@ -27,8 +27,11 @@ const ROUND_ENTRIES: usize = 64;
 const KEPT_MS: u64 = 600_000;
 
 pub(crate) const BEGIN: BodyFields = BodyFields::of::<BeginBody>(&[
-    word("mount", "Only the names of this mount, such as 'secret/' or 'team/auth/userpass/'."),
-    word("namespace", "Only the names of this namespace, without the namespaces below it."),
+    word(
+        "mount",
+        "Re-encrypt only the names in this mount, such as 'secret/' or 'team/auth/userpass/'.",
+    ),
+    word("namespace", "Re-encrypt only the names in this namespace, excluding its children."),
 ]);
 
 #[derive(Deserialize)]
@@ -46,11 +49,11 @@ pub(crate) fn begin<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, 
         match ask.core.barrier.begin_respelling(scope).await.map_err(errors::from_barrier)? {
             Beginning::Begun => Ok(Response { goes_on: true, ..Response::empty() }),
             Beginning::AnotherGoesOn => Err(Error::invalid(
-                "names are being encrypted anew already; see when that ends by reading this path",
+                "name re-encryption is already in progress; read this path for its status",
             )),
             Beginning::TooManySecrets => Err(Error::invalid(
-                "too many mounts and namespaces have had turns of their own; encrypt all names anew \
-                 first, by naming none",
+                "too many mounts and namespaces have their own name keys; first re-encrypt all \
+                 names, by omitting 'mount' and 'namespace'",
             )),
         }
     }
@@ -66,7 +69,9 @@ fn scope(ask: &Ask<'_>) -> Result<NameScope, Error> {
         (None, None) => Ok(NameScope::Cluster),
         (Some(path), None) => {
             let found = table.get(&namespaces::check_name(&path)?).ok_or_else(|| {
-                Error::invalid("'namespace' names none below the root; see 'sys/namespaces'")
+                Error::invalid(
+                    "'namespace' must be an existing child namespace; see 'sys/namespaces'",
+                )
             })?;
             // The turn of a sealed one would keep all others waiting.
             core.enter(&mut tx, found.id()?)?;
@@ -78,14 +83,13 @@ fn scope(ask: &Ask<'_>) -> Result<NameScope, Error> {
             core.enter(&mut tx, namespace.map_or(Ok(NamespaceId::ROOT), |found| found.id())?)?;
             let mounts = core.mounts.at(&mut tx)?;
             let mount = mounts.get(rest).filter(|mount| !mount.is_built_in()).ok_or_else(|| {
-                Error::invalid(
-                    "'mount' names none that was enabled; see 'sys/mounts' and 'sys/auth'",
-                )
+                Error::invalid("'mount' must be an enabled mount; see 'sys/mounts' and 'sys/auth'")
             })?;
             Ok(NameScope::Mount(tx.namespace(), mount.id()))
         }
         (Some(_), Some(_)) => Err(Error::invalid(
-            "'mount' and 'namespace' exclude each other; put the namespace in front of the mount",
+            "specify only one of 'mount' and 'namespace'; a mount path can start with its \
+             namespace",
         )),
     }
 }
@@ -127,7 +131,7 @@ async fn end(core: &Core, turn: Respelling) -> Result<(), Error> {
         return Ok(());
     }
     if core.barrier.danger_end_respelling(turn).await.map_err(errors::from_barrier)? {
-        tracing::info!("the names whose turn it was are all under a new secret");
+        tracing::info!("name re-encryption finished");
     }
     Ok(())
 }

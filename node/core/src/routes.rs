@@ -315,7 +315,7 @@ impl CoreRoute {
             Handler::Now(handler) => handler(ask),
             Handler::Waits(handler) => handler(ask).await,
             Handler::Anybody(_) | Handler::AnybodyNow(_) => {
-                Err(Error::internal("a route was not asked as it serves"))
+                Err(Error::internal("a route was called with the wrong handler type"))
             }
         }
     }

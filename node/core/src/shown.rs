@@ -48,7 +48,7 @@ impl Shown {
         }
         let mut answer = self.cut_data(acl, path, answer)?;
         if std::mem::take(&mut answer.has_more) {
-            answer.warnings.push("more names follow; give the last one as 'after'".into());
+            answer.warnings.push("more names follow; pass the last one as 'after'".into());
         }
         Ok(answer)
     }
@@ -57,7 +57,7 @@ impl Shown {
         let cuts = self.page != Page::default() || self.filter.is_some();
         let Some(data) = answer.data.as_ref().filter(|_| cuts) else { return Ok(answer) };
         let mut data: Map<String, Value> = serde_json::from_slice(data)
-            .map_err(|_| Error::internal("the answer to a LIST is no JSON object"))?;
+            .map_err(|_| Error::internal("a LIST response is not a JSON object"))?;
         let Some(Value::Array(all)) = data.get("keys").cloned() else { return Ok(answer) };
         let all: BTreeSet<_> = all.iter().filter_map(Value::as_str).collect();
         let mut names = all.clone();
@@ -110,7 +110,7 @@ fn keep(data: &mut Map<String, Value>, names: &BTreeSet<&str>, all: &BTreeSet<&s
 fn too_many_to_filter() -> Error {
     Error::new(
         ErrorCode::TooLarge,
-        "there are more names here than your policy's filter can look through; ask for a directory \
-         below, or without details",
+        "too many names for your policy's list filter; list a subdirectory, or list without \
+         details",
     )
 }

@@ -156,7 +156,7 @@ pub(crate) fn removed_ids(tx: &mut Transaction) -> Result<Vec<[u8; 16]>, Error> 
     let page = tx.list(&rows::removed_mounts(), None, usize::MAX).map_err(errors::from_barrier)?;
     let ids = page.names.into_iter().map(|name| {
         let id = hex::decode(name).ok().and_then(|id| <[u8; 16]>::try_from(id).ok());
-        id.ok_or_else(|| Error::internal("what is to be swept is no mount"))
+        id.ok_or_else(|| Error::internal("invalid mount in the clean-up queue"))
     });
     ids.collect()
 }

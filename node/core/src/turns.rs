@@ -68,7 +68,7 @@ impl Turns {
         if queue.members > WAITING_MAX {
             return Err(Error::new(
                 ErrorCode::Busy,
-                "too many requests wait to write to this path; try again later",
+                "too many writes to this path are queued; try again later",
             ));
         }
         queue.members += 1;

@@ -83,7 +83,7 @@ impl EngineError {
         use serde_json::error::Category;
         let kind = match error.classify() {
             Category::Data => "the body is not an object of the expected fields",
-            Category::Eof => "the body ends too early",
+            Category::Eof => "the body is truncated",
             Category::Syntax | Category::Io => "the body is not valid JSON",
         };
         Self::invalid(format!(

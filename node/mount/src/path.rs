@@ -36,10 +36,11 @@ pub fn check(path: &str) -> Result<(), String> {
 
 fn check_segment(segment: &str) -> Result<(), String> {
     match segment {
-        "" => Err("it has an empty segment; write one '/' between segments and none around \
-                   them"
-            .into()),
-        "." | ".." => Err("it has a '.' or '..' segment; write the path without them".into()),
+        "" => {
+            Err("it has an empty segment; use one '/' between segments and none at either end"
+                .into())
+        }
+        "." | ".." => Err("it has a '.' or '..' segment".into()),
         _ if segment.len() > SEGMENT_BYTES_MAX => {
             Err(format!("a segment is longer than {SEGMENT_BYTES_MAX} bytes"))
         }

@@ -23,14 +23,14 @@ const RECORD_WAIT_MAX: Duration = Duration::from_secs(3);
 /// No device took the record: the request must end here, and its answer must not be given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "no audit device takes records, so no request is served; free space on the device's disk or see \
-     the node's log, then it goes on by itself"
+    "no audit device can be written, so requests are refused; check the devices' disk space and \
+     the server log"
 )]
 pub struct Blocked;
 
 /// There is no such device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("unknown audit backend; `conclave audit list` shows those that are there")]
+#[error("unknown audit backend; see `conclave audit list`")]
 pub struct UnknownDevice;
 
 /// All devices of a node, each with the key that hides values in its log. Made when the node is

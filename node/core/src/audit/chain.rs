@@ -40,9 +40,7 @@ impl fmt::Display for Head {
 
 /// A text is no head.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "this is not the head of an audit log; write the number, a colon and 64 hexadecimal digits"
-)]
+#[error("invalid audit log head; expected a sequence number, a colon and 64 hexadecimal digits")]
 pub struct BadHead;
 
 impl FromStr for Head {

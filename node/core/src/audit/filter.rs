@@ -41,7 +41,7 @@ pub struct Filter {
 
 /// Why an expression was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the filter is wrong at character {column}: {expected}")]
+#[error("invalid filter at character {column}: {expected}")]
 pub struct FilterError {
     /// Counted from 1.
     pub column: usize,
@@ -57,12 +57,12 @@ impl Filter {
     pub fn parse(text: &str) -> Result<Self, FilterError> {
         let mut parser = Parser { text, at: 0 };
         if text.len() > TEXT_BYTES_MAX {
-            return Err(parser.wrong("write at most 4096 bytes"));
+            return Err(parser.wrong("use at most 4096 bytes"));
         }
         let root = parser.expression(0)?;
         match parser.rest().is_empty() {
             true => Ok(Self { text: text.to_owned(), root }),
-            false => Err(parser.wrong("join two tests by `and` or `or`")),
+            false => Err(parser.wrong("expected `and` or `or`")),
         }
     }
 
@@ -162,7 +162,7 @@ impl<'t> Parser<'t> {
 
     fn one(&mut self, depth: usize) -> Result<Node, FilterError> {
         if depth >= DEPTH_MAX {
-            return Err(self.wrong("nest at most 32 deep"));
+            return Err(self.wrong("nest at most 32 levels deep"));
         }
         if self.word("not") {
             return Ok(Node::Not(Box::new(self.one(depth + 1)?)));
@@ -181,7 +181,7 @@ impl<'t> Parser<'t> {
         let rest = self.rest();
         let name = &rest[..word_bytes(rest)];
         let field = Field::named(name).ok_or_else(|| {
-            self.wrong("write mount_type, mount_point, operation, namespace or path")
+            self.wrong("expected mount_type, mount_point, operation, namespace or path")
         })?;
         self.at += name.len();
         if self.sign("==") {
@@ -192,13 +192,14 @@ impl<'t> Parser<'t> {
         }
         let negated = self.word("not");
         if !self.word("matches") {
-            return Err(self.wrong("write ==, !=, matches or not matches"));
+            return Err(self.wrong("expected ==, !=, matches or not matches"));
         }
         self.rest();
         let at = self.at;
         let regex = RegexBuilder::new(&self.value()?).size_limit(REGEX_BYTES_MAX).build();
         let regex = regex.map_err(|_| {
-            Self { text: self.text, at }.wrong("write a regular expression of fair size")
+            Self { text: self.text, at }
+                .wrong("expected a valid regular expression within the size limit")
         })?;
         let node = Node::Matches(field, regex);
         Ok(if negated { Node::Not(Box::new(node)) } else { node })
@@ -207,7 +208,8 @@ impl<'t> Parser<'t> {
     fn value(&mut self) -> Result<String, FilterError> {
         let rest = self.rest();
         if let Some(raw) = rest.strip_prefix('`') {
-            let end = raw.find('`').ok_or_else(|| self.wrong("close the quotation"))?;
+            let end =
+                raw.find('`').ok_or_else(|| self.wrong("expected a closing quotation mark"))?;
             self.at += end + 2;
             return Ok(raw[..end].to_owned());
         }
@@ -216,7 +218,7 @@ impl<'t> Parser<'t> {
         }
         let word = &rest[..word_bytes(rest)];
         if word.is_empty() {
-            return Err(self.wrong("write a value in quotation marks"));
+            return Err(self.wrong("expected a quoted value"));
         }
         self.at += word.len();
         Ok(word.to_owned())
@@ -230,7 +232,10 @@ impl<'t> Parser<'t> {
                 self.at += values.byte_offset();
                 Ok(value)
             }
-            _ => Err(self.wrong("close the quotation, and write a backslash twice")),
+            _ => {
+                Err(self
+                    .wrong("expected a closing quotation mark; escape a backslash by doubling it"))
+            }
         }
     }
 
@@ -313,16 +318,28 @@ mod tests {
     #[test]
     fn faults_have_a_place() {
         let cases = [
-            ("", 1, "write mount_type, mount_point, operation, namespace or path"),
-            ("mount == kv", 1, "write mount_type, mount_point, operation, namespace or path"),
-            ("path = x", 6, "write ==, !=, matches or not matches"),
-            ("path == ", 9, "write a value in quotation marks"),
-            ("path == \"x", 9, "close the quotation, and write a backslash twice"),
-            ("path == `x", 9, "close the quotation"),
+            ("", 1, "expected mount_type, mount_point, operation, namespace or path"),
+            ("mount == kv", 1, "expected mount_type, mount_point, operation, namespace or path"),
+            ("path = x", 6, "expected ==, !=, matches or not matches"),
+            ("path == ", 9, "expected a quoted value"),
+            (
+                "path == \"x",
+                9,
+                "expected a closing quotation mark; escape a backslash by doubling it",
+            ),
+            ("path == `x", 9, "expected a closing quotation mark"),
             ("(path == x", 11, "close the parenthesis"),
-            ("path == x path == y", 11, "join two tests by `and` or `or`"),
-            ("path == é and  path matches \"(\"", 29, "write a regular expression of fair size"),
-            ("path matches `(\\w{999}){999}`", 14, "write a regular expression of fair size"),
+            ("path == x path == y", 11, "expected `and` or `or`"),
+            (
+                "path == é and  path matches \"(\"",
+                29,
+                "expected a valid regular expression within the size limit",
+            ),
+            (
+                "path matches `(\\w{999}){999}`",
+                14,
+                "expected a valid regular expression within the size limit",
+            ),
         ];
         for (text, column, expected) in cases {
             assert_eq!(
@@ -332,10 +349,10 @@ mod tests {
             );
         }
         for deep in ["(", "not "].map(|word| word.repeat(1000)) {
-            assert_eq!(Filter::parse(&deep).unwrap_err().expected, "nest at most 32 deep");
+            assert_eq!(Filter::parse(&deep).unwrap_err().expected, "nest at most 32 levels deep");
         }
         let long = Filter::parse(&"(".repeat(5000)).unwrap_err();
-        assert_eq!(long.expected, "write at most 4096 bytes");
+        assert_eq!(long.expected, "use at most 4096 bytes");
     }
 
     proptest! {

@@ -48,16 +48,16 @@ pub struct AppendError {
 #[derive(Debug, thiserror::Error)]
 pub enum SinkError {
     /// There is no room.
-    #[error("there is no space left for the audit log; free some, then it goes on by itself")]
+    #[error("no space left for the audit log; logging resumes when space is freed")]
     Full,
     /// It did not take the lines in its time.
-    #[error("the audit device did not take a record in time; see whether its receiver is alive")]
+    #[error("the audit device timed out; check that its receiver is running")]
     TimedOut,
     /// Something else stands in its place.
     #[error("{0}")]
     Unusable(String),
     /// The operating system's reason.
-    #[error("the audit device failed; it is tried again by itself ({0})")]
+    #[error("the audit device failed and will be retried ({0})")]
     Io(#[source] io::Error),
 }
 

@@ -127,7 +127,7 @@ pub enum FaultKind {
 impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Edited => f.write_str("edited: it is not what was written"),
+            Self::Edited => f.write_str("edited: the line does not match its hash"),
             Self::Replaced { seq } => {
                 write!(f, "replaced: record {} does not follow this record {seq}", seq + 1)
             }
@@ -135,18 +135,20 @@ impl fmt::Display for FaultKind {
                 write!(f, "missing before it: record {from}")
             }
             Self::Missing { from, to } => write!(f, "missing before it: records {from} to {to}"),
-            Self::Reordered { seq } => write!(f, "reordered: record {seq} belongs before it"),
-            Self::Duplicated { seq } => write!(f, "duplicated: record {seq} stands before it, too"),
+            Self::Reordered { seq } => write!(f, "reordered: record {seq} belongs earlier"),
+            Self::Duplicated { seq } => write!(f, "duplicated: record {seq} also appears earlier"),
             Self::Restarted { seq } => write!(
                 f,
-                "begun again at record {seq}, as a socket or syslog device does after a crash; if there \
-                 was one, set aside the earlier lines from that number on, which no anchor covers, \
-                 and verify again"
+                "restarted at record {seq}, as a socket or syslog device does after a crash; if \
+                 there was one, remove the earlier unanchored lines from that number on and \
+                 verify again"
             ),
             Self::Rewritten { seq } => {
-                write!(f, "rewritten: the anchor of record {seq} knows another line")
+                write!(f, "rewritten: record {seq} does not match its anchor")
             }
-            Self::TornLineMissing => f.write_str("missing before it: a torn line that it names"),
+            Self::TornLineMissing => {
+                f.write_str("missing before it: a torn line that it refers to")
+            }
         }
     }
 }

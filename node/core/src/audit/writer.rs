@@ -368,7 +368,8 @@ impl Writer {
             device = self.path,
             found = found.seq,
             known = known.seq,
-            "lines are missing at the end of the audit log, or were changed; run `conclave audit verify -ask-cluster`"
+            "the end of the audit log is missing or modified; run `conclave audit verify \
+             -ask-cluster`"
         );
     }
 
@@ -419,7 +420,7 @@ impl Writer {
 
     fn fail(&mut self, error: &SinkError, event: Event) {
         if self.back_off.is_zero() {
-            tracing::error!(device = self.path, %error, "the audit device takes no records");
+            tracing::error!(device = self.path, %error, "the audit device is failing");
         }
         self.owed.get_or_insert(Marker::new(event));
         self.reopen_first |= !matches!(error, SinkError::Full);
@@ -429,7 +430,7 @@ impl Writer {
 
     fn succeed(&mut self) {
         if !self.back_off.is_zero() {
-            tracing::info!(device = self.path, "the audit device takes records again");
+            tracing::info!(device = self.path, "the audit device has recovered");
         }
         self.back_off = Duration::ZERO;
         self.shared.succeed();

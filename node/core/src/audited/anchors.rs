@@ -184,7 +184,7 @@ impl Core {
     /// replaced. What is not is committed all the same.
     pub async fn anchor_audit(&self, node: &str, heads: &[AuditHead]) -> Result<(), Error> {
         if heads.len() > DEVICES_MAX || heads.iter().any(|head| head.path.len() > PATH_BYTES_MAX) {
-            return Err(Error::invalid("these are more heads of audit logs than a node has"));
+            return Err(Error::invalid("too many audit log heads for one node"));
         }
         let view = self.barrier.ledger().view();
         let mut record = read(self, &view, node)?;
@@ -247,10 +247,11 @@ fn behind(node: &str, devices: &[String]) -> Error {
     tracing::error!(
         node,
         devices,
-        "an audit log stands before its own anchor, so it was cut or replaced; run `conclave audit verify`"
+        "an audit log is behind its anchor, so it was truncated or replaced; run `conclave audit \
+         verify`"
     );
     Error::invalid(format!(
-        "the audit log of {devices} on {node} stands before its own anchor; look who changed it"
+        "the audit log of {devices} on {node} is behind its anchor; it was truncated or replaced"
     ))
 }
 

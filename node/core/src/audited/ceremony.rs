@@ -98,7 +98,7 @@ impl CeremonyTrail {
             tracing::error!(
                 path = self.ceremony.path,
                 failed = !error.is_empty(),
-                "no audit device took the record of how this ended"
+                "no audit device recorded the outcome of this operation"
             );
         }
     }

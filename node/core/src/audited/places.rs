@@ -98,7 +98,9 @@ impl AuditPlaces for NoAuditPlaces {
         _: &'a [WantedDevice],
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async {
-            Err(Error::invalid("this node has no place for audit logs; ask another"))
+            Err(Error::invalid(
+                "this node does not allow audit devices to be enabled through the API",
+            ))
         })
     }
 

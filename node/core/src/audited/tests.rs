@@ -326,7 +326,7 @@ fn where_no_device_takes_the_record_nothing_is_executed() {
     for _ in 0..3 {
         let refused = node.write(&bench, "secret/data/a", &body).unwrap_err();
         assert_eq!(refused.code, ErrorCode::Unavailable);
-        assert!(refused.message.contains("no audit device takes records"));
+        assert!(refused.message.contains("no audit device can be written"));
     }
     assert_eq!(code(node.read(&bench, "secret/config")), ErrorCode::Unavailable);
     assert_eq!(bench.ledger.revision(), before, "nothing was committed");

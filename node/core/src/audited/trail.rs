@@ -266,8 +266,8 @@ fn withheld(operation: Operation, answer: &Result<Response, Error>) -> Error {
     }
     Error::new(
         ErrorCode::OutcomeUnknown,
-        "the request was executed, but no audit device takes the record of its answer, so the \
-         answer is withheld; free space on the device's disk, and read before you repeat it",
+        "the request was executed, but no audit device could record the response, so it is \
+         withheld; check the devices, and read the current state before retrying",
     )
 }
 

@@ -169,20 +169,23 @@ fn missing_policies(ask: &mut Ask<'_>, record: &TokenRecord) -> Result<Vec<Strin
 }
 
 pub(super) const CREATE: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "The text of the new token, where the caller chooses it; needs `sudo`."),
-    word("policies", "The policies of the new token; the caller's where nothing is said."),
-    word("meta", "Texts by name that audit logs show beside the token."),
-    word("no_parent", "Whether the new token lives on when the caller's ends; needs `sudo`."),
-    word("no_default_policy", "Whether the policy `default` is left out."),
-    word("renewable", "Whether it can be prolonged."),
-    word("ttl", "How long it lives."),
-    word("lease", "Old name of `ttl`."),
+    word("id", "A custom token value. Requires `sudo`."),
+    word("policies", "Policies of the new token. Defaults to the caller's."),
+    word("meta", "Metadata that appears with the token in audit logs."),
+    word("no_parent", "Create an orphan token, which outlives the caller's. Requires `sudo`."),
+    word("no_default_policy", "Do not attach the `default` policy."),
+    word("renewable", "Whether the token can be renewed."),
+    word("ttl", "Initial TTL, such as `1h`."),
+    word("lease", "Deprecated alias of `ttl`."),
     word("type", "`service` or `batch`."),
-    word("explicit_max_ttl", "How long it lives at the most, however often it is prolonged."),
-    word("display_name", "What it is called in audit logs."),
-    word("num_uses", "How often it can be used; 0 for no bound."),
-    word("period", "What each renewal prolongs it to, for ever; needs `sudo`."),
-    word("entity_alias", "Who holds the token, by an alias that its role allows."),
+    word("explicit_max_ttl", "Hard limit on the token's lifetime, including renewals."),
+    word("display_name", "Display name in audit logs."),
+    word("num_uses", "Number of times the token can be used; 0 means unlimited."),
+    word(
+        "period",
+        "Make the token periodic: each renewal resets the TTL to this value. Requires `sudo`.",
+    ),
+    word("entity_alias", "Entity alias to associate with the token. The role must allow it."),
 ]);
 
 #[derive(Deserialize)]

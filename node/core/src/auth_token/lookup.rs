@@ -121,10 +121,10 @@ fn bad_token() -> Error {
 }
 
 pub(super) const TOKEN_OR_OWN: BodyFields =
-    BodyFields::of::<TokenBody>(&[word("token", "The text of the token; else the caller's.")]);
+    BodyFields::of::<TokenBody>(&[word("token", "The token. Defaults to the caller's.")]);
 
 pub(super) const TOKEN: BodyFields =
-    BodyFields::of::<TokenBody>(&[word("token", "The text of the token.").required()]);
+    BodyFields::of::<TokenBody>(&[word("token", "The token to act on.").required()]);
 
 #[derive(Deserialize)]
 struct TokenBody {
@@ -133,7 +133,7 @@ struct TokenBody {
 }
 
 pub(super) const ACCESSOR: BodyFields =
-    BodyFields::of::<AccessorBody>(&[word("accessor", "The accessor of the token.").required()]);
+    BodyFields::of::<AccessorBody>(&[word("accessor", "The token's accessor.").required()]);
 
 #[derive(Deserialize)]
 struct AccessorBody {

@@ -34,7 +34,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(create::child),
-        "Makes a child of the caller's token.",
+        "Create a child of the caller's token.",
     )
     .apart()
     .takes(&[create::CREATE]),
@@ -43,7 +43,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(create::orphan),
-        "Makes a token without a parent.",
+        "Create an orphan token.",
     )
     .apart()
     .takes(&[create::CREATE]),
@@ -52,39 +52,33 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(create::by_role),
-        "Makes a token as a role says.",
+        "Create a token from a role.",
     )
     .apart()
     .takes(&[create::CREATE]),
-    route("auth/token/lookup", Write, Reads, Now(lookup::any), "Shows a token.")
+    route("auth/token/lookup", Write, Reads, Now(lookup::any), "Read a token.")
         .takes(&[lookup::TOKEN_OR_OWN]),
-    route("auth/token/lookup", Read, Reads, Now(lookup::any), "Shows a token."),
-    route("auth/token/lookup-self", Read, Reads, Now(lookup::own), "Shows the caller's token."),
-    route("auth/token/lookup-self", Write, Reads, Now(lookup::own), "Shows the caller's token."),
+    route("auth/token/lookup", Read, Reads, Now(lookup::any), "Read a token."),
+    route("auth/token/lookup-self", Read, Reads, Now(lookup::own), "Look up the caller's token."),
+    route("auth/token/lookup-self", Write, Reads, Now(lookup::own), "Look up the caller's token."),
     route(
         "auth/token/lookup-accessor",
         Write,
         Reads,
         Now(lookup::by_accessor),
-        "Shows the token of an accessor, without its text.",
+        "Look up a token by accessor. The token itself is not returned.",
     )
     .takes(&[lookup::ACCESSOR]),
-    route("auth/token/renew", Write, WritesRows, Now(renew::any), "Prolongs a token.")
+    route("auth/token/renew", Write, WritesRows, Now(renew::any), "Renew a token.")
         .takes(&[lookup::TOKEN, renew::RENEW]),
-    route(
-        "auth/token/renew-self",
-        Write,
-        WritesRows,
-        Now(renew::own),
-        "Prolongs the caller's token.",
-    )
-    .takes(&[renew::RENEW]),
+    route("auth/token/renew-self", Write, WritesRows, Now(renew::own), "Renew the caller's token.")
+        .takes(&[renew::RENEW]),
     route(
         "auth/token/renew-accessor",
         Write,
         WritesRows,
         Now(renew::by_accessor),
-        "Prolongs the token of an accessor.",
+        "Renew a token by accessor.",
     )
     .takes(&[lookup::ACCESSOR, renew::RENEW]),
     route(
@@ -92,7 +86,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(revoke::any),
-        "Ends a token and its children.",
+        "Revoke a token and its children.",
     )
     .takes(&[lookup::TOKEN]),
     route(
@@ -100,14 +94,14 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(revoke::own),
-        "Ends the caller's token and its children.",
+        "Revoke the caller's token and its children.",
     ),
     route(
         "auth/token/revoke-accessor",
         Write,
         WritesRows,
         Now(revoke::by_accessor),
-        "Ends the token of an accessor and its children.",
+        "Revoke a token and its children by accessor.",
     )
     .takes(&[lookup::ACCESSOR]),
     route(
@@ -115,35 +109,29 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(revoke::alone),
-        "Ends a token; its children live on as orphans.",
+        "Revoke a token and orphan its children.",
     )
     .takes(&[lookup::TOKEN])
     .sudo(),
-    route("auth/token/roles", List, Reads, Now(roles::list), "The names of all token roles."),
-    route("auth/token/roles/:name", Read, Reads, Now(roles::read), "Shows a token role."),
-    route("auth/token/roles/:name", Write, WritesRows, Now(roles::write), "Writes a token role.")
-        .creates(roles::exists)
-        .takes(&[roles::ROLE]),
+    route("auth/token/roles", List, Reads, Now(roles::list), "List token roles."),
+    route("auth/token/roles/:name", Read, Reads, Now(roles::read), "Read a token role."),
     route(
         "auth/token/roles/:name",
-        Delete,
+        Write,
         WritesRows,
-        Now(roles::delete),
-        "Removes a token role.",
-    ),
-    route(
-        "auth/token/accessors",
-        List,
-        Reads,
-        Now(accessors::list),
-        "The accessors of all tokens.",
+        Now(roles::write),
+        "Create or update a token role.",
     )
-    .sudo(),
+    .creates(roles::exists)
+    .takes(&[roles::ROLE]),
+    route("auth/token/roles/:name", Delete, WritesRows, Now(roles::delete), "Delete a token role."),
+    route("auth/token/accessors", List, Reads, Now(accessors::list), "List token accessors.")
+        .sudo(),
     route(
         "auth/token/tidy",
         Write,
         WritesRows,
         Now(tidy::tidy),
-        "Begins to remove what ended tokens have left.",
+        "Start removing expired and revoked tokens from storage.",
     ),
 ];

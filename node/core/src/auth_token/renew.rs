@@ -75,7 +75,7 @@ fn bounds(record: &TokenRecord) -> Bounds {
 }
 
 pub(super) const RENEW: BodyFields =
-    BodyFields::of::<Body>(&[word("increment", "How long the token is to live from now on.")]);
+    BodyFields::of::<Body>(&[word("increment", "Requested TTL, counted from now.")]);
 
 #[derive(Deserialize)]
 struct Body {

@@ -72,9 +72,7 @@ pub(super) fn policies(
         )));
     }
     if let Some(policy) = policies.iter().find(|policy| role.disallows(policy)) {
-        return Err(denied(format!(
-            "token policy {policy:?} is disallowed by the role {name:?}; leave it out"
-        )));
+        return Err(denied(format!("token policy {policy:?} is disallowed by the role {name:?}")));
     }
     Ok(policies)
 }
@@ -92,23 +90,26 @@ fn denied(message: String) -> Error {
 }
 
 pub(super) const ROLE: BodyFields = BodyFields::of::<Body>(&[
-    word("allowed_policies", "The policies that tokens of this role may have."),
-    word("disallowed_policies", "The policies that they may not have."),
-    word("allowed_policies_glob", "The same as `allowed_policies`, with `*` for any text."),
-    word("disallowed_policies_glob", "The same as `disallowed_policies`, with `*` for any text."),
-    word("orphan", "Whether they live on when their maker's token ends."),
-    word("renewable", "Whether they can be prolonged."),
-    word("path_suffix", "What stands behind the path that they say they were made at."),
-    word("token_explicit_max_ttl", "How long they live at the most."),
-    word("explicit_max_ttl", "Old name of `token_explicit_max_ttl`."),
-    word("token_period", "What each renewal prolongs them to, for ever."),
-    word("period", "Old name of `token_period`."),
-    word("token_num_uses", "How often each can be used; 0 for no bound."),
-    word("token_bound_cidrs", "The networks that they work from."),
-    word("bound_cidrs", "Old name of `token_bound_cidrs`."),
-    word("token_no_default_policy", "Whether the policy `default` is left out."),
-    word("token_type", "`service`, `batch`, or a default that the caller may change."),
-    word("allowed_entity_aliases", "Whom its tokens may stand for, as aliases of `auth/token/`."),
+    word("allowed_policies", "Policies that the role's tokens may have."),
+    word("disallowed_policies", "Policies that the role's tokens may not have."),
+    word("allowed_policies_glob", "Like `allowed_policies`, with `*` wildcards."),
+    word("disallowed_policies_glob", "Like `disallowed_policies`, with `*` wildcards."),
+    word("orphan", "Whether the role's tokens are orphans."),
+    word("renewable", "Whether the role's tokens can be renewed."),
+    word("path_suffix", "Suffix appended to the tokens' creation path, for revocation by prefix."),
+    word("token_explicit_max_ttl", "Hard limit on the tokens' lifetime, including renewals."),
+    word("explicit_max_ttl", "Deprecated alias of `token_explicit_max_ttl`."),
+    word("token_period", "Make the tokens periodic: each renewal resets the TTL to this value."),
+    word("period", "Deprecated alias of `token_period`."),
+    word("token_num_uses", "Number of times each token can be used; 0 means unlimited."),
+    word("token_bound_cidrs", "CIDR blocks from which the tokens can be used."),
+    word("bound_cidrs", "Deprecated alias of `token_bound_cidrs`."),
+    word("token_no_default_policy", "Do not attach the `default` policy."),
+    word("token_type", "`service`, `batch`, `default-service` or `default-batch`."),
+    word(
+        "allowed_entity_aliases",
+        "Entity aliases of `auth/token/` that the role's tokens may be associated with.",
+    ),
 ]);
 
 #[derive(Deserialize)]
@@ -179,7 +180,7 @@ fn check_suffix(suffix: String) -> Result<String, Error> {
     let fits = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
     if suffix.len() > 256 || !suffix.chars().all(fits) || suffix.contains("..") {
         return Err(Error::invalid(
-            "'path_suffix' may have letters, digits and -_.:/ without '..'; choose another",
+            "'path_suffix' may contain letters, digits and -_.:/ but not '..'",
         ));
     }
     Ok(suffix)

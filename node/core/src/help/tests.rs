@@ -47,7 +47,7 @@ fn paths_and_mounts_say_what_they_are_for() {
         answer["help"].as_str().unwrap().to_owned()
     };
     let create = text("auth/token/create");
-    assert!(create.contains("Makes a child") && create.contains("Matching Route: auth/token/cr"));
+    assert!(create.contains("Create a child") && create.contains("Matching Route: auth/token/cr"));
     assert!(create.contains("    policies (comma-separated strings)\n\n        "), "{create}");
     let data = text("secret/data/app");
     assert!(data.contains("secret/data/*path") && !data.contains("metadata/"), "{data}");

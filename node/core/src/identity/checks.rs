@@ -21,8 +21,8 @@ pub(super) fn name(name: &str) -> Result<(), Error> {
     match is_one {
         true => Ok(()),
         false => Err(Error::invalid(format!(
-            "a name has at most {NAME_BYTES_MAX} bytes, written as in a path, with no blank around \
-             it and nothing hidden in it; choose another"
+            "a name must be valid in a path, with at most {NAME_BYTES_MAX} bytes, no surrounding \
+             whitespace and no invisible characters"
         ))),
     }
 }
@@ -31,7 +31,9 @@ pub(super) fn name(name: &str) -> Result<(), Error> {
 pub(super) fn alias_name(name: &str) -> Result<(), Error> {
     match name.len() {
         1..=ALIAS_NAME_BYTES_MAX => Ok(()),
-        _ => Err(Error::invalid(format!("an alias has 1 to {ALIAS_NAME_BYTES_MAX} bytes"))),
+        _ => Err(Error::invalid(format!(
+            "an alias name must have 1 to {ALIAS_NAME_BYTES_MAX} bytes"
+        ))),
     }
 }
 
@@ -39,7 +41,7 @@ pub(super) fn alias_name(name: &str) -> Result<(), Error> {
 pub(super) fn policies(asked: &[String]) -> Result<Vec<String>, Error> {
     if asked.len() > POLICIES_MAX {
         return Err(Error::invalid(format!(
-            "an entity or group may have {POLICIES_MAX} policies; write one that says the same"
+            "an entity or group may have at most {POLICIES_MAX} policies"
         )));
     }
     asked.iter().try_for_each(|policy| check_policy_name(policy))?;
@@ -56,8 +58,7 @@ pub(super) fn metadata(metadata: &BTreeMap<String, String>) -> Result<(), Error>
     let bytes: usize = metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
     if metadata.len() > METADATA_KEYS_MAX || bytes > METADATA_BYTES_MAX {
         return Err(Error::invalid(format!(
-            "metadata may have {METADATA_KEYS_MAX} keys and {METADATA_BYTES_MAX} bytes; store more \
-             as a secret"
+            "metadata may have at most {METADATA_KEYS_MAX} keys and {METADATA_BYTES_MAX} bytes"
         )));
     }
     Ok(())

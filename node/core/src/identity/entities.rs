@@ -94,9 +94,7 @@ pub(super) fn delete_batch(ask: &mut Ask<'_>) -> Result<Response, Error> {
         return Err(Error::invalid("missing entity ids to delete"));
     }
     if ids.len() > BATCH_MAX {
-        return Err(Error::invalid(format!(
-            "a request may delete {BATCH_MAX} entities; send the others in another"
-        )));
+        return Err(Error::invalid(format!("a request may delete at most {BATCH_MAX} entities")));
     }
     ids.sort_unstable();
     ids.dedup();
@@ -129,11 +127,14 @@ fn delete(ask: &mut Ask<'_>, entities: &[EntityRecord]) -> Result<Response, Erro
 }
 
 pub(super) const ENTITY: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "Which entity to change; a new one is made where neither id nor name is known."),
-    word("name", "What it is called; unique whatever the case of its letters."),
-    word("metadata", "Texts by name, which templates of policies may use."),
-    word("policies", "What all its tokens may do beside their own policies."),
-    word("disabled", "Whether its tokens are refused."),
+    word(
+        "id",
+        "ID of the entity to update. A new entity is created if neither ID nor name exists.",
+    ),
+    word("name", "The name. It is unique without regard to case."),
+    word("metadata", "Metadata. Policy templates can use it."),
+    word("policies", "Policies added to all of the entity's tokens."),
+    word("disabled", "Whether the entity is disabled. Its tokens are then refused."),
 ]);
 
 #[derive(Deserialize)]
@@ -166,7 +167,7 @@ impl Body {
 }
 
 pub(super) const BATCH: BodyFields =
-    BodyFields::of::<Batch>(&[word("entity_ids", "Which entities to delete.").required()]);
+    BodyFields::of::<Batch>(&[word("entity_ids", "IDs of the entities to delete.").required()]);
 
 #[derive(Deserialize)]
 struct Batch {

@@ -182,12 +182,12 @@ pub(super) fn remove(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Er
 }
 
 pub(super) const ALIAS: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "Which alias to change."),
-    word("name", "What the auth method calls the entity."),
-    word("mount_accessor", "The accessor of the auth method's mount."),
-    word("canonical_id", "The entity; a new one where nothing is said."),
-    word("entity_id", "Old name of `canonical_id`."),
-    word("custom_metadata", "Texts by name, which templates of policies may use."),
+    word("id", "ID of the alias to update."),
+    word("name", "The entity's name in the auth method."),
+    word("mount_accessor", "Accessor of the auth mount."),
+    word("canonical_id", "ID of the entity. A new entity is created if omitted."),
+    word("entity_id", "Deprecated alias of `canonical_id`."),
+    word("custom_metadata", "Metadata. Policy templates can use it."),
 ]);
 
 #[derive(Deserialize)]

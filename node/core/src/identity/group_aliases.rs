@@ -131,10 +131,10 @@ pub(super) fn remove(tx: &mut Transaction, alias: &AliasRecord, now_ms: u64) -> 
 }
 
 pub(super) const ALIAS: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "Which alias to change."),
-    word("name", "What the auth method calls the group.").required(),
-    word("mount_accessor", "The accessor of the auth method's mount.").required(),
-    word("canonical_id", "The group; a new external one where nothing is said."),
+    word("id", "ID of the alias to update."),
+    word("name", "The group's name in the auth method.").required(),
+    word("mount_accessor", "Accessor of the auth mount.").required(),
+    word("canonical_id", "ID of the group. A new external group is created if omitted."),
 ]);
 
 #[derive(Deserialize)]

@@ -105,7 +105,7 @@ fn refuse_unknown<T: Kept>(
     for id in ids {
         if shelf.load(ask.tx, id)?.is_none() {
             return Err(Error::invalid(format!(
-                "invalid {} ID among the members: leave out who is gone",
+                "invalid {} ID among the members; remove IDs that no longer exist",
                 shelf.what()
             )));
         }
@@ -146,13 +146,13 @@ fn delete(ask: &mut Ask<'_>, group: Option<GroupRecord>) -> Result<Response, Err
 }
 
 pub(super) const GROUP: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "Which group to change; a new one is made where neither id nor name is known."),
-    word("name", "What it is called; unique whatever the case of its letters."),
-    word("type", "`internal`, or `external` where logins say who is in it."),
-    word("metadata", "Texts by name, which templates of policies may use."),
-    word("policies", "What the tokens of its members may do beside their own policies."),
-    word("member_entity_ids", "The entities that are in it; all others leave."),
-    word("member_group_ids", "The groups that are in it; all others leave."),
+    word("id", "ID of the group to update. A new group is created if neither ID nor name exists."),
+    word("name", "The name. It is unique without regard to case."),
+    word("type", "`internal`, or `external` if logins determine its members."),
+    word("metadata", "Metadata. Policy templates can use it."),
+    word("policies", "Policies added to the tokens of all members."),
+    word("member_entity_ids", "IDs of the member entities. Replaces the current list."),
+    word("member_group_ids", "IDs of the member groups. Replaces the current list."),
 ]);
 
 #[derive(Deserialize)]
@@ -178,7 +178,11 @@ impl Body {
             let external = match kind.as_str() {
                 "internal" => false,
                 "external" => true,
-                _ => return Err(Error::invalid("invalid group type; it is internal or external")),
+                _ => {
+                    return Err(Error::invalid(
+                        "invalid group type; expected internal or external",
+                    ));
+                }
             };
             if !is_new && external != group.external {
                 return Err(Error::invalid("group type cannot be changed"));
@@ -204,7 +208,7 @@ impl Body {
             .collect();
         if group.external && !members.is_empty() {
             return Err(Error::invalid(
-                "members can't be set manually for external groups: logins say who is in them",
+                "members can't be set manually for external groups: logins determine them",
             ));
         }
         Ok(members)

@@ -80,7 +80,7 @@ fn few(ids: Vec<String>) -> Result<Vec<String>, Error> {
         return Ok(ids);
     }
     Err(Error::invalid(format!(
-        "there are more than {SHOWN_MAX}; list them by id, in pages, with 'limit' and 'after'"
+        "there are more than {SHOWN_MAX} results; list by ID in pages, with 'limit' and 'after'"
     )))
 }
 

@@ -31,7 +31,8 @@ pub(crate) fn log_in(
     let (id, changed) = match ENTITY_ALIASES.find(tx, &alias_key(accessor, &login.alias))? {
         Some(alias) => {
             let known = entity(tx, &alias.owner_id)?;
-            let known = known.ok_or_else(|| Error::internal("an alias belongs to nobody"))?;
+            let known =
+                known.ok_or_else(|| Error::internal("an alias refers to a missing entity"))?;
             if known.disabled {
                 return Err(errors::permission_denied());
             }

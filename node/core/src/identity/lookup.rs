@@ -66,11 +66,11 @@ fn find<T: Kept>(
 }
 
 pub(super) const LOOKUP: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "Its id."),
-    word("name", "Its name."),
-    word("alias_id", "The id of an alias of it."),
-    word("alias_name", "The name of an alias of it; goes with `alias_mount_accessor`."),
-    word("alias_mount_accessor", "The accessor of the mount that `alias_name` is of."),
+    word("id", "The ID."),
+    word("name", "The name."),
+    word("alias_id", "ID of one of its aliases."),
+    word("alias_name", "Name of one of its aliases. Requires `alias_mount_accessor`."),
+    word("alias_mount_accessor", "Accessor of the mount that `alias_name` belongs to."),
 ]);
 
 #[derive(Deserialize)]

@@ -92,7 +92,7 @@ pub(super) fn set_members(
         (wanted.difference(&now).collect(), now.difference(wanted).collect());
     if joining.len() + leaving.len() > CHANGES_MAX {
         return Err(Error::invalid(format!(
-            "a request may change {CHANGES_MAX} members of a group; add or remove some of them first"
+            "a request may add or remove at most {CHANGES_MAX} members of a group"
         )));
     }
     if kind == Member::Group && !joining.is_empty() {
@@ -117,7 +117,7 @@ fn refuse_cycle(
     let mut above = direct.iter().chain(&inherited).map(|group| &group.id).chain([&group.id]);
     match above.find(|id| joining.contains(id)) {
         Some(id) => Err(Error::invalid(format!(
-            "cycle detected in group memberships: {id} would be in itself; leave it out"
+            "cycle detected in group memberships: {id} would contain itself"
         ))),
         None => Ok(()),
     }
@@ -174,7 +174,7 @@ pub(super) fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     let (group_id, roster) = name
         .split_once('.')
         .and_then(|(id, roster)| Some((id, roster.parse().ok()?)))
-        .ok_or_else(|| Error::internal("what is to be swept is no list of members"))?;
+        .ok_or_else(|| Error::internal("invalid member list in the identity clean-up queue"))?;
     let mut left = count;
     for kind in [Member::Entity, Member::Group] {
         let list = list(group_id, roster, kind);

@@ -48,8 +48,8 @@ pub(super) fn merge(ask: &mut Ask<'_>) -> Result<Response, Error> {
         let from = from.ok_or_else(|| Error::invalid("entity id to merge from is invalid"))?;
         if from.disabled && !into.disabled {
             return Err(Error::invalid(format!(
-                "the entity {id} is disabled, and its tokens would count again; enable it first, or \
-                 disable the other"
+                "entity {id} is disabled, and merging would re-enable its tokens; enable it, or \
+                 disable the target entity"
             )));
         }
         mfa::merge_keys(ask.tx, id, &into.id, force)?;
@@ -125,13 +125,13 @@ fn forget(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
 }
 
 pub(super) const MERGE: BodyFields = BodyFields::of::<Body>(&[
-    word("from_entity_ids", "The entities that become part of the other one.").required(),
-    word("to_entity_id", "The entity that stays.").required(),
-    word("conflicting_alias_ids_to_keep", "Which alias stays where both have one on a mount."),
+    word("from_entity_ids", "IDs of the entities to merge into the target.").required(),
+    word("to_entity_id", "ID of the target entity.").required(),
     word(
-        "force",
-        "Whether the key of the entity that stays wins where both have one for an MFA method.",
+        "conflicting_alias_ids_to_keep",
+        "IDs of the aliases to keep where both entities have one on the same mount.",
     ),
+    word("force", "Keep the target's MFA secret where both entities have one for the same method."),
 ]);
 
 #[derive(Deserialize)]

@@ -81,69 +81,65 @@ const fn writes(
 }
 
 pub(crate) const ROUTES: &[CoreRoute] = &[
-    writes("identity/entity", Write, entities::write, "Makes or changes an entity.")
+    writes("identity/entity", Write, entities::write, "Create or update an entity.")
         .takes(&[entities::ENTITY]),
-    reads("identity/entity/id", List, lists::entities_by_id, "The ids of all entities."),
-    reads("identity/entity/id/:id", Read, entities::read_by_id, "Shows an entity."),
-    writes("identity/entity/id/:id", Write, entities::write_by_id, "Changes an entity.")
+    reads("identity/entity/id", List, lists::entities_by_id, "List entity IDs."),
+    reads("identity/entity/id/:id", Read, entities::read_by_id, "Read an entity."),
+    writes("identity/entity/id/:id", Write, entities::write_by_id, "Update an entity.")
         .takes(&[entities::ENTITY]),
-    writes("identity/entity/id/:id", Delete, entities::delete_by_id, "Deletes an entity."),
-    reads("identity/entity/name", List, lists::entities_by_name, "The names of all entities."),
-    reads("identity/entity/name/*name", Read, entities::read_by_name, "Shows an entity."),
+    writes("identity/entity/id/:id", Delete, entities::delete_by_id, "Delete an entity."),
+    reads("identity/entity/name", List, lists::entities_by_name, "List entity names."),
+    reads("identity/entity/name/*name", Read, entities::read_by_name, "Read an entity."),
     writes(
         "identity/entity/name/*name",
         Write,
         entities::write_by_name,
-        "Makes or changes an entity.",
+        "Create or update an entity.",
     )
     .takes(&[entities::ENTITY]),
-    writes("identity/entity/name/*name", Delete, entities::delete_by_name, "Deletes an entity."),
-    writes("identity/entity/batch-delete", Write, entities::delete_batch, "Deletes entities.")
+    writes("identity/entity/name/*name", Delete, entities::delete_by_name, "Delete an entity."),
+    writes("identity/entity/batch-delete", Write, entities::delete_batch, "Delete entities.")
         .takes(&[entities::BATCH]),
-    writes("identity/entity/merge", Write, merge::merge, "Makes entities part of another one.")
+    writes("identity/entity/merge", Write, merge::merge, "Merge entities into another entity.")
         .takes(&[merge::MERGE]),
     writes(
         "identity/entity-alias",
         Write,
         entity_aliases::write,
-        "Makes or changes what an auth method calls an entity.",
+        "Create or update an entity alias.",
     )
     .takes(&[entity_aliases::ALIAS]),
-    reads("identity/entity-alias/id", List, lists::entity_aliases, "The ids of all aliases."),
-    reads("identity/entity-alias/id/:id", Read, entity_aliases::read_by_id, "Shows an alias."),
-    writes("identity/entity-alias/id/:id", Write, entity_aliases::write_by_id, "Changes an alias.")
+    reads("identity/entity-alias/id", List, lists::entity_aliases, "List entity alias IDs."),
+    reads("identity/entity-alias/id/:id", Read, entity_aliases::read_by_id, "Read an alias."),
+    writes("identity/entity-alias/id/:id", Write, entity_aliases::write_by_id, "Update an alias.")
         .takes(&[entity_aliases::ALIAS]),
     writes(
         "identity/entity-alias/id/:id",
         Delete,
         entity_aliases::delete_by_id,
-        "Deletes an alias.",
+        "Delete an alias.",
     ),
-    writes("identity/group", Write, groups::write, "Makes or changes a group.")
+    writes("identity/group", Write, groups::write, "Create or update a group.")
         .takes(&[groups::GROUP]),
-    reads("identity/group/id", List, lists::groups_by_id, "The ids of all groups."),
-    reads("identity/group/id/:id", Read, groups::read_by_id, "Shows a group."),
-    writes("identity/group/id/:id", Write, groups::write_by_id, "Changes a group.")
+    reads("identity/group/id", List, lists::groups_by_id, "List group IDs."),
+    reads("identity/group/id/:id", Read, groups::read_by_id, "Read a group."),
+    writes("identity/group/id/:id", Write, groups::write_by_id, "Update a group.")
         .takes(&[groups::GROUP]),
-    writes("identity/group/id/:id", Delete, groups::delete_by_id, "Deletes a group."),
-    reads("identity/group/name", List, lists::groups_by_name, "The names of all groups."),
-    reads("identity/group/name/*name", Read, groups::read_by_name, "Shows a group."),
-    writes("identity/group/name/*name", Write, groups::write_by_name, "Makes or changes a group.")
+    writes("identity/group/id/:id", Delete, groups::delete_by_id, "Delete a group."),
+    reads("identity/group/name", List, lists::groups_by_name, "List group names."),
+    reads("identity/group/name/*name", Read, groups::read_by_name, "Read a group."),
+    writes("identity/group/name/*name", Write, groups::write_by_name, "Create or update a group.")
         .takes(&[groups::GROUP]),
-    writes("identity/group/name/*name", Delete, groups::delete_by_name, "Deletes a group."),
-    writes(
-        "identity/group-alias",
-        Write,
-        group_aliases::write,
-        "Makes or changes what an auth method calls an external group.",
-    )
-    .takes(&[group_aliases::ALIAS]),
-    reads("identity/group-alias/id", List, lists::group_aliases, "The ids of all groups' aliases."),
-    reads("identity/group-alias/id/:id", Read, group_aliases::read_by_id, "Shows an alias."),
-    writes("identity/group-alias/id/:id", Write, group_aliases::write_by_id, "Changes an alias.")
+    writes("identity/group/name/*name", Delete, groups::delete_by_name, "Delete a group."),
+    writes("identity/group-alias", Write, group_aliases::write, "Create or update a group alias.")
         .takes(&[group_aliases::ALIAS]),
-    writes("identity/group-alias/id/:id", Delete, group_aliases::delete_by_id, "Deletes an alias."),
-    reads("identity/lookup/entity", Write, lookup::entity, "Finds an entity.")
+    reads("identity/group-alias/id", List, lists::group_aliases, "List group alias IDs."),
+    reads("identity/group-alias/id/:id", Read, group_aliases::read_by_id, "Read an alias."),
+    writes("identity/group-alias/id/:id", Write, group_aliases::write_by_id, "Update an alias.")
+        .takes(&[group_aliases::ALIAS]),
+    writes("identity/group-alias/id/:id", Delete, group_aliases::delete_by_id, "Delete an alias."),
+    reads("identity/lookup/entity", Write, lookup::entity, "Look up an entity.")
         .takes(&[lookup::LOOKUP]),
-    reads("identity/lookup/group", Write, lookup::group, "Finds a group.").takes(&[lookup::LOOKUP]),
+    reads("identity/lookup/group", Write, lookup::group, "Look up a group.")
+        .takes(&[lookup::LOOKUP]),
 ];

@@ -103,7 +103,9 @@ impl<T: Kept> Shelf<T> {
         let Some(row) = row else { return Ok(None) };
         let id = std::str::from_utf8(&row.value).unwrap_or_default();
         let found = self.load(tx, id)?;
-        found.map(Some).ok_or_else(|| Error::internal("an index of identity leads nowhere"))
+        found
+            .map(Some)
+            .ok_or_else(|| Error::internal("an identity index refers to a missing record"))
     }
 
     /// What the path of a request names by its id.

@@ -110,7 +110,7 @@ pub(super) fn written_alias(alias: &AliasRecord) -> Result<Response, Error> {
 pub(super) fn check_accessor(ask: &mut Ask<'_>, accessor: &str) -> Result<(), Error> {
     match ask.core.mounts.at(ask.tx)?.by_accessor(accessor) {
         Some(_) => Ok(()),
-        None => Err(Error::invalid("invalid mount accessor; 'sys/auth' tells them all")),
+        None => Err(Error::invalid("invalid mount accessor; see 'sys/auth'")),
     }
 }
 

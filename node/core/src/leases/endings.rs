@@ -313,6 +313,8 @@ fn revoke_inside(
     let view = store::view_for(core, id, lease, &lender.mount, now_ms);
     let mut storage = MountStorage::new(tx, &lender.mount);
     let outcome = lender.engine.revoke(&view, &mut storage).now_or_never();
-    outcome.unwrap_or_else(|| Err(Error::internal("an engine waits to revoke its own rows")))?;
+    outcome.unwrap_or_else(|| {
+        Err(Error::internal("an engine blocked while revoking a storage-only lease"))
+    })?;
     store::remove(tx, id, lease)
 }

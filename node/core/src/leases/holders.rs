@@ -167,7 +167,9 @@ pub(super) fn held(tx: &mut Transaction, token: &[u8; 32], limit: usize) -> Resu
         let row = tx.get(&rows::lease_held(token, &name)).map_err(errors::from_barrier)?;
         let Some(row) = row else { continue };
         let id = std::str::from_utf8(&row.value).ok().and_then(LeaseId::parse);
-        held.leases.push(id.ok_or_else(|| Error::internal("a token holds what is no lease"))?);
+        held.leases.push(
+            id.ok_or_else(|| Error::internal("a token's lease index holds an invalid entry"))?,
+        );
     }
     Ok(held)
 }

@@ -51,7 +51,7 @@ pub(crate) fn lend(
     answer: &mut Response,
 ) -> Result<Lent, Error> {
     if new.private.len() > LEASE_PRIVATE_BYTES_MAX {
-        return Err(Error::internal("an engine wants to know too much about a lease"));
+        return Err(Error::internal("an engine's private lease data is too large"));
     }
     let caller = call.permit.caller.as_ref();
     if caller.is_some_and(|caller| caller.record.uses_left == 1) {
@@ -125,7 +125,7 @@ impl Lent {
         if waited > ENTRIES_TIME_MAX {
             return Err(Error::new(
                 ErrorCode::Unavailable,
-                "it took too long to note what was intended, and nothing was done; try again later",
+                "timed out committing the lease, and no credential was created; try again later",
             ));
         }
         progress.begin();
@@ -133,8 +133,8 @@ impl Lent {
             Ok(outcome) => outcome,
             Err(Elapsed) => Err(Error::new(
                 ErrorCode::Unavailable,
-                "what the secret is for did not answer in time; what was begun is taken back, try \
-                 again later",
+                "timed out creating the credential; it will be revoked if it exists; try again \
+                 later",
             )),
         };
         let real = match done {
@@ -156,7 +156,7 @@ async fn confirm(core: &Core, id: &LeaseId) -> Result<(), Error> {
         let lease = lease.ok_or_else(|| {
             Error::new(
                 ErrorCode::Unavailable,
-                "the lease ended before its secret was ready; try again",
+                "the lease expired before its credential was ready; try again",
             )
         })?;
         let expires_ms = now_ms.saturating_add(lease.ttl_ms).min(lease.latest_ms);
@@ -177,7 +177,7 @@ async fn withdraw(core: &Core, id: &LeaseId, lease: &LeaseRecord) {
     })
     .await;
     if let Err(error) = outcome {
-        tracing::warn!(%error, "what a failed request began is taken back when its lease ends");
+        tracing::warn!(%error, "the credential of a failed request will be revoked when its lease expires");
     }
 }
 
@@ -195,11 +195,11 @@ pub(crate) async fn check_replay(
     match store::load(&mut tx, &id)? {
         Some(lease) if lease.intended => Err(Error::new(
             ErrorCode::Busy,
-            "the first run of this request has not come to its end yet; try again",
+            "the first attempt of this request is still running; try again",
         )),
         _ => Err(Error::new(
             ErrorCode::Conflict,
-            "what the first run of this request was lent has ended; ask again as a new request",
+            "the lease from the first attempt of this request has ended; send a new request",
         )),
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn mounts(tx: &mut Transaction) -> Result<Vec<[u8; 16]>, Error> {
     let page = tx.list(&rows::lease_outbox(), None, usize::MAX).map_err(errors::from_barrier)?;
     let ids = page.names.iter().map(|name| {
         let id = hex::decode(name.trim_end_matches('/')).ok().and_then(|id| id.try_into().ok());
-        id.ok_or_else(|| Error::internal("an ended lease is of no mount"))
+        id.ok_or_else(|| Error::internal("a lease pending revocation has no mount"))
     });
     ids.collect()
 }
@@ -124,10 +124,11 @@ pub(super) fn tidied_ms(tx: &mut Transaction) -> Result<u64, Error> {
 }
 
 pub(super) fn parse_id(outgoing: &OutgoingRecord) -> Result<LeaseId, Error> {
-    LeaseId::parse(&outgoing.id).ok_or_else(|| Error::internal("an ended lease has no id"))
+    LeaseId::parse(&outgoing.id)
+        .ok_or_else(|| Error::internal("a lease pending revocation has no ID"))
 }
 
 pub(super) fn mount_of(lease: &LeaseRecord) -> Result<[u8; 16], Error> {
     let mount = lease.mount.as_slice().try_into();
-    mount.map_err(|_| Error::internal("an ended lease is of no mount"))
+    mount.map_err(|_| Error::internal("a lease pending revocation has no mount"))
 }

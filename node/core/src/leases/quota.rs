@@ -95,7 +95,8 @@ pub(super) fn check(core: &Core, tx: &mut Transaction, path: &str) -> Result<(),
     Err(Error::new(
         ErrorCode::Busy,
         format!(
-            "lease count quota exceeded: {:?} allows {} leases; revoke what nobody uses, or raise it",
+            "lease count quota exceeded: {:?} allows {} leases; revoke unused leases or raise \
+             the quota",
             quota.name, quota.leases_max
         ),
     ))

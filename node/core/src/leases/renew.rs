@@ -27,7 +27,7 @@ pub(crate) async fn renew(
     warnings: &mut Vec<String>,
 ) -> Result<u64, Error> {
     let lender = take_back::lender(core, tx, id, &lease)?;
-    let lender = lender.ok_or_else(|| Error::internal("a lease is of no engine that is here"))?;
+    let lender = lender.ok_or_else(|| Error::internal("a lease's engine is unavailable"))?;
     let explicit_end_ms = Some(lease.latest_ms);
     // The maximum may have been lowered since the lease was issued.
     let end_ms = Some(lease.issued_ms.saturating_add(lender.mount.max_ttl_ms(&core.settings)));

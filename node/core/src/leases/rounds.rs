@@ -109,7 +109,7 @@ impl Work {
         let outcome = round(&self.core, &self.mount).await;
         if let Err(error) = &outcome {
             // Another node leads now, or there is no quorum or no space: nobody can do more here.
-            tracing::info!(%error, "ended leases stay for later");
+            tracing::info!(%error, "lease revocation is postponed");
         }
         let now = self.core.ports.clock.monotonic();
         if let Some(target) = self.core.lease_rounds.lock().get_mut(&self.mount) {

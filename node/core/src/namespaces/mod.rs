@@ -194,7 +194,7 @@ impl Namespaces {
             return Ok(keys.clone());
         }
         let secret = <&[u8; NamespaceKeys::SECRET_BYTES]>::try_from(&*row.value);
-        let secret = secret.map_err(|_| Error::internal("a namespace's secret is no secret"))?;
+        let secret = secret.map_err(|_| Error::internal("a namespace's secret is invalid"))?;
         let keys = Arc::new(NamespaceKeys::new(id, secret));
         if known.len() >= KEYS_MAX {
             known.pop_first();
@@ -254,10 +254,13 @@ pub(crate) fn shown_id(id: &[u8]) -> String {
 pub(crate) fn not_found() -> Error {
     Error::new(
         ErrorCode::NotFound,
-        "namespace not found; see 'sys/namespaces', or leave the namespace empty for the root",
+        "namespace not found; see 'sys/namespaces', or omit the namespace to use the root",
     )
 }
 
 fn sealed(path: &str) -> Error {
-    Error::new(ErrorCode::Sealed, format!("namespace {path:?} is sealed; unseal it from above"))
+    Error::new(
+        ErrorCode::Sealed,
+        format!("namespace {path:?} is sealed; unseal it from its parent"),
+    )
 }

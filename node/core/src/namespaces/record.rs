@@ -186,8 +186,7 @@ impl NamespaceTable {
         let table = TableRecord { namespaces }.encode_to_vec();
         if table.len() > VALUE_BYTES_MAX {
             return Err(Error::invalid(
-                "there are too many namespaces, or too much is noted on them; delete some, or shorten \
-                 their custom_metadata",
+                "the namespace table is full; delete namespaces or shorten their custom_metadata",
             ));
         }
         tx.put(&rows::namespaces(), table.into()).map_err(errors::from_barrier)

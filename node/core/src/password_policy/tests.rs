@@ -87,7 +87,7 @@ fn a_pin_is_accepted_and_what_takes_long_is_refused() {
          rule \"charset\" {{\n charset = \"0\"\n min-chars = 15\n}}"
     );
     let narrow = policy(&text);
-    assert!(narrow.check(&world).unwrap_err().to_string().contains("hardly any"));
+    assert!(narrow.check(&world).unwrap_err().to_string().contains("too hard to satisfy"));
     // Bounded, whatever is stored.
     assert_eq!(narrow.generate(&world).unwrap_err().code, ErrorCode::Busy);
 }

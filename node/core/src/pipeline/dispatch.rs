@@ -85,7 +85,5 @@ fn check_kv_mount(request: &Request, target: &Target) -> Result<(), Error> {
     {
         return Ok(());
     }
-    Err(Error::invalid(
-        "this is no KV mount of version 2; name one, or give the whole path to Logical/Call",
-    ))
+    Err(Error::invalid("this is not a KV version 2 mount; use Logical/Call with the full path"))
 }

@@ -85,8 +85,8 @@ impl Core {
             Ok(outcome) => Ok(matches!(outcome, CommitOutcome::Applied { .. })),
             Err(error) if error.code == ErrorCode::NoLeader && target.is_for_this_node() => {
                 Err(Error::invalid(
-                    "only the leader counts a token's uses, and this path is about the node that is \
-                     asked; ask the leader, or take a token without 'num_uses'",
+                    "this path is node-local, and only the leader counts token uses; send it to \
+                     the leader, or use a token without 'num_uses'",
                 ))
             }
             Err(error) => Err(error),
@@ -101,7 +101,7 @@ pub(super) fn without_entry(
 ) -> Result<Response, Error> {
     let answer = answer?;
     if !tx.is_empty() {
-        return Err(Error::internal("an operation that only reads has written"));
+        return Err(Error::internal("a read-only operation wrote to storage"));
     }
     Ok(answer.at(tx.view().revision()))
 }

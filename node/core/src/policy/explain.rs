@@ -83,10 +83,10 @@ pub(crate) struct UnrenderedTemplate {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Loss {
     /// Exact before wildcard.
-    #[error("the deciding rule names exactly this path")]
+    #[error("the deciding rule matches this path exactly")]
     NotExact,
     /// The first of the five rules.
-    #[error("its first wildcard stands further left")]
+    #[error("its first wildcard comes earlier")]
     EarlierWildcard,
     /// The second.
     #[error("it ends in '*' and the deciding rule does not")]
@@ -101,10 +101,10 @@ pub(crate) enum Loss {
     #[error("it sorts before the deciding rule")]
     SortsEarlier,
     /// LIST and SCAN look two spellings up.
-    #[error("it is about the other spelling of a LIST's path, with or without the slash")]
+    #[error("it matches the LIST path only with, or only without, its trailing slash")]
     OtherSpelling,
     /// Nothing decided because of a template.
-    #[error("a templated rule that could not be rendered refuses this path")]
+    #[error("a templated rule that could not be rendered denies this path")]
     Withheld,
 }
 
@@ -224,7 +224,7 @@ impl fmt::Display for Explanation {
             write!(f, "\n  lost: {}: {}", lost.rule, lost.reason)?;
         }
         for template in &self.unrendered {
-            let cost = if template.refuses { "refuses this path" } else { "has no effect here" };
+            let cost = if template.refuses { "denies this path" } else { "has no effect here" };
             let UnrenderedTemplate { path, source, reason, .. } = template;
             write!(f, "\n  not rendered: path {path:?} ({source}): {reason}; it {cost}")?;
         }

@@ -30,33 +30,31 @@ pub(crate) struct Warning {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Doubt {
     /// A wider rule that goes first covers it.
-    #[error("never decides, because {0:?} covers every path of it and goes first; narrow that one")]
+    #[error("never applies, because {0:?} has priority and covers all its paths; narrow that rule")]
     Unreachable(String),
     /// `*` elsewhere than at the end.
-    #[error("a '*' that is not the last character stands only for itself; use '+' for a segment")]
+    #[error("'*' is a wildcard only at the end of a path; use '+' for one segment")]
     LiteralStar,
     /// `+` beside other characters.
-    #[error(
-        "a '+' that is not a whole segment stands only for itself; give it a segment of its own"
-    )]
+    #[error("'+' is a wildcard only as a whole segment")]
     LiteralPlus,
     /// The same path again.
-    #[error("has a rule at {0}, too; both are merged, so write one")]
+    #[error("is also defined at {0}; the rules are merged, so combine them")]
     Duplicate(Position),
     /// `deny` beside others.
-    #[error("'deny' leaves the other capabilities without effect; take either out")]
+    #[error("'deny' overrides the other capabilities; remove one or the other")]
     DenyHidesOthers,
     /// No capability.
-    #[error("gives nothing and hides wider rules; name capabilities, or 'deny'")]
+    #[error("grants nothing and shadows broader rules; add capabilities or 'deny'")]
     GivesNothing,
     /// A slash at the end that only LIST and SCAN have.
-    #[error("only LIST and SCAN have a slash at the end; take it away, or give 'list'")]
+    #[error("a trailing slash matches only LIST and SCAN; remove it, or grant 'list'")]
     SlashWithoutList,
     /// Parameter rules that look at the wrong level.
     #[error("parameter rules see 'data' and 'options' of KV v2, not the fields inside 'data'")]
     KvParameters,
     /// A template that nobody has a value for.
-    #[error("nothing is called '{0}' in templates; correct the name")]
+    #[error("unknown template parameter '{0}'")]
     UnknownSelector(String),
 }
 

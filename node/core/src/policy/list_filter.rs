@@ -21,7 +21,7 @@ pub(crate) enum ListFilterError {
     #[error("unable to compile template: unbalanced '{{{{' and '}}}}'; write each as a pair")]
     Unbalanced,
     /// Something between the braces that nothing is known about.
-    #[error("unable to compile template: only {{{{ .path }}}} and {{{{ .key }}}} can stand in it")]
+    #[error("unable to compile template: only {{{{ .path }}}} and {{{{ .key }}}} are supported")]
     Unknown,
     /// Every name would lead to the same path.
     #[error("resulted in same path for two different keys; use {{{{ .key }}}} in it")]

@@ -55,7 +55,7 @@ impl Policy {
     /// What is wrong, and where.
     pub(crate) fn parse(name: &str, text: &str) -> Result<Self> {
         if name == ROOT {
-            return Err(error("the policy 'root' has no text; choose another name"));
+            return Err(error("the 'root' policy is reserved; choose another name"));
         }
         let body = conclave_hcl::parse(text).map_err(|wrong| error(wrong.to_string()))?;
         known_keys(&body.items.iter().collect::<Vec<_>>(), &["name", "path"])?;
@@ -99,7 +99,7 @@ fn stanzas(item: &Item) -> Result<Vec<Stanza<'_>>> {
             for body in objects(value, place(item))? {
                 for member in &body.items {
                     let [path] = member.keys.as_slice() else {
-                        return Err(error_at("a path has one name", place(member)));
+                        return Err(error_at("a path block takes one name", place(member)));
                     };
                     for body in objects(&member.value, place(member))? {
                         found.push(Stanza { path: &path.text, position: place(member), body });
@@ -108,12 +108,12 @@ fn stanzas(item: &Item) -> Result<Vec<Stanza<'_>>> {
             }
             Ok(found)
         }
-        _ => Err(error_at("a path has one name; write path \"NAME\" { … }", place(item))),
+        _ => Err(error_at("a path block takes one name: path \"NAME\" { … }", place(item))),
     }
 }
 
 fn objects(value: &Value, position: Position) -> Result<Vec<&Body>> {
-    let wrong = || error_at("a path has a block; write path \"NAME\" { … }", position);
+    let wrong = || error_at("a path requires a block: path \"NAME\" { … }", position);
     match value {
         Value::Object(body) => Ok(vec![body]),
         Value::List(elements) => elements
@@ -252,10 +252,11 @@ fn json_value(value: &Value, position: Position, depth: usize) -> Result<serde_j
     Ok(match value {
         Value::String(text) => text.as_str().into(),
         Value::Bool(flag) => (*flag).into(),
-        Value::Number(number) => serde_json::Value::Number(
-            serde_json::from_str(number.as_str())
-                .map_err(|_| error_at("a number is out of range; write it as text", position))?,
-        ),
+        Value::Number(number) => {
+            serde_json::Value::Number(serde_json::from_str(number.as_str()).map_err(|_| {
+                error_at("a number is out of range; quote it as a string", position)
+            })?)
+        }
         Value::List(elements) => {
             elements.iter().map(|element| json(element, depth - 1)).collect::<Result<_>>()?
         }
@@ -263,7 +264,7 @@ fn json_value(value: &Value, position: Position, depth: usize) -> Result<serde_j
             let mut map = serde_json::Map::new();
             for item in &body.items {
                 let [key] = item.keys.as_slice() else {
-                    return Err(error_at("a value's key has one name", place(item)));
+                    return Err(error_at("a parameter takes one name", place(item)));
                 };
                 if depth == 1 {
                     return Err(error_at("a value is nested too deeply; flatten it", place(item)));
@@ -303,9 +304,8 @@ fn whole(field: &Item) -> Result<Option<u64>> {
         (Value::String(text), [_]) => text,
         _ => "",
     };
-    let number: u64 = text
-        .parse()
-        .map_err(|_| wrong_field(field, "expected a whole number that is not negative"))?;
+    let number: u64 =
+        text.parse().map_err(|_| wrong_field(field, "expected a non-negative integer"))?;
     Ok((number > 0).then_some(number))
 }
 

@@ -89,10 +89,10 @@ pub(crate) enum Denial<'a> {
     #[error("no policy has a rule for this path; add one")]
     NoRule,
     /// The deciding rule says `deny`.
-    #[error("the rule denies this path; take 'deny' out of it, or write a more specific rule")]
+    #[error("the rule denies this path; remove 'deny', or add a more specific rule")]
     Explicit,
     /// The deciding rule lacks the capability.
-    #[error("the rule does not give '{}'; add it to its capabilities", .0.name())]
+    #[error("the rule does not grant '{}'; add it to the rule's capabilities", .0.name())]
     Capability(Capability),
     /// The route is protected and the deciding rule lacks `sudo`.
     #[error("this path is protected; add 'sudo' to the rule's capabilities")]
@@ -101,28 +101,28 @@ pub(crate) enum Denial<'a> {
     #[error("a templated rule that may cover this path could not be rendered; {0}")]
     Template(TemplateFault),
     /// The rule asks for a wrapped answer.
-    #[error("the rule asks for a wrapped answer; ask for wrapping")]
+    #[error("the rule requires response wrapping; set a wrap TTL")]
     WrapMissing,
     /// The answer would be wrapped for too long.
-    #[error("the rule wraps for at most {} seconds; ask for less", .0 / 1000)]
+    #[error("the rule allows a wrap TTL of at most {} seconds", .0 / 1000)]
     WrapTooLong(u64),
     /// The answer would be wrapped for too short a time.
-    #[error("the rule wraps for at least {} seconds; ask for more", .0 / 1000)]
+    #[error("the rule requires a wrap TTL of at least {} seconds", .0 / 1000)]
     WrapTooShort(u64),
     /// Policies merged into bounds that nothing satisfies.
     #[error("min_wrapping_ttl is above max_wrapping_ttl once the policies are merged; correct one")]
     WrapBounds,
     /// A parameter is missing.
-    #[error("the rule requires the parameter '{0}'; send it")]
+    #[error("the rule requires the parameter '{0}'")]
     ParameterMissing(&'a str),
     /// A parameter is forbidden, or its value is.
-    #[error("denied_parameters forbids what was sent for '{0}'; leave it out")]
+    #[error("denied_parameters forbids the value of '{0}'")]
     ParameterDenied(&'a str),
     /// A parameter's value is not among the allowed ones.
-    #[error("allowed_parameters does not have the value that was sent for '{0}'; change it")]
+    #[error("allowed_parameters does not allow the value of '{0}'")]
     ValueNotAllowed(&'a str),
     /// A parameter is not among the allowed ones.
-    #[error("allowed_parameters does not name a parameter that was sent; leave it out")]
+    #[error("the request has a parameter that is not in allowed_parameters")]
     ParameterNotAllowed,
     /// More names than the policy lets through, or a limit that is no positive number.
     #[error("the rule lists at most {0} names at once; send a limit from 1 to {0}, or 'max'")]
@@ -133,10 +133,12 @@ pub(crate) enum Denial<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum TemplateFault {
     /// The caller has no such entity, alias, group or metadata, or the name says nothing.
-    #[error("the caller's identity lacks a value that it names")]
+    #[error("the caller's identity lacks a value that the template uses")]
     Missing,
     /// The value would change what the rule covers.
-    #[error("a value of the caller's identity has a character that cannot stand in a path rule")]
+    #[error(
+        "a value of the caller's identity contains a character that is not allowed in a path rule"
+    )]
     Forbidden,
 }
 

@@ -38,7 +38,7 @@ pub(super) fn enable<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response,
         let mut table = read_table(ask.tx)?;
         let others = devices(ask)?;
         if others.iter().any(|device| device.path == record.path) {
-            return Err(Error::invalid("path already in use; disable the device there first"));
+            return Err(Error::invalid("path already in use; disable the existing device first"));
         }
         ask.core.audits.places.probe(&record.wanted()?, &others).await?;
         table.devices.push(record);
@@ -67,7 +67,7 @@ pub(super) fn disable(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 pub(super) fn hash(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(Input { input }) = ask.request.parse()?;
-    let input = input.ok_or_else(|| Error::invalid("missing 'input'; send the value in it"))?;
+    let input = input.ok_or_else(|| Error::invalid("missing 'input'"))?;
     let enabled = ask.core.audits.at(ask.tx)?;
     let hash = enabled.audit.hash(&path(ask), input.as_bytes());
     let hash = hash.map_err(|error| Error::invalid(error.to_string()))?;
@@ -111,7 +111,7 @@ fn texts(options: BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, E
             Value::Bool(value) => value.to_string(),
             Value::Number(value) => value.to_string(),
             Value::Array(_) | Value::Object(_) => {
-                return Err(Error::invalid("each option is a text, a number or a boolean"));
+                return Err(Error::invalid("each option must be a string, a number or a boolean"));
             }
         };
         texts.insert(name, text);
@@ -121,9 +121,9 @@ fn texts(options: BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, E
 
 pub(super) const DEVICE: BodyFields = BodyFields::of::<Body>(&[
     word("type", "`file`, `syslog` or `socket`.").required(),
-    word("description", "For a reader."),
-    word("options", "Settings of the device: texts by name."),
-    word("local", "Kept and shown; it changes nothing."),
+    word("description", "A description."),
+    word("options", "Device options, as strings by name."),
+    word("local", "Stored for compatibility; has no effect."),
 ]);
 
 #[derive(Deserialize)]
@@ -136,7 +136,7 @@ struct Body {
 }
 
 pub(super) const INPUT: BodyFields =
-    BodyFields::of::<Input>(&[word("input", "What to hash.").required()]);
+    BodyFields::of::<Input>(&[word("input", "The string to hash.").required()]);
 
 #[derive(Deserialize)]
 struct Input {

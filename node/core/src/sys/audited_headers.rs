@@ -37,12 +37,10 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(Body { hmac }) = ask.request.parse()?;
     let name = ask.name().to_owned();
     if name.len() > NAME_BYTES_MAX || !super::is_header_name(&name) {
-        return Err(Error::invalid("this is no header's name; use letters, digits and hyphens"));
+        return Err(Error::invalid("invalid header name; use letters, digits and hyphens"));
     }
     if NEVER.contains(&name.as_str()) {
-        return Err(Error::invalid(
-            "headers that hold a token or a code are not audited; choose another",
-        ));
+        return Err(Error::invalid("headers that carry a token or an MFA code cannot be audited"));
     }
     let mut table = read_table(ask.tx)?;
     table.headers.retain(|header| header.name != name);

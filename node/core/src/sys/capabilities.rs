@@ -18,7 +18,7 @@ use crate::{Error, Operation, Response, letter_case};
 pub(super) fn of_token(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(Body { token, .. }) = ask.request.parse()?;
     let token = token.filter(|token| !token.is_empty());
-    let token = token.ok_or_else(|| Error::invalid("missing token; send it as 'token'"))?;
+    let token = token.ok_or_else(|| Error::invalid("missing token"))?;
     let found = auth_token::find(ask, &token)?;
     let (_, record) = found.ok_or_else(|| Error::invalid("invalid token"))?;
     of_record(ask, &record)
@@ -47,7 +47,7 @@ fn of_record(ask: &mut Ask<'_>, record: &TokenRecord) -> Result<Response, Error>
         return Err(Error::invalid("paths must be supplied"));
     }
     if paths.len() > PATHS_MAX {
-        return Err(Error::invalid(format!("at most {PATHS_MAX} paths; ask several times")));
+        return Err(Error::invalid(format!("at most {PATHS_MAX} paths are allowed per request")));
     }
     let table = ask.core.namespaces.at(ask.tx)?;
     let (mut by_path, mut reached) = (BTreeMap::new(), BTreeSet::new());
@@ -56,7 +56,7 @@ fn of_record(ask: &mut Ask<'_>, record: &TokenRecord) -> Result<Response, Error>
         reached.insert(namespace.id()?);
         if reached.len() > NAMESPACES_MAX {
             return Err(Error::invalid(format!(
-                "paths of at most {NAMESPACES_MAX} namespaces; ask several times"
+                "paths in at most {NAMESPACES_MAX} namespaces are allowed per request"
             )));
         }
         let acl = ask.core.acl_in(record, &namespace, ask.call.now_ms, ask.tx)?;
@@ -86,10 +86,10 @@ const PATHS_MAX: usize = 1024;
 const NAMESPACES_MAX: usize = 32;
 
 pub(super) const CAPABILITIES: BodyFields = BodyFields::of::<Body>(&[
-    word("token", "Whose rights are asked about."),
-    word("accessor", "The accessor of the token whose rights are asked about."),
+    word("token", "The token whose capabilities are returned."),
+    word("accessor", "Accessor of the token whose capabilities are returned."),
     word("paths", "Where."),
-    word("path", "Old name of `paths`."),
+    word("path", "Deprecated alias of `paths`."),
 ]);
 
 #[derive(Deserialize)]

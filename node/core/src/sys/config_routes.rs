@@ -10,51 +10,31 @@ use crate::routes::Kind::{Reads, WritesRows};
 use crate::routes::Tokenless::Always;
 
 pub(crate) const CONFIG_ROUTES: &[CoreRoute] = &[
-    route(
-        "sys/config/cors",
-        Read,
-        Reads,
-        Now(cors::read),
-        "Which web pages of other origins may call.",
-    )
-    .sudo(),
-    route(
-        "sys/config/cors",
-        Write,
-        WritesRows,
-        Now(cors::write),
-        "Lets web pages of other origins call.",
-    )
-    .takes(&[cors::CORS])
-    .sudo(),
-    route(
-        "sys/config/cors",
-        Delete,
-        WritesRows,
-        Now(cors::delete),
-        "Lets no web page of another origin call.",
-    )
-    .sudo(),
+    route("sys/config/cors", Read, Reads, Now(cors::read), "Read the CORS configuration.").sudo(),
+    route("sys/config/cors", Write, WritesRows, Now(cors::write), "Enable and configure CORS.")
+        .takes(&[cors::CORS])
+        .sudo(),
+    route("sys/config/cors", Delete, WritesRows, Now(cors::delete), "Disable CORS.").sudo(),
     route(
         "sys/internal/ui/resultant-acl",
         Read,
         Reads,
         Now(user_interface::resultant_acl),
-        "What the caller's policies amount to.",
+        "Read the caller's effective ACL.",
     ),
     route(
         "sys/internal/ui/version",
         Read,
         Reads,
         Now(user_interface::version),
-        "The version of the API.",
+        "Read the API version.",
     ),
     route(
         "sys/internal/ui/feature-flags",
         Read,
         Reads,
         Anybody(user_interface::feature_flags),
-        "Which parts are switched on by flags: none is.",
+        "List feature flags. There are none.",
     )
     .tokenless(Always),
     route(
@@ -62,35 +42,35 @@ pub(crate) const CONFIG_ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         Now(user_interface::count_tokens),
-        "How many service tokens live.",
+        "Count service tokens.",
     ),
     route(
         "sys/internal/counters/entities",
         Read,
         Reads,
         Now(identity::count_entities),
-        "How many entities there are.",
+        "Count entities.",
     ),
     route(
         "sys/version-history",
         List,
         Reads,
         Now(version_history::list),
-        "Which versions have led the cluster, and since when.",
+        "List the versions that have led the cluster.",
     ),
     route(
         "sys/ha-status",
         Read,
         Reads,
         Waits(member_views::ha_status),
-        "The members, and which of them leads.",
+        "List the nodes and their HA status.",
     ),
     route(
         "sys/storage/raft/autopilot/state",
         Read,
         Reads,
         Waits(member_views::autopilot_state),
-        "How the members are, and how many may fail.",
+        "Read member health and failure tolerance.",
     ),
     random("sys/tools/random"),
     random("sys/tools/random/:bytes"),
@@ -102,7 +82,7 @@ pub(crate) const CONFIG_ROUTES: &[CoreRoute] = &[
         Write,
         Reads,
         Anybody(tools::decode_token),
-        "Takes the pad off a root token that holders of shares have made.",
+        "Decode a generated root token with its one-time password.",
     )
     .takes(&[tools::DECODE])
     .tokenless(Always),
@@ -111,7 +91,7 @@ pub(crate) const CONFIG_ROUTES: &[CoreRoute] = &[
         Write,
         Reads,
         Now(wrapping::wrap),
-        "Wraps what is sent in a token that opens it once.",
+        "Wrap data in a single-use wrapping token.",
     ),
     wrapped(Read),
     wrapped(Write).takes(&[wrapping::TOKEN]),
@@ -120,7 +100,7 @@ pub(crate) const CONFIG_ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Waits(wrapping::unwrap),
-        "Opens a wrapped answer, once.",
+        "Unwrap a wrapped response.",
     )
     .takes(&[wrapping::TOKEN]),
     route(
@@ -128,7 +108,7 @@ pub(crate) const CONFIG_ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Waits(wrapping::rewrap),
-        "Wraps a wrapped answer anew, unseen.",
+        "Move a wrapped response to a new wrapping token.",
     )
     .takes(&[wrapping::TOKEN]),
     route(
@@ -136,14 +116,14 @@ pub(crate) const CONFIG_ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         Now(plugins::all),
-        "Every engine and method that can be mounted.",
+        "List the built-in engines and auth methods.",
     ),
     route(
         "sys/plugins/catalog/:type",
         List,
         Reads,
         Now(plugins::list),
-        "The engines or methods of a type.",
+        "List the built-in plugins of a type.",
     )
     .sudo(),
     route(
@@ -151,7 +131,7 @@ pub(crate) const CONFIG_ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         Now(plugins::read),
-        "One engine or method.",
+        "Read a built-in plugin.",
     )
     .sudo(),
     plugin_refusal(Write),
@@ -159,20 +139,21 @@ pub(crate) const CONFIG_ROUTES: &[CoreRoute] = &[
 ];
 
 const fn random(pattern: &'static str) -> CoreRoute {
-    route(pattern, Write, Reads, Now(tools::random), "Random bytes.").takes(&[tools::RANDOM])
+    route(pattern, Write, Reads, Now(tools::random), "Generate random bytes.")
+        .takes(&[tools::RANDOM])
 }
 
 const fn hash(pattern: &'static str) -> CoreRoute {
-    route(pattern, Write, Reads, Now(tools::hash), "The digest of data.").takes(&[tools::HASH])
+    route(pattern, Write, Reads, Now(tools::hash), "Hash data.").takes(&[tools::HASH])
 }
 
 const fn wrapped(operation: conclave_mount::Operation) -> CoreRoute {
-    let help = "What a wrapping token opens, and until when.";
+    let help = "Look up a wrapping token's creation path and TTL.";
     route("sys/wrapping/lookup", operation, Reads, Anybody(wrapping::lookup), help)
         .tokenless(Always)
 }
 
 const fn plugin_refusal(operation: conclave_mount::Operation) -> CoreRoute {
-    let help = "Refused: there are no external plugins.";
+    let help = "Not supported: there are no external plugins.";
     route("sys/plugins/catalog/:type/:name", operation, Reads, Now(plugins::refuse), help).sudo()
 }

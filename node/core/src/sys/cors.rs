@@ -118,7 +118,7 @@ impl Core {
         let rules = match load(&mut self.barrier.transaction(view)) {
             Ok(record) => Arc::new(record.map(CorsRules::new).unwrap_or_default()),
             Err(error) => {
-                tracing::error!(%error, "the rules for other origins cannot be read");
+                tracing::error!(%error, "cannot read the CORS configuration");
                 return Arc::default();
             }
         };
@@ -178,8 +178,8 @@ fn check_origins(origins: &[String]) -> Result<(), Error> {
     match origins.len() <= ORIGINS_MAX && origins.iter().all(fits) {
         true => Ok(()),
         false => Err(Error::invalid(format!(
-            "there may be {ORIGINS_MAX} origins of {ORIGIN_BYTES_MAX} bytes; write them as \
-             browsers do: https://ui.example.com"
+            "at most {ORIGINS_MAX} origins of {ORIGIN_BYTES_MAX} bytes are allowed, in the form \
+             https://ui.example.com"
         ))),
     }
 }
@@ -189,16 +189,17 @@ fn check_headers(headers: &[String]) -> Result<(), Error> {
     match headers.len() <= HEADERS_MAX && headers.iter().all(fits) {
         true => Ok(()),
         false => Err(Error::invalid(format!(
-            "there may be {HEADERS_MAX} headers of {HEADER_BYTES_MAX} letters, digits and hyphens"
+            "at most {HEADERS_MAX} headers of {HEADER_BYTES_MAX} letters, digits and hyphens are \
+             allowed"
         ))),
     }
 }
 
 pub(super) const CORS: BodyFields = BodyFields::of::<Body>(&[
-    word("enable", "Whether pages of other origins may call."),
-    word("enabled", "Another name of `enable`."),
-    word("allowed_origins", "The origins, or `*` for all."),
-    word("allowed_headers", "Headers that they may send beside the usual ones."),
+    word("enable", "Whether CORS is enabled."),
+    word("enabled", "Alias of `enable`."),
+    word("allowed_origins", "Allowed origins, or `*` for all."),
+    word("allowed_headers", "Additional allowed request headers."),
 ]);
 
 #[derive(Deserialize)]

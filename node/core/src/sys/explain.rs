@@ -40,9 +40,8 @@ pub(super) fn explain(ask: &mut Ask<'_>) -> Result<Response, Error> {
 fn whose(ask: &mut Ask<'_>, body: &Body) -> Result<TokenRecord, Error> {
     match (&body.token, &body.accessor, &body.policies) {
         (Some(text), None, None) => {
-            let (_, record) = auth_token::find(ask, text)?.ok_or_else(|| {
-                Error::new(ErrorCode::InvalidRequest, "there is no such token; name another")
-            })?;
+            let (_, record) = auth_token::find(ask, text)?
+                .ok_or_else(|| Error::new(ErrorCode::InvalidRequest, "token not found"))?;
             Ok(record)
         }
         (None, Some(accessor), None) => Ok(auth_token::find_accessor(ask, accessor)?.1),
@@ -51,9 +50,7 @@ fn whose(ask: &mut Ask<'_>, body: &Body) -> Result<TokenRecord, Error> {
             namespace: namespaces::stored_id(ask.tx.namespace()),
             ..TokenRecord::default()
         }),
-        _ => Err(Error::invalid(
-            "send one of 'token', 'accessor' and 'policies': whose rights are to be explained",
-        )),
+        _ => Err(Error::invalid("specify one of 'token', 'accessor' and 'policies'")),
     }
 }
 
@@ -67,7 +64,7 @@ fn capability(name: &str) -> Result<Capability, Error> {
         "list" => Ok(Capability::List),
         "scan" => Ok(Capability::Scan),
         _ => Err(Error::invalid(
-            "'operation' is one of create, read, update, patch, delete, list, scan; send one of them",
+            "'operation' must be create, read, update, patch, delete, list or scan",
         )),
     }
 }
@@ -84,14 +81,14 @@ fn operation_of(capability: Capability) -> Operation {
 }
 
 pub(super) const EXPLAIN: BodyFields = BodyFields::of::<Body>(&[
-    word("token", "Whose rights are to be explained."),
-    word("accessor", "The accessor of the token whose rights are to be explained."),
-    word("policies", "The policies whose rights are to be explained."),
+    word("token", "The token to evaluate."),
+    word("accessor", "Accessor of the token to evaluate."),
+    word("policies", "The policies to evaluate."),
     word("path", "Where.").required(),
-    word("operation", "What is to be done there; `read` where nothing is said."),
-    word("parameters", "The body that the request would have."),
-    word("limit", "How many names a list would ask for."),
-    word("wrap_ttl", "For how long its answer would be wrapped."),
+    word("operation", "The operation to evaluate. Defaults to `read`."),
+    word("parameters", "The request body to evaluate."),
+    word("limit", "The `limit` of the list request to evaluate."),
+    word("wrap_ttl", "The wrap TTL of the request to evaluate."),
 ]);
 
 #[derive(Deserialize)]

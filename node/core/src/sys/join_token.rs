@@ -27,8 +27,8 @@ async fn make(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) const JOIN_TOKEN: BodyFields = BodyFields::of::<Body>(&[
-    word("ttl", "How long the secret works."),
-    word("ttl_ms", "The same in milliseconds."),
+    word("ttl", "TTL of the join token."),
+    word("ttl_ms", "TTL of the join token, in milliseconds."),
 ]);
 
 /// `ttl` in seconds or as a duration, or `ttl_ms`; 0 or neither for the longest.
@@ -43,7 +43,9 @@ struct Body {
 impl Body {
     fn ttl(&self) -> Result<Duration, Error> {
         let ttl_ms = match (self.ttl, self.ttl_ms) {
-            (Some(_), Some(_)) => return Err(Error::invalid("give 'ttl' or 'ttl_ms', not both")),
+            (Some(_), Some(_)) => {
+                return Err(Error::invalid("specify only one of 'ttl' and 'ttl_ms'"));
+            }
             (Some(DurationMs(ms)), None) | (None, Some(Whole(ms))) => ms,
             (None, None) => 0,
         };

@@ -63,7 +63,7 @@ pub(crate) const KEY_ROUTES: &[CoreRoute] = &[
         Write,
         ActsOnCluster,
         Waits(rekey::rotate_root_key),
-        "Replaces the root key of a cluster that has no shares.",
+        "Rotate the root key of a cluster that has no key shares.",
     )
     .sudo(),
     rotation("sys/rotate"),
@@ -77,105 +77,118 @@ pub(crate) const KEY_ROUTES: &[CoreRoute] = &[
         Write,
         ActsOnCluster,
         Waits(respelling::begin),
-        "Encrypts names anew under another secret: all, a namespace's or a mount's.",
+        "Re-encrypt stored names under a new key: all names, or those of a namespace or mount.",
     )
     .takes(&[respelling::BEGIN])
     .sudo(),
-    route("sys/rotate/names", Read, Reads, Now(respelling::status), "Whether that goes on.").sudo(),
-    route("sys/key-status", Read, Reads, Now(rotate::status), "The data key that seals."),
+    route(
+        "sys/rotate/names",
+        Read,
+        Reads,
+        Now(respelling::status),
+        "Read the status of name re-encryption.",
+    )
+    .sudo(),
+    route(
+        "sys/key-status",
+        Read,
+        Reads,
+        Now(rotate::status),
+        "Read the status of the current encryption key.",
+    ),
 ];
 
 const fn root_look(pattern: &'static str) -> CoreRoute {
-    let help = "How far the holders of shares are with a root token.";
+    let help = "Read the progress of root token generation.";
     route(pattern, Read, ActsOnCluster, Anybody(generate_root::look), help).tokenless(ToldLess)
 }
 
 const fn root_start(pattern: &'static str) -> CoreRoute {
-    let help = "Begins to collect shares for a root token.";
+    let help = "Start root token generation.";
     route(pattern, Write, ActsOnCluster, Anybody(generate_root::start), help)
         .takes(&[generate_root::START_ROOT])
         .tokenless(WhereOpen)
 }
 
 const fn root_cancel(pattern: &'static str) -> CoreRoute {
-    let help = "Ends the attempt at a root token.";
+    let help = "Cancel root token generation.";
     route(pattern, Delete, ActsOnCluster, Anybody(generate_root::cancel), help)
         .takes(&[key_shares::CANCEL])
         .tokenless(WhereOpen)
 }
 
 const fn root_give(pattern: &'static str) -> CoreRoute {
-    let help = "Takes a share for a root token.";
+    let help = "Submit a key share for root token generation.";
     route(pattern, Write, ActsOnCluster, Anybody(generate_root::give), help)
         .takes(&[key_shares::GIVE])
         .tokenless(Always)
 }
 
 const fn rekey_look(pattern: &'static str) -> CoreRoute {
-    let help = "How far the holders of shares are with new ones.";
+    let help = "Read the progress of a rekey.";
     route(pattern, Read, ActsOnCluster, Anybody(rekey::look), help).tokenless(ToldLess)
 }
 
 const fn rekey_start(pattern: &'static str) -> CoreRoute {
-    let help = "Begins to collect shares for new ones.";
+    let help = "Start a rekey.";
     route(pattern, Write, ActsOnCluster, Anybody(rekey::start), help)
         .tokenless(WhereOpen)
         .takes(&[rekey::START_REKEY])
 }
 
 const fn rekey_cancel(pattern: &'static str) -> CoreRoute {
-    let help = "Ends the attempt at new shares.";
+    let help = "Cancel a rekey.";
     route(pattern, Delete, ActsOnCluster, Anybody(rekey::cancel), help)
         .tokenless(WhereOpen)
         .takes(&[key_shares::CANCEL])
 }
 
 const fn rekey_give(pattern: &'static str) -> CoreRoute {
-    let help = "Takes a share for new ones.";
+    let help = "Submit a key share for a rekey.";
     route(pattern, Write, ActsOnCluster, Anybody(rekey::give), help)
         .tokenless(Always)
         .takes(&[key_shares::GIVE])
 }
 
 const fn verification_look(pattern: &'static str) -> CoreRoute {
-    let (help, handler) = ("How many of the new shares came back.", rekey::look_at_verification);
+    let (help, handler) = ("Read the progress of rekey verification.", rekey::look_at_verification);
     route(pattern, Read, ActsOnCluster, Anybody(handler), help).tokenless(ToldLess)
 }
 
 const fn verification_give(pattern: &'static str) -> CoreRoute {
-    let help = "Takes one of the new shares back, before they take force.";
+    let help = "Submit a new key share for verification.";
     route(pattern, Write, ActsOnCluster, Anybody(rekey::verify), help)
         .tokenless(Always)
         .takes(&[key_shares::GIVE])
 }
 
 const fn verification_restart(pattern: &'static str) -> CoreRoute {
-    let (help, handler) = ("Begins the verification over.", rekey::restart_verification);
+    let (help, handler) = ("Restart rekey verification.", rekey::restart_verification);
     route(pattern, Delete, ActsOnCluster, Anybody(handler), help).tokenless(WhereOpen)
 }
 
 const fn backup_read(pattern: &'static str) -> CoreRoute {
-    let help = "Returns the backup of the PGP-encrypted key shares.";
+    let help = "Read the backup of the PGP-encrypted key shares.";
     route(pattern, Read, Reads, Now(rekey_backup::read), help)
 }
 
 const fn backup_delete(pattern: &'static str) -> CoreRoute {
-    let help = "Deletes the backup of the PGP-encrypted key shares.";
+    let help = "Delete the backup of the PGP-encrypted key shares.";
     route(pattern, Delete, WritesRows, Now(rekey_backup::delete), help)
 }
 
 const fn rotation(pattern: &'static str) -> CoreRoute {
-    let help = "Another data key seals from now on.";
+    let help = "Rotate the encryption key.";
     route(pattern, Write, ActsOnCluster, Waits(rotate::rotate), help).sudo()
 }
 
 const fn rotation_config(pattern: &'static str) -> CoreRoute {
-    let help = "When the data key is replaced by itself.";
+    let help = "Read the automatic key rotation settings.";
     route(pattern, Read, Reads, Now(rotate::read_config), help).sudo()
 }
 
 const fn rotation_configure(pattern: &'static str) -> CoreRoute {
-    let help = "Changes when the data key is replaced by itself.";
+    let help = "Configure automatic key rotation.";
     route(pattern, Write, WritesRows, Now(rotate::write_config), help)
         .sudo()
         .takes(&[rotate::ROTATION])

@@ -46,22 +46,22 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
         return Err(Error::invalid("the name is too long or not printable; choose a shorter one"));
     }
     let Some(Whole(leases_max @ 1..)) = body.max_leases else {
-        return Err(Error::invalid("'max_leases' is invalid; send how many there may be, above 0"));
+        return Err(Error::invalid("'max_leases' is invalid; it must be greater than 0"));
     };
     if body.role.is_some_and(|role| !role.is_empty()) {
         return Err(Error::invalid(
-            "what is lent is counted by path, and tokens are not counted; leave out 'role'",
+            "'role' is not supported: leases are counted by path, and tokens are not counted",
         ));
     }
     let path = quotas::path(ask, body.path.as_deref().unwrap_or_default(), "")?;
     if path.ends_with('*') {
-        return Err(Error::invalid("all below a path is counted; leave out the '*'"));
+        return Err(Error::invalid("omit the '*': a lease quota covers everything below its path"));
     }
     let namespaces = ask.core.namespaces.at(ask.tx)?;
     if namespaces.split(&path).1.starts_with(AUTH_PREFIX) {
         return Err(Error::invalid(
-            "tokens are not counted, so this quota would bound nothing; bound logins with \
-             'sys/quotas/rate-limit' and short lifetimes",
+            "lease quotas do not count tokens; limit logins with 'sys/quotas/rate-limit' and \
+             short TTLs",
         ));
     }
     let is_whole = quotas::inheritable(ask, body.inheritable, &path)?;
@@ -70,17 +70,17 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     table.quotas.retain(|other| other.name != quota.name);
     if let Some(other) = table.quotas.iter().find(|other| other.path == quota.path) {
         return Err(Error::invalid(format!(
-            "quota rule with similar properties exists under the name {:?}; change that one",
+            "quota rule with similar properties exists under the name {:?}; update that one",
             other.name
         )));
     }
     if table.quotas.len() >= QUOTAS_MAX {
-        return Err(Error::invalid(format!("there may be {QUOTAS_MAX} quotas; remove some")));
+        return Err(Error::invalid(format!("at most {QUOTAS_MAX} quotas are allowed")));
     }
     let at = table.quotas.partition_point(|other| other.name < quota.name);
     table.quotas.insert(at, quota);
     table.store(ask.tx)?;
-    let warning = "this quota counts what secrets engines lend; tokens are not counted";
+    let warning = "this quota counts the leases of secrets engines; tokens are not counted";
     let warnings = if is_whole { vec![warning.to_owned()] } else { Vec::new() };
     Ok(Response { warnings, ..Response::empty() })
 }
@@ -97,13 +97,13 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) const LEASE_QUOTA: BodyFields = BodyFields::of::<Body>(&[
-    word("max_leases", "How many leases there may be at a time.").required(),
-    word(
-        "path",
-        "Where they are lent: a namespace, a mount, or a path in one; all where it is empty.",
-    ),
+    word("max_leases", "Maximum number of leases.").required(),
+    word("path", "The namespace, mount or path that the quota covers. Empty covers everything."),
     word("role", "Not used: tokens are not counted."),
-    word("inheritable", "Whether it holds below a namespace; that of a whole one always does."),
+    word(
+        "inheritable",
+        "Whether the quota covers child namespaces. A namespace's quota always does.",
+    ),
 ]);
 
 #[derive(Deserialize)]

@@ -63,10 +63,7 @@ pub(super) fn unlock(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let accessor = ask.request.path.split('/').nth(2).unwrap_or_default();
     let mut mounts = table.mounts().filter(|mount| mount.is_auth());
     let mount = mounts.find(|mount| mount.accessor == accessor).ok_or_else(|| {
-        Error::invalid(
-            "no auth method of this namespace has this accessor; see 'sys/auth', or ask in the \
-             namespace that the user is of",
-        )
+        Error::invalid("no auth mount in this namespace has this accessor; see 'sys/auth'")
     })?;
     if let Some(suspect) = Suspect::new(ask.core, mount, ask.name()) {
         suspect.forget(ask.tx, ask.call.now_ms)?;

@@ -36,15 +36,13 @@ pub(super) fn demote<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response,
 fn server_id(ask: &Ask<'_>) -> Result<String, Error> {
     let Object(Body { server_id }) = ask.request.parse()?;
     if server_id.is_empty() {
-        return Err(Error::invalid(
-            "'server_id' is missing; give the name or the Raft id of a member",
-        ));
+        return Err(Error::invalid("'server_id' is required: the name or Raft ID of a member"));
     }
     Ok(server_id)
 }
 
 pub(super) const MEMBER: BodyFields =
-    BodyFields::of::<Body>(&[word("server_id", "The member's name or number.").required()]);
+    BodyFields::of::<Body>(&[word("server_id", "The member's name or Raft ID.").required()]);
 
 #[derive(Deserialize)]
 struct Body {

@@ -78,13 +78,13 @@ fn is_header_name(text: &str) -> bool {
 pub(crate) const EXPLAIN_PATH: &str = "sys/policies/explain";
 
 pub(crate) const ROUTES: &[CoreRoute] = &[
-    route("sys/seal", Write, ActsHere, Waits(seal::seal), "Seals the node that is asked.").sudo(),
+    route("sys/seal", Write, ActsHere, Waits(seal::seal), "Seal this node.").sudo(),
     route(
         "sys/step-down",
         Write,
         ActsOnCluster,
         Waits(step_down::step_down),
-        "The leader hands over to another voter.",
+        "Transfer leadership to another voter.",
     )
     .sudo(),
     route(
@@ -92,14 +92,14 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         Waits(raft_configuration::read),
-        "The members of the cluster.",
+        "List the cluster's members.",
     ),
     route(
         "sys/storage/raft/remove-peer",
         Write,
         ActsOnCluster,
         Waits(members::remove),
-        "Removes a member for good.",
+        "Remove a member permanently.",
     )
     .takes(&[members::MEMBER]),
     route(
@@ -107,7 +107,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         ActsOnCluster,
         Waits(members::promote),
-        "Makes a learner a voter.",
+        "Promote a non-voter to voter.",
     )
     .takes(&[members::MEMBER]),
     route(
@@ -115,7 +115,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         ActsOnCluster,
         Waits(members::demote),
-        "Makes a voter a learner.",
+        "Demote a voter to non-voter.",
     )
     .takes(&[members::MEMBER]),
     route(
@@ -123,41 +123,41 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Read,
         Streams,
         Now(not_a_stream),
-        "Saves a signed backup of everything.",
+        "Download a signed backup.",
     ),
     route(
         "sys/storage/raft/snapshot",
         Write,
         Streams,
         Now(not_a_stream),
-        "Restores a backup of this cluster.",
+        "Restore a backup of this cluster.",
     ),
     route(
         "sys/storage/raft/snapshot-force",
         Write,
         Streams,
         Now(not_a_stream),
-        "Restores a backup of another cluster with the same keys.",
+        "Restore a backup without checking that it matches this cluster.",
     ),
     route(
         "sys/storage/raft/join-token",
         Write,
         WritesRows,
         Waits(join_token::create),
-        "Makes a secret by which one new node may join.",
+        "Create a single-use join token.",
     )
     .takes(&[join_token::JOIN_TOKEN]),
-    route("sys/metrics", Read, ReadsHere, Now(metrics::read), "Figures of the node that is asked."),
+    route("sys/metrics", Read, ReadsHere, Now(metrics::read), "Read this node's metrics."),
     route(
         "sys/sessions/open",
         Write,
         WritesRows,
         Now(sessions::open),
-        "Opens a session for request ids.",
+        "Open a session for idempotent requests.",
     )
     .free()
     .takes(&[sessions::OPEN]),
-    route("sys/sessions/close", Write, WritesRows, Now(sessions::close), "Closes a session.")
+    route("sys/sessions/close", Write, WritesRows, Now(sessions::close), "Close a session.")
         .free()
         .takes(&[sessions::CLOSE]),
     route(
@@ -165,7 +165,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         Anybody(help::openapi),
-        "Describes every path of this cluster.",
+        "Read the OpenAPI document.",
     )
     .tokenless(Always),
     route(
@@ -173,7 +173,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         Reads,
         Anybody(help::openapi),
-        "Describes every path of this cluster.",
+        "Read the OpenAPI document.",
     )
     .tokenless(Always)
     .takes(&[help::ASKED]),
@@ -182,7 +182,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         AnybodyNow(mounts::ui_all),
-        "The mounts that the caller may see.",
+        "List the mounts that are visible to the caller.",
     )
     .tokenless(Always),
     route(
@@ -190,42 +190,42 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         AnybodyNow(mounts::ui_one),
-        "The mount that serves a path.",
+        "Read the mount that serves a path.",
     )
     .tokenless(Always),
-    route("sys/mounts", Read, Reads, Now(mounts::all), "Every secrets engine."),
+    route("sys/mounts", Read, Reads, Now(mounts::all), "List enabled secrets engines."),
     route(
         "sys/mounts/*path/tune",
         Read,
         Reads,
         Now(mounts::read_tuning),
-        "The settings of a mount.",
+        "Read a mount's settings.",
     ),
     route(
         "sys/mounts/*path/tune",
         Write,
         WritesRows,
         Now(mounts::tune),
-        "Changes settings of a mount.",
+        "Tune a mount's settings.",
     )
     .takes(&[mounts::TUNING]),
-    route("sys/mounts/*path", Read, Reads, Now(mounts::one), "One secrets engine."),
-    route("sys/mounts/*path", Write, WritesRows, Now(mounts::enable), "Enables a secrets engine.")
+    route("sys/mounts/*path", Read, Reads, Now(mounts::one), "Read a secrets engine mount."),
+    route("sys/mounts/*path", Write, WritesRows, Now(mounts::enable), "Enable a secrets engine.")
         .takes(&[mounts::ENABLE]),
     route(
         "sys/mounts/*path",
         Delete,
         WritesRows,
         Now(mounts::disable),
-        "Disables a secrets engine.",
+        "Disable a secrets engine, revoke its leases and delete its data.",
     ),
-    route("sys/auth", Read, Reads, Now(mounts::all_auth), "Every auth method."),
+    route("sys/auth", Read, Reads, Now(mounts::all_auth), "List enabled auth methods."),
     route(
         "sys/auth/*path/tune",
         Read,
         Reads,
         Now(mounts::read_tuning),
-        "The settings of an auth method.",
+        "Read an auth mount's settings.",
     )
     .sudo(),
     route(
@@ -233,26 +233,38 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(mounts::tune),
-        "Changes settings of an auth method.",
+        "Tune an auth mount's settings.",
     )
     .takes(&[mounts::TUNING])
     .sudo(),
-    route("sys/auth/*path", Read, Reads, Now(mounts::one), "One auth method.").sudo(),
-    route("sys/auth/*path", Write, WritesRows, Now(mounts::enable), "Enables an auth method.")
+    route("sys/auth/*path", Read, Reads, Now(mounts::one), "Read an auth mount.").sudo(),
+    route("sys/auth/*path", Write, WritesRows, Now(mounts::enable), "Enable an auth method.")
         .takes(&[mounts::ENABLE])
         .sudo(),
-    route("sys/auth/*path", Delete, WritesRows, Now(mounts::disable), "Disables an auth method.")
-        .sudo(),
-    route("sys/remount", Write, WritesRows, Now(mounts::remount), "Moves a mount to another path.")
+    route(
+        "sys/auth/*path",
+        Delete,
+        WritesRows,
+        Now(mounts::disable),
+        "Disable an auth method and revoke its tokens.",
+    )
+    .sudo(),
+    route("sys/remount", Write, WritesRows, Now(mounts::remount), "Move a mount to another path.")
         .takes(&[mounts::REMOUNT])
         .sudo(),
-    route("sys/remount/status/:id", Read, Reads, Now(mounts::status), "How far a move is."),
+    route(
+        "sys/remount/status/:id",
+        Read,
+        Reads,
+        Now(mounts::status),
+        "Read the status of a mount move.",
+    ),
     route(
         "sys/capabilities",
         Write,
         Reads,
         Now(capabilities::of_token),
-        "What a token may do at paths.",
+        "Read a token's capabilities on paths.",
     )
     .takes(&[capabilities::CAPABILITIES]),
     route(
@@ -260,7 +272,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         Reads,
         Now(capabilities::of_accessor),
-        "What the token of an accessor may do at paths.",
+        "Read a token's capabilities on paths, by accessor.",
     )
     .takes(&[capabilities::CAPABILITIES]),
     route(
@@ -268,7 +280,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         Reads,
         Now(capabilities::own),
-        "What the caller may do at paths.",
+        "Read the caller's capabilities on paths.",
     )
     .takes(&[capabilities::CAPABILITIES]),
     route(
@@ -276,7 +288,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         Reads,
         Now(explain::explain),
-        "Why policies allow or deny something.",
+        "Explain why policies allow or deny a request.",
     )
     .takes(&[explain::EXPLAIN]),
     route(
@@ -284,31 +296,43 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         Reads,
         Now(policies::lint),
-        "What is doubtful in a policy's text.",
+        "Check a policy for likely mistakes.",
     )
     .takes(&[policies::LINT]),
-    route("sys/policies/acl", List, Reads, Now(policies::list), "The names of all policies."),
-    route("sys/policies/acl/*name", Read, Reads, Now(policies::read), "A policy's text."),
-    route("sys/policies/acl/*name", Write, WritesRows, Now(policies::write), "Writes a policy.")
-        .takes(&[policies::POLICY]),
-    route("sys/policies/acl/*name", Delete, WritesRows, Now(policies::delete), "Removes a policy."),
-    route("sys/policies/acl/*name", Patch, WritesRows, Now(policies::patch), "Changes a policy.")
+    route("sys/policies/acl", List, Reads, Now(policies::list), "List policies."),
+    route("sys/policies/acl/*name", Read, Reads, Now(policies::read), "Read a policy."),
+    route(
+        "sys/policies/acl/*name",
+        Write,
+        WritesRows,
+        Now(policies::write),
+        "Create or update a policy.",
+    )
+    .takes(&[policies::POLICY]),
+    route("sys/policies/acl/*name", Delete, WritesRows, Now(policies::delete), "Delete a policy."),
+    route("sys/policies/acl/*name", Patch, WritesRows, Now(policies::patch), "Update a policy.")
         .takes(&[policies::POLICY]),
     route(
         "sys/policies/detailed/acl",
         List,
         Reads,
         Now(policies::list_detailed),
-        "Every policy with its text.",
+        "List policies with their text.",
     ),
-    route("sys/policy", Read, Reads, Now(policies::list_old), "The names of all policies."),
-    route("sys/policy", List, Reads, Now(policies::list_old), "The names of all policies."),
-    route("sys/policy/*name", Read, Reads, Now(policies::read_old), "A policy's text."),
-    route("sys/policy/*name", Write, WritesRows, Now(policies::write), "Writes a policy.")
-        .takes(&[policies::POLICY]),
-    route("sys/policy/*name", Delete, WritesRows, Now(policies::delete), "Removes a policy."),
-    route("sys/audit", Read, ReadsHere, Now(audit::list), "Every audit device.").sudo(),
-    route("sys/audit/*path", Write, WritesRows, Waits(audit::enable), "Enables an audit device.")
+    route("sys/policy", Read, Reads, Now(policies::list_old), "List policies."),
+    route("sys/policy", List, Reads, Now(policies::list_old), "List policies."),
+    route("sys/policy/*name", Read, Reads, Now(policies::read_old), "Read a policy."),
+    route(
+        "sys/policy/*name",
+        Write,
+        WritesRows,
+        Now(policies::write),
+        "Create or update a policy.",
+    )
+    .takes(&[policies::POLICY]),
+    route("sys/policy/*name", Delete, WritesRows, Now(policies::delete), "Delete a policy."),
+    route("sys/audit", Read, ReadsHere, Now(audit::list), "List audit devices.").sudo(),
+    route("sys/audit/*path", Write, WritesRows, Waits(audit::enable), "Enable an audit device.")
         .takes(&[audit::DEVICE])
         .sudo(),
     route(
@@ -316,7 +340,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Delete,
         WritesRows,
         Now(audit::disable),
-        "Disables an audit device that was enabled by API.",
+        "Disable an audit device that was enabled through the API.",
     )
     .sudo(),
     route(
@@ -324,7 +348,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         Reads,
         Now(audit::hash),
-        "What a value looks like in the log of an audit device.",
+        "Hash a value as an audit device would.",
     )
     .takes(&[audit::INPUT])
     .sudo(),
@@ -333,7 +357,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         Now(audit::anchors),
-        "What the cluster committed of every audit log, to check one by.",
+        "Read the committed anchors of each audit log, for verification.",
     )
     .sudo(),
     route(
@@ -341,7 +365,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         Now(audited_headers::list),
-        "The headers that the audit log may hold.",
+        "List the audited request headers.",
     )
     .sudo(),
     route(
@@ -349,7 +373,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         Now(audited_headers::read),
-        "Whether a header's values are hidden in the audit log.",
+        "Read an audited header's settings.",
     )
     .sudo(),
     route(
@@ -357,7 +381,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(audited_headers::write),
-        "Lets the audit log hold a header.",
+        "Add a request header to the audit log.",
     )
     .takes(&[audited_headers::HEADER])
     .sudo(),
@@ -366,7 +390,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Delete,
         WritesRows,
         Now(audited_headers::delete),
-        "Keeps a header out of the audit log.",
+        "Remove a request header from the audit log.",
     )
     .sudo(),
 ];

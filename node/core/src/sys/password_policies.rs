@@ -29,13 +29,11 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(Body { policy }) = ask.request.parse()?;
     let text = policy.filter(|text| !text.trim().is_empty());
-    let text = text.ok_or_else(|| {
-        Error::invalid("'policy' parameter not supplied or empty; send the policy's text in it")
-    })?;
+    let text = text.ok_or_else(|| Error::invalid("'policy' parameter not supplied or empty"))?;
     if text.len() > TEXT_BYTES_MAX || ask.name().len() > NAME_BYTES_MAX {
         return Err(Error::invalid(format!(
-            "a password policy has at most {TEXT_BYTES_MAX} bytes, and its name {NAME_BYTES_MAX}; \
-             shorten it"
+            "a password policy may have at most {TEXT_BYTES_MAX} bytes, and its name \
+             {NAME_BYTES_MAX}"
         )));
     }
     let text = decode(text);
@@ -63,7 +61,7 @@ pub(super) fn generate(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 pub(super) const PASSWORD_POLICY: BodyFields = BodyFields::of::<Body>(&[word(
     "policy",
-    "The policy's text, HCL or JSON, plain or in base64.",
+    "The policy in HCL or JSON, optionally base64-encoded.",
 )
 .required()]);
 

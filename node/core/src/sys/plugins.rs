@@ -69,12 +69,12 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 /// Whatever would change the catalogue.
 pub(super) fn refuse(_: &mut Ask<'_>) -> Result<Response, Error> {
-    Err(Error::invalid("there are no external plugins: every engine is part of the program"))
+    Err(Error::invalid("external plugins are not supported: every engine is built in"))
 }
 
 fn known_type(kind: &str) -> Result<&'static str, Error> {
     let known = TYPES.into_iter().find(|known| *known == kind);
-    known.ok_or_else(|| Error::invalid("unknown plugin type; it is auth, database or secret"))
+    known.ok_or_else(|| Error::invalid("unknown plugin type; expected auth, database or secret"))
 }
 
 /// Sorted.
@@ -110,7 +110,7 @@ mod tests {
         let body = json!({"command": "program", "sha256": "00"});
         let error = bench.write("sys/plugins/catalog/secret/mine", &body).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidRequest);
-        assert!(error.message.contains("no external plugins"));
+        assert!(error.message.contains("external plugins are not supported"));
         let gone = bench.call(Operation::Delete, "sys/plugins/catalog/secret/kv", &json!({}));
         assert_eq!(code(gone), ErrorCode::InvalidRequest);
     }

@@ -40,8 +40,8 @@ pub(super) fn list_detailed(ask: &mut Ask<'_>) -> Result<Response, Error> {
         bytes += record.text.len();
         if bytes > DETAILS_BYTES_MAX {
             return Err(Error::invalid(format!(
-                "the texts of all policies have more than {DETAILS_BYTES_MAX} bytes; list the \
-                 names and read what is wanted"
+                "the policies total more than {DETAILS_BYTES_MAX} bytes; list their names and \
+                 read them individually"
             )));
         }
         views.insert(name.as_str(), View::new(name, "policy", &record).0);
@@ -163,7 +163,8 @@ fn changeable(ask: &Ask<'_>, verb: &str) -> Result<String, Error> {
     }
     if !policies::is_name(&name) {
         return Err(Error::invalid(format!(
-            "a policy's name may have {NAME_BYTES_MAX} bytes and some slashes; choose a shorter one"
+            "the policy name is too long (the limit is {NAME_BYTES_MAX} bytes) or has too many \
+             slashes"
         )));
     }
     Ok(name)
@@ -171,12 +172,12 @@ fn changeable(ask: &Ask<'_>, verb: &str) -> Result<String, Error> {
 
 /// A policy's text as it was sent.
 fn text(text: Option<&String>) -> Result<String, Error> {
-    let text = text.filter(|text| !text.trim().is_empty()).ok_or_else(|| {
-        Error::invalid("'policy' parameter not supplied or empty; send the policy's text in it")
-    })?;
+    let text = text
+        .filter(|text| !text.trim().is_empty())
+        .ok_or_else(|| Error::invalid("'policy' parameter not supplied or empty"))?;
     if text.len() > TEXT_BYTES_MAX {
         return Err(Error::invalid(format!(
-            "a policy may have {TEXT_BYTES_MAX} bytes; split it into several"
+            "a policy may have at most {TEXT_BYTES_MAX} bytes; split it into several"
         )));
     }
     Ok(decode(text.clone()))
@@ -192,20 +193,18 @@ pub(super) fn decode(text: String) -> String {
 }
 
 pub(super) const POLICY: BodyFields = BodyFields::of::<Body>(&[
-    word("policy", "The policy's text, HCL or JSON, plain or in base64."),
-    word("rules", "Old name of `policy`, at `sys/policy/` alone."),
-    word(
-        "expiration",
-        "When it ends, as a time: 2030-01-02T15:04:05Z. In a patch, `null` for never.",
-    ),
-    word("ttl", "In how long it ends, in place of `expiration`."),
-    word("cas", "The version that must be there; -1 where there must be none.").holds(Kind::Whole),
-    word("cas_required", "Whether this write and the next must have `cas`."),
+    word("policy", "The policy in HCL or JSON, optionally base64-encoded."),
+    word("rules", "Deprecated alias of `policy`, at `sys/policy/` only."),
+    word("expiration", "Expiry time, such as 2030-01-02T15:04:05Z. In a patch, `null` removes it."),
+    word("ttl", "Time until the policy expires, instead of `expiration`."),
+    word("cas", "Check-and-set: the expected current version, or -1 if the policy must not exist.")
+        .holds(Kind::Whole),
+    word("cas_required", "Require `cas` on this and later writes."),
 ]);
 
 pub(super) const LINT: BodyFields = BodyFields::of::<LintBody>(&[
-    word("policy", "The policy's text, HCL or JSON, plain or in base64."),
-    word("rules", "Old name of `policy`."),
+    word("policy", "The policy in HCL or JSON, optionally base64-encoded."),
+    word("rules", "Deprecated alias of `policy`."),
 ]);
 
 #[derive(Deserialize)]
@@ -261,7 +260,7 @@ impl Body {
     fn expires_ms(&self, now_ms: u64) -> Result<Option<u64>, Error> {
         let end_ms = match (&self.expiration, self.ttl) {
             (Some(Some(_)), Some(_)) => {
-                return Err(Error::invalid("send 'expiration' or 'ttl', not both"));
+                return Err(Error::invalid("specify only one of 'expiration' and 'ttl'"));
             }
             (Some(Some(time)), None) => {
                 let time = time.parse::<jiff::Timestamp>().ok();
@@ -276,7 +275,7 @@ impl Body {
         };
         match end_ms > now_ms {
             true => Ok(Some(end_ms)),
-            false => Err(Error::invalid("a policy cannot end in the past; choose a later time")),
+            false => Err(Error::invalid("a policy's expiration must be in the future")),
         }
     }
 }

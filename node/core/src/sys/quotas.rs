@@ -58,13 +58,13 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let mut others = table.quotas.iter().filter(|other| other.name != quota.name);
     if let Some(other) = others.find(is_like) {
         return Err(Error::invalid(format!(
-            "quota rule with similar properties exists under the name {:?}; change that one",
+            "quota rule with similar properties exists under the name {:?}; update that one",
             other.name
         )));
     }
     table.quotas.retain(|other| other.name != quota.name);
     if table.quotas.len() >= QUOTAS_MAX {
-        return Err(Error::invalid(format!("there may be {QUOTAS_MAX} quotas; remove some")));
+        return Err(Error::invalid(format!("at most {QUOTAS_MAX} quotas are allowed")));
     }
     let at = table.quotas.partition_point(|other| other.name < quota.name);
     table.quotas.insert(at, quota);
@@ -106,8 +106,8 @@ pub(super) fn write_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
         let too_long = paths.iter().any(|path| path.len() > TEXT_BYTES_MAX || !is_plain(path));
         if paths.len() > EXEMPT_PATHS_MAX || too_long {
             return Err(Error::invalid(format!(
-                "'rate_limit_exempt_paths' has at most {EXEMPT_PATHS_MAX} paths of \
-                 {TEXT_BYTES_MAX} bytes; send fewer or shorter ones"
+                "'rate_limit_exempt_paths' may have at most {EXEMPT_PATHS_MAX} paths of \
+                 {TEXT_BYTES_MAX} bytes"
             )));
         }
         table.exempt_paths = Some(PathList { paths });
@@ -117,9 +117,9 @@ pub(super) fn write_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) const QUOTAS: BodyFields = BodyFields::of::<ConfigBody>(&[
-    word("enable_rate_limit_audit_logging", "Whether audit logs show what quotas refused."),
-    word("enable_rate_limit_response_headers", "Whether answers tell how much of a quota is left."),
-    word("rate_limit_exempt_paths", "The paths that no quota counts."),
+    word("enable_rate_limit_audit_logging", "Record rate-limited requests in the audit log."),
+    word("enable_rate_limit_response_headers", "Add rate limit headers to responses."),
+    word("rate_limit_exempt_paths", "Paths that are exempt from rate limits."),
 ]);
 
 #[derive(Deserialize)]
@@ -131,16 +131,16 @@ struct ConfigBody {
 }
 
 pub(super) const QUOTA: BodyFields = BodyFields::of::<Body>(&[
-    word("rate", "How many requests an interval may have.").required().holds(Kind::Number),
-    word("interval", "The interval; a second where nothing is said."),
-    word("block_interval", "How long an address is refused that asked too often."),
-    word("path", "What is counted: a mount, or a path in one; everything where it is empty."),
-    word("role", "Of logins of an auth method, those of this role alone."),
-    word("inheritable", "Whether it holds below a namespace; that of a whole one always does."),
+    word("rate", "Maximum number of requests per interval.").required().holds(Kind::Number),
+    word("interval", "The interval. Defaults to one second."),
+    word("block_interval", "How long a client is blocked after it exceeds the rate."),
+    word("path", "The mount or path that the quota covers. Empty covers everything."),
+    word("role", "Apply the quota only to logins with this role."),
     word(
-        "group_by",
-        "Who is counted apart: `ip`, or `entity_then_ip` for whoever holds the token.",
+        "inheritable",
+        "Whether the quota covers child namespaces. A namespace's quota always does.",
     ),
+    word("group_by", "How clients are counted: `ip` or `entity_then_ip`."),
     word("type", "`rate-limit`."),
 ]);
 
@@ -163,18 +163,17 @@ impl Body {
         let name = ask.name().to_owned();
         let rate = self.rate.as_ref().and_then(number);
         let rate = rate.filter(|rate| (f64::MIN_POSITIVE..=RATE_MAX).contains(rate));
-        let rate = rate.ok_or_else(|| {
-            Error::invalid("'rate' is invalid; send how many requests an interval may have")
-        })?;
+        let rate =
+            rate.ok_or_else(|| Error::invalid("'rate' is invalid; it must be greater than 0"))?;
         if !matches!(self.kind.as_deref(), None | Some("" | "rate-limit")) {
-            return Err(Error::invalid("'type' is 'rate-limit'; leave it out"));
+            return Err(Error::invalid("'type' must be 'rate-limit'"));
         }
         let by_entity = match self.group_by.as_deref() {
             None | Some("" | BY_ADDRESS) => false,
             Some(BY_ENTITY) => true,
             Some(_) => {
                 return Err(Error::invalid(format!(
-                    "'group_by' is {BY_ADDRESS:?} or {BY_ENTITY:?}; send one of them"
+                    "'group_by' must be {BY_ADDRESS:?} or {BY_ENTITY:?}"
                 )));
             }
         };
@@ -182,13 +181,13 @@ impl Body {
         let (interval_ms, block_ms) = (ms(self.interval), ms(self.block_interval));
         let interval_ms = if interval_ms == 0 { INTERVAL_MS_DEFAULT } else { interval_ms };
         if interval_ms.max(block_ms) > INTERVAL_MS_MAX {
-            return Err(Error::invalid("an interval is at most 30 days; shorten it"));
+            return Err(Error::invalid("an interval may be at most 30 days"));
         }
         let role = self.role.unwrap_or_default();
         let path = path(ask, self.path.as_deref().unwrap_or_default(), &role)?;
         if [&name, &role].iter().any(|text| text.len() > TEXT_BYTES_MAX || !is_plain(text)) {
             return Err(Error::invalid(format!(
-                "a name has at most {TEXT_BYTES_MAX} printable bytes; choose a shorter one"
+                "a name may have at most {TEXT_BYTES_MAX} printable bytes"
             )));
         }
         let inheritable = inheritable(ask, self.inheritable, &path)?;
@@ -205,12 +204,12 @@ pub(super) fn inheritable(
 ) -> Result<bool, Error> {
     match (asked, is_namespace(ask, path)?) {
         (Some(Flag(false)), true) => Err(Error::invalid(
-            "all global quotas must be inheritable, and so are those of a namespace; leave out \
+            "all global quotas must be inheritable, as must those of a namespace; omit \
              'inheritable'",
         )),
-        (Some(Flag(true)), false) => Err(Error::invalid(
-            "only namespace quotas can be configured as inheritable; leave out 'inheritable'",
-        )),
+        (Some(Flag(true)), false) => {
+            Err(Error::invalid("only namespace quotas can be configured as inheritable"))
+        }
         (_, is_namespace) => Ok(is_namespace),
     }
 }
@@ -225,8 +224,7 @@ pub(super) fn is_namespace(ask: &mut Ask<'_>, path: &str) -> Result<bool, Error>
 pub(super) fn path(ask: &mut Ask<'_>, asked: &str, role: &str) -> Result<String, Error> {
     let invalid = || {
         Error::invalid(
-            "invalid mount path; send the path of a mount, or one below it, perhaps with a '*' at \
-             its end",
+            "invalid mount path; expected a mount or a path below one, optionally ending in '*'",
         )
     };
     let (stem, star) = match asked.strip_suffix('*') {
@@ -252,9 +250,7 @@ pub(super) fn path(ask: &mut Ask<'_>, asked: &str, role: &str) -> Result<String,
     let is_mount = star.is_empty() && is_whole;
     let is_auth = is_mount && table.get(inside).is_some_and(|mount| mount.is_auth());
     if !role.is_empty() && !is_auth {
-        return Err(Error::invalid(
-            "a quota with a 'role' is about an auth method; send the path of one",
-        ));
+        return Err(Error::invalid("a quota with a 'role' requires the path of an auth mount"));
     }
     if is_mount {
         return Ok(with_slash);

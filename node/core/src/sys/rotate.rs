@@ -97,7 +97,7 @@ pub(super) fn write_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
     }
     if let Some(DurationMs(interval_ms)) = body.interval {
         if interval_ms != 0 && interval_ms < INTERVAL_MS_MIN {
-            return Err(Error::invalid("'interval' must be 0 for none, or at least 24h"));
+            return Err(Error::invalid("'interval' must be 0 (disabled) or at least 24h"));
         }
         record.interval_ms = interval_ms;
     }
@@ -130,9 +130,9 @@ fn load(tx: &mut Transaction) -> Result<Option<RotationRecord>, Error> {
 }
 
 pub(super) const ROTATION: BodyFields = BodyFields::of::<ConfigBody>(&[
-    word("enabled", "Whether the data key is replaced by itself."),
-    word("max_operations", "After how many values it is."),
-    word("interval", "After how long it is."),
+    word("enabled", "Whether the encryption key is rotated automatically."),
+    word("max_operations", "Rotate after this many encryptions."),
+    word("interval", "Rotate after this time."),
 ]);
 
 #[derive(Deserialize)]

@@ -69,8 +69,7 @@ pub(super) fn random(ask: &mut Ask<'_>) -> Result<Response, Error> {
 /// The digest of what stands in the body, by the algorithm in path or body.
 pub(super) fn hash(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Object(body) = ask.request.parse::<Object<HashBody>>()?;
-    let input =
-        body.input.ok_or_else(|| Error::invalid("'input' is missing; send it in base64"))?;
+    let input = body.input.ok_or_else(|| Error::invalid("'input' is required, in base64"))?;
     let input = STANDARD
         .decode(input)
         .map_err(|error| Error::invalid(format!("unable to decode input as base64: {error}")))?;
@@ -87,18 +86,17 @@ pub(super) fn decode_token<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Respons
     let answer = || {
         let Object(DecodeBody { encoded_token, otp }) = ask.request.parse()?;
         if encoded_token.len() > ENCODED_BYTES_MAX || otp.len() > ENCODED_BYTES_MAX {
-            return Err(Error::invalid("'encoded_token' and 'otp' are those of one token"));
+            return Err(Error::invalid("'encoded_token' and 'otp' must belong to the same token"));
         }
         let hidden = STANDARD_NO_PAD.decode(encoded_token.trim_end_matches('='));
-        let hidden = Zeroizing::new(
-            hidden.map_err(|_| Error::invalid("error decoding base64'd token; send it whole"))?,
-        );
+        let hidden =
+            Zeroizing::new(hidden.map_err(|_| Error::invalid("error decoding base64'd token"))?);
         if hidden.is_empty() || hidden.len() != otp.len() {
-            return Err(Error::invalid("'otp' is not as long as the token; send the token's own"));
+            return Err(Error::invalid("'otp' has the wrong length for this token"));
         }
         let token = hidden.iter().zip(otp.as_bytes()).map(|(hidden, pad)| hidden ^ pad);
         let token = String::from_utf8(token.collect())
-            .map_err(|_| Error::invalid("'otp' is not the pad of this token"))?;
+            .map_err(|_| Error::invalid("'otp' does not match this token"))?;
         secret_json(&json!({"token": token}))
     };
     futures::future::ready(answer()).boxed()
@@ -147,9 +145,9 @@ fn sum(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
 }
 
 pub(super) const RANDOM: BodyFields = BodyFields::of::<RandomBody>(&[
-    word("bytes", "How many; 32 where nothing is said."),
+    word("bytes", "Number of bytes. Defaults to 32."),
     word("format", "`base64` or `hex`."),
-    word("source", "`platform`, `seal` or `all`: the operating system's in any case."),
+    word("source", "`platform`, `seal` or `all`. The operating system's source is always used."),
 ]);
 
 #[derive(Deserialize)]
@@ -162,8 +160,8 @@ struct RandomBody {
 }
 
 pub(super) const HASH: BodyFields = BodyFields::of::<HashBody>(&[
-    word("input", "What is to be hashed, in base64.").required(),
-    word("algorithm", "`sha2-256` and its like, or `sha3-256`; `sha2-256` where nothing is said."),
+    word("input", "The data to hash, in base64.").required(),
+    word("algorithm", "A SHA-2 or SHA-3 algorithm, such as `sha3-256`. Defaults to `sha2-256`."),
     word("format", "`hex` or `base64`."),
 ]);
 
@@ -178,8 +176,8 @@ struct HashBody {
 }
 
 pub(super) const DECODE: BodyFields = BodyFields::of::<DecodeBody>(&[
-    word("encoded_token", "As the last holder of a share was answered.").required(),
-    word("otp", "What the token was hidden with.").required(),
+    word("encoded_token", "The encoded token that root token generation returned.").required(),
+    word("otp", "The one-time password of the attempt.").required(),
 ]);
 
 #[derive(Deserialize)]

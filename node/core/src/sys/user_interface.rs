@@ -56,8 +56,7 @@ pub(super) fn count_tokens(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let found = ask.tx.survey(&rows::tokens(), TOKENS_MAX).map_err(errors::from_barrier)?;
     if found.more {
         return Err(Error::invalid(format!(
-            "there are more than {TOKENS_MAX} tokens, too many to be counted on request; \
-             list their accessors instead"
+            "cannot count more than {TOKENS_MAX} tokens; list their accessors instead"
         )));
     }
     let mut total = 0_u64;

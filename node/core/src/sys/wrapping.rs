@@ -70,7 +70,7 @@ fn named(request: &conclave_mount::Request, own: Option<&Token>) -> Result<Strin
 
 pub(super) const TOKEN: BodyFields = BodyFields::of::<TokenBody>(&[word(
     "token",
-    "The wrapping token; without it, the one that the request is sent with.",
+    "The wrapping token. Defaults to the request's token.",
 )]);
 
 #[derive(Deserialize)]

@@ -183,7 +183,7 @@ fn who_asks_for_lock_out_hears_that_there_is_none() {
         finish(machines.core.handle(&request)).unwrap().warnings
     };
     let config = json!({"user_lockout_config": {"lockout_threshold": 3}});
-    assert!(warnings("sys/auth/approle/tune", config.clone())[0].contains("locks nobody out"));
+    assert!(warnings("sys/auth/approle/tune", config.clone())[0].contains("has no lockout"));
     assert_eq!(warnings("sys/auth/other", json!({"type": "approle", "config": config})).len(), 1);
     let off = json!({"user_lockout_config": {"lockout_disable": true}});
     assert!(warnings("sys/auth/approle/tune", off).is_empty());

@@ -350,7 +350,7 @@ fn keys_that_nothing_would_keep_are_refused_and_reads_have_none() {
     let acts = keyed(&bench, Operation::Write, "sys/step-down", &json!({}), "k");
     let refusal = bench.send(&acts).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::InvalidRequest);
-    assert!(refusal.message.contains("keeps no Idempotency-Key"), "{}", refusal.message);
+    assert!(refusal.message.contains("does not support Idempotency-Key"), "{}", refusal.message);
 
     let stranger = Some(Token::new("hvs.nobody".to_owned()));
     let request = put(&bench, &json!({"data": {}}), "k");

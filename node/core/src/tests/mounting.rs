@@ -259,7 +259,11 @@ fn a_move_across_namespaces_is_refused_as_that() {
     bench.write("n/sys/mounts/kv", &json!({"type": "kv"})).unwrap();
     for (from, to) in [("n/kv", "kv"), ("n/kv", "n/other"), ("secret", "n/secret")] {
         let refused = bench.write("sys/remount", &json!({"from": from, "to": to})).unwrap_err();
-        assert!(refused.message.contains("request's namespace only"), "{}", refused.message);
+        assert!(
+            refused.message.contains("only within the request's namespace"),
+            "{}",
+            refused.message
+        );
     }
     bench.write("n/sys/remount", &json!({"from": "kv", "to": "other"})).unwrap();
 }

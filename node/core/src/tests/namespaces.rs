@@ -490,7 +490,7 @@ fn names_are_free_once_and_those_above_come_first() {
         ("sys/namespaces/secret", "already in use"),
         ("sys/namespaces/sys", "reserved"),
         ("sys/namespaces/root", "reserved"),
-        ("sys/namespaces/no/such", "make that one first"),
+        ("sys/namespaces/no/such", "create the parent first"),
     ] {
         let error = bench.write(path, &json!({})).unwrap_err();
         assert!(error.message.contains(part), "{path}: {}", error.message);

@@ -43,8 +43,8 @@ pub(crate) fn authenticate(
 
 /// Whether a token that is bound to these networks may be used from there.
 pub(super) fn check_address(cidrs: &[String], address: Option<IpAddr>) -> Result<(), Error> {
-    let networks = Networks::parse(cidrs)
-        .map_err(|_| Error::internal("a token is bound to what is no network"))?;
+    let networks =
+        Networks::parse(cidrs).map_err(|_| Error::internal("a token has an invalid bound CIDR"))?;
     if networks.admit(address) { Ok(()) } else { Err(errors::permission_denied()) }
 }
 
@@ -74,7 +74,7 @@ pub(super) fn depth(
             return Ok(Some(depth));
         }
         let hash: [u8; 32] =
-            parent.try_into().map_err(|_| Error::internal("a token's parent is no token"))?;
+            parent.try_into().map_err(|_| Error::internal("a token has an invalid parent"))?;
         match store::load(tx, &hash)? {
             Some(above) if record.is_batch() && depth == 0 && above.revoked_alone => {
                 return Ok(None);
@@ -85,7 +85,7 @@ pub(super) fn depth(
             _ => return Ok(None),
         }
     }
-    Err(Error::internal("a token has more ancestors than can be made"))
+    Err(Error::internal("a token has too many ancestors"))
 }
 
 /// Whether its parent was revoked alone. Its own row says so only after the next sweep.

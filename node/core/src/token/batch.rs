@@ -23,8 +23,8 @@ pub(super) fn seal(
     let text = Zeroizing::new(format!("{PREFIX}{}", *sealed));
     if text.len() > BATCH_TEXT_BYTES_MAX {
         return Err(Error::invalid(format!(
-            "the batch token would have {} bytes, the limit is {BATCH_TEXT_BYTES_MAX}; give it \
-             fewer policies and less metadata, or make a service token",
+            "the batch token would have {} bytes, the limit is {BATCH_TEXT_BYTES_MAX}; use fewer \
+             policies, less metadata or a service token",
             text.len()
         )));
     }

@@ -38,7 +38,7 @@ pub(crate) fn seal(
     let salt: [u8; SALT_BYTES] = ports.random();
     key(barrier, &salt)
         .seal_in_place_append_tag(nonce(), Aad::from(kind), &mut *record)
-        .map_err(|_| Error::internal("a record cannot be sealed into a text"))?;
+        .map_err(|_| Error::internal("cannot encrypt a self-contained token"))?;
     Ok(Zeroizing::new(URL_SAFE_NO_PAD.encode([salt.as_slice(), record.as_slice()].concat())))
 }
 

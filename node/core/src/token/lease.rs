@@ -39,7 +39,7 @@ pub(crate) fn find_by_lease(
     // Revoking what is gone succeeds: that must not be said of a token that lives.
     if name.as_deref() != Some(id) {
         return Err(Error::invalid(
-            "this token is a lease of another path; its auth method may have moved: list \
+            "this token's lease is under another path; its auth mount may have moved; list \
              'sys/leases/lookup'",
         ));
     }
@@ -86,7 +86,9 @@ pub(crate) fn visit(
             show(&hash, token);
         }
     }
-    Ok(found.more.then(|| format!("only {SURVEY_MAX} tokens were looked at; tidy them")))
+    Ok(found
+        .more
+        .then(|| format!("only the first {SURVEY_MAX} tokens were examined; tidy the token store")))
 }
 
 /// The paths of auth methods, by what their tokens hang on: a method moves, and what it gave moves along.

@@ -144,8 +144,8 @@ pub(crate) fn make(
     if is_chosen {
         if leases::is_holder(tx, &hash)? {
             return Err(Error::invalid(
-                "what an earlier token with this ID was lent has yet to come back; try again soon, or \
-                 choose another",
+                "the leases of an earlier token with this ID are still being revoked; try again \
+                 soon, or use another ID",
             ));
         }
         sweep::empty_cubbyhole(tx, &hash)?;
@@ -158,7 +158,7 @@ fn check_ancestors(tx: &mut Transaction, record: &TokenRecord, now_ms: u64) -> R
     match depth(tx, record, now_ms)? {
         Some(..=ANCESTORS_MAX) => Ok(()),
         Some(_) => Err(Error::invalid(format!(
-            "a token may have {ANCESTORS_MAX} ancestors; make an orphan instead"
+            "a token may have at most {ANCESTORS_MAX} ancestors; create an orphan instead"
         ))),
         None => Err(errors::permission_denied()),
     }
@@ -191,7 +191,7 @@ fn write(
     record: &TokenRecord,
 ) -> Result<[u8; 32], Error> {
     let hash = store::hash(barrier, text)
-        .ok_or_else(|| Error::invalid("the token's text is empty or too long"))?;
+        .ok_or_else(|| Error::invalid("the token ID is empty or too long"))?;
     if store::load(tx, &hash)?.is_some() {
         return Err(Error::invalid("cannot create a token with a duplicate ID"));
     }
@@ -225,11 +225,11 @@ fn check_batch(new: &NewToken, is_root: bool) -> Result<(), Error> {
     } else if new.num_uses > 0 {
         "have a use limit"
     } else if new.text.is_some() {
-        "have a chosen id"
+        "have a custom ID"
     } else {
         return Ok(());
     };
-    Err(Error::invalid(format!("batch tokens cannot {asked}; ask for a service token")))
+    Err(Error::invalid(format!("batch tokens cannot {asked}; request a service token")))
 }
 
 fn check_sizes(new: &NewToken) -> Result<(), Error> {
@@ -237,13 +237,13 @@ fn check_sizes(new: &NewToken) -> Result<(), Error> {
         new.metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
     if new.metadata.len() > METADATA_KEYS_MAX || metadata_bytes > METADATA_BYTES_MAX {
         return Err(Error::invalid(format!(
-            "a token's metadata may have {METADATA_KEYS_MAX} keys and {METADATA_BYTES_MAX} bytes; \
-             store more as a secret"
+            "a token's metadata may have at most {METADATA_KEYS_MAX} keys and \
+             {METADATA_BYTES_MAX} bytes"
         )));
     }
     if new.policies.len() > POLICIES_MAX || new.bound_cidrs.len() > CIDRS_MAX {
         return Err(Error::invalid(format!(
-            "a token may have {POLICIES_MAX} policies and {CIDRS_MAX} networks; group them"
+            "a token may have at most {POLICIES_MAX} policies and {CIDRS_MAX} bound CIDRs"
         )));
     }
     Ok(())

@@ -73,7 +73,7 @@ pub(crate) fn revoke_below(
     if asked.orders.len() >= ORDERS_MAX {
         return Err(Error::new(
             ErrorCode::Busy,
-            "too many tokens are being revoked by path; try again when that is done",
+            "too many revocations by prefix are in progress; try again later",
         ));
     }
     asked.orders.push(order);

@@ -140,7 +140,7 @@ impl TokenRecord {
             return Ok(NamespaceId::ROOT);
         }
         let id = self.namespace.as_slice().try_into().map(NamespaceId);
-        id.map_err(|_| Error::internal("a token is of what is no namespace"))
+        id.map_err(|_| Error::internal("a token has an invalid namespace"))
     }
 
     /// Whether it was made in the namespace that the transaction is in.

@@ -58,7 +58,7 @@ pub(crate) fn find_by_accessor(
     let hash: [u8; 32] = pointer
         .token_hash
         .try_into()
-        .map_err(|_| Error::internal("an accessor points to what is no token"))?;
+        .map_err(|_| Error::internal("an accessor refers to an invalid token"))?;
     Ok(load(tx, &hash)?.map(|record| (hash, record)))
 }
 

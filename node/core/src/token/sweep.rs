@@ -163,7 +163,7 @@ impl State {
 
 /// What was asked for before the pass began is done.
 async fn conclude(core: &Core, pass: &Pass) -> Result<(), Error> {
-    tracing::info!(rows = pass.removed, "what ended tokens had left was swept");
+    tracing::info!(rows = pass.removed, "removed expired and revoked tokens from storage");
     let mut tx = core.barrier.transaction(core.barrier.ledger().view());
     if tx.get(&rows::token_tidy()).map_err(errors::from_barrier)?.is_none() {
         return Ok(());
@@ -312,7 +312,8 @@ pub(super) fn empty_cubbyhole(tx: &mut Transaction, hash: &[u8; 32]) -> Result<(
     sweep::collect(tx, &directory, &mut rows)?;
     if rows.len() >= sweep::ROWS_MAX {
         return Err(Error::invalid(
-            "an earlier token with this ID has left too much; tidy tokens, or choose another",
+            "an earlier token with this ID still has too much stored data; tidy the token store, \
+             or use another ID",
         ));
     }
     rows.iter().try_for_each(|row| tx.delete(row)).map_err(errors::from_barrier)

@@ -58,7 +58,7 @@ fn refresh_here(
     let table = core.mounts.at(tx)?;
     if let Some(mount) = method_of(&table, token) {
         let fields = fields_of(core, tx, mount, token)?;
-        let fields = fields.ok_or_else(|| not_renewed("its user or role is gone"))?;
+        let fields = fields.ok_or_else(|| not_renewed("its user or role was deleted"))?;
         if !gives_policies(&fields, token) {
             return Err(not_renewed("policies have changed"));
         }
@@ -71,7 +71,8 @@ fn refresh_here(
     token.max_ttl_ms = table.of_tokens().max_ttl_ms(&core.settings);
     if !token.role.is_empty() {
         let role = store::load_role(tx, &token.role)?.filter(|role| !role.fixed);
-        let role = role.ok_or_else(|| not_renewed("its role is gone or allows no renewals"))?;
+        let role =
+            role.ok_or_else(|| not_renewed("its role was deleted or does not allow renewal"))?;
         if !token.policies.iter().all(|policy| role.gives(policy)) {
             return Err(not_renewed("policies have changed"));
         }
@@ -113,5 +114,5 @@ fn fields_of(
 }
 
 fn not_renewed(why: &str) -> Error {
-    Error::invalid(format!("the token is not renewed: {why}; get a new one"))
+    Error::invalid(format!("the token cannot be renewed: {why}; get a new one"))
 }

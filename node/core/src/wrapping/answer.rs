@@ -57,7 +57,7 @@ fn raw(part: Option<&Bytes>) -> Result<Option<&RawValue>, Error> {
 }
 
 fn damaged() -> Error {
-    Error::internal("an answer that is to be wrapped, or was, is no JSON")
+    Error::internal("a wrapped response is not valid JSON")
 }
 
 #[cfg(test)]

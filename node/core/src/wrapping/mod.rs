@@ -44,7 +44,7 @@ async fn cubbyhole(
     let path = CanonicalPath::new("cubbyhole/response", operation)?;
     let target = core.mounts.at(tx)?.route(&path, operation, &core.engines)?;
     let Target::Mount { engine, mount, path, .. } = target else {
-        return Err(Error::internal("there are no cubbyholes"));
+        return Err(Error::internal("the cubbyhole mount is missing"));
     };
     let token_id = rows::encode(hash);
     let request = conclave_mount::Request {

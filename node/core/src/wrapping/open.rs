@@ -45,7 +45,7 @@ impl Closed {
     pub(super) async fn take(self, core: &Core, tx: &mut Transaction) -> Result<String, Error> {
         let kept = cubbyhole(core, &self.hash, Operation::Read, Bytes::new(), tx).await?;
         let kept: Kept = serde_json::from_slice(&kept.data.unwrap_or_default())
-            .map_err(|_| Error::internal("a wrapped answer is not as it was written"))?;
+            .map_err(|_| Error::internal("a wrapped response is corrupt"))?;
         token::mark_opened(&core.barrier, tx, &self.hash, &self.record)?;
         Ok(kept.response)
     }

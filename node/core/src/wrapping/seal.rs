@@ -58,7 +58,7 @@ pub(crate) fn check_target(request: &Request, target: &Target) -> Result<(), Err
 }
 
 fn cannot_be_wrapped() -> Error {
-    Error::invalid("the answer of this path cannot be wrapped; leave out the wrap TTL")
+    Error::invalid("this path's response cannot be wrapped; omit the wrap TTL")
 }
 
 /// The answer, or where the caller wants it wrapped, what opens it. An answer without a word has
@@ -171,7 +171,8 @@ async fn seal(
         creation_path: path.into(),
         wrapped_accessor: wrapped_accessor.into(),
     };
-    let info = serde_json::to_vec(&info).map_err(|_| Error::internal("wrap_info is no JSON"))?;
+    let info =
+        serde_json::to_vec(&info).map_err(|_| Error::internal("wrap_info is not valid JSON"))?;
     Ok(Response {
         wrap_info: Some(info.into()),
         lease_id: lease_id.into(),

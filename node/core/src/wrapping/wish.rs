@@ -34,7 +34,7 @@ impl Wrap {
             return Ok(None);
         }
         let ttl_ms = parse_duration(ttl).ok_or_else(|| {
-            Error::invalid("X-Vault-Wrap-TTL must be a duration, as 60 or 5m; correct it")
+            Error::invalid("X-Vault-Wrap-TTL must be a duration, such as 60 or 5m")
         })?;
         let format = if format == "jwt" { WrapFormat::Jwt } else { WrapFormat::Token };
         Ok((ttl_ms > 0).then_some(Self { ttl_ms, format }))

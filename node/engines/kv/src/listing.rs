@@ -122,8 +122,9 @@ impl<'a> Walk<'a> {
         let chunk = (page.names(NAMES_MAX) + 1).min(CHUNK_NAMES);
         let mut open = vec![Directory::new(String::new(), None)];
         if let Some(after) = &page.after {
-            path::check(after.strip_suffix('/').unwrap_or(after))
-                .map_err(|rule| EngineError::invalid(format!("'after' is no name: {rule}")))?;
+            path::check(after.strip_suffix('/').unwrap_or(after)).map_err(|rule| {
+                EngineError::invalid(format!("'after' is not a valid name: {rule}"))
+            })?;
             let mut rest = after.as_str();
             while let Some((head, tail)) = rest.split_once('/') {
                 let directory = open.last_mut().expect("the root is never closed here");
@@ -196,8 +197,7 @@ impl Directory {
 fn nothing_shown() -> EngineError {
     EngineError::new(
         ErrorCode::TooLarge,
-        "too many names here are hidden from you to look through at once; ask for a directory \
-         below",
+        "too many names here are hidden by your policies to filter at once; list a subdirectory",
     )
 }
 

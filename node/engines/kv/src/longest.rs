@@ -21,7 +21,7 @@ pub(crate) fn check(secret: &[u8]) -> Result<(), EngineError> {
         return Ok(());
     }
     let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(secret)
-        .map_err(|_| EngineError::internal("a secret is no JSON object"))?;
+        .map_err(|_| EngineError::internal("a secret is not a valid JSON object"))?;
     match fields.values().map(|value| length(value)).find(|bytes| *bytes > VALUE_BYTES_MAX) {
         Some(bytes) => Err(StorageError::TooLarge { bytes, bytes_max: VALUE_BYTES_MAX }.into()),
         None => Ok(()),

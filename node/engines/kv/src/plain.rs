@@ -104,7 +104,7 @@ pub(crate) const ROUTES: &[Route] = {
     &[Route::new(
         "*path",
         &[Read, Write, Delete, List, Scan],
-        "Reads, writes and deletes a secret; lists names.",
+        "Read, write, delete or list secrets.",
     )
     .creates()]
 };

@@ -59,7 +59,7 @@ async fn no_key_is_taken_where_none_is_kept() {
         let headers = "x-vault-token: t\nidempotency-key: k";
         let answer = bench.ask(&format!("POST /v1/{path}"), headers, "{}").await;
         assert_eq!(status(&answer), 400, "{answer}");
-        assert!(answer.contains("keeps no Idempotency-Key"), "{answer}");
+        assert!(answer.contains("does not support Idempotency-Key"), "{answer}");
     }
     assert!(bench.fake.ceremonies.lock().unwrap().is_empty());
 }

@@ -133,7 +133,7 @@ async fn typed_calls_are_refused_at_a_mount_without_versions() -> anyhow::Result
         ("delete of a version", kv.delete("a", &[1]).await.err()),
     ] {
         let said = error.with_context(|| format!("{call} was served"))?.to_string();
-        ensure!(said.contains("no KV mount of version 2"), "{call}: {said}");
+        ensure!(said.contains("not a KV version 2 mount"), "{call}: {said}");
     }
     let kept = client.logical().call(Operation::Read, "old/data/a", None).await?;
     ensure!(kept.value()? == json!({"n": 1}));

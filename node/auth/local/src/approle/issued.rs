@@ -62,8 +62,8 @@ fn find(
 }
 
 fn unknown_accessor() -> EngineError {
-    let message = "failed to find accessor entry for secret_id_accessor; the role's 'secret-id' \
-                   lists those it has";
+    let message =
+        "failed to find accessor entry for secret_id_accessor; list the role's 'secret-id' path";
     EngineError::new(ErrorCode::NotFound, message)
 }
 
@@ -98,7 +98,7 @@ fn given(request: &Request, name: &str, value: Option<String>) -> Result<String,
 }
 
 pub(super) const SECRET_ID: BodyFields =
-    BodyFields::of::<SecretIdBody>(&[word("secret_id", "The secret id.").required()]);
+    BodyFields::of::<SecretIdBody>(&[word("secret_id", "The secret ID.").required()]);
 
 #[derive(Deserialize)]
 struct SecretIdBody {

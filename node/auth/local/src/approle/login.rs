@@ -70,8 +70,8 @@ fn refused() -> EngineError {
 
 /// The same for a caller whose ids are right: an operator should hear of that.
 fn refused_here() -> EngineError {
-    let detail = "an approle login with a valid secret id came from an address that its role or \
-                  secret id does not allow";
+    let detail =
+        "an AppRole login with a valid secret ID came from an address outside its bound CIDRs";
     EngineError { internal: Some(detail.into()), ..refused() }
 }
 
@@ -79,8 +79,8 @@ fn refused_here() -> EngineError {
 pub(super) const ROLE_NAME: &str = "role_name";
 
 pub(super) const LOGIN: BodyFields = BodyFields::of::<LoginBody>(&[
-    word("role_id", "The id of the role.").required(),
-    word("secret_id", "The secret id, where the role needs one."),
+    word("role_id", "The role ID.").required(),
+    word("secret_id", "The secret ID, if the role requires one."),
 ]);
 
 /// Clients send `null` for the secret id of a role that needs none.

@@ -106,10 +106,7 @@ fn unserved(request: &Request) -> EngineError {
     if is_there {
         return EngineError::new(ErrorCode::UnsupportedOperation, "unsupported operation");
     }
-    EngineError::new(
-        ErrorCode::NotFound,
-        "this auth method has no such path; its help lists those it has",
-    )
+    EngineError::new(ErrorCode::NotFound, "unsupported path; see `path-help` for this auth method")
 }
 
 impl Engine for AppRole {
@@ -187,70 +184,90 @@ const ROUTES: &[Route] = {
     use Operation::{Delete, List, Read, Write};
     const SETTING: &[Operation] = &[Read, Write, Delete];
     &[
-        Route::new("login", &[Write], "Logs a machine in by role id and secret id.")
+        Route::new("login", &[Write], "Log in with a role ID and a secret ID.")
             .public()
             .apart()
             .takes(&[login::LOGIN]),
-        Route::new("role/", &[List], "Lists the roles."),
-        Route::new(
-            "role/:role",
-            &[Read, Write, Delete],
-            "Creates, changes, reads or deletes a role.",
-        )
-        .creates()
-        .takes(&[settings::SETTINGS, TokenFieldsBody::BODY]),
-        Route::new("role/:role/role-id", &[Read, Write], "Reads or chooses the id of a role.")
+        Route::new("role/", &[List], "List roles."),
+        Route::new("role/:role", &[Read, Write, Delete], "Create, update, read or delete a role.")
+            .creates()
+            .takes(&[settings::SETTINGS, TokenFieldsBody::BODY]),
+        Route::new("role/:role/role-id", &[Read, Write], "Read or set a role's ID.")
             .takes(&[role_id::ROLE_ID]),
-        Route::new("role/:role/secret-id/", &[List], "Lists the accessors of a role's secret ids."),
-        Route::new("role/:role/secret-id", &[Write], "Makes a secret id.")
+        Route::new("role/:role/secret-id/", &[List], "List the accessors of a role's secret IDs."),
+        Route::new("role/:role/secret-id", &[Write], "Generate a secret ID.")
             .apart()
             .takes(&[terms::TERMS]),
-        Route::new("role/:role/custom-secret-id", &[Write], "Takes a secret id that you chose.")
+        Route::new("role/:role/custom-secret-id", &[Write], "Register a custom secret ID.")
             .apart()
             .takes(&[issued::SECRET_ID, terms::TERMS]),
-        Route::new("role/:role/secret-id/lookup", &[Write], "Shows what a secret id is good for.")
+        Route::new("role/:role/secret-id/lookup", &[Write], "Read a secret ID's properties.")
             .takes(&[issued::SECRET_ID]),
-        Route::new("role/:role/secret-id/destroy", &[Write, Delete], "Ends a secret id.")
+        Route::new("role/:role/secret-id/destroy", &[Write, Delete], "Destroy a secret ID.")
             .takes(&[issued::SECRET_ID]),
         Route::new(
             "role/:role/secret-id-accessor/lookup",
             &[Write],
-            "Shows what the secret id of an accessor is good for.",
+            "Read a secret ID's properties by accessor.",
         )
         .takes(&[issued::ACCESSOR]),
         Route::new(
             "role/:role/secret-id-accessor/destroy",
             &[Write, Delete],
-            "Ends the secret id of an accessor.",
+            "Destroy a secret ID by accessor.",
         )
         .takes(&[issued::ACCESSOR]),
-        Route::new("role/:role/policies", SETTING, "The policies of a role's tokens.")
+        Route::new("role/:role/policies", SETTING, "Policies attached to the role's tokens.")
             .takes(&[single::POLICIES]),
-        Route::new("role/:role/bind-secret-id", SETTING, "Whether a login needs a secret id.")
+        Route::new("role/:role/bind-secret-id", SETTING, "Whether a login requires a secret ID.")
             .takes(&[single::BIND_SECRET_ID]),
-        Route::new("role/:role/bound-cidr-list", SETTING, "Old name of `secret-id-bound-cidrs`.")
-            .takes(&[single::BOUND_CIDR_LIST]),
-        Route::new("role/:role/secret-id-bound-cidrs", SETTING, "The networks of logins.")
-            .takes(&[single::SECRET_ID_BOUND_CIDRS]),
-        Route::new("role/:role/token-bound-cidrs", SETTING, "The networks of a role's tokens.")
-            .takes(&[single::TOKEN_BOUND_CIDRS]),
-        Route::new("role/:role/secret-id-num-uses", SETTING, "How many logins a secret id is for.")
-            .takes(&[single::SECRET_ID_NUM_USES]),
-        Route::new("role/:role/secret-id-ttl", SETTING, "How long a secret id lives.")
+        Route::new(
+            "role/:role/bound-cidr-list",
+            SETTING,
+            "Deprecated alias of `secret-id-bound-cidrs`.",
+        )
+        .takes(&[single::BOUND_CIDR_LIST]),
+        Route::new(
+            "role/:role/secret-id-bound-cidrs",
+            SETTING,
+            "CIDR blocks from which clients can log in.",
+        )
+        .takes(&[single::SECRET_ID_BOUND_CIDRS]),
+        Route::new(
+            "role/:role/token-bound-cidrs",
+            SETTING,
+            "CIDR blocks from which the role's tokens can be used.",
+        )
+        .takes(&[single::TOKEN_BOUND_CIDRS]),
+        Route::new(
+            "role/:role/secret-id-num-uses",
+            SETTING,
+            "Number of logins that a secret ID allows.",
+        )
+        .takes(&[single::SECRET_ID_NUM_USES]),
+        Route::new("role/:role/secret-id-ttl", SETTING, "TTL of new secret IDs.")
             .takes(&[single::SECRET_ID_TTL]),
-        Route::new("role/:role/token-num-uses", SETTING, "How often a role's token can be used.")
-            .takes(&[single::TOKEN_NUM_USES]),
-        Route::new("role/:role/token-ttl", SETTING, "How long a role's token lives.")
+        Route::new(
+            "role/:role/token-num-uses",
+            SETTING,
+            "Number of times each of the role's tokens can be used.",
+        )
+        .takes(&[single::TOKEN_NUM_USES]),
+        Route::new("role/:role/token-ttl", SETTING, "Initial TTL of the role's tokens.")
             .takes(&[single::TOKEN_TTL]),
-        Route::new("role/:role/token-max-ttl", SETTING, "How long it lives at the most.")
+        Route::new("role/:role/token-max-ttl", SETTING, "Maximum TTL of the role's tokens.")
             .takes(&[single::TOKEN_MAX_TTL]),
-        Route::new("role/:role/period", SETTING, "What each renewal prolongs a role's token to.")
-            .takes(&[single::PERIOD]),
+        Route::new(
+            "role/:role/period",
+            SETTING,
+            "Period of the role's tokens: each renewal resets the TTL to this value.",
+        )
+        .takes(&[single::PERIOD]),
         Route::new(
             "role/:role/local-secret-ids",
             &[Read],
-            "Whether secret ids were asked to stay in this cluster; all do.",
+            "Whether secret IDs are marked as local to this cluster. They always are.",
         ),
-        Route::new("tidy/secret-id", &[Write], "Sweeps what ended secret ids have left."),
+        Route::new("tidy/secret-id", &[Write], "Remove expired secret IDs from storage."),
     ]
 };

@@ -145,7 +145,7 @@ fn check_free(storage: &mut dyn Storage, role_id: &str, name: &str) -> Result<()
     for row in spellings.iter().map(|id| role_id_row(id)).chain([folded_row(role_id)]) {
         if find_role(storage, &row)?.is_some_and(|role| role != name) {
             return Err(EngineError::invalid(
-                "role_id already in use, in this case or another; choose another",
+                "role_id already in use (role IDs are compared without regard to case)",
             ));
         }
     }

@@ -44,7 +44,9 @@ pub(super) fn check(id: String) -> Result<String, EngineError> {
 }
 
 pub(super) const ROLE_ID: BodyFields =
-    BodyFields::of::<RoleIdBody>(&[word("role_id", "Any text that no other role has.").required()]);
+    BodyFields::of::<RoleIdBody>(&[
+        word("role_id", "A role ID that no other role uses.").required()
+    ]);
 
 #[derive(Deserialize)]
 struct RoleIdBody {

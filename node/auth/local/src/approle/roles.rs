@@ -15,8 +15,8 @@ pub(super) fn check_name(name: &str) -> Result<&str, EngineError> {
         return Ok(name);
     }
     Err(EngineError::invalid(format!(
-        "a role's name has at most {NAME_BYTES_MAX} letters (a-z, A-Z), digits, '_', and between them \
-         '.' and '-'; choose such a one"
+        "a role name may have up to {NAME_BYTES_MAX} letters, digits, '_', '.' and '-', and \
+         cannot start or end with '.' or '-'"
     )))
 }
 

@@ -43,8 +43,8 @@ pub(super) fn take(
     let mut response = add(request, name, &secret_id, terms, storage)?;
     if secret_id.len() < GUESSABLE_BYTES {
         response.warnings.push(format!(
-            "a secret id of less than {GUESSABLE_BYTES} characters can be guessed; \
-             'secret-id' makes one that cannot"
+            "a secret ID shorter than {GUESSABLE_BYTES} characters can be guessed; generate one \
+             at 'secret-id'"
         ));
     }
     Ok(response)

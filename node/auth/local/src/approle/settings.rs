@@ -11,15 +11,18 @@ use super::role_id;
 const NETWORKS_MAX: usize = 128;
 
 pub(super) const SETTINGS: BodyFields = BodyFields::of::<Settings>(&[
-    word("role_id", "The id of the role, where you choose it yourself."),
-    word("bind_secret_id", "Whether a login needs a secret id; it does where nothing is said."),
-    word("secret_id_bound_cidrs", "The networks that logins may come from."),
-    word("bound_cidr_list", "Old name of `secret_id_bound_cidrs`."),
-    word("secret_id_num_uses", "How many logins a new secret id is for; 0 for no bound."),
-    word("secret_id_ttl", "How long a new secret id lives; 0 for ever."),
-    word("local_secret_ids", "Kept with a new role and shown; secret ids never leave the cluster."),
-    word("policies", "Old name of `token_policies`."),
-    word("period", "Old name of `token_period`."),
+    word("role_id", "A custom role ID. Generated if omitted."),
+    word("bind_secret_id", "Whether a login requires a secret ID. Defaults to true."),
+    word("secret_id_bound_cidrs", "CIDR blocks from which clients can log in."),
+    word("bound_cidr_list", "Deprecated alias of `secret_id_bound_cidrs`."),
+    word("secret_id_num_uses", "Number of logins that a new secret ID allows; 0 means unlimited."),
+    word("secret_id_ttl", "TTL of new secret IDs; 0 means no expiry."),
+    word(
+        "local_secret_ids",
+        "Stored for compatibility. Secret IDs are always local to the cluster.",
+    ),
+    word("policies", "Deprecated alias of `token_policies`."),
+    word("period", "Deprecated alias of `token_period`."),
 ]);
 
 /// As clients write it: what is there replaces what stood there.
@@ -82,8 +85,8 @@ impl Settings {
 pub(super) fn check_networks(name: &str, nets: Vec<String>) -> Result<Vec<String>, EngineError> {
     if nets.len() > NETWORKS_MAX || Networks::parse(&nets).is_err() {
         return Err(EngineError::invalid(format!(
-            "'{name}' has a text that is neither an address nor a network, or more than \
-             {NETWORKS_MAX} of them; write networks as 10.1.0.0/16"
+            "'{name}' must hold at most {NETWORKS_MAX} IP addresses or CIDR blocks, such as \
+             10.1.0.0/16"
         )));
     }
     Ok(nets)

@@ -123,17 +123,17 @@ macro_rules! bodies {
 }
 
 bodies! {
-    POLICIES: "token_policies" Texts "The policies.", "policies" Texts "Old name of the same.";
-    BIND_SECRET_ID: "bind_secret_id" Flag "Whether it does.";
-    BOUND_CIDR_LIST: "bound_cidr_list" Texts "The networks.",
-        "secret_id_bound_cidrs" Texts "New name of the same.";
-    SECRET_ID_BOUND_CIDRS: "secret_id_bound_cidrs" Texts "The networks.";
-    TOKEN_BOUND_CIDRS: "token_bound_cidrs" Texts "The networks.";
-    SECRET_ID_NUM_USES: "secret_id_num_uses" Whole "How many; 0 for no bound.";
-    SECRET_ID_TTL: "secret_id_ttl" Duration "How long; 0 for ever.";
-    TOKEN_NUM_USES: "token_num_uses" Whole "How often; 0 for no bound.";
-    TOKEN_TTL: "token_ttl" Duration "How long; 0 for the mount's default.";
-    TOKEN_MAX_TTL: "token_max_ttl" Duration "How long; 0 for the mount's longest.";
-    PERIOD: "token_period" Duration "How long; 0 for tokens that end.",
-        "period" Duration "Old name of the same.";
+    POLICIES: "token_policies" Texts "The policies.", "policies" Texts "Deprecated alias of this path's other field.";
+    BIND_SECRET_ID: "bind_secret_id" Flag "Whether the setting is enabled.";
+    BOUND_CIDR_LIST: "bound_cidr_list" Texts "The CIDR blocks.",
+        "secret_id_bound_cidrs" Texts "Current name of this path's other field.";
+    SECRET_ID_BOUND_CIDRS: "secret_id_bound_cidrs" Texts "The CIDR blocks.";
+    TOKEN_BOUND_CIDRS: "token_bound_cidrs" Texts "The CIDR blocks.";
+    SECRET_ID_NUM_USES: "secret_id_num_uses" Whole "Number of logins; 0 means unlimited.";
+    SECRET_ID_TTL: "secret_id_ttl" Duration "TTL; 0 means no expiry.";
+    TOKEN_NUM_USES: "token_num_uses" Whole "Number of uses; 0 means unlimited.";
+    TOKEN_TTL: "token_ttl" Duration "TTL; 0 uses the mount's default.";
+    TOKEN_MAX_TTL: "token_max_ttl" Duration "Maximum TTL; 0 uses the mount's maximum.";
+    PERIOD: "token_period" Duration "Period; 0 means that tokens are not periodic.",
+        "period" Duration "Deprecated alias of this path's other field.";
 }

@@ -24,8 +24,9 @@ pub(super) fn sweep(now_ms: u64, storage: &mut dyn Storage) -> Result<(), Engine
     }
     for (directory, now) in [(ENDS, now_ms / HOUR_MS), (COUNTED, storage.epoch())] {
         let Some(name) = first(directory, storage)? else { continue };
-        let number = u64::from_str_radix(&name, 16)
-            .map_err(|_| EngineError::internal("what ends secret ids has no number"))?;
+        let number = u64::from_str_radix(&name, 16).map_err(|_| {
+            EngineError::internal("the secret ID expiry index holds an invalid entry")
+        })?;
         if number < now {
             return sweep_ended(&format!("{directory}/{name}"), storage);
         }

@@ -15,11 +15,15 @@ use super::settings::check_networks;
 const METADATA_BYTES_MAX: usize = 4096;
 
 pub(super) const TERMS: BodyFields = BodyFields::of::<TermsBody>(&[
-    word("metadata", "Kept with every token: an object, or its text.").holds(Kind::Object),
-    word("cidr_list", "The networks that logins may come from, within the role's."),
-    word("token_bound_cidrs", "The networks of the tokens, within the role's."),
-    word("num_uses", "How many logins it is for, where the role allows as many."),
-    word("ttl", "How long it lives, where the role allows as long."),
+    word("metadata", "Metadata attached to each token: an object, or a string that holds one.")
+        .holds(Kind::Object),
+    word("cidr_list", "CIDR blocks from which clients can log in. Must be a subset of the role's."),
+    word(
+        "token_bound_cidrs",
+        "CIDR blocks from which tokens can be used. Must be a subset of the role's.",
+    ),
+    word("num_uses", "Number of logins that the secret ID allows, up to the role's limit."),
+    word("ttl", "TTL of the secret ID, up to the role's limit."),
 ]);
 
 /// What a new secret id is to be good for, as clients write it.
@@ -106,8 +110,8 @@ fn within(asked: Option<u64>, role: u64) -> Option<u64> {
 fn read_metadata(value: Value) -> Result<BTreeMap<String, String>, EngineError> {
     let wrong = || {
         EngineError::invalid(format!(
-            "'metadata' is no object of texts, the JSON text of one, or 'key=value' pairs, or it \
-             has more than {METADATA_BYTES_MAX} bytes"
+            "'metadata' must be an object of strings, a JSON string of one, or 'key=value' \
+             pairs, of at most {METADATA_BYTES_MAX} bytes"
         ))
     };
     let metadata = match value {

@@ -42,7 +42,7 @@ pub(super) async fn make(
 ) -> Result<String, EngineError> {
     if !is_whole(&password) {
         return Err(EngineError::invalid(format!(
-            "the password has more than {PASSWORD_BYTES_MAX} bytes or a zero byte; choose another"
+            "the password must have at most {PASSWORD_BYTES_MAX} bytes and no NUL byte"
         )));
     }
     let hash = move || bcrypt::hash_with_salt(password.as_bytes(), COST, salt);
@@ -111,8 +111,7 @@ pub(super) fn import(hash: &str) -> Result<String, EngineError> {
     match parts.filter(|parts| known && COSTS.contains(&parts.get_cost())) {
         Some(_) => Ok(hash.to_owned()),
         None => Err(EngineError::invalid(format!(
-            "'password_hash' is no bcrypt hash of a cost from {} to {}; make one, or give \
-             'password'",
+            "'password_hash' must be a bcrypt hash with a cost from {} to {}",
             COSTS.start(),
             COSTS.end()
         ))),

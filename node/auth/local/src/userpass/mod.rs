@@ -67,7 +67,7 @@ impl Userpass {
             }
             _ => Err(EngineError::new(
                 ErrorCode::NotFound,
-                "this auth method has no such path; its help lists those it has",
+                "unsupported path; see `path-help` for this auth method",
             )),
         }
     }
@@ -148,20 +148,20 @@ impl Engine for Userpass {
 const ROUTES: &[Route] = {
     use Operation::{Delete, List, Read, Write};
     &[
-        Route::new("login/:user", &[Write], "Logs a user in by password.")
+        Route::new("login/:user", &[Write], "Log in with a username and password.")
             .public()
             .takes(&[login::LOGIN]),
-        Route::new("users/", &[List], "Lists the users."),
+        Route::new("users/", &[List], "List users."),
         Route::new(
             "users/:user",
             &[Read, Write, Delete],
-            "Creates, changes, reads and deletes a user; the password is never shown.",
+            "Create, update, read or delete a user. The password is never returned.",
         )
         .creates()
         .takes(&[TokenFieldsBody::BODY, users::OLD_NAMES, password::PASSWORD]),
-        Route::new("users/:user/password", &[Write], "Changes a user's password.")
+        Route::new("users/:user/password", &[Write], "Update a user's password.")
             .takes(&[password::PASSWORD]),
-        Route::new("users/:user/policies", &[Write], "Changes the policies of a user's tokens.")
+        Route::new("users/:user/policies", &[Write], "Update a user's token policies.")
             .takes(&[policies::POLICIES]),
     ]
 };

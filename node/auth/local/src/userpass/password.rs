@@ -28,7 +28,7 @@ pub(super) async fn write(
 
 pub(super) const PASSWORD: BodyFields = BodyFields::of::<PasswordBody>(&[
     word("password", "The password."),
-    word("password_hash", "A hash of it that was made elsewhere, in its place."),
+    word("password_hash", "A bcrypt hash of the password, instead of `password`."),
 ]);
 
 /// A password, in one of two forms.
@@ -51,9 +51,9 @@ impl PasswordBody {
         let has_password = password.as_ref().is_some_and(|password| !password.is_empty());
         // An empty form beside the other is one that a template left unfilled.
         match (password, self.password_hash.filter(|hash| !(has_password && hash.is_empty()))) {
-            (_, Some(_)) if has_password => Err(EngineError::invalid(
-                "'password' and 'password_hash' exclude each other; give one of them",
-            )),
+            (_, Some(_)) if has_password => {
+                Err(EngineError::invalid("specify only one of 'password' and 'password_hash'"))
+            }
             (_, Some(hash)) => hash::import(&hash).map(Some),
             (None, None) => Ok(None),
             (password, None) => {

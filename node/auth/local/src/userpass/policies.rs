@@ -16,17 +16,18 @@ pub(super) fn write(
     let name = name::check(name)?;
     let Object(body): Object<PoliciesBody> = request.parse()?;
     let mut record = UserRecord::load_known(storage, &name)?;
-    let TextList(policies) = body.token_policies.or(body.policies).ok_or_else(|| {
-        EngineError::invalid("'token_policies' is missing; give the names of policies")
-    })?;
+    let TextList(policies) = body
+        .token_policies
+        .or(body.policies)
+        .ok_or_else(|| EngineError::invalid("'token_policies' is required"))?;
     record.token.set_policies(policies)?;
     record.store(storage, &name)?;
     Ok(Response::empty())
 }
 
 pub(super) const POLICIES: BodyFields = BodyFields::of::<PoliciesBody>(&[
-    word("token_policies", "The policies of the user's tokens."),
-    word("policies", "Old name of `token_policies`."),
+    word("token_policies", "Policies attached to the user's tokens."),
+    word("policies", "Deprecated alias of `token_policies`."),
 ]);
 
 #[derive(Deserialize)]

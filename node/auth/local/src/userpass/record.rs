@@ -28,8 +28,9 @@ const COST_ROW: &str = "hash-cost";
 impl CostRecord {
     fn load(storage: &mut dyn Storage) -> Result<Self, EngineError> {
         let Some(entry) = storage.get(COST_ROW)? else { return Ok(Self::default()) };
-        Self::decode(entry.value)
-            .map_err(|error| EngineError::internal(format!("a cost cannot be read: {error}")))
+        Self::decode(entry.value).map_err(|error| {
+            EngineError::internal(format!("cannot decode the stored bcrypt cost: {error}"))
+        })
     }
 
     fn store(&self, storage: &mut dyn Storage) -> Result<(), EngineError> {

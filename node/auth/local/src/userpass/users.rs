@@ -57,10 +57,10 @@ pub(super) fn delete(name: &str, storage: &mut dyn Storage) -> Result<Response, 
 }
 
 pub(super) const OLD_NAMES: BodyFields = BodyFields::of::<OldNames>(&[
-    word("policies", "Old name of `token_policies`."),
-    word("ttl", "Old name of `token_ttl`."),
-    word("max_ttl", "Old name of `token_max_ttl`."),
-    word("bound_cidrs", "Old name of `token_bound_cidrs`."),
+    word("policies", "Deprecated alias of `token_policies`."),
+    word("ttl", "Deprecated alias of `token_ttl`."),
+    word("max_ttl", "Deprecated alias of `token_max_ttl`."),
+    word("bound_cidrs", "Deprecated alias of `token_bound_cidrs`."),
 ]);
 
 /// What fields were called before they were shared; the new names win.

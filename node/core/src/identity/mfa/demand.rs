@@ -113,7 +113,7 @@ impl Demand {
 fn refused() -> Error {
     Error::new(
         ErrorCode::PermissionDenied,
-        "the second factor was not accepted; a code counts once, so send the next one. After too many \
-         wrong ones none counts for 20 minutes",
+        "the MFA code was not accepted. Each code works once, and too many failures block \
+         validation for 20 minutes",
     )
 }

@@ -53,7 +53,8 @@ fn check(settings: &SettingsRecord, rule: &EnforcementRecord) -> Result<(), Erro
     }
     if whom.iter().chain([&&rule.method_ids]).any(|ids| ids.len() > NAMED_MAX) {
         return Err(Error::invalid(format!(
-            "an enforcement names at most {NAMED_MAX} of a kind; put entities into a group"
+            "an enforcement may name at most {NAMED_MAX} items of each kind; use a group for \
+             entities"
         )));
     }
     Ok(())
@@ -89,7 +90,7 @@ fn added<'a>(known: &'a [String], now: &'a [String]) -> impl Iterator<Item = &'a
 }
 
 fn unknown(field: &str) -> Error {
-    Error::invalid(format!("{field} names something that does not exist; correct it"))
+    Error::invalid(format!("{field} refers to something that does not exist"))
 }
 
 pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
@@ -148,11 +149,14 @@ impl<'a> EnforcementView<'a> {
 }
 
 pub(super) const ENFORCEMENT: BodyFields = BodyFields::of::<Body>(&[
-    word("mfa_method_ids", "The methods, one of which is needed; a new rule must name one."),
-    word("auth_method_accessors", "The accessors of auth methods whose logins it is about."),
-    word("auth_method_types", "Types of auth methods whose logins it is about."),
-    word("identity_group_ids", "Groups whose members' logins it is about."),
-    word("identity_entity_ids", "Entities whose logins it is about."),
+    word(
+        "mfa_method_ids",
+        "IDs of the MFA methods, one of which must be satisfied. Required on creation.",
+    ),
+    word("auth_method_accessors", "Accessors of the auth mounts to enforce MFA on."),
+    word("auth_method_types", "Auth method types to enforce MFA on."),
+    word("identity_group_ids", "IDs of the groups to enforce MFA on."),
+    word("identity_entity_ids", "IDs of the entities to enforce MFA on."),
 ]);
 
 #[derive(Deserialize)]

@@ -40,13 +40,13 @@ pub(super) fn make(ask: &mut Ask<'_>) -> Result<Response, Error> {
 fn add(ask: &mut Ask<'_>, method_id: &str, entity_id: &str) -> Result<Response, Error> {
     let entity = entity(ask.tx, entity_id)?.ok_or_else(no_entity)?;
     let settings = settings::in_force(ask.core, ask.tx)?;
-    let method = settings.method(method_id).ok_or_else(|| {
-        Error::invalid("no method has this method_id; 'identity/mfa/method/totp' lists them")
-    })?;
+    let method = settings
+        .method(method_id)
+        .ok_or_else(|| Error::invalid("unknown method_id; list 'identity/mfa/method/totp'"))?;
     let mut keys = load(ask.tx, &entity.id)?;
     if keys.of(method_id).is_some() {
-        let warning = "the entity has a key for this method already, and nobody is shown it again; \
-                       destroy it to make another";
+        let warning =
+            "the entity already has a secret for this MFA method; destroy it to generate a new one";
         return Ok(Response { warnings: vec![warning.into()], ..Response::default() });
     }
     let mut key = Zeroizing::new(vec![0; usize::try_from(method.key_bytes).unwrap_or_default()]);
@@ -96,9 +96,7 @@ pub(super) fn destroy(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 fn no_entity() -> Error {
-    Error::invalid(
-        "there is no such entity; 'identity/entity/id' lists them, and a login makes one",
-    )
+    Error::invalid("entity not found; list 'identity/entity/id'")
 }
 
 /// Takes the keys of an entity away that is deleted.
@@ -129,8 +127,8 @@ pub(crate) fn merge_keys(
             Some(_) if force => {}
             Some(_) => {
                 return Err(Error::invalid(format!(
-                    "both entities have a key for the MFA method {}; say force to keep the one of the \
-                     entity that stays",
+                    "both entities have a secret for the MFA method {}; set 'force' to keep the \
+                     target's",
                     key.method_id
                 )));
             }
@@ -218,7 +216,7 @@ fn store(tx: &mut Transaction, entity_id: &str, keys: &KeysRecord) -> Result<(),
 }
 
 pub(super) const OWN: BodyFields =
-    BodyFields::of::<OwnBody>(&[word("method_id", "The method that the key is for.").required()]);
+    BodyFields::of::<OwnBody>(&[word("method_id", "ID of the MFA method.").required()]);
 
 #[derive(Deserialize)]
 struct OwnBody {
@@ -227,8 +225,8 @@ struct OwnBody {
 }
 
 pub(super) const KEY: BodyFields = BodyFields::of::<Body>(&[
-    word("method_id", "The method that the key is for.").required(),
-    word("entity_id", "Whose key it is.").required(),
+    word("method_id", "ID of the MFA method.").required(),
+    word("entity_id", "ID of the entity.").required(),
 ]);
 
 #[derive(Deserialize)]

@@ -79,7 +79,7 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let mut users = settings.enforcements.iter();
     if let Some(user) = users.find(|user| user.method_ids.contains(&id)) {
         return Err(Error::invalid(format!(
-            "the login enforcement {:?} still uses this method; change that first",
+            "the login enforcement {:?} still uses this method; update it first",
             user.name
         )));
     }
@@ -129,15 +129,18 @@ impl<'a> MethodView<'a> {
 }
 
 pub(super) const METHOD: BodyFields = BodyFields::of::<Body>(&[
-    word("method_name", "What logins may call it instead of its id."),
-    word("issuer", "What apps show beside the code; needed for a new one.").required(),
-    word("period", "For how long a code is the current one; 30 seconds where nothing is said."),
-    word("key_size", "Bytes of a key, 16 to 64; 20 where nothing is said."),
-    word("qr_size", "Pixels of the barcode's width, 200 where nothing is said; 0 for no barcode."),
+    word("method_name", "A name that logins can use instead of the method's ID."),
+    word("issuer", "Issuer shown by authenticator apps. Required on creation.").required(),
+    word("period", "How long each code is valid. Defaults to 30 seconds."),
+    word("key_size", "Key size in bytes, from 16 to 64. Defaults to 20."),
+    word("qr_size", "QR code width in pixels; 0 omits the QR code. Defaults to 200."),
     word("algorithm", "SHA1, SHA256 or SHA512."),
-    word("digits", "Of a code: 6 or 8."),
-    word("skew", "How many codes before and after the current one are taken: 0 or 1."),
-    word("max_validation_attempts", "Wrong codes in a row before none is taken for a while."),
+    word("digits", "Digits in a code: 6 or 8."),
+    word("skew", "Adjacent periods whose codes are also accepted: 0 or 1."),
+    word(
+        "max_validation_attempts",
+        "Consecutive failures before validation is temporarily blocked.",
+    ),
 ]);
 
 #[derive(Deserialize)]
@@ -181,10 +184,10 @@ impl Body {
 fn check(method: &MethodRecord) -> Result<(), &'static str> {
     let fits = |text: &str| text.len() <= NAME_BYTES_MAX && !text.chars().any(char::is_control);
     if method.issuer.is_empty() || !fits(&method.issuer) {
-        return Err("issuer must be set, and is shown by apps: at most 256 bytes of plain text");
+        return Err("issuer must be set, with at most 256 bytes of printable text");
     }
     if !fits(&method.name) || method.name.contains(':') {
-        return Err("method_name has at most 256 bytes of plain text and no colon");
+        return Err("method_name may have at most 256 bytes of printable text and no colon");
     }
     if !(1..=PERIOD_S_MAX).contains(&method.period_s) {
         return Err("period must be between 1 and 300 seconds");
@@ -193,7 +196,7 @@ fn check(method: &MethodRecord) -> Result<(), &'static str> {
         return Err("key_size must be between 16 and 64 bytes");
     }
     if method.qr_pixels > QR_PIXELS_MAX {
-        return Err("qr_size must be at most 1000 pixels; 0 draws none");
+        return Err("qr_size must be at most 1000 pixels; 0 omits the QR code");
     }
     if ![6, 8].contains(&method.digits) {
         return Err("digits can only be 6 or 8");

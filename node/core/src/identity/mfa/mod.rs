@@ -50,59 +50,59 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Anybody(validate::validate),
-        "Gives the token of a login that waits for its second factor.",
+        "Complete a login that requires MFA.",
     )
     .apart()
     .tokenless(Tokenless::Always)
     .takes(&[validate::VALIDATE]),
-    reads("identity/mfa/method", List, methods::list, "The ids of all methods for second factors."),
-    reads("identity/mfa/method/:id", Read, methods::read, "Shows a method for second factors."),
-    reads("identity/mfa/method/totp", List, methods::list, "The ids of all methods for codes."),
-    writes("identity/mfa/method/totp", Write, methods::create, "Makes a method for codes.")
+    reads("identity/mfa/method", List, methods::list, "List MFA methods."),
+    reads("identity/mfa/method/:id", Read, methods::read, "Read an MFA method."),
+    reads("identity/mfa/method/totp", List, methods::list, "List TOTP MFA methods."),
+    writes("identity/mfa/method/totp", Write, methods::create, "Create a TOTP MFA method.")
         .takes(&[methods::METHOD]),
-    writes("identity/mfa/method/totp/generate", Write, keys::make_own, "Makes the caller's key.")
-        .takes(&[keys::OWN]),
+    writes(
+        "identity/mfa/method/totp/generate",
+        Write,
+        keys::make_own,
+        "Generate a TOTP secret for the caller's entity.",
+    )
+    .takes(&[keys::OWN]),
     writes(
         "identity/mfa/method/totp/admin-generate",
         Write,
         keys::make,
-        "Makes the key of an entity.",
+        "Generate a TOTP secret for an entity.",
     )
     .takes(&[keys::KEY]),
     writes(
         "identity/mfa/method/totp/admin-destroy",
         Write,
         keys::destroy,
-        "Takes the key of an entity away, so that it can be given another one.",
+        "Destroy an entity's TOTP secret.",
     )
     .takes(&[keys::KEY]),
-    reads("identity/mfa/method/totp/:id", Read, methods::read, "Shows a method for codes."),
-    writes("identity/mfa/method/totp/:id", Write, methods::change, "Changes a method for codes.")
+    reads("identity/mfa/method/totp/:id", Read, methods::read, "Read a TOTP MFA method."),
+    writes("identity/mfa/method/totp/:id", Write, methods::change, "Update a TOTP MFA method.")
         .takes(&[methods::METHOD]),
-    writes("identity/mfa/method/totp/:id", Delete, methods::delete, "Deletes a method for codes."),
-    reads(
-        "identity/mfa/login-enforcement",
-        List,
-        enforcements::list,
-        "The names of all rules about which logins need a second factor.",
-    ),
+    writes("identity/mfa/method/totp/:id", Delete, methods::delete, "Delete a TOTP MFA method."),
+    reads("identity/mfa/login-enforcement", List, enforcements::list, "List login enforcements."),
     reads(
         "identity/mfa/login-enforcement/:name",
         Read,
         enforcements::read,
-        "Shows which logins need a second factor.",
+        "Read a login enforcement.",
     ),
     writes(
         "identity/mfa/login-enforcement/:name",
         Write,
         enforcements::write,
-        "Says which logins need a second factor.",
+        "Create or update a login enforcement, which selects the logins that require MFA.",
     )
     .takes(&[enforcements::ENFORCEMENT]),
     writes(
         "identity/mfa/login-enforcement/:name",
         Delete,
         enforcements::delete,
-        "Takes a rule away: its logins need no second factor any more.",
+        "Delete a login enforcement.",
     ),
 ];

@@ -67,8 +67,7 @@ impl PassCodes {
     }
 }
 
-const MALFORMED: &str =
-    "the header X-Vault-MFA is written as METHOD:CODE, by the method's id or name";
+const MALFORMED: &str = "the X-Vault-MFA header must be METHOD:CODE, with the method's ID or name";
 
 #[cfg(test)]
 mod tests {

@@ -64,8 +64,8 @@ pub(crate) fn ask_for_more(
     let id = carried::seal(&core.barrier, &core.ports, FORMAT, pending)?;
     if id.len() > CARRIED_BYTES_MAX {
         return Err(Error::invalid(
-            "this login's policies and metadata are too long to wait for a second factor; give it fewer \
-             of them, or send the code with the login in the header X-Vault-MFA",
+            "this login's policies and metadata are too large for two-step MFA; send the code \
+             with the login in the X-Vault-MFA header",
         ));
     }
     let auth = json!({
@@ -74,8 +74,8 @@ pub(crate) fn ask_for_more(
         "token_type": "default", "orphan": false, "num_uses": 0,
         "mfa_requirement": { "mfa_request_id": *id, "mfa_constraints": demand.constraints() },
     });
-    let warning = "this login has no token yet: it needs a second factor; write its code and the \
-                   mfa_request_id to 'sys/mfa/validate' within 5 minutes";
+    let warning = "this login requires MFA; send the code and the mfa_request_id to 'sys/mfa/validate' within \
+     5 minutes";
     let auth = Some(auth.to_string().into());
     Ok(Response { auth, warnings: vec![warning.into()], ..Response::default() })
 }
@@ -97,7 +97,7 @@ impl Pending {
     ) -> Result<Option<Self>, Error> {
         let Some(carried) = carried::open(&core.barrier, FORMAT, id) else { return Ok(None) };
         let record = PendingRecord::decode(carried.record.as_slice())
-            .map_err(|_| Error::internal("a login that waits cannot be read"))?;
+            .map_err(|_| Error::internal("cannot decode a pending MFA login"))?;
         let is_over = now_ms >= record.expires_ms || record.epoch != tx.view().epoch();
         if is_over || !record.token.is_of(tx) || oidc::is_spent(tx, &carried.salt)? {
             return Ok(None);

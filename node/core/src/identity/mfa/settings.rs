@@ -52,8 +52,7 @@ fn inherit(
 pub(super) fn store(tx: &mut Transaction, settings: &SettingsRecord) -> Result<(), Error> {
     if settings.methods.len() > METHODS_MAX || settings.enforcements.len() > ENFORCEMENTS_MAX {
         return Err(Error::invalid(format!(
-            "there may be {METHODS_MAX} methods and {ENFORCEMENTS_MAX} enforcements; an enforcement \
-             can name many mounts, groups and entities"
+            "at most {METHODS_MAX} MFA methods and {ENFORCEMENTS_MAX} enforcements are allowed"
         )));
     }
     let row = rows::identity(&[SETTINGS]);

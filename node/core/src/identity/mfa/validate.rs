@@ -23,7 +23,7 @@ pub(super) fn validate(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error
         let codes = PassCodes::of_body(mfa_payload);
         let pending = Pending::open(core, tx, &mfa_request_id, call.now_ms)?;
         let pending = pending.ok_or_else(|| {
-            Error::invalid("no login waits under this mfa_request_id any more; log in again")
+            Error::invalid("the mfa_request_id is invalid or expired; log in again")
         })?;
         let table = core.mounts.at(tx)?;
         let (_, mount_type) =
@@ -44,8 +44,8 @@ pub(super) fn validate(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error
 }
 
 pub(super) const VALIDATE: BodyFields = BodyFields::of::<Body>(&[
-    word("mfa_request_id", "What the login was answered with.").required(),
-    word("mfa_payload", "The code for each method, by the method's id or name.").required(),
+    word("mfa_request_id", "The request ID that the login returned.").required(),
+    word("mfa_payload", "The code for each method, keyed by the method's ID or name.").required(),
 ]);
 
 #[derive(Deserialize)]

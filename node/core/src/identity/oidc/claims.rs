@@ -71,7 +71,7 @@ impl Template {
     pub(super) fn new(text: &str) -> Result<Self, Error> {
         if text.len() > TEMPLATE_BYTES_MAX {
             return Err(Error::invalid(format!(
-                "the template has {} bytes, the limit is {TEMPLATE_BYTES_MAX}; say less",
+                "the template has {} bytes, the limit is {TEMPLATE_BYTES_MAX}",
                 text.len()
             )));
         }
@@ -82,7 +82,8 @@ impl Template {
         let claims: Map<String, Value> = serde_json::from_str(&marked).map_err(|error| {
             let (line, column) = (error.line(), error.column());
             Error::invalid(format!(
-                "error parsing template JSON: no object of claims (line {line}, column {column})"
+                "error parsing template JSON: expected an object of claims (line {line}, column \
+                 {column})"
             ))
         })?;
         if let Some(name) = RESERVED.iter().find(|name| claims.contains_key(**name)) {
@@ -96,8 +97,8 @@ impl Template {
             || open.contains(&false)
         {
             return Err(Error::invalid(
-                "error parsing template: a '{{…}}' must stand where a value may, alone, outside \
-                 quotes; and no text may begin with a zero character",
+                "error parsing template: '{{…}}' must replace a whole value, outside quotes, and \
+                 no string may start with a NUL character",
             ));
         }
         Ok(Self { claims, selectors })

@@ -29,9 +29,7 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let mut response = Response::json(&json!({"issuer": issuer}))?;
     if issuer.is_empty() && default_issuer.is_empty() && ask.core.operator.api_addr().is_empty() {
         response.warnings.push(
-            "neither \"issuer\" nor the nodes' \"api_addr\" is set, so tokens name no issuer that \
-             anybody could reach"
-                .into(),
+            "neither \"issuer\" nor \"api_addr\" is set, so tokens have no reachable issuer".into(),
         );
     }
     Ok(response)
@@ -129,7 +127,7 @@ fn load(tx: &mut Transaction) -> Result<ConfigRecord, Error> {
 
 pub(super) const CONFIG: BodyFields = BodyFields::of::<Body>(&[word(
     "issuer",
-    "What tokens name as their issuer: scheme, host and port. Empty for the cluster's own address.",
+    "Issuer URL in tokens: scheme, host and port. Empty uses the cluster's API address.",
 )]);
 
 #[derive(Deserialize)]

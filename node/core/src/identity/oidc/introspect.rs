@@ -29,7 +29,7 @@ fn find_fault(
     client_id: &str,
 ) -> Result<Option<&'static str>, Error> {
     let Some(token) = Unverified::parse(token) else {
-        return Ok(Some("error parsing token: it is no JSON Web Token"));
+        return Ok(Some("error parsing token: not a JSON Web Token"));
     };
     let keys = well_known::of_roles(ask.tx)?;
     let now_ms = ask.call.now_ms;
@@ -39,10 +39,10 @@ fn find_fault(
     let issuer = config::issuer(ask.call, ask.core, ask.tx)?;
     let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();
     if text("iss") != issuer {
-        return Ok(Some("error validating claims: it is of another issuer"));
+        return Ok(Some("error validating claims: wrong issuer"));
     }
     if !client_id.is_empty() && text("aud") != client_id {
-        return Ok(Some("error validating claims: it is for another client"));
+        return Ok(Some("error validating claims: wrong audience"));
     }
     if has_ended(&claims, ask.core.wall_ms()) {
         return Ok(Some("error validating claims: token is expired"));
@@ -60,8 +60,8 @@ fn has_ended(claims: &Map<String, Value>, wall_ms: u64) -> bool {
 }
 
 pub(super) const INTROSPECT: BodyFields = BodyFields::of::<Body>(&[
-    word("token", "The token to be looked at.").required(),
-    word("client_id", "Who it must be for; anybody where nothing is said."),
+    word("token", "The token to verify.").required(),
+    word("client_id", "The required audience. Any audience is accepted if omitted."),
 ]);
 
 #[derive(Deserialize)]

@@ -188,8 +188,8 @@ impl KeyRecord {
         pair.ends_ms = now_ms.saturating_add(ttl_ms);
         if self.retired.len() >= RETIRED_MAX {
             return Err(Error::invalid(format!(
-                "{RETIRED_MAX} earlier pairs of this key still verify tokens; wait until some have \
-                 ended, or rotate with a short 'verification_ttl'"
+                "this key already has {RETIRED_MAX} retired versions; wait for some to expire, \
+                 or rotate with a short 'verification_ttl'"
             )));
         }
         self.retired.push(pair);
@@ -204,7 +204,7 @@ impl KeyRecord {
 
     /// The signature of `message` by the pair that signs.
     pub(super) fn sign(&self, tx: &mut Transaction, message: &[u8]) -> Result<Vec<u8>, Error> {
-        let missing = || Error::internal("a key has no pair that signs");
+        let missing = || Error::internal("a key has no signing key pair");
         let pair = self.signing.as_ref().ok_or_else(missing)?;
         let row = tx.get(&private_row(&pair.id)).map_err(errors::from_barrier)?;
         let private = row.ok_or_else(missing)?.value;

@@ -149,14 +149,14 @@ fn check_users(ask: &mut Ask<'_>, name: &str, key: &KeyRecord) -> Result<(), Err
 
 pub(super) const KEY: BodyFields = BodyFields::of::<Body>(&[
     word("algorithm", "`RS256`, `RS384`, `RS512`, `ES256`, `ES384`, `ES512` or `EdDSA`."),
-    word("rotation_period", "How often another pair begins to sign."),
-    word("verification_ttl", "How long a pair is published after it has signed last."),
-    word("allowed_client_ids", "The clients that tokens may be signed for; `*` for all."),
+    word("rotation_period", "How often the signing key is rotated."),
+    word("verification_ttl", "How long a public key stays published after rotation."),
+    word("allowed_client_ids", "Client IDs that may use this key; `*` allows all."),
 ]);
 
 pub(super) const ROTATE: BodyFields = BodyFields::of::<RotateBody>(&[word(
     "verification_ttl",
-    "How long the pair that has signed so far is still published; the key's own where nothing is said.",
+    "How long the previous public key stays published. Defaults to the key's setting.",
 )]);
 
 #[derive(Deserialize)]

@@ -58,42 +58,66 @@ const fn route(
 }
 
 pub(crate) const ROUTES: &[CoreRoute] = &[
-    route("identity/oidc/config", Read, Reads, Now(config::read), "Shows the issuer of tokens."),
-    route("identity/oidc/config", Write, WritesRows, Now(config::write), "Sets it.")
-        .takes(&[config::CONFIG]),
-    route("identity/oidc/key", List, Reads, Now(keys::list), "The names of all keys."),
-    route("identity/oidc/key/:name", Read, Reads, Now(keys::read), "Shows a key's settings."),
-    route("identity/oidc/key/:name", Write, WritesRows, Waits(keys::write), "Writes a key.")
-        .creates(store::exists::<key::KeyRecord>)
-        .takes(&[keys::KEY]),
-    route("identity/oidc/key/:name", Delete, WritesRows, Now(keys::delete), "Removes a key."),
+    route(
+        "identity/oidc/config",
+        Read,
+        Reads,
+        Now(config::read),
+        "Read the identity token configuration.",
+    ),
+    route(
+        "identity/oidc/config",
+        Write,
+        WritesRows,
+        Now(config::write),
+        "Update the identity token configuration.",
+    )
+    .takes(&[config::CONFIG]),
+    route("identity/oidc/key", List, Reads, Now(keys::list), "List signing keys."),
+    route("identity/oidc/key/:name", Read, Reads, Now(keys::read), "Read a key's settings."),
+    route(
+        "identity/oidc/key/:name",
+        Write,
+        WritesRows,
+        Waits(keys::write),
+        "Create or update a key.",
+    )
+    .creates(store::exists::<key::KeyRecord>)
+    .takes(&[keys::KEY]),
+    route("identity/oidc/key/:name", Delete, WritesRows, Now(keys::delete), "Delete a key."),
     route(
         "identity/oidc/key/:name/rotate",
         Write,
         WritesRows,
         Waits(keys::rotate),
-        "Lets another pair of a key sign.",
+        "Rotate a signing key.",
     )
     .takes(&[keys::ROTATE]),
-    route("identity/oidc/role", List, Reads, Now(roles::list), "The names of all roles."),
-    route("identity/oidc/role/:name", Read, Reads, Now(roles::read), "Shows a role."),
-    route("identity/oidc/role/:name", Write, WritesRows, Waits(roles::write), "Writes a role.")
-        .creates(store::exists::<roles::RoleRecord>)
-        .takes(&[roles::ROLE]),
-    route("identity/oidc/role/:name", Delete, WritesRows, Now(roles::delete), "Removes a role."),
+    route("identity/oidc/role", List, Reads, Now(roles::list), "List roles."),
+    route("identity/oidc/role/:name", Read, Reads, Now(roles::read), "Read a role."),
+    route(
+        "identity/oidc/role/:name",
+        Write,
+        WritesRows,
+        Waits(roles::write),
+        "Create or update a role.",
+    )
+    .creates(store::exists::<roles::RoleRecord>)
+    .takes(&[roles::ROLE]),
+    route("identity/oidc/role/:name", Delete, WritesRows, Now(roles::delete), "Delete a role."),
     route(
         "identity/oidc/token/:name",
         Read,
         Reads,
         Now(token::generate),
-        "Makes a token that says who the caller is, as a role has it.",
+        "Generate an identity token for the caller from a role.",
     ),
     route(
         "identity/oidc/introspect",
         Write,
         Reads,
         Now(introspect::introspect),
-        "Tells whether such a token is good.",
+        "Verify an identity token.",
     )
     .takes(&[introspect::INTROSPECT]),
     route(
@@ -101,7 +125,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         AnybodyNow(well_known::discovery),
-        "What verifiers need to know.",
+        "Read the OpenID discovery document.",
     )
     .tokenless(Always),
     route(
@@ -109,7 +133,7 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         AnybodyNow(well_known::keys),
-        "The public keys that verify identity tokens.",
+        "Read the public keys that verify identity tokens.",
     )
     .tokenless(Always),
 ];

@@ -89,10 +89,13 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) const ROLE: BodyFields = BodyFields::of::<Body>(&[
-    word("key", "The name of the key that signs; a new role needs one."),
-    word("template", "What tokens say beside: JSON, or that in base64, with `{{…}}` for values."),
-    word("client_id", "Who the tokens are for; made up where nothing is said."),
-    word("ttl", "How long they live."),
+    word("key", "Name of the signing key. Required on creation."),
+    word(
+        "template",
+        "Additional claims: JSON, optionally base64-encoded, with `{{…}}` placeholders.",
+    ),
+    word("client_id", "Audience of the tokens. Generated if omitted."),
+    word("ttl", "TTL of the tokens."),
 ]);
 
 #[derive(Deserialize)]

@@ -110,8 +110,8 @@ pub(super) fn check_name(name: &str) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "a name has at most {NAME_BYTES_MAX} letters, digits, '_', '-' and '.', and neither begins \
-         nor ends with '-' or '.'; choose another"
+        "a name may have up to {NAME_BYTES_MAX} letters, digits, '_', '-' and '.', and cannot \
+         start or end with '-' or '.'"
     )))
 }
 

@@ -26,7 +26,7 @@ pub(super) fn generate(ask: &mut Ask<'_>) -> Result<Response, Error> {
     }
     let holder = identity::holder(ask.tx, &ask.caller.record.entity_id)?;
     let holder = holder.ok_or_else(|| {
-        refuse("no entity associated with the request's token; log in by an auth method".into())
+        refuse("no entity associated with the request's token; log in with an auth method".into())
     })?;
     // The key may have been told a shorter time since.
     let ttl_ms = role.ttl_ms.min(key.verification_ttl_ms);

@@ -32,7 +32,7 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let more = lease_count > leases.len() as u64;
     let mut answer = Response::json(&View { lease_count, counts, leases: Some(leases) })?;
     if more {
-        answer.warnings.push("there are more; revoke these first".into());
+        answer.warnings.push("more irrevocable leases exist; revoke these first".into());
     }
     Ok(answer)
 }

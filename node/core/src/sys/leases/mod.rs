@@ -19,10 +19,23 @@ use crate::routes::{Ask, CoreRoute};
 use crate::{Error, Response};
 
 pub(crate) const LEASE_ROUTES: &[CoreRoute] = &[
-    route("sys/leases/lookup", Write, Reads, Now(lookup::one), "Shows a lease.").takes(&[LEASE]),
-    route("sys/leases/lookup", List, Reads, Now(lookup::list), "Where anything is lent.").sudo(),
-    route("sys/leases/lookup/*prefix", List, Reads, Now(lookup::list), "The leases below a path.")
-        .sudo(),
+    route("sys/leases/lookup", Write, Reads, Now(lookup::one), "Read a lease.").takes(&[LEASE]),
+    route(
+        "sys/leases/lookup",
+        List,
+        Reads,
+        Now(lookup::list),
+        "List the top-level lease prefixes.",
+    )
+    .sudo(),
+    route(
+        "sys/leases/lookup/*prefix",
+        List,
+        Reads,
+        Now(lookup::list),
+        "List the leases below a prefix.",
+    )
+    .sudo(),
     renewal("sys/leases/renew"),
     renewal("sys/leases/renew/*lease_id"),
     renewal("sys/renew"),
@@ -40,51 +53,53 @@ pub(crate) const LEASE_ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(irrevocable::tidy),
-        "Tries at once to take back whatever could not be taken back before.",
+        "Retry all failed revocations now.",
     ),
     route(
         "sys/leases/count",
         Read,
         Reads,
         Now(irrevocable::count),
-        "How many leases engines gave; with `type=irrevocable` those that cannot be revoked.",
+        "Count leases; with `type=irrevocable`, those that cannot be revoked.",
     ),
     route(
         "sys/leases",
         Read,
         Reads,
         Now(irrevocable::list),
-        "The leases that cannot be revoked, and why, with `type=irrevocable`.",
+        "With `type=irrevocable`, list the leases that cannot be revoked, and why.",
     )
     .sudo(),
 ];
 
 const fn renewal(pattern: &'static str) -> CoreRoute {
-    route(pattern, Write, WritesRows, Waits(renew::renew), "Prolongs a lease.")
+    route(pattern, Write, WritesRows, Waits(renew::renew), "Renew a lease.")
         .takes(&[LEASE, renew::RENEWAL])
         .apart()
 }
 
 const fn revocation(pattern: &'static str) -> CoreRoute {
-    route(pattern, Write, WritesRows, Waits(revoke::revoke), "Ends a lease.")
+    route(pattern, Write, WritesRows, Waits(revoke::revoke), "Revoke a lease.")
         .takes(&[LEASE, revoke::WAITING])
         .apart()
 }
 
 const fn revocation_below(pattern: &'static str) -> CoreRoute {
-    let help = "Ends all leases below a path.";
+    let help = "Revoke all leases below a prefix.";
     route(pattern, Write, ActsOnCluster, Waits(prefix::revoke), help)
         .takes(&[revoke::WAITING])
         .sudo()
 }
 
 const fn revocation_by_force(pattern: &'static str) -> CoreRoute {
-    let help = "Ends all leases below a path, and forgets those whose engine fails at it.";
+    let help = "Revoke all leases below a prefix, and discard those whose revocation fails.";
     route(pattern, Write, ActsOnCluster, Waits(prefix::force), help).sudo()
 }
 
-const LEASE: BodyFields =
-    BodyFields::of::<LeaseBody>(&[word("lease_id", "Which lease; it may stand in the path.")]);
+const LEASE: BodyFields = BodyFields::of::<LeaseBody>(&[word(
+    "lease_id",
+    "The lease ID. It can also be given in the path.",
+)]);
 
 #[derive(Deserialize)]
 struct LeaseBody {
@@ -101,7 +116,7 @@ fn lease_id(ask: &Ask<'_>) -> Result<String, Error> {
         ("", "") => Err(Error::invalid("lease_id must be specified; send it in the body")),
         ("", id) | (id, "") => Ok(id.to_owned()),
         (id, again) if id == again => Ok(id.to_owned()),
-        _ => Err(Error::invalid("path and body name two leases; name the lease once")),
+        _ => Err(Error::invalid("the path and the body name different leases")),
     }
 }
 

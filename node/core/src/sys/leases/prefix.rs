@@ -32,7 +32,7 @@ pub(super) fn force<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, 
 
 async fn end_below(ask: &Ask<'_>, waits: bool, forced: bool) -> Result<(), Error> {
     let (core, below) = (ask.core, ask.name());
-    path::check(below).map_err(|rule| Error::invalid(format!("the prefix is no path: {rule}")))?;
+    path::check(below).map_err(|rule| Error::invalid(format!("invalid prefix: {rule}")))?;
     let namespace = ask.tx.namespace();
     let ending = Ending::below(&ask.call.unique, (namespace, below), ask.call.now_ms, forced);
     let sweeps = update(&core.barrier, |tx, _| {
@@ -52,8 +52,8 @@ async fn end_below(ask: &Ask<'_>, waits: bool, forced: bool) -> Result<(), Error
         failed if failed > 0 && !forced => Err(Error::new(
             ErrorCode::Unavailable,
             format!(
-                "all leases there have ended, but {failed} of them could not be taken back yet; that \
-                 is tried again, see 'sys/leases?type=irrevocable'"
+                "all leases have ended, but {failed} revocations failed and will be retried; see \
+                 'sys/leases?type=irrevocable'"
             ),
         )),
         _ => Ok(()),

@@ -41,7 +41,7 @@ pub(super) fn renew<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, 
 }
 
 pub(super) const RENEWAL: BodyFields =
-    BodyFields::of::<Increment>(&[word("increment", "How long it is to live from now on.")]);
+    BodyFields::of::<Increment>(&[word("increment", "Requested TTL, counted from now.")]);
 
 #[derive(Deserialize)]
 struct Increment {

@@ -42,7 +42,7 @@ pub(super) fn revoke<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response,
 
 fn failed(error: Error) -> Error {
     let message = format!(
-        "failed to revoke the lease: {}; it has ended, and this is tried again until it works",
+        "failed to revoke the lease: {}; it has ended, and the revocation will be retried",
         error.message
     );
     Error { message, ..error }
@@ -56,7 +56,7 @@ pub(super) fn waits(ask: &Ask<'_>) -> Result<bool, Error> {
 
 pub(super) const WAITING: BodyFields = BodyFields::of::<Waiting>(&[word(
     "sync",
-    "Whether the answer waits until it is done; it does.",
+    "Wait for the revocation before responding. Defaults to true.",
 )]);
 
 #[derive(Deserialize)]

@@ -58,7 +58,7 @@ pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
 fn check_version(mount: &MountRecord) -> Result<(), Error> {
     match (mount.kind.as_str(), mount.options.get("version").map(String::as_str)) {
         ("kv", Some(version)) if version != "1" && version != "2" => {
-            Err(Error::invalid("'version' of a KV mount is 1 or 2; send one of them"))
+            Err(Error::invalid("'version' of a KV mount must be 1 or 2"))
         }
         _ => Ok(()),
     }
@@ -82,12 +82,12 @@ fn kind(asked: &str) -> Result<(&str, Implied), Error> {
 }
 
 pub(in crate::sys) const ENABLE: BodyFields = BodyFields::of::<Body>(&[
-    word("type", "Which engine or method.").required(),
-    word("description", "For a reader."),
-    word("config", "Settings, as in `tune`."),
-    word("options", "Settings of this type of mount: texts by name."),
-    word("local", "Changes nothing: a cluster has no replicas."),
-    word("seal_wrap", "Changes nothing: everything is sealed."),
+    word("type", "The engine or auth method type.").required(),
+    word("description", "A description."),
+    word("config", "Mount settings, as in `tune`."),
+    word("options", "Options of this mount type, as strings by name."),
+    word("local", "Stored for compatibility; has no effect."),
+    word("seal_wrap", "Stored for compatibility; all values are always encrypted."),
 ]);
 
 #[derive(Deserialize)]

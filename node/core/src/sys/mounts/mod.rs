@@ -62,7 +62,8 @@ fn path_to_change(ask: &Ask<'_>) -> Result<String, Error> {
     check_path(&path)?;
     if path.starts_with(AUTH_PREFIX) && !is_below_sys_auth(ask) {
         return Err(Error::invalid(format!(
-            "cannot mount or disable {path:?} here: it is the place of an auth method; use 'sys/auth'"
+            "cannot mount or disable {path:?} here: the path is reserved for auth methods; use \
+             'sys/auth'"
         )));
     }
     Ok(path)
@@ -75,8 +76,8 @@ fn is_below_sys_auth(ask: &Ask<'_>) -> bool {
 /// In the words by which Terraform knows that it is gone.
 fn not_mounted(path: &str) -> Error {
     Error::invalid(match path.strip_prefix(AUTH_PREFIX) {
-        Some(short) => format!("No auth engine at {short}; see 'sys/auth' for all"),
-        None => format!("No secret engine mount at {path}; see 'sys/mounts' for all"),
+        Some(short) => format!("No auth engine at {short}; see 'sys/auth'"),
+        None => format!("No secret engine mount at {path}; see 'sys/mounts'"),
     })
 }
 
@@ -102,9 +103,7 @@ fn check_addressable(path: &str) -> Result<(), Error> {
     CanonicalPath::new(path, Operation::List)?;
     let longest = ["sys/internal/ui/mounts/", path.trim_end_matches('/')].concat();
     conclave_mount::path::check(&longest).map_err(|rule| {
-        Error::invalid(format!(
-            "the mount could not be managed below 'sys/', where {rule}; choose a shorter path"
-        ))
+        Error::invalid(format!("the mount path is too long to manage below 'sys/': {rule}"))
     })
 }
 
@@ -117,7 +116,7 @@ fn check_path(path: &str) -> Result<(), Error> {
     });
     if is_protected {
         return Err(Error::invalid(format!(
-            "cannot mount, move or disable {path:?}: it is part of every cluster"
+            "cannot mount, move or disable {path:?}: it is built in"
         )));
     }
     Ok(())

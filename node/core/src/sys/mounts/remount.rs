@@ -21,9 +21,7 @@ pub(in crate::sys) fn remount(ask: &mut Ask<'_>) -> Result<Response, Error> {
     check_in_this_namespace(ask, &from, "from")?;
     check_in_this_namespace(ask, &to, "to")?;
     if from.starts_with(AUTH_PREFIX) != to.starts_with(AUTH_PREFIX) {
-        return Err(Error::invalid(
-            "a secrets engine stays one and an auth method stays one; choose another path",
-        ));
+        return Err(Error::invalid("a mount cannot move into or out of 'auth/'"));
     }
     let table = ask.core.mounts.at(ask.tx)?;
     let mount = table.get(&from).ok_or_else(|| {
@@ -63,8 +61,8 @@ fn check_in_this_namespace(ask: &mut Ask<'_>, path: &str, field: &str) -> Result
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "'{field}' lies in another namespace, and mounts move within the request's namespace only; \
-         ask in the mount's own, with paths relative to it"
+        "'{field}' is in another namespace; mounts move only within the request's namespace, \
+         with paths relative to it"
     )))
 }
 
@@ -73,7 +71,7 @@ fn with_slash(ask: &Ask<'_>, path: Option<String>, field: &str) -> Result<String
     let path = path.unwrap_or_default();
     let bare = path.strip_suffix('/').unwrap_or(&path);
     if bare.is_empty() {
-        return Err(Error::invalid(format!("'{field}' is missing; send the mount's path in it")));
+        return Err(Error::invalid(format!("'{field}' is required")));
     }
     conclave_mount::path::check(bare)
         .map_err(|rule| Error::invalid(format!("'{field}' is not canonical: {rule}")))?;
@@ -86,8 +84,8 @@ fn with_slash(ask: &Ask<'_>, path: Option<String>, field: &str) -> Result<String
 }
 
 pub(in crate::sys) const REMOUNT: BodyFields = BodyFields::of::<Body>(&[
-    word("from", "Where the mount is.").required(),
-    word("to", "Where it is to be.").required(),
+    word("from", "The mount path.").required(),
+    word("to", "The new mount path.").required(),
 ]);
 
 #[derive(Deserialize)]

@@ -17,22 +17,25 @@ use crate::routes::Ask;
 use crate::{Core, Error, Response, sweep};
 
 pub(in crate::sys) const TUNING: BodyFields = BodyFields::of::<Tuning>(&[
-    word("default_lease_ttl", "How long what is handed out lives where nobody says."),
-    word("max_lease_ttl", "How long it lives at the most."),
+    word("default_lease_ttl", "Default lease TTL, such as `1h`."),
+    word("max_lease_ttl", "Maximum TTL of the role's tokens."),
     word(
         "listing_visibility",
-        "`unauth` shows the mount to everybody, `hidden` to those with rights in it.",
+        "`unauth` lists the mount to unauthenticated callers; `hidden` does not.",
     ),
-    word("audit_non_hmac_request_keys", "Fields of requests that audit logs show in clear."),
-    word("audit_non_hmac_response_keys", "Fields of answers that audit logs show in clear."),
-    word("passthrough_request_headers", "Changes nothing: no engine looks at headers."),
-    word("allowed_response_headers", "Changes nothing: no engine answers with headers."),
-    word("token_type", "Which tokens a login yields where the user or role does not say."),
-    word("user_lockout_config", "When failed logins lock a name out."),
-    word("force_no_cache", "Changes nothing: nothing is cached."),
-    word("plugin_name", "Changes nothing: there are no plugins."),
-    word("description", "For a reader."),
-    word("options", "Settings of this type of mount: texts by name."),
+    word("audit_non_hmac_request_keys", "Request fields that audit logs show unhashed."),
+    word("audit_non_hmac_response_keys", "Response fields that audit logs show unhashed."),
+    word(
+        "passthrough_request_headers",
+        "Stored for compatibility; no engine reads request headers.",
+    ),
+    word("allowed_response_headers", "Stored for compatibility; no engine sets response headers."),
+    word("token_type", "Token type for logins whose user or role does not specify one."),
+    word("user_lockout_config", "User lockout settings."),
+    word("force_no_cache", "Stored for compatibility; has no effect."),
+    word("plugin_name", "Ignored: there are no external plugins."),
+    word("description", "A description."),
+    word("options", "Options of this mount type, as strings by name."),
 ]);
 
 /// Settings that a mount can be enabled with and tuned to. What is absent stays as it is.
@@ -71,15 +74,17 @@ impl Tuning {
         let said = |list: &Option<TextList>| list.as_ref().is_some_and(|list| !list.0.is_empty());
         let said = lists.into_iter().filter(|(_, list)| said(list));
         let mut warnings: Vec<String> = said
-            .map(|(name, _)| format!("{name:?} is kept and changes nothing: no engine has headers"))
+            .map(|(name, _)| {
+                format!("{name:?} is stored but has no effect: no engine uses headers")
+            })
             .collect();
         let wants_locks =
             matches!(&self.user_lockout_config, Some(Object(body)) if body.wants_locks());
         let locks = core.engines.of(mount).is_ok_and(|engine| engine.has_login_names());
         if wants_locks && !locks {
             warnings.push(
-                "\"user_lockout_config\" is kept and changes nothing: this auth method locks nobody \
-                 out; bound its logins with a rate quota"
+                "\"user_lockout_config\" is stored but has no effect: this auth method has no \
+                 lockout; use a rate limit quota"
                     .into(),
             );
         }
@@ -123,9 +128,7 @@ impl Tuning {
         }
         let (default_ms, max_ms) = (mount.default_lease_ttl_ms, mount.max_lease_ttl_ms);
         if max_ms > 0 && default_ms > max_ms {
-            return Err(Error::invalid(
-                "default_lease_ttl is above max_lease_ttl; lower it, or raise the other",
-            ));
+            return Err(Error::invalid("default_lease_ttl cannot exceed max_lease_ttl"));
         }
         Ok(())
     }
@@ -182,12 +185,13 @@ impl LockOutBody {
         }
         if tuned.threshold > THRESHOLD_MAX {
             return Err(Error::invalid(format!(
-                "'lockout_threshold' is at most {THRESHOLD_MAX}; lower it, or set 'lockout_disable'"
+                "'lockout_threshold' must be at most {THRESHOLD_MAX}; to turn lockout off, set \
+                 'lockout_disable'"
             )));
         }
         if tuned.duration_ms.max(tuned.counter_reset_ms) > DURATION_MS_MAX {
             return Err(Error::invalid(format!(
-                "a lock-out lasts at most {} days; shorten it",
+                "a lockout may last at most {} days",
                 DURATION_MS_MAX / (24 * 3600 * 1000)
             )));
         }
@@ -198,7 +202,7 @@ impl LockOutBody {
 fn check_visibility(visibility: String) -> Result<String, Error> {
     match visibility.as_str() {
         "" | "hidden" | "unauth" => Ok(visibility),
-        _ => Err(Error::invalid("listing_visibility is 'hidden' or 'unauth'; send one of them")),
+        _ => Err(Error::invalid("listing_visibility must be 'hidden' or 'unauth'")),
     }
 }
 
@@ -222,10 +226,7 @@ fn set_options(
     let before = mount.options.get("version").map_or("1", String::as_str);
     let wanted = options.get("version").map_or(before, String::as_str);
     if mount.kind == "kv" && wanted != before && wanted != "2" {
-        return Err(Error::invalid(
-            "a KV mount goes from version 1 to 2 and nowhere else; enable another mount and copy the \
-             secrets",
-        ));
+        return Err(Error::invalid("a KV mount can only be upgraded from version 1 to 2"));
     }
     mount.options.extend(options);
     mount.options.retain(|_, value| !value.is_empty());
@@ -246,7 +247,7 @@ pub(in crate::sys) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
         return table.tune_tokens(ask.tx, tuned).map(|()| done);
     }
     if mount.is_built_in() || table.get(&path).is_none() {
-        return Err(Error::invalid(format!("{path:?} is part of every cluster and as it is")));
+        return Err(Error::invalid(format!("{path:?} is built in and cannot be tuned")));
     }
     if tuned.keeps_versions() && !mount.keeps_versions() {
         tuned.upgrading = !sweep::upgrade(ask.core, &tuned, 0, ask.call.now_ms, ask.tx)?;
@@ -267,7 +268,7 @@ fn check_of_tokens(tuned: &MountRecord) -> Result<(), Error> {
         && tuned.audit_non_hmac_response_keys.is_empty();
     if !is_plain {
         return Err(Error::invalid(
-            "'auth/token/' takes no 'token_type', lock-out or fields in clear; leave them out",
+            "'auth/token/' does not accept 'token_type', lockout or non-HMAC audit settings",
         ));
     }
     Ok(())

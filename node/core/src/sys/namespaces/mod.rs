@@ -30,30 +30,29 @@ use crate::uuid::format_uuid;
 use crate::{Core, Error, Response, errors, leases, mounts, quotas, rows, token};
 
 pub(crate) const NAMESPACE_ROUTES: &[CoreRoute] = &[
-    route("sys/namespaces", List, Reads, Now(list), "The namespaces right below this one."),
-    route("sys/namespaces", Scan, Reads, Now(scan), "The namespaces below this one at any depth."),
+    route("sys/namespaces", List, Reads, Now(list), "List child namespaces."),
+    route("sys/namespaces", Scan, Reads, Now(scan), "List all descendant namespaces."),
     route(
         "sys/namespaces/api-lock/lock",
         Write,
         WritesRows,
         Now(lock),
-        "Refuses all requests to this namespace and those below.",
+        "Lock this namespace and its descendants.",
     ),
     route(
         "sys/namespaces/api-lock/lock/*path",
         Write,
         WritesRows,
         Now(lock),
-        "Refuses all requests to a namespace and those below.",
+        "Lock a namespace and its descendants.",
     ),
-    route(UNLOCK_PATH, Write, WritesRows, Now(unlock), "Ends the lock of this namespace.")
-        .takes(&[UNLOCK]),
+    route(UNLOCK_PATH, Write, WritesRows, Now(unlock), "Unlock this namespace.").takes(&[UNLOCK]),
     route(
         "sys/namespaces/api-lock/unlock/*path",
         Write,
         WritesRows,
         Now(unlock),
-        "Ends the lock of a namespace.",
+        "Unlock a namespace.",
     )
     .takes(&[UNLOCK]),
     route(
@@ -61,14 +60,14 @@ pub(crate) const NAMESPACE_ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         Now(seal::status),
-        "Whether a namespace is sealed, and how many shares unseal it.",
+        "Read a namespace's seal status.",
     ),
     route(
         "sys/namespaces/*path/seal",
         Write,
         WritesRows,
         Now(seal::seal),
-        "Forgets the keys of a namespace on every node, until its shares come back.",
+        "Seal a namespace on every node.",
     )
     .sudo(),
     route(
@@ -76,7 +75,7 @@ pub(crate) const NAMESPACE_ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(seal::unseal),
-        "Takes a share of a sealed namespace.",
+        "Submit an unseal key share of a namespace.",
     )
     .takes(&[seal::SHARE]),
     route(
@@ -84,14 +83,14 @@ pub(crate) const NAMESPACE_ROUTES: &[CoreRoute] = &[
         Read,
         WritesRows,
         Now(rekey::look),
-        "How far holders of a namespace's shares are with new ones.",
+        "Read the progress of a namespace's rekey.",
     ),
     route(
         "sys/namespaces/*path/rotate/root/init",
         Write,
         WritesRows,
         Now(rekey::start),
-        "Begins to replace the shares of a namespace.",
+        "Start a rekey of a namespace.",
     )
     .takes(&[START_REKEY]),
     route(
@@ -99,14 +98,14 @@ pub(crate) const NAMESPACE_ROUTES: &[CoreRoute] = &[
         Delete,
         WritesRows,
         Now(rekey::cancel),
-        "Ends that.",
+        "Cancel a namespace's rekey.",
     ),
     route(
         "sys/namespaces/*path/rotate/root/update",
         Write,
         WritesRows,
         Now(rekey::give),
-        "Takes a share of a namespace; the last one makes the new ones.",
+        "Submit a key share for a namespace's rekey.",
     )
     .takes(&[GIVE]),
     route(
@@ -114,7 +113,7 @@ pub(crate) const NAMESPACE_ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Now(rekey::verify),
-        "Takes one of a namespace's new shares back, before they take force.",
+        "Submit a namespace's new key share for verification.",
     )
     .takes(&[GIVE]),
     route(
@@ -122,21 +121,27 @@ pub(crate) const NAMESPACE_ROUTES: &[CoreRoute] = &[
         Delete,
         WritesRows,
         Now(seal::delete),
-        "Deletes a sealed namespace. What it lent is not taken back.",
+        "Delete a sealed namespace. Its leases are not revoked.",
     )
     .sudo(),
-    route("sys/namespaces/*path", Read, Reads, Now(read), "Shows a namespace."),
-    route("sys/namespaces/*path", Write, WritesRows, Now(write), "Makes a namespace.")
+    route("sys/namespaces/*path", Read, Reads, Now(read), "Read a namespace."),
+    route("sys/namespaces/*path", Write, WritesRows, Now(write), "Create a namespace.")
         .takes(&[NAMESPACE]),
-    route("sys/namespaces/*path", Patch, WritesRows, Now(patch), "Changes what is noted on one.")
+    route("sys/namespaces/*path", Patch, WritesRows, Now(patch), "Update a namespace's metadata.")
         .takes(&[CHANGES]),
-    route("sys/namespaces/*path", Delete, WritesRows, Now(delete), "Deletes all that it holds."),
+    route(
+        "sys/namespaces/*path",
+        Delete,
+        WritesRows,
+        Now(delete),
+        "Delete a namespace and everything in it.",
+    ),
     route(
         "sys/internal/ui/namespaces",
         Read,
         Reads,
         AnybodyNow(names),
-        "The namespaces below this one that the caller may see.",
+        "List the child namespaces that are visible to the caller.",
     )
     .tokenless(Always),
 ];
@@ -200,7 +205,7 @@ fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     if let Some(known) = table.get(&path) {
         if plan.is_some() {
             return Err(Error::invalid(
-                "the namespace is there already, and its seal cannot change",
+                "the namespace already exists, and its seal cannot be changed",
             ));
         }
         let custom_metadata = metadata.unwrap_or_else(|| known.custom_metadata.clone());
@@ -256,9 +261,7 @@ fn parent_at(table: &NamespaceTable, above: &str) -> Result<NamespaceId, Error> 
         return Ok(NamespaceId::ROOT);
     }
     let parent = table.get(above).ok_or_else(|| {
-        Error::invalid(format!(
-            "there is no namespace {above:?} to make it in; make that one first"
-        ))
+        Error::invalid(format!("there is no namespace {above:?}; create the parent first"))
     })?;
     parent.id()
 }
@@ -297,7 +300,7 @@ fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let Some(namespace) = table.get(&path) else { return Ok(Response::empty()) };
     if let Some(below) = table.below(&path).next() {
         return Err(Error::invalid(format!(
-            "cannot delete a namespace that has others below it; delete {:?} first",
+            "cannot delete a namespace that has child namespaces; delete {:?} first",
             below.path
         )));
     }
@@ -317,7 +320,7 @@ fn lock(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (table, path) = (ask.core.namespaces.at(ask.tx)?, locked_path(ask)?);
     let namespace = known(&table, &path)?;
     if namespace.is_locked() {
-        return Err(Error::invalid("the namespace is locked already; unlock it first"));
+        return Err(Error::invalid("the namespace is already locked"));
     }
     let key = token::make_base62(&ask.core.ports);
     let hash = unlock_hash(ask.core, &key);
@@ -336,9 +339,7 @@ fn unlock(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let key = Zeroizing::new(unlock_key.unwrap_or_default());
     let is_right = verify_slices_are_equal(&unlock_hash(ask.core, &key), &namespace.lock).is_ok();
     if !ask.acl.is_root() && !is_right {
-        return Err(Error::invalid(
-            "this is not the key that unlocks the namespace; send 'unlock_key'",
-        ));
+        return Err(Error::invalid("incorrect 'unlock_key'"));
     }
     table.change(ask.tx, &namespace.id, |one| one.lock.clear())?;
     Ok(Response::empty())
@@ -391,7 +392,7 @@ fn check_metadata(metadata: &BTreeMap<String, String>) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "custom_metadata may have {METADATA_KEYS_MAX} keys and {METADATA_BYTES_MAX} bytes; shorten it"
+        "custom_metadata may have at most {METADATA_KEYS_MAX} keys and {METADATA_BYTES_MAX} bytes"
     )))
 }
 
@@ -420,8 +421,8 @@ impl<'a> View<'a> {
 }
 
 const NAMESPACE: BodyFields = BodyFields::of::<Body>(&[
-    word("custom_metadata", "Texts by name, for people."),
-    word("seal", "How it can be sealed: `seal \"shamir\" { shares = 5 threshold = 3 }`."),
+    word("custom_metadata", "Custom metadata, as strings by name."),
+    word("seal", "The namespace's own seal: `seal \"shamir\" { shares = 5 threshold = 3 }`."),
 ]);
 
 #[derive(Deserialize)]
@@ -432,7 +433,7 @@ struct Body {
 
 const CHANGES: BodyFields = BodyFields::of::<Changes>(&[word(
     "custom_metadata",
-    "Texts by name, for people; `null` takes one away.",
+    "Custom metadata, as strings by name; `null` removes a key.",
 )]);
 
 #[derive(Deserialize)]
@@ -441,7 +442,7 @@ struct Changes {
 }
 
 const UNLOCK: BodyFields =
-    BodyFields::of::<Unlock>(&[word("unlock_key", "What locking it was answered with.")]);
+    BodyFields::of::<Unlock>(&[word("unlock_key", "The key that locking the namespace returned.")]);
 
 #[derive(Deserialize)]
 struct Unlock {

@@ -55,11 +55,13 @@ pub(super) fn give(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let new =
         planned(ask, id, &seal).filter(|new| is_same(&new.nonce, &nonce)).ok_or_else(|| {
             Error::invalid(
-                "no new shares are being made under this nonce; begin at 'rotate/root/init'",
+                "no rekey with this nonce is in progress; start one at 'rotate/root/init'",
             )
         })?;
     if new.handed_out.is_some() {
-        return Err(Error::invalid("the new shares were made; give them at 'rotate/root/verify'"));
+        return Err(Error::invalid(
+            "the new shares were already generated; submit them at 'rotate/root/verify'",
+        ));
     }
     let secret = match shares::give(core, id, &seal, share)? {
         Given::Progress(_) => return show(ask, id, &seal),
@@ -84,8 +86,8 @@ pub(super) fn verify(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (core, id) = (ask.core, namespace.id()?);
     let unknown = || {
         Error::invalid(
-            "no new shares are to come back under this nonce; begin at 'rotate/root/init', and keep \
-             both sets where an answer was lost: either may be in force",
+            "no rekey verification with this nonce is in progress; start at 'rotate/root/init'. \
+             If a response was lost, keep both sets of shares: either may be in effect",
         )
     };
     let attempt = core.namespaces.planned_shares(id).ok_or_else(unknown)?;

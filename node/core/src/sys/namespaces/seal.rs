@@ -81,12 +81,12 @@ pub(super) fn unseal(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (namespace, _) = sealable(ask)?;
     if !is_sealed(ask, &namespace)? {
-        return Err(Error::invalid("the namespace is not sealed; delete it as any other"));
+        return Err(Error::invalid("the namespace is not sealed; delete it normally"));
     }
     let table = ask.core.namespaces.at(ask.tx)?;
     if let Some(below) = table.below(&namespace.path).next() {
         return Err(Error::invalid(format!(
-            "there is a namespace below it; delete {:?} first",
+            "the namespace has a child namespace; delete {:?} first",
             below.path
         )));
     }
@@ -103,9 +103,10 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) fn sealable(ask: &mut Ask<'_>) -> Result<(Arc<NamespaceRecord>, ShareRecord), Error> {
     let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
     let namespace = table.get(&path).ok_or_else(namespaces::not_found)?;
-    let seal = namespace.seal.clone().ok_or_else(|| {
-        Error::invalid("the namespace was made without a seal of its own; lock it instead")
-    })?;
+    let seal = namespace
+        .seal
+        .clone()
+        .ok_or_else(|| Error::invalid("the namespace has no seal of its own; lock it instead"))?;
     Ok((namespace.clone(), seal))
 }
 
@@ -130,8 +131,8 @@ fn show(seal: &ShareRecord, sealed: bool, progress: usize) -> Result<Response, E
 }
 
 pub(super) const SHARE: BodyFields = BodyFields::of::<ShareBody>(&[
-    word("key", "A share, in hex or base64."),
-    word("reset", "Whether the shares given so far are to be forgotten."),
+    word("key", "A key share, in hex or base64."),
+    word("reset", "Discard the shares submitted so far."),
 ]);
 
 #[derive(Deserialize)]

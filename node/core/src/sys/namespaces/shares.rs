@@ -26,11 +26,8 @@ pub(super) fn parse_plan(text: &str) -> Result<Option<RekeyPlan>, Error> {
     if text.trim().is_empty() {
         return Ok(None);
     }
-    let wrong = || {
-        Error::invalid(
-            "'seal' is not understood; write seal \"shamir\" { shares = 5 threshold = 3 }",
-        )
-    };
+    let wrong =
+        || Error::invalid("invalid 'seal'; expected seal \"shamir\" { shares = 5 threshold = 3 }");
     let body = conclave_hcl::parse(text).map_err(|_| wrong())?;
     let item = body.get("seal").next().ok_or_else(wrong)?;
     let inner = item.value.as_object().ok_or_else(wrong)?;
@@ -88,7 +85,7 @@ pub(super) fn give(
     let Some(combined) = combined else { return Ok(Given::Progress(progress)) };
     let secret = combined.ok().and_then(|key| open(&key, id, &record.sealed));
     secret.map(Given::Secret).ok_or_else(|| {
-        Error::invalid("these shares do not open the namespace; give all of them again")
+        Error::invalid("these shares do not unseal the namespace; submit all of them again")
     })
 }
 

@@ -140,7 +140,7 @@ fn a_quota_says_that_it_counts_no_tokens() {
         bench.send(&bench.request(Operation::Write, "sys/quotas/lease-count/q", body.as_bytes()))
     };
     for path in ["auth/token", "auth/token/create", "team/auth/token/"] {
-        assert!(set(path).unwrap_err().message.contains("tokens are not counted"), "{path}");
+        assert!(set(path).unwrap_err().message.contains("do not count tokens"), "{path}");
     }
     for (path, warnings) in [("", 1), ("team", 1), ("secret", 0)] {
         assert_eq!(set(path).unwrap().warnings.len(), warnings, "{path}");

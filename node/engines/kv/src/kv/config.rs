@@ -58,20 +58,18 @@ pub(super) fn check_max_versions(number: u64) -> Result<u64, EngineError> {
     if number <= VERSIONS_MAX {
         return Ok(number);
     }
-    Err(EngineError::invalid(format!(
-        "'max_versions' is above the limit of {VERSIONS_MAX}; give a lower number"
-    )))
+    Err(EngineError::invalid(format!("'max_versions' must be at most {VERSIONS_MAX}")))
 }
 
 pub(super) const CONFIG: BodyFields = BodyFields::of::<ConfigBody>(&[
-    word("max_versions", "How many versions of a secret are kept; 0 for the default."),
-    word("cas_required", "Whether every write must name the version that it replaces."),
+    word("max_versions", "Number of versions kept per secret; 0 uses the default."),
+    word("cas_required", "Require `cas` on every write."),
+    word("metadata_cas_required", "Require `metadata_cas` on every metadata update."),
     word(
-        "metadata_cas_required",
-        "Whether every change of metadata must name the one that it replaces.",
-    ),
-    word("delete_version_after", "After how long a version is deleted; negative for never.")
-        .holds(Kind::Duration),
+        "delete_version_after",
+        "Time after which a version is deleted; a negative value disables deletion.",
+    )
+    .holds(Kind::Duration),
 ]);
 
 #[derive(Deserialize)]

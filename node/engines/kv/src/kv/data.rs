@@ -125,10 +125,10 @@ impl<'a> Body<'a> {
 }
 
 pub(super) const DATA: BodyFields = BodyFields::of::<WriteBody<'static>>(&[
-    word("data", "The secret: names and values of at most 1 MiB each.")
+    word("data", "The secret's keys and values, up to 1 MiB in total.")
         .required()
         .holds(Kind::Object),
-    word("options", "`cas`: the version that must be the newest; 0 where there must be none."),
+    word("options", "`cas`: the expected current version, or 0 if the secret must not exist."),
 ]);
 
 #[derive(Deserialize)]

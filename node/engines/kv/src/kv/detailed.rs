@@ -39,7 +39,7 @@ pub(super) fn list(
             continue;
         }
         let record = NameRecord::load(storage, &format!("{directory}{key}"))?
-            .ok_or_else(|| EngineError::internal("a name that is listed has no record"))?;
+            .ok_or_else(|| EngineError::internal("a listed secret has no record"))?;
         versions += record.versions.len();
         records.insert(key.clone(), record);
     }

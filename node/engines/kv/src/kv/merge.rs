@@ -52,7 +52,7 @@ fn merge(
     to_raw_value(&merged).map_err(|_| EngineError::internal("a patch cannot be written as JSON"))
 }
 
-const DAMAGED: &str = "a version's data is no JSON";
+const DAMAGED: &str = "a version's data is not valid JSON";
 
 #[cfg(test)]
 mod tests {

@@ -14,15 +14,18 @@ const CUSTOM_KEY_BYTES_MAX: usize = 128;
 const CUSTOM_VALUE_BYTES_MAX: usize = 512;
 
 pub(super) const METADATA: BodyFields = BodyFields::of::<WriteBody>(&[
+    word("max_versions", "Number of versions to keep, if greater than the mount's setting."),
+    word("cas_required", "Require `cas` on every write."),
     word(
-        "max_versions",
-        "How many versions are kept, where that is more than the mount's setting.",
+        "delete_version_after",
+        "Time after which a version is deleted; 0 uses the mount's setting.",
     ),
-    word("cas_required", "Whether every write must name the version that it replaces."),
-    word("delete_version_after", "After how long a version is deleted; 0 for the mount's setting."),
-    word("custom_metadata", "Texts by name, for readers."),
-    word("metadata_cas", "The number that the metadata must have."),
-    word("metadata_cas_required", "Whether every change of metadata must name its number."),
+    word("custom_metadata", "Custom metadata, as strings by name."),
+    word("metadata_cas", "Check-and-set: the expected metadata version."),
+    word(
+        "metadata_cas_required",
+        "Require `metadata_cas` on every update of this secret's metadata.",
+    ),
 ]);
 
 /// The body of a write: what is not named stays.
@@ -202,7 +205,7 @@ fn check_custom(custom: &BTreeMap<String, String>) -> Result<(), EngineError> {
     Err(EngineError::invalid(format!(
         "custom_metadata validation failed: at most {CUSTOM_KEYS_MAX} keys of 1 to \
          {CUSTOM_KEY_BYTES_MAX} bytes with values of 1 to {CUSTOM_VALUE_BYTES_MAX} bytes, all \
-         printable; store more as a secret"
+         printable"
     )))
 }
 

@@ -94,7 +94,7 @@ impl Engine for Kv {
                 Some(Version::One) => kv1::serve(request, storage),
                 Some(Version::Two) => dispatch(request, storage),
                 None => Err(EngineError::invalid(
-                    "the mount's option 'version' is neither 1 nor 2; tune the mount",
+                    "the mount's 'version' option must be 1 or 2; tune the mount",
                 )),
             }
         })
@@ -174,7 +174,7 @@ fn wrong_path() -> EngineError {
 }
 
 const VERSIONS: BodyFields =
-    BodyFields::of::<VersionsBody>(&[word("versions", "The numbers of the versions.").required()]);
+    BodyFields::of::<VersionsBody>(&[word("versions", "The version numbers.").required()]);
 
 /// The body of `delete`, `undelete` and `destroy`.
 #[derive(serde::Deserialize)]
@@ -188,7 +188,7 @@ fn parse_versions(request: &Request) -> Result<Vec<u64>, EngineError> {
     let Object(VersionsBody { versions: WholeList(versions) }) = request.parse()?;
     if versions.is_empty() {
         return Err(EngineError::invalid(
-            "no version number provided; name at least one in 'versions'",
+            "no version number provided; specify at least one in 'versions'",
         ));
     }
     Ok(versions)
@@ -210,43 +210,40 @@ const HEADS: [&str; 9] = [
 const ROUTES: &[Route] = {
     use Operation::{Delete, List, Patch, Read, Scan, Write};
     &[
-        Route::new("config", &[Read, Write], "Settings of the mount.").takes(&[config::CONFIG]),
+        Route::new("config", &[Read, Write], "Read or update the mount's settings.")
+            .takes(&[config::CONFIG]),
         Route::new(
             "data/*path",
             &[Read, Write, Patch, Delete],
-            "Reads a version, writes or patches the next one, or deletes the newest.",
+            "Read a version, write or patch a new one, or delete the latest.",
         )
         .creates()
         .takes(&[data::DATA]),
-        Route::new("subkeys/*path", &[Read], "Reads a version's keys without their values."),
-        Route::new("delete/*path", &[Write], "Deletes versions; they can be undeleted.")
+        Route::new("subkeys/*path", &[Read], "Read a version's keys without their values."),
+        Route::new("delete/*path", &[Write], "Delete versions. They can be undeleted.")
             .takes(&[VERSIONS]),
-        Route::new("undelete/*path", &[Write], "Brings deleted versions back.").takes(&[VERSIONS]),
-        Route::new("destroy/*path", &[Write], "Removes the data of versions for good.")
+        Route::new("undelete/*path", &[Write], "Restore deleted versions.").takes(&[VERSIONS]),
+        Route::new("destroy/*path", &[Write], "Permanently destroy the data of versions.")
             .takes(&[VERSIONS]),
         Route::new(
             "metadata/*path",
             &[Read, Write, Patch, List, Scan, Delete],
-            "Lists names; reads and writes a name's settings; removes a name with all its \
+            "List secrets, read or update a secret's metadata, or delete it with all its \
              versions.",
         )
         .creates()
         .takes(&[metadata_fields::METADATA]),
-        Route::new(
-            "detailed-metadata/*path",
-            &[List, Scan],
-            "Lists names together with what is known about them.",
-        ),
+        Route::new("detailed-metadata/*path", &[List, Scan], "List secrets with their metadata."),
         Route::new(
             "move/*path",
             &[Write],
-            "Gives a secret, or all secrets below a path, another name; their history goes along.",
+            "Move a secret, or all secrets below a path, with their history.",
         )
         .takes(&[transfer::TRANSFER]),
         Route::new(
             "copy/*path",
             &[Write],
-            "Copies a secret, or all secrets below a path, with their history.",
+            "Copy a secret, or all secrets below a path, with their history.",
         )
         .takes(&[transfer::TRANSFER]),
     ]

@@ -29,7 +29,7 @@ pub(super) fn read(
     }
     let data = record.data(storage, version)?;
     let data: &RawValue = serde_json::from_slice(&data)
-        .map_err(|_| EngineError::internal("a version's data is no JSON"))?;
+        .map_err(|_| EngineError::internal("a version's data is not valid JSON"))?;
     let shape = Value::Object(shape(data, depth)).to_string();
     let data = compose("subkeys", shape.as_bytes(), &record, version)?;
     Ok(Response { data: Some(data), ..Response::default() })

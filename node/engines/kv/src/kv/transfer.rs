@@ -47,9 +47,10 @@ pub(super) fn plan(
     storage: &mut dyn Storage,
 ) -> Result<Vec<Step>, EngineError> {
     let Object(body): Object<Body> = request.parse()?;
-    let to = body.to.as_deref().ok_or_else(|| {
-        EngineError::invalid("'to' is missing; give the name that the secret is to have")
-    })?;
+    let to = body
+        .to
+        .as_deref()
+        .ok_or_else(|| EngineError::invalid("'to' is required: the destination path"))?;
     let recursive = body.recursive.is_some_and(|Flag(recursive)| recursive);
     check_names(from, to, recursive, body.cas.is_some())?;
     let rights = request.caller.rights.as_deref().ok_or_else(denied)?;
@@ -62,7 +63,9 @@ pub(super) fn plan(
         let target = format!("{to}{}", &source[from.len()..]);
         // The target must be a name that a request can have: with the mount before it.
         path::check(&format!("{}metadata/{target}", request.mount.path)).map_err(|rule| {
-            EngineError::invalid(format!("a name below 'to' could not be asked for: {rule}"))
+            EngineError::invalid(format!(
+                "a destination below 'to' would be an invalid path: {rule}"
+            ))
         })?;
         check_way(rights, kind, from, &source, &target)?;
         check_rights(rights, kind, &source, &target)?;
@@ -97,7 +100,7 @@ fn check_state(
     for step in steps {
         if NameRecord::load(storage, &step.target)?.is_some() {
             return mismatch(
-                "a secret with a new name is there already; remove it or choose another name",
+                "a secret already exists at the destination; delete it or choose another path",
             );
         }
     }
@@ -105,20 +108,21 @@ fn check_state(
 }
 
 fn check_names(from: &str, to: &str, recursive: bool, cas: bool) -> Result<(), EngineError> {
-    path::check(to).map_err(|rule| EngineError::invalid(format!("'to' is no name: {rule}")))?;
+    path::check(to)
+        .map_err(|rule| EngineError::invalid(format!("'to' is not a valid path: {rule}")))?;
     let is_below = |inner: &str, outer: &str| {
         inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'))
     };
     if from == to {
-        return Err(EngineError::invalid("'to' is the name that the secret has; give another"));
+        return Err(EngineError::invalid("'to' is the same as the source"));
     }
     if recursive && (is_below(from, to) || is_below(to, from)) {
         return Err(EngineError::invalid(
-            "one of the two paths lies below the other; go by a path beside both",
+            "the source and the destination overlap; move through a third path",
         ));
     }
     if recursive && cas {
-        return Err(EngineError::invalid("'cas' is about one secret; leave out 'recursive'"));
+        return Err(EngineError::invalid("'cas' cannot be combined with 'recursive'"));
     }
     Ok(())
 }
@@ -137,7 +141,10 @@ fn names_below(
     if found.more {
         return Err(EngineError::new(
             ErrorCode::TooLarge,
-            format!("more than {NAMES_MAX} secrets lie below; take the directories one by one"),
+            format!(
+                "there are more than {NAMES_MAX} secrets below this path; process its subdirectories \
+             separately"
+            ),
         ));
     }
     let below = found.keys.into_iter().map(|key| format!("{from}/{key}"));
@@ -205,7 +212,7 @@ impl Budget {
         self.bytes = self.bytes.checked_sub(bytes).ok_or_else(|| {
             EngineError::new(
                 ErrorCode::TooLarge,
-                format!("the change has more than {BYTES_MAX} bytes; take fewer secrets at once"),
+                format!("the change exceeds {BYTES_MAX} bytes; process fewer secrets at once"),
             )
         })?;
         Ok(())
@@ -218,9 +225,9 @@ pub(super) fn answer(steps: usize) -> Result<Response, EngineError> {
 }
 
 pub(super) const TRANSFER: BodyFields = BodyFields::of::<Body>(&[
-    word("to", "The new name, or where the names below the path go.").required(),
-    word("recursive", "Whether all names below the path go."),
-    word("cas", "The number that the newest version must have."),
+    word("to", "The destination path.").required(),
+    word("recursive", "Include all secrets below the path."),
+    word("cas", "Check-and-set: the expected current version."),
 ]);
 
 #[derive(Deserialize)]

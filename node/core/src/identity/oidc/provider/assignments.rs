@@ -111,8 +111,8 @@ pub(super) fn admit(
 }
 
 pub(super) const ASSIGNMENT: BodyFields = BodyFields::of::<Body>(&[
-    word("entity_ids", "The ids of entities."),
-    word("group_ids", "The ids of groups."),
+    word("entity_ids", "IDs of the allowed entities."),
+    word("group_ids", "IDs of the allowed groups."),
 ]);
 
 #[derive(Deserialize)]

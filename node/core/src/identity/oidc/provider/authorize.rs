@@ -72,16 +72,15 @@ pub(super) fn authorize(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) const AUTHORIZE: BodyFields = BodyFields::of::<Asked>(&[
-    word("client_id", "The application.").required(),
-    word("redirect_uri", "Where the answer is to go, as the client has registered it.").required(),
+    word("client_id", "The client ID.").required(),
+    word("redirect_uri", "Redirect URI, exactly as registered for the client.").required(),
     word("response_type", "`code`.").required(),
-    word("scope", "What the application wants to be told: names with spaces, `openid` among them.")
-        .required(),
-    word("state", "Comes back as it is."),
-    word("nonce", "Stands in the ID token."),
-    word("max_age", "How long ago the user may have logged in, in seconds."),
-    word("code_challenge", "Made of a verifier that the application keeps; see RFC 7636."),
-    word("code_challenge_method", "`S256`, or `plain`, which is the default."),
+    word("scope", "Space-separated scopes, including `openid`.").required(),
+    word("state", "Opaque value that is returned unchanged."),
+    word("nonce", "Value to include in the ID token."),
+    word("max_age", "Maximum time since the user logged in, in seconds."),
+    word("code_challenge", "PKCE code challenge (RFC 7636)."),
+    word("code_challenge_method", "`S256` or `plain`. Defaults to `plain`."),
     word("request", "Not supported: must be absent."),
     word("request_uri", "Not supported: must be absent."),
 ]);

@@ -158,12 +158,15 @@ fn id_row(client_id: &str) -> conclave_barrier::Path {
 }
 
 pub(super) const CLIENT: BodyFields = BodyFields::of::<Body>(&[
-    word("redirect_uris", "Where answers may be sent, byte by byte."),
-    word("assignments", "Who may log in: names of assignments, `allow_all` for everybody."),
-    word("key", "The key that signs its tokens, for good; `default` where nothing is said."),
-    word("id_token_ttl", "How long its ID tokens live."),
-    word("access_token_ttl", "How long its access tokens live."),
-    word("client_type", "`confidential`, or `public` for one that cannot keep a secret; for good."),
+    word("redirect_uris", "Allowed redirect URIs. They must match exactly."),
+    word("assignments", "Assignments that determine who can log in; `allow_all` allows everyone."),
+    word("key", "Signing key. Defaults to `default` and cannot be changed."),
+    word("id_token_ttl", "TTL of ID tokens."),
+    word("access_token_ttl", "TTL of access tokens."),
+    word(
+        "client_type",
+        "`confidential`, or `public` for a client without a secret. Cannot be changed.",
+    ),
 ]);
 
 #[derive(Deserialize)]

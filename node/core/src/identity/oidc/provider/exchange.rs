@@ -92,11 +92,15 @@ fn redeem(
 
 pub(super) const EXCHANGE: BodyFields = BodyFields::of::<Body>(&[
     word("grant_type", "`authorization_code`.").required(),
-    word("code", "The code.").required(),
-    word("redirect_uri", "The same as where the code was asked for.").required(),
-    word("code_verifier", "What the code's challenge was made of."),
-    word("client_id", "The application; may stand in the `Authorization` header instead."),
-    word("client_secret", "Its secret, likewise; a public client has none."),
+    word("code", "The authorization code.").required(),
+    word("redirect_uri", "The redirect URI of the authorization request.").required(),
+    word("code_verifier", "PKCE code verifier."),
+    word("client_id", "Client ID. Can be sent in the `Authorization` header instead."),
+    word(
+        "client_secret",
+        "Client secret, unless the client is public. Can be sent in the `Authorization` header \
+     instead.",
+    ),
 ]);
 
 #[derive(Default, Deserialize)]
@@ -129,7 +133,7 @@ impl Body {
             return Err(fault(INVALID_CLIENT, refused));
         }
         let key: Option<KeyRecord> = store::load(ask.tx, &client.key)?;
-        let key = key.ok_or_else(|| Error::internal("the key of a client is not there"))?;
+        let key = key.ok_or_else(|| Error::internal("a client's signing key is missing"))?;
         if !key.allows(&self.client_id) {
             return Err(fault(INVALID_CLIENT, "client is not authorized to use the key"));
         }

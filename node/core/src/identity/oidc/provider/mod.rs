@@ -45,32 +45,50 @@ macro_rules! at {
 }
 
 pub(crate) const PROVIDER_ROUTES: &[CoreRoute] = &[
-    route(at!("provider"), List, Reads, Now(providers::list), "Shows all providers."),
-    route(at!("provider/:name"), Read, Reads, Now(providers::read), "Shows a provider."),
-    route(at!("provider/:name"), Write, WritesRows, Now(providers::write), "Writes a provider.")
-        .creates(exists::<providers::ProviderRecord>)
-        .takes(&[providers::PROVIDER]),
-    route(at!("provider/:name"), Delete, WritesRows, Now(providers::delete), "Removes a provider."),
-    route(at!("client"), List, Reads, Now(clients::list), "Shows all clients, without secrets."),
-    route(at!("client/:name"), Read, Reads, Now(clients::read), "Shows a client and its secret."),
-    route(at!("client/:name"), Write, WritesRows, Waits(clients::write), "Writes a client.")
-        .creates(exists::<clients::ClientRecord>)
-        .takes(&[clients::CLIENT]),
-    route(at!("client/:name"), Delete, WritesRows, Now(clients::delete), "Removes a client."),
-    route(at!("scope"), List, Reads, Now(scopes::list), "The names of all scopes."),
-    route(at!("scope/:name"), Read, Reads, Now(scopes::read), "Shows a scope."),
-    route(at!("scope/:name"), Write, WritesRows, Now(scopes::write), "Writes a scope.")
+    route(at!("provider"), List, Reads, Now(providers::list), "List OIDC providers."),
+    route(at!("provider/:name"), Read, Reads, Now(providers::read), "Read a provider."),
+    route(
+        at!("provider/:name"),
+        Write,
+        WritesRows,
+        Now(providers::write),
+        "Create or update a provider.",
+    )
+    .creates(exists::<providers::ProviderRecord>)
+    .takes(&[providers::PROVIDER]),
+    route(at!("provider/:name"), Delete, WritesRows, Now(providers::delete), "Delete a provider."),
+    route(at!("client"), List, Reads, Now(clients::list), "List clients, without their secrets."),
+    route(
+        at!("client/:name"),
+        Read,
+        Reads,
+        Now(clients::read),
+        "Read a client, including its secret.",
+    ),
+    route(
+        at!("client/:name"),
+        Write,
+        WritesRows,
+        Waits(clients::write),
+        "Create or update a client.",
+    )
+    .creates(exists::<clients::ClientRecord>)
+    .takes(&[clients::CLIENT]),
+    route(at!("client/:name"), Delete, WritesRows, Now(clients::delete), "Delete a client."),
+    route(at!("scope"), List, Reads, Now(scopes::list), "List scopes."),
+    route(at!("scope/:name"), Read, Reads, Now(scopes::read), "Read a scope."),
+    route(at!("scope/:name"), Write, WritesRows, Now(scopes::write), "Create or update a scope.")
         .creates(exists::<scopes::ScopeRecord>)
         .takes(&[scopes::SCOPE]),
-    route(at!("scope/:name"), Delete, WritesRows, Now(scopes::delete), "Removes a scope."),
-    route(at!("assignment"), List, Reads, Now(assignments::list), "The names of all assignments."),
-    route(at!("assignment/:name"), Read, Reads, Now(assignments::read), "Shows an assignment."),
+    route(at!("scope/:name"), Delete, WritesRows, Now(scopes::delete), "Delete a scope."),
+    route(at!("assignment"), List, Reads, Now(assignments::list), "List assignments."),
+    route(at!("assignment/:name"), Read, Reads, Now(assignments::read), "Read an assignment."),
     route(
         at!("assignment/:name"),
         Write,
         WritesRows,
         Now(assignments::write),
-        "Writes an assignment.",
+        "Create or update an assignment.",
     )
     .creates(exists::<assignments::AssignmentRecord>)
     .takes(&[assignments::ASSIGNMENT]),
@@ -79,14 +97,14 @@ pub(crate) const PROVIDER_ROUTES: &[CoreRoute] = &[
         Delete,
         WritesRows,
         Now(assignments::delete),
-        "Removes an assignment.",
+        "Delete an assignment.",
     ),
     route(
         at!("provider/:name/.well-known/openid-configuration"),
         Read,
         Reads,
         AnybodyNow(providers::discovery),
-        "What applications need to know of a provider.",
+        "Read a provider's OpenID discovery document.",
     )
     .tokenless(Always),
     route(
@@ -94,7 +112,7 @@ pub(crate) const PROVIDER_ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         AnybodyNow(providers::keys),
-        "The public keys that verify a provider's tokens.",
+        "Read the public keys that verify a provider's tokens.",
     )
     .tokenless(Always),
     route(
@@ -102,14 +120,14 @@ pub(crate) const PROVIDER_ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         Now(authorize::authorize),
-        "Gives a code for the caller's identity to an application.",
+        "Issue an authorization code for the caller's entity.",
     ),
     route(
         at!("provider/:name/authorize"),
         Write,
         Reads,
         Now(authorize::authorize),
-        "Gives a code for the caller's identity to an application.",
+        "Issue an authorization code for the caller's entity.",
     )
     .takes(&[authorize::AUTHORIZE]),
     route(
@@ -117,7 +135,7 @@ pub(crate) const PROVIDER_ROUTES: &[CoreRoute] = &[
         Write,
         WritesRows,
         Anybody(exchange::exchange),
-        "Gives an application tokens for a code.",
+        "Exchange an authorization code for tokens.",
     )
     .tokenless(Always)
     .takes(&[exchange::EXCHANGE]),
@@ -126,7 +144,7 @@ pub(crate) const PROVIDER_ROUTES: &[CoreRoute] = &[
         Read,
         Reads,
         AnybodyNow(userinfo::userinfo),
-        "Tells who an access token is about.",
+        "Read the claims of an access token's subject.",
     )
     .tokenless(Always),
     route(
@@ -134,7 +152,7 @@ pub(crate) const PROVIDER_ROUTES: &[CoreRoute] = &[
         Write,
         Reads,
         AnybodyNow(userinfo::userinfo),
-        "Tells who an access token is about.",
+        "Read the claims of an access token's subject.",
     )
     .tokenless(Always),
 ];

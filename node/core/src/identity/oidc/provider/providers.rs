@@ -175,9 +175,9 @@ pub(super) fn keys(ask: Anybody<'_>) -> Result<Response, Error> {
 }
 
 pub(super) const PROVIDER: BodyFields = BodyFields::of::<Body>(&[
-    word("issuer", "What its tokens name as their issuer: scheme, host and port."),
-    word("allowed_client_ids", "The clients that may use it; `*` for all."),
-    word("scopes_supported", "What applications may ask to be told: names of scopes."),
+    word("issuer", "Issuer URL in tokens: scheme, host and port."),
+    word("allowed_client_ids", "Client IDs that may use the provider; `*` allows all."),
+    word("scopes_supported", "Scopes that clients may request."),
 ]);
 
 #[derive(Deserialize)]

@@ -130,8 +130,11 @@ pub(super) fn find_conflict(templates: &[(&str, Template)]) -> Option<String> {
 }
 
 pub(super) const SCOPE: BodyFields = BodyFields::of::<Body>(&[
-    word("template", "What it tells: JSON, or that in base64, with `{{…}}` for values."),
-    word("description", "For people."),
+    word(
+        "template",
+        "Claims template: JSON, optionally base64-encoded, with `{{…}}` placeholders.",
+    ),
+    word("description", "A description."),
 ]);
 
 #[derive(Deserialize)]

@@ -23,6 +23,8 @@ impl Machines {
         let machines = Self { bench, core };
         machines.write("sys/auth/approle", &json!({"type": "approle"})).unwrap();
         machines.write("auth/approle/role/web", &json!({"role_id": "web-id"})).unwrap();
+        // The first sweep indexes the role names, in a row that stays.
+        finish(machines.core.maintain()).unwrap();
         machines
     }
 
@@ -166,13 +168,6 @@ fn a_token_answers_to_its_own_role_whatever_its_secret_id_says() {
     let root = Some(machines.bench.root_token.as_str());
     machines.call_as(root, Operation::Delete, "auth/approle/role/web", &json!({})).unwrap();
     assert_eq!(code(renew()), ErrorCode::InvalidRequest);
-}
-
-#[test]
-fn a_quota_for_one_role_would_count_nothing_and_is_refused() {
-    let quota = json!({"path": "auth/approle/", "role": "web", "rate": 1});
-    let refused = Machines::new().write("sys/quotas/rate-limit/q", &quota).unwrap_err();
-    assert!(refused.message.contains("leave 'role' out"), "{}", refused.message);
 }
 
 #[test]

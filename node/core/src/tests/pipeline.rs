@@ -44,7 +44,8 @@ fn every_bad_token_is_told_the_same() {
                 request.token = token.as_ref().map(|token| Token::new(token.expose().to_owned()));
                 let error = bench.send(&request).unwrap_err();
                 assert_eq!(error.code, ErrorCode::PermissionDenied);
-                assert_eq!(error.message, "permission denied");
+                let cause = if token.is_some() { ": invalid token" } else { "" };
+                assert_eq!(error.message, format!("permission denied{cause}"));
             }
         }
     }

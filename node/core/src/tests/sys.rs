@@ -146,7 +146,11 @@ fn mounts_are_shown() {
     let all = bench.read("sys/mounts").unwrap();
     assert_eq!(all["secret/"]["type"], "kv");
     assert_eq!(bench.read("sys/mounts/secret").unwrap(), all["secret/"]);
-    assert_eq!(bench.read("sys/internal/ui/mounts").unwrap()["secret"], all);
+    let mut effective = all["secret/"].clone();
+    for ttl in ["default_lease_ttl", "max_lease_ttl"] {
+        effective["config"][ttl] = json!(768 * 3600);
+    }
+    assert_eq!(bench.read("sys/internal/ui/mounts").unwrap()["secret"]["secret/"], effective);
     assert_eq!(code(bench.read("sys/mounts/other")), ErrorCode::InvalidRequest);
 }
 

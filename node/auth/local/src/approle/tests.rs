@@ -357,6 +357,8 @@ fn nothing_at_rest_is_a_secret_id() {
 #[test]
 fn what_has_ended_is_swept() {
     let mut mount = with_role(&json!({}));
+    // The first sweep indexes the role names, in a row that stays.
+    mount.engine.sweep(mount.now_ms, &mut mount.rows).unwrap();
     let empty = mount.rows.rows.clone();
     let sweep = |mount: &mut Mount<AppRole>| {
         let (now_ms, before) = (mount.now_ms, mount.rows.rows.len());

@@ -187,6 +187,7 @@ fn a_user_is_read_back_without_the_password() {
         "token_strictly_bind_ip": false,
         "token_ttl": 3600,
         "token_type": "default",
+        "ttl": 3600,
     });
     assert_eq!(mount.read("users/anna", &[]).unwrap(), expected);
     let record = super::UserRecord::load(&mut mount.rows, "anna").unwrap().unwrap();

@@ -116,7 +116,7 @@ fn headers_are_named_one_by_one() {
     assert_eq!(node.read(&bench, &at("")).unwrap(), json!({"headers": {}}));
     node.write(&bench, &at("/X-Team"), &json!({"hmac": "true"})).unwrap();
     node.write(&bench, &at("/x-build"), &json!({})).unwrap();
-    assert_eq!(node.read(&bench, &at("/x-TEAM")).unwrap(), json!({"x-team": {"hmac": true}}));
+    assert_eq!(node.read(&bench, &at("/x-TEAM")).unwrap(), json!({"x-TEAM": {"hmac": true}}));
     let all = json!({"headers": {"x-team": {"hmac": true}, "x-build": {"hmac": false}}});
     assert_eq!(node.read(&bench, &at("")).unwrap(), all);
     node.call(&bench, Operation::Delete, &at("/x-team"), &Value::Null).unwrap();

@@ -2,10 +2,11 @@
 //! data packet (RFC 9580 sections 5.1 and 5.13.1), which every version of gpg decrypts.
 
 use aws_lc_rs::agreement::{self, EphemeralPrivateKey, UnparsedPublicKey, agree_ephemeral};
-use aws_lc_rs::cipher::{AES_256, EncryptingKey, EncryptionContext, UnboundCipherKey};
+use aws_lc_rs::cipher::{
+    AES_128, AES_192, AES_256, EncryptingKey, EncryptionContext, UnboundCipherKey,
+};
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use aws_lc_rs::iv::FixedLength;
-use aws_lc_rs::key_wrap::{self, AesKek, KeyWrap};
 use aws_lc_rs::rand::{self, SystemRandom};
 use aws_lc_rs::rsa::{Pkcs1PublicEncryptingKey, PublicEncryptingKey, PublicKeyComponents};
 use zeroize::Zeroizing;
@@ -69,8 +70,9 @@ fn wrap_ecdh(key: &KeyPacket, encoded: &[u8]) -> Option<Vec<u8>> {
         _ => return None,
     };
     let (hash, cipher, kek_bytes) = match *kdf {
-        [1, id, CIPHER_AES_128] => (hash(id)?, &key_wrap::AES_128, 16),
-        [1, id, CIPHER_AES_256] => (hash(id)?, &key_wrap::AES_256, 32),
+        [1, id, CIPHER_AES_128] => (hash(id)?, &AES_128, 16),
+        [1, id, CIPHER_AES_192] => (hash(id)?, &AES_192, 24),
+        [1, id, CIPHER_AES_256] => (hash(id)?, &AES_256, 32),
         _ => return None,
     };
     let (sender, fingerprint) = (b"Anonymous Sender    ", key.fingerprint());
@@ -81,19 +83,49 @@ fn wrap_ecdh(key: &KeyPacket, encoded: &[u8]) -> Option<Vec<u8>> {
     let recipient = UnparsedPublicKey::new(algorithm, point.strip_prefix(marker)?);
     let kek = agree_ephemeral(ephemeral, recipient, (), |shared| {
         let input = Zeroizing::new([&[0, 0, 0, 1][..], shared, &parameters].concat());
-        AesKek::new(cipher, &digest(hash, &input).as_ref()[..kek_bytes]).map_err(drop)
+        let kek = UnboundCipherKey::new(cipher, &digest(hash, &input).as_ref()[..kek_bytes]);
+        kek.and_then(EncryptingKey::ecb).map_err(drop)
     });
-    // 35 bytes padded to 40, plus the key wrap's 8.
-    let padded = Zeroizing::new([encoded, &[5; 5]].concat());
-    let mut output = [0; 48];
-    let wrapped = kek.ok()?.wrap(&padded, &mut output).ok()?;
-    Some([&mpi(&ephemeral_point)[..], &[wrapped.len() as u8], wrapped].concat())
+    // 35 bytes padded to 40.
+    let wrapped = key_wrap(&kek.ok()?, &Zeroizing::new([encoded, &[5; 5]].concat()))?;
+    Some([&mpi(&ephemeral_point)[..], &[wrapped.len() as u8], &wrapped].concat())
+}
+
+/// AES key wrap (RFC 3394 section 2.2.1). aws-lc-rs's own lacks AES-192, which gpg uses with P-384.
+fn key_wrap(kek: &EncryptingKey, key: &[u8]) -> Option<Vec<u8>> {
+    let mut check = 0xa6a6_a6a6_a6a6_a6a6_u64;
+    let mut halves = Zeroizing::new(key.to_vec());
+    let count = key.len() / 8;
+    for step in 0..6 * count {
+        let half = &mut halves[step % count * 8..][..8];
+        let mut block = Zeroizing::new([&check.to_be_bytes()[..], half].concat());
+        kek.encrypt(&mut block).ok()?;
+        check = u64::from_be_bytes(*block.first_chunk()?) ^ (step as u64 + 1);
+        half.copy_from_slice(&block[8..]);
+    }
+    Some([&check.to_be_bytes()[..], &halves].concat())
 }
 
 const CIPHER_AES_128: u8 = 7;
+const CIPHER_AES_192: u8 = 8;
 const CIPHER_AES_256: u8 = 9;
 
 // Packet tags.
 const SESSION_KEY: u8 = 1;
 const LITERAL_DATA: u8 = 11;
 const PROTECTED_DATA: u8 = 18;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// RFC 3394 section 4.2.
+    #[test]
+    fn key_wrap_matches_its_test_vector() {
+        let kek: Vec<u8> = (0..24).collect();
+        let kek = EncryptingKey::ecb(UnboundCipherKey::new(&AES_192, &kek).unwrap()).unwrap();
+        let key = hex::decode("00112233445566778899aabbccddeeff").unwrap();
+        let wrapped = hex::encode(key_wrap(&kek, &key).unwrap());
+        assert_eq!(wrapped, "96778b25ae6ca435f92b5b97c050aed2468ab8a17ad84e5d");
+    }
+}

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use conclave_mount::fields::{Object, TextList};
 use conclave_mount::{BodyFields, Request, word};
 use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::key_ceremonies::Share;
@@ -139,7 +140,9 @@ impl AttemptEncryption {
     pub(super) fn of(&self, current: &str) -> Result<Arc<Encryption>, Error> {
         match &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
             _ if current.is_empty() => Ok(Arc::default()),
-            Some((nonce, encryption)) if nonce == current => Ok(Arc::clone(encryption)),
+            Some((nonce, encryption)) if nonce.as_bytes().ct_eq(current.as_bytes()).into() => {
+                Ok(Arc::clone(encryption))
+            }
             _ => Err(Error::invalid("the attempt was interrupted; cancel it and start again")),
         }
     }

@@ -69,10 +69,17 @@ impl Curl {
         if let Some(body) = body {
             line += &format!(" -d {}", quoted(&Exact(body).to_string()));
         }
+        let mut url = url.to_owned();
+        if let Some((socket, path)) =
+            url.strip_prefix("unix://").and_then(|url| url.split_once("/v1/"))
+        {
+            line += &format!(" --unix-socket {}", quoted(socket));
+            url = format!("http://localhost/v1/{path}");
+        }
         let pairs = query.iter().map(|(key, value)| format!("{}={}", encoded(key), encoded(value)));
         let query = pairs.collect::<Vec<_>>().join("&");
         let mark = if query.is_empty() { "" } else { "?" };
-        format!("{line} {}\n", quoted(&format!("{}{mark}{query}", encoded(url))))
+        format!("{line} {}\n", quoted(&format!("{}{mark}{query}", encoded(&url))))
     }
 }
 
@@ -116,6 +123,8 @@ mod tests {
             "curl -X PUT --cacert '/a b/ca.pem' -H \"X-Vault-Token: $(vault print token)\" \
              -d '{\"data\":{\"k\":\"it'\\''s\"}}' 'https://127.0.0.1:8200/v1/secret/data/a%20b'\n"
         );
+        let line = curl.line(Operation::Read, "unix:///run/a.sock/v1/s", &BTreeMap::new(), None);
+        assert!(line.ends_with(" --unix-socket '/run/a.sock' 'http://localhost/v1/s'\n"), "{line}");
         (curl.trusts_all, curl.namespace, curl.wrap_ttl) = (true, "team".into(), "5m".into());
         curl.client_certificate =
             Some(ClientCertificate { chain: "/c.pem".into(), key: "/k.pem".into() });

@@ -42,6 +42,7 @@ impl Nginx {
         let ([plain, tls, http2], node) = ([(); 3].map(|()| free_port()), &dev.address);
         let routes = format!(
             "location / {{ proxy_pass {node}; }} location /secrets/ {{ proxy_pass {node}/; }} \
+             location /torn/ {{ try_files /torn.snap =404; root .; }} \
              location /gone/ {{ return 404; }} location /v1/sys/audit {{ deny all; }}"
         );
         let config = format!(
@@ -49,6 +50,7 @@ impl Nginx {
                access_log off; client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t;
                uwsgi_temp_path t; scgi_temp_path t;
                server {{ listen 127.0.0.1:{plain}; listen 127.0.0.1:{tls} ssl; {routes}
+                 listen unix:nginx.sock;
                  ssl_certificate signed.crt; ssl_certificate_key signed.key; }}
                server {{ listen 127.0.0.1:{http2} ssl http2; {routes}
                  ssl_certificate self.crt; ssl_certificate_key self.key; }}
@@ -57,7 +59,7 @@ impl Nginx {
         let folder = dev.folder.path();
         fs::write(folder.join("nginx.conf"), config).expect("written");
         let mut command = Command::new(program("nginx"));
-        command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(folder);
+        command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(folder).current_dir(folder);
         Self {
             _service: Service::start(&mut command, http2, &folder.join("nginx.log")),
             plain: format!("http://127.0.0.1:{plain}"),
@@ -114,6 +116,7 @@ fn each_kind_of_proxy_is_passed_and_each_failure_names_its_cause() {
         &format!(
             "iconv -t UTF-16 ca.crt > windows.crt; {list} -address={tls} -ca-cert=windows.crt"
         ),
+        &format!("{list} -address=unix://$PWD/nginx.sock\ncubbyhole/"),
         &format!("VAULT_AGENT_ADDR={plain} {list} -address=$DEAD_ADDR\ncubbyhole/"),
         &format!("VAULT_PROXY_ADDR={plain} {list} -address=$DEAD_ADDR\ncubbyhole/"),
         &format!("VAULT_PROXY_ADDR={proxy} {list}\ncubbyhole/"),
@@ -164,6 +167,18 @@ async fn the_sdk_behaves_the_same_through_nginx() -> Result<(), conclave_sdk::Er
     let (status, expected) =
         (client.operator().status(None).await?, direct.operator().status(None).await?);
     assert_eq!((status.node_name, status.version), (expected.node_name, expected.version));
+
+    // A body that ends early but cleanly, as when the node dies behind an HTTP/1.0 proxy.
+    dev.expect(&["vault operator snapshot save whole.snap && head -c -100 whole.snap > torn.snap"]);
+    let torn = Client::connect(Config::new([format!("{}/torn", nginx.plain)])).await?;
+    let mut download = torn.operator().save_snapshot().await?;
+    let end = loop {
+        match download.next().await {
+            Ok(Some(_)) => {}
+            end => break end,
+        }
+    };
+    assert!(end.is_err_and(|error| error.to_string().contains("the snapshot is incomplete")));
     client.close().await
 }
 

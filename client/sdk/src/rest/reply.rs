@@ -156,6 +156,7 @@ fn foreign(address: &Address, code: StatusCode, headers: &HeaderMap, body: &[u8]
     let body = String::from_utf8_lossy(body);
     let hint = match code.as_u16() {
         400 if body.contains("HTTPS") => crate::stream::WANTS_TLS.to_owned(),
+        400 if body.contains("certificate") => "it requires a valid TLS client certificate".into(),
         300..400 => {
             format!("use the address it redirects to, {:?}", header(headers, LOCATION.as_str()))
         }

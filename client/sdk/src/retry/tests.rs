@@ -204,3 +204,24 @@ fn a_cause_is_named_once() {
     status.set_source(std::sync::Arc::new(cause()));
     assert_eq!(describe(&status), "transport error: broken pipe");
 }
+
+fn verdicts(failure: &Failure, nodes: usize) -> [bool; 3] {
+    let now = crate::runtime::now();
+    let deadline = now + Duration::from_secs(30);
+    let mut progress = Progress::new(Replay::Free, RetryLimits::default(), deadline, 1);
+    [(); 3].map(|()| matches!(progress.after(failure, nodes, now), Verdict::Again(_)))
+}
+
+#[test]
+fn a_full_session_limit_is_reported_early_so_that_the_write_can_go_without_an_id() {
+    let data = Some(ErrorData(SESSION_LIMIT.into()));
+    let full = Failure::Refused { code: ErrorCode::Busy, message: "full".into(), data };
+    assert_eq!(verdicts(&full, 3), [true, true, false]);
+}
+
+#[test]
+fn a_permanent_connection_failure_is_tried_once_per_node() {
+    let rejected = Failure::Rejected { message: "untrusted".into() };
+    assert_eq!(verdicts(&rejected, 1), [false; 3]);
+    assert_eq!(verdicts(&rejected, 3), [true, true, false]);
+}

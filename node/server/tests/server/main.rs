@@ -10,6 +10,7 @@ mod allocator;
 mod audited;
 mod canary_sinks;
 mod cross_origin;
+mod database;
 mod format_1;
 mod headers;
 mod host;

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use conclave_barrier::{BarrierError, NewRecipient, RootKey, SealKey, SealRecord, unwrap_root_key};
 use conclave_memory::SecretKey;
+use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
 use crate::error::{SealError, invalid};
@@ -42,7 +43,7 @@ pub enum SealConfig {
 }
 
 /// Where a static key is read from: 32 bytes, raw or in base64 or hex.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub enum KeySource {
     /// A file.
     File(PathBuf),
@@ -51,6 +52,21 @@ pub enum KeySource {
     /// The configuration itself.
     Literal(Zeroizing<String>),
 }
+
+impl PartialEq for KeySource {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::File(one), Self::File(other)) => one == other,
+            (Self::Env(one), Self::Env(other)) => one == other,
+            (Self::Literal(one), Self::Literal(other)) => {
+                one.as_bytes().ct_eq(other.as_bytes()).into()
+            }
+            _ => false,
+        }
+    }
+}
+
+impl Eq for KeySource {}
 
 /// Names the source, never the key.
 impl fmt::Debug for KeySource {

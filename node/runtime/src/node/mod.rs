@@ -39,7 +39,7 @@ mod threads;
 mod watch;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::time::Duration;
 
@@ -78,6 +78,8 @@ pub struct Node {
     seal: SealConfig,
     /// Fingerprint of a static key that an operator approved to replace the cluster's.
     approved_seal_key: Mutex<Option<[u8; 16]>>,
+    /// When a failed auto-unseal is logged next, on the monotonic clock.
+    unseal_warning_due_s: AtomicU64,
     join_secret: Option<Zeroizing<Vec<u8>>>,
     ports: Ports,
     boot_id: [u8; 16],
@@ -175,6 +177,7 @@ impl Node {
             config,
             seal,
             approved_seal_key: Mutex::default(),
+            unseal_warning_due_s: AtomicU64::new(0),
             join_secret,
             ports,
             boot_id,

@@ -26,7 +26,8 @@ pub(super) struct Rewrap {
 }
 
 impl Node {
-    /// The fingerprint of the configured current key, if there is a readable one.
+    /// The fingerprint of the configured current key, if there is a readable one. `cluster_id` is
+    /// that of the members: after the restore of another cluster's backup, the seal record's differs.
     pub(super) fn seal_key_fingerprint(&self, cluster_id: &[u8; 16]) -> Option<[u8; 16]> {
         Some(static_recipient(&self.seal).ok()?.key.fingerprint(cluster_id))
     }
@@ -36,7 +37,7 @@ impl Node {
     pub(super) fn approve_seal_key(&self, running: &Running) {
         let Ok(record) = self.seal_record(running) else { return };
         if !self.unseals_itself(&record) {
-            *self.approved_seal_key() = self.seal_key_fingerprint(&record.cluster_id);
+            *self.approved_seal_key() = self.seal_key_fingerprint(&running.cluster_id);
         }
     }
 
@@ -49,7 +50,7 @@ impl Node {
         }
         let record = self.seal_record(&running).ok()?;
         let recipient = static_recipient(&self.seal).ok()?;
-        let fingerprint = recipient.key.fingerprint(&record.cluster_id);
+        let fingerprint = recipient.key.fingerprint(&running.cluster_id);
         let is_due = match match_static_key(&self.seal, &record) {
             Ok(StaticKeyMatch::Current | StaticKeyMatch::NotStatic) => {
                 *self.approved_seal_key() = None;

@@ -112,7 +112,11 @@ impl Node {
             Ok(None) if self.config.peer_unseal.allow => self.fetch_root_key(&running).await,
             Ok(None) => None,
             Err(error) => {
-                tracing::warn!(%error, "auto-unseal with the static key failed");
+                let now_s = self.ports.clock.monotonic().as_secs();
+                if now_s >= self.unseal_warning_due_s.load(Ordering::Relaxed) {
+                    self.unseal_warning_due_s.store(now_s + WARNING_INTERVAL_S, Ordering::Relaxed);
+                    tracing::warn!(%error, "auto-unseal with the static key failed");
+                }
                 None
             }
         };
@@ -214,5 +218,7 @@ pub(super) fn from_disk_error(error: IdentityError) -> Error {
     Error::internal(format!("the data directory cannot be written: {error}"))
 }
 
+/// Between two warnings that auto-unseal fails; it is tried much more often.
+const WARNING_INTERVAL_S: u64 = 30;
 /// How long a leader's audit log may refuse requests before another node is to lead.
 const AUDIT_BLOCKED_MAX: Duration = Duration::from_secs(2);

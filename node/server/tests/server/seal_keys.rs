@@ -27,6 +27,36 @@ async fn client(node: &Process, operator: &Operator) -> anyhow::Result<Client> {
     Ok(Client::connect(config).await?)
 }
 
+async fn save(node: &Process, operator: &Operator) -> anyhow::Result<Vec<u8>> {
+    let client = client(node, operator).await?;
+    let (mut pieces, mut backup) = (client.operator().save_snapshot().await?, Vec::new());
+    while let Some(piece) = pieces.next().await? {
+        backup.extend_from_slice(&piece);
+    }
+    Ok(backup)
+}
+
+#[tokio::test]
+async fn one_unseal_after_a_restore_into_a_new_cluster_unseals_all() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let lost = start(directory.path(), "lost", "01", None)?;
+    let former = Operator::init(&lost).await?;
+    let backup = save(&lost, &former).await?;
+    drop(lost);
+
+    let a = start(directory.path(), "a", "02", None)?;
+    let operator = Operator::init(&a).await?;
+    let b = Process::start(directory.path(), "b", &config("b", "02", &[&a]), &[])?;
+    operator.until_voters(&[&a, &b]).await?;
+    let restoring = client(&a, &operator).await?;
+    restoring.operator().restore_snapshot(true, || Ok(Cursor::new(backup.clone()))).await?;
+    for node in [&a, &b] {
+        node.wait("sys/seal-status", |status| status["sealed"] == true).await?;
+    }
+    former.put(&b, "sys/unseal", &json!({"key": former.share}).to_string()).await?;
+    former.until_voters(&[&a, &b]).await
+}
+
 #[tokio::test]
 async fn the_key_is_replaced_once_every_running_member_has_it() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
@@ -61,11 +91,7 @@ async fn recovery_shares_replace_a_lost_key_and_older_backups_need_force() -> an
     let node = start("01")?;
     let operator = Operator::init(&node).await?;
     operator.put(&node, "cubbyhole/a", r#"{"n":1}"#).await?;
-    let saving = client(&node, &operator).await?;
-    let (mut pieces, mut backup) = (saving.operator().save_snapshot().await?, Vec::new());
-    while let Some(piece) = pieces.next().await? {
-        backup.extend_from_slice(&piece);
-    }
+    let backup = save(&node, &operator).await?;
     operator.put(&node, "cubbyhole/a", r#"{"n":2}"#).await?;
 
     drop(node);

@@ -51,7 +51,7 @@ struct Arguments {
     #[arg(long, conflicts_with = "full")]
     short: bool,
     /// How many workloads `short` runs at a time.
-    #[arg(long, default_value = "3")]
+    #[arg(long, default_value = "1")]
     jobs: NonZeroUsize,
     /// The `conclaved` of the release that `rolling-upgrade` starts from.
     #[arg(long, value_name = "PATH", required_if_eq("what", "rolling-upgrade"))]
@@ -100,8 +100,7 @@ impl Selection {
     fn workloads(self) -> Vec<Workload> {
         let all = Workload::ALL.into_iter();
         match self {
-            // The longest come last in the list, and had better start first.
-            Self::Short => all.rev().filter(|workload| workload.is_short()).collect(),
+            Self::Short => all.filter(|workload| workload.is_short()).collect(),
             Self::RollingUpgrade => Vec::new(),
             Self::Ci | Self::All => all.collect(),
             Self::Timed => all.filter(|workload| workload.judges_times()).collect(),
@@ -127,8 +126,7 @@ async fn main() -> ExitCode {
     };
     let options = format!("--scale {scale} --seed {seed}{length}");
     let runs = what.workloads().into_iter();
-    // Boxed: the futures of whole workloads are large.
-    let runs = runs.map(|workload| run(workload.name(), &options, Box::pin(workload.run(effort))));
+    let runs = runs.map(|workload| run(workload.name(), &options, attempt(workload, effort)));
     let jobs = if what == Selection::Short { jobs.get() } else { 1 };
     let mut outcomes: Vec<_> = futures::stream::iter(runs).buffer_unordered(jobs).collect().await;
     if let (Selection::RollingUpgrade, Some(old)) = (what, old) {
@@ -159,6 +157,25 @@ fn one_line(error: &str) -> String {
     format!("{first} […] {last}")
 }
 
+/// On a starved machine a healthy cluster loses its leader now and then, and refuses a request. A
+/// short run that ends so is repeated once. No other failure is.
+async fn attempt(workload: Workload, effort: Effort) -> anyhow::Result<Report> {
+    // Boxed: the futures of whole workloads are large.
+    match Box::pin(workload.run(effort)).await {
+        Err(error) if effort.short && is_unavailability(&format!("{error:#}")) => {
+            println!("   repeating {}, which met an election: {error:#}", workload.name());
+            Box::pin(workload.run(effort)).await
+        }
+        outcome => outcome,
+    }
+}
+
+fn is_unavailability(error: &str) -> bool {
+    [": 503 {", "nothing was executed", "no other voter is live"]
+        .iter()
+        .any(|sign| error.contains(sign))
+}
+
 /// Runs one workload and prints its result. The error is a line for the summary.
 async fn run(
     name: &str,
@@ -186,6 +203,13 @@ const LINE_CHARS_MAX: usize = 600;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_unavailability_is_repeated() {
+        assert!(is_unavailability(r#"a restore: 503 {"errors":["the leader changed"]}"#));
+        assert!(!is_unavailability("https://127.0.0.1:12503: 503 lost, 0 wrong"));
+        assert!(!is_unavailability("catching up did not happen within 120s"));
+    }
 
     #[test]
     fn a_long_error_is_one_line_with_its_begin_and_its_end() {

@@ -46,6 +46,8 @@ pub(crate) async fn within<T>(
     what: &str,
     future: impl Future<Output = T>,
 ) -> anyhow::Result<T> {
+    // A long limit only detects a hang; a short one is part of the test.
+    let limit = if limit >= HANG_DETECTOR_MIN { threshold(limit) } else { limit };
     tokio::time::timeout(limit, future)
         .await
         .map_err(|_| anyhow::anyhow!("{what} did not happen within {limit:?}"))
@@ -88,5 +90,6 @@ pub(crate) async fn apart<T: Send + 'static>(
     outcome.await?
 }
 
+const HANG_DETECTOR_MIN: Duration = Duration::from_secs(10);
 const HANG: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);

@@ -193,6 +193,8 @@ impl Workload {
             self,
             Self::Failover
                 | Self::MembershipUnderFire
+                | Self::Once
+                | Self::Rotation
                 | Self::Rows
                 | Self::Row(_)
                 | Self::CrashRows

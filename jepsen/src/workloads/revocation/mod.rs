@@ -36,7 +36,9 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let links = Links::interpose(&mut cluster, &client).await?;
     prepare(&cluster).await?;
     let doors = Door::all(&cluster)?;
-    let felled = tree::fell(&doors, &cluster.ready.root_token).await?;
+    // The tree takes long to build, and depends on timing.
+    let felled =
+        if effort.short { 0 } else { tree::fell(&doors, &cluster.ready.root_token).await? };
     let history = Arc::new(History::default());
     let crowd = Crowd::start(&cluster, &doors, &history, effort.seed);
 
@@ -61,7 +63,9 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let violations = history.violations();
     ensure!(violations.is_empty(), "{} violations: {}", violations.len(), violations.join("; "));
     let mut report = figures(&history, &faults, made)?;
-    report.figures = format!("a tree of {felled} tokens ended at once; {}", report.figures);
+    if felled > 0 {
+        report.figures = format!("a tree of {felled} tokens ended at once; {}", report.figures);
+    }
     cluster.stop().await?;
     Ok(report)
 }

@@ -47,7 +47,8 @@ pub(crate) struct EncryptRequest {
     key_version: Option<u64>,
     /// For RSA keys: `oaep` (the default) or `pkcs1v15`.
     padding_scheme: Option<String>,
-    /// Items with the fields above and a `reference`. The fields outside the items are ignored.
+    /// Items with `plaintext` and their own `context`, `associated_data`, `key_version`,
+    /// `padding_scheme` and `reference`.
     batch_input: Option<Vec<CipherItem>>,
     /// The HTTP status if only some items fail. Defaults to 400.
     partial_failure_response_code: Option<u16>,
@@ -144,7 +145,8 @@ pub(crate) struct DecryptRequest {
     associated_data: Option<String>,
     /// For RSA keys: `oaep` (the default) or `pkcs1v15`.
     padding_scheme: Option<String>,
-    /// Items with the fields above and a `reference`. The fields outside the items are ignored.
+    /// Items with `ciphertext` and their own `context`, `associated_data`, `padding_scheme` and
+    /// `reference`.
     batch_input: Option<Vec<CipherItem>>,
     /// The HTTP status if only some items fail. Defaults to 400.
     partial_failure_response_code: Option<u16>,
@@ -196,7 +198,8 @@ pub(crate) struct RewrapRequest {
     decrypt_padding_scheme: Option<String>,
     /// For RSA keys, the new padding: `oaep` (the default) or `pkcs1v15`.
     encrypt_padding_scheme: Option<String>,
-    /// Items with the fields above and a `reference`. The fields outside the items are ignored.
+    /// Items with `ciphertext` and their own `context`, `associated_data`, `key_version`, padding
+    /// schemes and `reference`.
     batch_input: Option<Vec<CipherItem>>,
 }
 

@@ -37,7 +37,8 @@ pub(crate) struct SignRequest {
     signature: Option<String>,
     /// To verify: the HMAC, instead of a signature.
     hmac: Option<String>,
-    /// Items with the fields above and a `reference`. The fields below apply to all items.
+    /// Items with `input`, `context`, `signature` or `hmac`, and `reference`. The other fields
+    /// apply to all items.
     batch_input: Option<Vec<SignItem>>,
     /// To sign: the key version. Defaults to the latest.
     key_version: Option<u64>,
@@ -124,7 +125,7 @@ pub(crate) async fn verify(
 pub(crate) struct HmacRequest {
     /// The base64 data.
     input: Option<String>,
-    /// Items with `input` and a `reference`. The fields below apply to all items.
+    /// Items with `input` and a `reference`. The other fields apply to all items.
     batch_input: Option<Vec<SignItem>>,
     /// The key version. Defaults to the latest.
     key_version: Option<u64>,

@@ -64,7 +64,8 @@ pub(crate) async fn random(
     let count = count.filter(|count| (1..=RANDOM_BYTES_MAX).contains(count)).ok_or_else(|| {
         EngineError::invalid(format!("\"bytes\" must be a number from 1 to {RANDOM_BYTES_MAX}"))
     })?;
-    let random_bytes = encode(body.format.as_deref().unwrap_or("base64"), &make_secret(count)?)?;
+    let make = move || encode(body.format.as_deref().unwrap_or("base64"), &make_secret(count)?);
+    let random_bytes = if count <= INLINE_BYTES_MAX { make()? } else { cx.blocking(make).await? };
     Ok(Json(Random { random_bytes }))
 }
 
@@ -79,3 +80,6 @@ fn encode(format: &str, bytes: &[u8]) -> Result<String, EngineError> {
 }
 
 const RANDOM_BYTES_MAX: usize = 10 << 20;
+
+/// More random bytes than this are generated on a worker thread.
+const INLINE_BYTES_MAX: usize = 128 << 10;

@@ -12,7 +12,7 @@ pub(crate) fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, ParseError> {
     let start = cursor.position();
     cursor.next();
     if !cursor.eat('<') {
-        return Err(ParseError::new(start, "a lone '<'; a heredoc begins with '<<'"));
+        return Err(ParseError::new(start, "unexpected '<'; a heredoc begins with '<<'"));
     }
     let unindents = cursor.eat('-');
     let tag = cursor.take_while(is_word);

@@ -119,7 +119,7 @@ impl Parser<'_> {
         self.cursor.eat('-');
         let whole = self.cursor.take_while(digit);
         if whole.len() > 1 && whole.starts_with('0') {
-            return Err(ParseError::new(start, "a JSON number has no leading 0; drop it"));
+            return Err(ParseError::new(start, "a JSON number cannot have a leading 0"));
         }
         let mut is_complete = !whole.is_empty();
         if self.cursor.eat('.') {
@@ -149,7 +149,7 @@ impl Parser<'_> {
                 Some('"') => return Ok(text),
                 Some('\\') => text.push(self.escape(position)?),
                 Some(control) if control < ' ' => {
-                    let message = "a control character in a string; write it as an escape";
+                    let message = "control characters in a string must be escaped";
                     return Err(ParseError::new(position, message));
                 }
                 Some(other) => text.push(other),
@@ -171,7 +171,7 @@ impl Parser<'_> {
                 });
             }
             _ => {
-                let message = "an unknown escape; write '\\\\' for a backslash";
+                let message = "unknown escape sequence; use '\\\\' for a backslash";
                 return Err(ParseError::new(start, message));
             }
         })

@@ -99,7 +99,7 @@ impl<'a> Lexer<'a> {
             self.decimal(start)?;
         }
         if self.cursor.peek().is_some_and(|next| is_word(next) || next == '.') {
-            let message = "expected the number to end here; quote what is more than a number";
+            let message = "unexpected text after a number; put the value in quotes";
             return Err(self.cursor.error(message));
         }
         let length = before.len() - self.cursor.rest().len();
@@ -124,7 +124,7 @@ impl<'a> Lexer<'a> {
             is_whole = false;
         }
         if is_whole && digits.len() > 1 && digits.starts_with('0') && digits.contains(['8', '9']) {
-            let message = "a number that begins with 0 is octal and has no 8 or 9; drop the 0";
+            let message = "invalid octal number; remove the leading 0";
             return Err(ParseError::new(start, message));
         }
         Ok(())

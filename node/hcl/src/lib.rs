@@ -39,13 +39,13 @@ use cursor::Cursor;
 /// The first thing that is wrong, where it stands and what was expected there.
 pub fn parse(text: &str) -> Result<Body, ParseError> {
     if text.len() > INPUT_BYTES_MAX {
-        let message = format!("the text is longer than {INPUT_BYTES_MAX} bytes; split it");
+        let message = format!("the input exceeds {INPUT_BYTES_MAX} bytes");
         return Err(ParseError::new(Position::START, message));
     }
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
     if let Some(at) = text.find('\0') {
         let position = Cursor::new(text).position_after(at);
-        return Err(ParseError::new(position, "a null character; remove it"));
+        return Err(ParseError::new(position, "unexpected null character; save the file as UTF-8"));
     }
     if text.trim_start().starts_with('{') {
         json::parse(text)

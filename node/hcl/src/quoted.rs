@@ -56,7 +56,7 @@ fn interpolation(cursor: &mut Cursor<'_>, bytes: &mut Vec<u8>) -> Result<(), Par
 
 fn escape(cursor: &mut Cursor<'_>, bytes: &mut Vec<u8>) -> Result<(), ParseError> {
     let start = cursor.position();
-    let unknown = || ParseError::new(start, "an unknown escape; write '\\\\' for a backslash");
+    let unknown = || ParseError::new(start, "unknown escape sequence; use '\\\\' for a backslash");
     cursor.next();
     let letter = cursor.peek().ok_or_else(unknown)?;
     let simple = match letter {
@@ -102,10 +102,7 @@ fn hexadecimal(
     if letter == 'x' {
         bytes.push(u8::try_from(code).map_err(|_| expected)?);
     } else {
-        push(
-            bytes,
-            char::from_u32(code).ok_or("the escape names no character; use its code point")?,
-        );
+        push(bytes, char::from_u32(code).ok_or("the escape is not a valid Unicode code point")?);
     }
     Ok(())
 }

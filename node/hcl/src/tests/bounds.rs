@@ -66,7 +66,7 @@ fn items_are_bounded_in_every_form() {
 fn a_text_that_is_too_long_is_not_read() {
     let (position, message) = refused_at(&"#".repeat(INPUT_BYTES_MAX + 1));
     assert_eq!(position, column(1));
-    assert_eq!(message, "the text is longer than 4194304 bytes; split it");
+    assert_eq!(message, "the input exceeds 4194304 bytes");
     assert!(parse(&"#".repeat(INPUT_BYTES_MAX)).is_ok());
 }
 

@@ -1,7 +1,8 @@
-//! `server -dev`, as Vault has it and as tests of its tools start it: one node on loopback, without
-//! TLS, already unsealed, whose root token may be written down beforehand. `conclaved dev` runs it.
+//! `server -dev`, with Vault's flags: one unsealed node, by default on loopback and without TLS.
+//! `conclaved dev` runs it.
 
 use std::ffi::OsString;
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 
 use clap::Parser;
@@ -10,37 +11,52 @@ use super::Failure;
 use crate::environment::Environment;
 use crate::token::Store;
 
-/// Run a cluster of one node for trying things out; `conclaved dev` makes larger ones.
+/// Start a one-node development server. Use `conclaved dev` for a larger cluster.
 #[derive(Debug, Parser)]
-#[command(name = "server", disable_help_subcommand = true)]
+#[command(name = "server", disable_help_subcommand = true, args_override_self = true)]
 pub(super) struct DevServer {
-    /// Not a node of a configuration, but one that is made now and gone at the end
+    /// Start an unsealed node whose data is deleted when it stops
     #[arg(long = "dev")]
     _dev: bool,
-    /// The root token's text; without it, a random one [env: VAULT_DEV_ROOT_TOKEN_ID]
+    /// Root token; random by default [env: VAULT_DEV_ROOT_TOKEN_ID]
     #[arg(long, value_name = "TOKEN")]
     dev_root_token_id: Option<String>,
-    /// Where it listens, on loopback [default: 127.0.0.1:8200] [env: VAULT_DEV_LISTEN_ADDRESS]
+    /// Address to listen on [default: 127.0.0.1:8200] [env: VAULT_DEV_LISTEN_ADDRESS]
     #[arg(long, value_name = "ADDRESS")]
     dev_listen_address: Option<String>,
-    /// With TLS, by an authority that is made now
+    /// Serve TLS with a generated CA and certificate
     #[arg(long)]
     dev_tls: bool,
-    /// Where to leave the authority's certificate, as vault-ca.pem
-    #[arg(long, value_name = "FOLDER", requires = "dev_tls")]
+    /// Directory to write the CA certificate to, as vault-ca.pem
+    #[arg(long, value_name = "DIR", requires = "dev_tls")]
     dev_tls_cert_dir: Option<PathBuf>,
-    /// secret/ keeps no versions
+    /// Additional host name or IP address for the certificate; can be repeated
+    #[arg(long, value_name = "NAME", requires = "dev_tls")]
+    dev_tls_san: Vec<String>,
+    /// Mount KV version 1 at secret/
     #[arg(long)]
     dev_kv_v1: bool,
-    /// Taken for compatibility: every node can be one of several
+    /// Do not mount secret/
+    #[arg(long)]
+    dev_no_kv: bool,
+    /// Same as -dev
     #[arg(long = "dev-ha")]
     _dev_ha: bool,
-    /// Do not keep the root token for the next commands
+    /// Do not save the root token for later commands
     #[arg(long)]
     dev_no_store_token: bool,
-    /// Taken and not heeded: the node writes its log to a file
-    #[arg(long = "log-level", value_name = "LEVEL", hide = true)]
-    _log_level: Option<String>,
+    /// Additional configuration file or directory; can be repeated
+    #[arg(long, value_name = "PATH")]
+    config: Vec<PathBuf>,
+    /// Log level: trace, debug, info, warn or error
+    #[arg(long, value_name = "LEVEL")]
+    log_level: Option<String>,
+    /// Log format: standard or json
+    #[arg(long, value_name = "FORMAT")]
+    log_format: Option<String>,
+    /// Also append the log to this file
+    #[arg(long, value_name = "FILE")]
+    log_file: Option<String>,
 }
 
 impl DevServer {
@@ -52,7 +68,7 @@ impl DevServer {
 
     /// What `conclaved` is told.
     pub(super) fn words(&self, environment: &Environment) -> Result<Vec<OsString>, Failure> {
-        let mut words: Vec<OsString> = vec!["dev".into(), "--nodes=1".into()];
+        let mut words: Vec<OsString> = vec!["dev".into(), "--nodes=1".into(), "--relaxed".into()];
         if !self.dev_tls {
             words.push("--plain-http".into());
         }
@@ -62,9 +78,24 @@ impl DevServer {
         if self.dev_kv_v1 {
             words.push("--kv-v1".into());
         }
+        if self.dev_no_kv {
+            words.push("--no-kv".into());
+        }
+        words.extend(self.dev_tls_san.iter().map(|name| format!("--tls-san={name}").into()));
+        words.extend(self.config.iter().flat_map(|path| ["--config".into(), path.into()]));
+        for (flag, value) in
+            [("level", &self.log_level), ("format", &self.log_format), ("file", &self.log_file)]
+        {
+            words.extend(value.as_ref().map(|value| format!("--log-{flag}={value}").into()));
+        }
         let address = self.dev_listen_address.as_deref().or(environment.get("DEV_LISTEN_ADDRESS"));
         let address = address.unwrap_or(ADDRESS_DEFAULT);
-        if let Some(port) = port_of(address)? {
+        let bound = parse_address(address)?;
+        let (ip, port) = (bound.ip(), bound.port());
+        if ip != Ipv4Addr::LOCALHOST {
+            words.push(format!("--listen-ip={ip}").into());
+        }
+        if port != 0 {
             words.push(format!("--listen-base-port={port}").into());
         }
         let token = match self.root_token(environment) {
@@ -87,16 +118,13 @@ impl DevServer {
     }
 }
 
-/// The port of an address on loopback; none where any will do.
-fn port_of(address: &str) -> Result<Option<u16>, Failure> {
-    let parts = address.rsplit_once(':');
-    let parts = parts.filter(|(host, _)| ["", "127.0.0.1", "localhost"].contains(host));
-    let port = parts.and_then(|(_, port)| port.parse().ok()).ok_or_else(|| {
-        Failure::local(format!(
-            "{address:?} is not on loopback; write 127.0.0.1:PORT, or run a node with -config"
-        ))
-    })?;
-    Ok((port != 0).then_some(port))
+/// `host:port` or `:port`, which means every interface. IPv4 is preferred for a host name.
+fn parse_address(address: &str) -> Result<SocketAddr, Failure> {
+    let host = if address.starts_with(':') { "0.0.0.0" } else { "" };
+    let found = format!("{host}{address}").to_socket_addrs().ok();
+    found.and_then(|found| found.min_by_key(SocketAddr::is_ipv6)).ok_or_else(|| {
+        Failure::local("-dev-listen-address must be HOST:PORT, such as 127.0.0.1:8200".into())
+    })
 }
 
 /// Not in the cluster's own spelling, which nobody else may choose.
@@ -105,9 +133,7 @@ fn random_token() -> Result<String, Failure> {
     let filled = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
     match filled {
         Ok(count) if count == bytes.len() => Ok(format!("dev-{}", hex::encode(bytes))),
-        _ => {
-            Err(Failure::local("the system gives no random bytes; write -dev-root-token-id".into()))
-        }
+        _ => Err(Failure::local("cannot generate a random token; set -dev-root-token-id".into())),
     }
 }
 
@@ -130,18 +156,29 @@ mod tests {
         let nowhere = Environment::of([]);
         let line = "server -dev -dev-root-token-id=root -dev-listen-address 127.0.0.1:8300 \
                     -log-level=debug";
-        let expected =
-            ["dev", "--nodes=1", "--plain-http", "--listen-base-port=8300", "--root-token=root"];
+        let expected = [
+            "dev",
+            "--nodes=1",
+            "--relaxed",
+            "--plain-http",
+            "--log-level=debug",
+            "--listen-base-port=8300",
+            "--root-token=root",
+        ];
         assert_eq!(words(line, &nowhere).expect("valid"), expected);
         let named = Environment::of([
             ("VAULT_DEV_ROOT_TOKEN_ID", "mine"),
             ("VAULT_DEV_LISTEN_ADDRESS", "localhost:0"),
         ]);
         let told = words("server -dev-tls -dev-tls-cert-dir=a", &named).expect("valid");
-        let expected = ["dev", "--nodes=1", "--ca-copy", "a/vault-ca.pem", "--root-token=mine"];
+        let expected =
+            ["dev", "--nodes=1", "--relaxed", "--ca-copy", "a/vault-ca.pem", "--root-token=mine"];
         assert_eq!(told, expected);
         let told = words("server -dev-ha -dev-kv-v1", &named).expect("valid");
-        assert_eq!(told, ["dev", "--nodes=1", "--plain-http", "--kv-v1", "--root-token=mine"]);
+        assert_eq!(
+            told,
+            ["dev", "--nodes=1", "--relaxed", "--plain-http", "--kv-v1", "--root-token=mine"]
+        );
     }
 
     #[test]
@@ -158,11 +195,16 @@ mod tests {
     }
 
     #[test]
-    fn it_is_for_this_machine_only() {
-        for address in ["0.0.0.0:8200", "192.0.2.1:1", "127.0.0.1", "127.0.0.1:x"] {
+    fn it_listens_on_any_valid_address() {
+        for address in ["0.0.0.0:8200", ":8200"] {
+            let line = format!("server -dev -dev-listen-address={address}");
+            let told = words(&line, &Environment::of([])).expect(address);
+            assert!(told.contains(&"--listen-ip=0.0.0.0".to_owned()), "{told:?}");
+        }
+        for address in ["127.0.0.1", "127.0.0.1:x"] {
             let line = format!("server -dev -dev-listen-address={address}");
             let told = words(&line, &Environment::of([])).expect_err(address);
-            assert!(told.contains("127.0.0.1:PORT"), "{told}");
+            assert!(told.contains("HOST:PORT"), "{told}");
         }
     }
 }

@@ -315,7 +315,6 @@ async fn guards_audit_paths(
         "",
         "/",
         "/proc/self/mem",
-        "stdout",
         "discard",
         "~/x",
         "api-logs/x",

@@ -52,5 +52,5 @@ impl Drop for Lack {
 
 const STANDARD_STREAMS: u64 = 3;
 const COMPLAINTS: [&str; 2] =
-    ["a connection could not be accepted", "a peer connection could not be accepted"];
+    ["cannot accept a connection", "a peer connection could not be accepted"];
 const COMPLAINT_MAX: Duration = Duration::from_secs(15);

@@ -86,7 +86,7 @@ async fn reload(cluster: &Cluster) -> anyhow::Result<()> {
     let log = node.log();
     pace::until(Duration::from_secs(10), "the reload", async || {
         std::fs::read_to_string(&log).is_ok_and(|text| {
-            text.contains("certificate files read again") && text.contains("level=Debug")
+            text.contains("reloaded the TLS certificate") && text.contains("level=Debug")
         })
     })
     .await?;

@@ -76,6 +76,7 @@ mod wall_time;
 
 // What the node asks for beside requests.
 mod cluster_secrets;
+mod diagnostics;
 mod initialise;
 mod join_tokens;
 pub mod key_ceremonies;
@@ -96,6 +97,7 @@ pub use cluster_secrets::BACKUP_PUBLIC_KEY;
 pub use conclave_mount::{
     Access, EngineError as Error, ErrorCode, Networks, Operation, format_time,
 };
+pub use diagnostics::Diagnostics;
 pub use idempotency::{IdempotencyKey, KEY_NOT_KEPT};
 pub use identity::mfa::PassCodes;
 pub use join_tokens::JoinToken;

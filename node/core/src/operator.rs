@@ -74,4 +74,9 @@ pub trait Operator: KeyCeremonies {
 
     /// Metrics of this node in Prometheus' text format.
     fn metrics(&self) -> String;
+
+    /// This node's log levels, machine and configuration; `None` for a simulated node.
+    fn diagnostics(&self) -> Option<&dyn crate::Diagnostics> {
+        None
+    }
 }

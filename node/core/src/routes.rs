@@ -355,6 +355,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static CoreRoute> {
         sys::LEASE_ROUTES,
         sys::LIMIT_ROUTES,
         sys::CONFIG_ROUTES,
+        sys::DIAGNOSTIC_ROUTES,
         sys::NAMESPACE_ROUTES,
         auth_token::ROUTES,
         identity::ROUTES,
@@ -371,14 +372,17 @@ pub(crate) fn not_a_stream(_: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// What the patterns of the cluster's own routes begin with.
-const OF_CLUSTER: [&str; 15] = [
+const OF_CLUSTER: [&str; 18] = [
     "sys/audit",
     "sys/config/",
     "sys/generate-root",
     "sys/ha-status",
+    "sys/host-info",
     "sys/internal/counters/tokens",
     "sys/key-status",
+    "sys/loggers",
     "sys/metrics",
+    "sys/monitor",
     "sys/plugins/",
     "sys/quotas/",
     "sys/rekey",
@@ -437,7 +441,9 @@ mod tests {
             .filter(|route| matches!(route.kind, Kind::ActsHere | Kind::ReadsHere))
             .inspect(|route| assert_eq!(route.access(), Access::Read))
             .map(|route| route.pattern)
+            .filter(|pattern| !pattern.starts_with("sys/loggers"))
             .collect();
-        assert_eq!(here, ["sys/seal", "sys/metrics", "sys/audit"]);
+        let diagnostics = ["sys/host-info", "sys/config/state/sanitized"];
+        assert_eq!(here, [&["sys/seal", "sys/metrics", "sys/audit"][..], &diagnostics].concat());
     }
 }

@@ -147,19 +147,16 @@ impl Admission {
 }
 
 pub(crate) fn broken() -> Refusal {
-    Refusal::invalid("the body ended early or is framed badly; send the request again")
+    Refusal::invalid("the request body is truncated or malformed")
 }
 
 fn too_slow() -> Refusal {
-    let said = "the body did not arrive in time; send it faster or in smaller requests";
+    let said = "timed out reading the request body";
     Refusal::new(ErrorCode::DeadlineExceeded, said).with_http_status(408)
 }
 
 pub(crate) fn too_large(bytes_max: usize) -> Refusal {
-    Refusal::new(
-        ErrorCode::TooLarge,
-        format!("the body is above {bytes_max} bytes; send less at once"),
-    )
+    Refusal::new(ErrorCode::TooLarge, format!("the request body exceeds {bytes_max} bytes"))
 }
 
 /// A body so far. Until it is joined it takes little more memory than the budget counts: one buffer that grows

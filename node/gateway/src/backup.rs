@@ -29,10 +29,9 @@ pub(crate) fn bounded(parts: SnapshotBytes, bounds: Bounds, ports: Ports) -> Sna
             let (mut parts, before) = state?;
             let part = match ports.within(bounds.idle_time, parts.next()).await {
                 Ok(part) => part?,
-                Err(Elapsed) => Err(io::Error::new(
-                    io::ErrorKind::TimedOut,
-                    "nothing more of it came for too long",
-                )),
+                Err(Elapsed) => {
+                    Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for more data"))
+                }
             };
             let sum = before + part.as_ref().map_or(0, |part| part.len() as u64);
             match part {
@@ -57,6 +56,6 @@ pub(crate) fn holding(bytes: SnapshotBytes, permit: Arc<Permit>) -> SnapshotByte
 
 /// What says that a backup is longer than this node takes.
 pub(crate) fn too_large(bytes_max: u64) -> io::Error {
-    let text = format!("the backup is above {bytes_max} bytes; raise the limit of the listener");
+    let text = format!("the backup exceeds {bytes_max} bytes");
     io::Error::new(io::ErrorKind::FileTooLarge, text)
 }

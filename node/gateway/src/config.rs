@@ -13,6 +13,10 @@ pub struct GatewayConfig {
     pub backup_bytes_max: u64,
     /// How long a request may take, from its arrival.
     pub time_limit: Duration,
+    /// Timeouts for slow and idle clients.
+    pub timeouts: HttpTimeouts,
+    /// Whether every path but `sys/metrics` is refused.
+    pub metrics_only: bool,
     /// Whether `sys/metrics` answers without a token.
     pub unauthenticated_metrics: bool,
     /// Whether connections are encrypted, so that HTTP may tell browsers to insist on it.
@@ -23,6 +27,17 @@ pub struct GatewayConfig {
     pub proxies: Option<Proxies>,
     /// What HTTP answers carry beside their own headers.
     pub headers: ResponseHeaders,
+}
+
+/// Timeouts for slow and idle clients. `None` selects the default.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct HttpTimeouts {
+    /// For receiving a request's headers: 10 seconds.
+    pub header: Option<Duration>,
+    /// For receiving a request's body: 30 seconds.
+    pub body: Option<Duration>,
+    /// Between two requests on an HTTP/1 connection: 90 seconds.
+    pub idle: Option<Duration>,
 }
 
 /// How much one JSON body may hold, whatever its length. What is above a fixed bound of this crate
@@ -79,6 +94,8 @@ impl Default for GatewayConfig {
             request_bytes_max: 32 << 20,
             backup_bytes_max: 64 << 30,
             time_limit: Duration::from_secs(90),
+            timeouts: HttpTimeouts::default(),
+            metrics_only: false,
             unauthenticated_metrics: false,
             tls: true,
             json: JsonLimits::default(),
@@ -110,9 +127,9 @@ impl Limits {
     /// which leaves room for others beside it.
     pub(crate) fn of(config: &GatewayConfig) -> Self {
         Self {
-            head_time: Duration::from_secs(10),
-            idle_time: Duration::from_secs(90),
-            body_time: Duration::from_secs(30),
+            head_time: config.timeouts.header.unwrap_or(Duration::from_secs(10)),
+            idle_time: config.timeouts.idle.unwrap_or(Duration::from_secs(90)),
+            body_time: config.timeouts.body.unwrap_or(Duration::from_secs(30)),
             body_bytes_in_flight_max: config.request_bytes_max.min(HELD_BYTES_MAX) * 3 / 2,
             requests_in_flight_max: 4096,
             streams_per_connection_max: 256,

@@ -67,6 +67,7 @@ struct Inner {
     ports: Ports,
     limits: Limits,
     tls: bool,
+    metrics_only: bool,
     proxies: Option<Proxies>,
     headers: ResponseHeaders,
 }
@@ -99,6 +100,7 @@ impl Gateway {
             ports,
             limits,
             tls: config.tls,
+            metrics_only: config.metrics_only,
             proxies: config.proxies,
             headers: config.headers,
         };
@@ -191,8 +193,8 @@ impl Inner {
     /// differently: what follows it on the connection cannot be trusted.
     fn refuse_ambiguous(&self, peer: Peer) -> Response<AnswerBody> {
         let refusal = Refusal::invalid(
-            "the head can be read in two ways: it has two lengths or hosts, a '#' in its target, or \
-             a line that ends in a bare line feed; send each once, and '#' as %23",
+            "the request is ambiguous: it has two lengths or Host headers, a '#' in its target \
+             (encode it as %23), or a line that ends without a carriage return",
         );
         let mut answer = self.http.refuse(refusal, peer);
         answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -203,14 +205,19 @@ impl Inner {
     /// Answers one request. A panic below becomes an answer as well, and the connection lives on.
     async fn serve(&self, request: Request<Inbound>, mut peer: Peer) -> Response<AnswerBody> {
         let is_bare = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
-        if let Some(proxies) = &self.proxies {
-            match proxies.caller(peer.address, request.headers()) {
-                Ok(address) => peer.address = address,
-                Err(refusal) if is_grpc(&request) => {
-                    return self.grpc.refuse(refusal).map(Either::Right);
-                }
-                Err(refusal) => return self.finish(self.http.refuse(refusal, peer), is_bare),
+        let client = match &self.proxies {
+            _ if self.metrics_only && request.uri().path() != "/v1/sys/metrics" => {
+                Err(Refusal::denied("this listener serves only sys/metrics"))
             }
+            Some(proxies) => proxies.caller(peer.address, request.headers()),
+            None => Ok(peer.address),
+        };
+        match client {
+            Ok(address) => peer.address = address,
+            Err(refusal) if is_grpc(&request) => {
+                return self.grpc.refuse(refusal).map(Either::Right);
+            }
+            Err(refusal) => return self.finish(self.http.refuse(refusal, peer), is_bare),
         }
         if is_grpc(&request) {
             let answer = Box::pin(self.grpc.serve(request, peer));

@@ -48,7 +48,9 @@ fn list_or_read(query: &mut Query) -> Result<Operation, Refusal> {
         (false, false) => Ok(Operation::Read),
         (true, false) => Ok(Operation::List),
         (false, true) => Ok(Operation::Scan),
-        (true, true) => Err(Refusal::invalid("list and scan exclude each other; send one")),
+        (true, true) => {
+            Err(Refusal::invalid("the list and scan parameters are mutually exclusive"))
+        }
     }
 }
 
@@ -79,12 +81,10 @@ pub(crate) fn query(uri: &Uri) -> Result<Query, Refusal> {
     let mut query = Query::new();
     for pair in pairs(uri.query().unwrap_or_default()) {
         let (key, value) = pair.ok_or_else(|| {
-            Refusal::invalid(
-                "the query holds a broken percent escape, or is not UTF-8; encode it again",
-            )
+            Refusal::invalid("the query contains an invalid percent escape or is not UTF-8")
         })?;
         if query.insert(key, value).is_some() {
-            return Err(Refusal::invalid("a query parameter stands twice; send it once"));
+            return Err(Refusal::invalid("a query parameter is repeated"));
         }
     }
     Ok(query)
@@ -117,8 +117,7 @@ pub(crate) fn audited(headers: &HeaderMap, names: Vec<String>) -> BTreeMap<Strin
 pub(crate) fn token(headers: &HeaderMap) -> Result<Option<Token>, Refusal> {
     if headers.keys().any(|name| name.as_str().starts_with(INLINE_AUTH)) {
         return Err(Refusal::invalid(
-            "no login stands in headers here: leave out X-Vault-Inline-Auth-*, log in first and send \
-             the token",
+            "inline authentication (X-Vault-Inline-Auth-*) is not supported; log in and send the token",
         ));
     }
     let text = match single(headers, "x-vault-token")? {
@@ -126,7 +125,7 @@ pub(crate) fn token(headers: &HeaderMap) -> Result<Option<Token>, Refusal> {
         _ => credentials(headers, "bearer")?.unwrap_or_default(),
     };
     if text.len() > TOKEN_BYTES_MAX {
-        let refusal = Refusal::invalid(format!("the token is above {TOKEN_BYTES_MAX} bytes"));
+        let refusal = Refusal::invalid(format!("the token exceeds {TOKEN_BYTES_MAX} bytes"));
         return Err(refusal.with_http_status(431));
     }
     Ok((!text.is_empty()).then(|| Token::new(text.to_owned())))
@@ -157,7 +156,7 @@ pub(crate) fn require_root_namespace(headers: &HeaderMap) -> Result<(), Refusal>
     if check_namespace(namespace(headers)?)?.is_empty() {
         return Ok(());
     }
-    Err(Refusal::invalid("operation only available in root namespace; leave out X-Vault-Namespace"))
+    Err(Refusal::invalid("operation only available in root namespace; omit X-Vault-Namespace"))
 }
 
 /// Whether the answer is to be wrapped.
@@ -183,8 +182,7 @@ pub(crate) fn refuse_wrapping(headers: &HeaderMap) -> Result<(), Refusal> {
 }
 
 /// What is said where an answer cannot be wrapped.
-pub(crate) const NOT_WRAPPED: &str =
-    "this answer cannot be wrapped; leave out X-Vault-Wrap-TTL, or ask by HTTP or Logical";
+pub(crate) const NOT_WRAPPED: &str = "this response cannot be wrapped; omit X-Vault-Wrap-TTL";
 
 /// The caller's key for a request that changes something; reads have no use for one.
 pub(crate) fn idempotency(
@@ -228,7 +226,7 @@ pub(crate) fn require_identity_encoding(headers: &HeaderMap) -> Result<(), Refus
         Some(encoding) if encoding.eq_ignore_ascii_case("identity") => Ok(()),
         Some(_) => Err(Refusal::new(
             ErrorCode::UnsupportedMediaType,
-            "compressed bodies are not accepted; send the body as it is",
+            "compressed request bodies are not supported",
         )),
     }
 }
@@ -256,7 +254,7 @@ fn single<'h>(headers: &'h HeaderMap, name: &str) -> Result<Option<&'h str>, Ref
     let mut values = headers.get_all(name).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
-        return Err(Refusal::invalid(format!("the header {name} stands twice; send it once")));
+        return Err(Refusal::invalid(format!("the header {name} is repeated")));
     }
     std::str::from_utf8(value.as_bytes())
         .map(|text| Some(text.trim()))

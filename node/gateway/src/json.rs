@@ -75,7 +75,7 @@ impl Scan<'_> {
     fn count<E: de::Error>(&mut self) -> Result<(), E> {
         self.values += 1;
         if self.values > self.limits.values_max {
-            return Err(self.fail("it holds too many values; send fewer at once"));
+            return Err(self.fail("too many values"));
         }
         self.weigh(VALUE_BYTES)
     }
@@ -83,11 +83,11 @@ impl Scan<'_> {
     /// Counts the text of a key or value.
     fn count_text<E: de::Error>(&mut self, text: &str) -> Result<(), E> {
         if text.len() > self.limits.string_bytes_max {
-            return Err(self.fail("it holds a string that is too long; send shorter ones"));
+            return Err(self.fail("a string is too long"));
         }
         self.strings += 1;
         if self.strings > self.limits.strings_max {
-            return Err(self.fail("it holds too many strings; send fewer at once"));
+            return Err(self.fail("too many strings"));
         }
         self.weigh(text.len())
     }
@@ -95,7 +95,7 @@ impl Scan<'_> {
     fn weigh<E: de::Error>(&mut self, bytes: usize) -> Result<(), E> {
         self.memory_bytes = self.memory_bytes.saturating_add(bytes);
         if self.memory_bytes > self.limits.memory_bytes_max {
-            return Err(self.fail("it takes too much memory; send less at once"));
+            return Err(self.fail("the body needs too much memory"));
         }
         Ok(())
     }
@@ -109,7 +109,7 @@ struct ValueSeed<'s, 'l> {
 impl ValueSeed<'_, '_> {
     fn enter<E: de::Error>(&mut self) -> Result<(), E> {
         if self.depth >= self.scan.limits.depth_max {
-            return Err(self.scan.fail("it is nested too deeply; flatten it"));
+            return Err(self.scan.fail("the body is nested too deeply"));
         }
         Ok(())
     }
@@ -163,7 +163,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_, '_> {
         {
             elements += 1;
             if elements > scan.limits.array_elements_max {
-                return Err(scan.fail("an array has too many elements; send fewer at once"));
+                return Err(scan.fail("an array has too many elements"));
             }
         }
         Ok(())
@@ -177,13 +177,13 @@ impl<'de> Visitor<'de> for ValueSeed<'_, '_> {
             scan.count()?;
             scan.count_text(&key)?;
             if keys.len() >= scan.limits.object_entries_max {
-                return Err(scan.fail("an object has too many keys; send fewer at once"));
+                return Err(scan.fail("an object has too many keys"));
             }
             if key.starts_with(RESERVED_KEYS) {
-                return Err(scan.fail("a key begins with '$serde_json::'; call it something else"));
+                return Err(scan.fail("keys that begin with '$serde_json::' are reserved"));
             }
             if !keys.insert(key) {
-                return Err(scan.fail("a key stands twice in one object; send it once"));
+                return Err(scan.fail("duplicate key in an object"));
             }
             access.next_value_seed(ValueSeed { scan: &mut *scan, depth: depth + 1 })?;
         }
@@ -317,9 +317,9 @@ mod tests {
         assert!(refused(format!("{{{wide}}}").as_bytes()).contains("too many values"));
         let long = format!("{{\"a\":[{}]}}", vec!["1"; 10_001].join(","));
         assert!(refused(long.as_bytes()).contains("too many elements"));
-        assert!(refused(b"{\"a\":1,\"a\":2}").contains("twice"));
-        assert!(refused(br#"{"a":1,"\u0061":2}"#).contains("twice"));
-        assert!(refused(br#"{"d":{"a":1,"a":2}}"#).contains("twice"));
+        assert!(refused(b"{\"a\":1,\"a\":2}").contains("duplicate key"));
+        assert!(refused(br#"{"a":1,"\u0061":2}"#).contains("duplicate key"));
+        assert!(refused(br#"{"d":{"a":1,"a":2}}"#).contains("duplicate key"));
         let number = format!("{{\"a\":{}}}", "9".repeat(10 << 20));
         assert!(refused(number.as_bytes()).contains("column"));
     }
@@ -330,7 +330,7 @@ mod tests {
             let body = format!(r#"{{"a":{{"{key}":"1"}}}}"#);
             let parsed: serde_json::Value = serde_json::from_str(&body).unwrap();
             assert_eq!(parsed["a"], 1, "the parser takes it for a number");
-            assert!(refused(body.as_bytes()).contains("call it something else"));
+            assert!(refused(body.as_bytes()).contains("are reserved"));
         }
     }
 

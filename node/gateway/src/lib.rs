@@ -40,7 +40,7 @@ mod tests;
 
 pub use codes::{from_wire_code, wire_code};
 pub use conclave_core::API_VERSION;
-pub use config::{GatewayConfig, JsonLimits};
+pub use config::{GatewayConfig, HttpTimeouts, JsonLimits};
 pub use gateway::{Ending, Gateway};
 pub use proxies::Proxies;
 pub use response_headers::ResponseHeaders;

@@ -1,25 +1,35 @@
-//! Decoding a path, once. What is canonical is for the core to say; only here can an encoded slash
-//! still be told from a sent one.
+//! Decoding a path, once. The core decides what is canonical.
+//!
+//! As in Vault, `%2F` is a slash. A name that contains the text `%2F` is sent as `%252F`.
+
+use http::Uri;
 
 /// Why a path does not decode. The text is for the caller and never quotes the path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PathFault {
-    #[error("the path holds a broken percent escape; send each % as %25")]
+    #[error("the path contains an invalid percent escape; encode % as %25")]
     Escape,
     #[error("the path is not UTF-8; encode it as UTF-8 before percent-encoding it")]
     Utf8,
-    #[error("the path holds an encoded slash; names cannot hold slashes")]
-    Slash,
     #[error("the path must begin with a slash")]
     Relative,
 }
 
 /// Decodes the path of a request line, as sent: percent-decoded once, without its leading slash.
 pub(crate) fn decode(raw: &str) -> Result<String, PathFault> {
-    let raw = raw.strip_prefix('/').ok_or(PathFault::Relative)?;
-    let decoded = percent_decode(raw)?;
-    let slashes = |text: &str| text.bytes().filter(|byte| *byte == b'/').count();
-    if slashes(&decoded) == slashes(raw) { Ok(decoded) } else { Err(PathFault::Slash) }
+    percent_decode(raw.strip_prefix('/').ok_or(PathFault::Relative)?)
+}
+
+/// The target to redirect to, if the path has repeated slashes. It starts with `/v1/`, so no client
+/// can take it for another host.
+pub(crate) fn without_repeated_slashes(uri: &Uri) -> Option<String> {
+    if !uri.path().contains("//") {
+        return None;
+    }
+    let mut path: Vec<char> = uri.path().chars().collect();
+    path.dedup_by(|next, previous| *next == '/' && *previous == '/');
+    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    Some(String::from_iter(path) + &query).filter(|target| target.starts_with("/v1/"))
 }
 
 /// Percent-decodes `text` once.
@@ -51,8 +61,6 @@ mod tests {
     #[test]
     fn row_005_what_decoders_disagree_about_is_refused() {
         for (raw, fault) in [
-            ("/v1/a%2Fb", PathFault::Slash),
-            ("/v1/kv/..%2fb", PathFault::Slash),
             ("/v1/%ff", PathFault::Utf8),
             ("/v1/%c0%ae", PathFault::Utf8),
             ("/v1/%zz", PathFault::Escape),
@@ -68,8 +76,22 @@ mod tests {
     fn a_path_is_decoded_once() {
         assert_eq!(decode("/v1/kv/data/a%20b").as_deref(), Ok("v1/kv/data/a b"));
         assert_eq!(decode("/v1/kv/data/100%25").as_deref(), Ok("v1/kv/data/100%"));
+        assert_eq!(decode("/v1/a%2Fb%5Cc").as_deref(), Ok(r"v1/a/b\c"));
         assert_eq!(decode("/v1/a%252Fb").as_deref(), Ok("v1/a%2Fb"));
         assert_eq!(decode("/v1/kv/metadata/").as_deref(), Ok("v1/kv/metadata/"));
+    }
+
+    #[test]
+    fn repeated_slashes_are_merged_only_within_the_api() {
+        for (target, expected) in [
+            ("/v1//secret/data/x?a=//", Some("/v1/secret/data/x?a=//")),
+            ("//v1/kv///a%252Fb//", Some("/v1/kv/a%252Fb/")),
+            ("/v1/kv/a?b=//", None),
+            ("//other.example/v1/a", None),
+        ] {
+            let uri: Uri = format!("https://host{target}").parse().unwrap();
+            assert_eq!(without_repeated_slashes(&uri).as_deref(), expected, "{target}");
+        }
     }
 
     proptest! {
@@ -79,7 +101,7 @@ mod tests {
             for (at, character) in path.chars().enumerate() {
                 let mut bytes = [0; 4];
                 let text = character.encode_utf8(&mut bytes);
-                if character == '%' || (character != '/' && encoded >> at & 1 == 1) {
+                if character == '%' || encoded >> at & 1 == 1 {
                     text.bytes().for_each(|byte| raw.push_str(&format!("%{byte:02x}")));
                 } else {
                     raw.push(character);

@@ -46,7 +46,8 @@ fn address(hop: &[u8]) -> Option<IpAddr> {
 }
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
-const MISSING: &str = "missing x-forwarded-for header; ask through the proxy";
-const NO_PROXY: &str = "client address not authorized for x-forwarded-for; ask through the proxy";
-const MALFORMED: &str = "x-forwarded-for has no address where the caller's should stand; see the \
-                         proxy and x_forwarded_for_hop_skips";
+const MISSING: &str = "missing x-forwarded-for header; connect through the proxy";
+const NO_PROXY: &str =
+    "client address not authorized for x-forwarded-for; connect through the proxy";
+const MALFORMED: &str = "malformed x-forwarded-for header: no client address at the expected \
+                         position; check the proxy and x_forwarded_for_hop_skips";

@@ -57,15 +57,21 @@ impl Refusal {
     }
 
     pub(crate) fn busy(what: &str) -> Self {
-        Self::new(ErrorCode::Busy, format!("too many {what} at once; try again in a second"))
+        Self::new(ErrorCode::Busy, format!("too many concurrent {what}; retry in a second"))
     }
 
     /// For a caller who does not want its request to be handed to the leader, which is there.
     pub(crate) fn redirect(location: String) -> Self {
-        let said = "the leader serves this; follow the redirect, or leave out \
+        let said = "this request must go to the leader; follow the redirect, or omit \
                     X-Vault-No-Request-Forwarding";
         let refusal = Self::new(ErrorCode::NoLeader, said).with_http_status(307);
         Self { location: Some(location), ..refusal }
+    }
+
+    /// For a path with repeated slashes; `location` has single ones.
+    pub(crate) fn unclean_path(location: String) -> Self {
+        let refusal = Self::invalid("the path contains repeated slashes; follow the redirect");
+        Self { location: Some(location), ..refusal.with_http_status(307) }
     }
 
     /// A fault of ours; the detail goes to the log only.
@@ -114,24 +120,28 @@ fn default_message(code: ErrorCode) -> &'static str {
         ErrorCode::PermissionDenied => "permission denied",
         ErrorCode::NotFound => "",
         ErrorCode::UnsupportedOperation => "unsupported operation",
-        ErrorCode::Conflict => "the request id was used for another request; take a new one",
-        ErrorCode::TooLarge => "the request is too large; send less at once",
-        ErrorCode::UnsupportedMediaType => "the content type is not understood; send JSON",
-        ErrorCode::Busy => "too busy; try again in a second",
-        ErrorCode::NotInitialized => "the cluster is not initialised; initialise it first",
+        ErrorCode::Conflict => "the request ID was already used for a different request",
+        ErrorCode::TooLarge => "the request is too large",
+        ErrorCode::UnsupportedMediaType => "unsupported content type; send JSON",
+        ErrorCode::Busy => "the server is busy; retry in a second",
+        ErrorCode::NotInitialized => "the cluster is not initialized",
         // The exact text that clients of the Vault API look for.
         ErrorCode::Sealed => "Vault is sealed",
-        ErrorCode::NoLeader => "no leader can be reached; try again, here or on another node",
-        ErrorCode::Unavailable => "no quorum can be reached; nothing was executed, try again",
-        ErrorCode::OutcomeUnknown => {
-            "the request may or may not have been executed; read before sending it again"
+        ErrorCode::NoLeader => "no leader is reachable; retry on this or another node",
+        ErrorCode::Unavailable => {
+            "no quorum is reachable; the request was not executed and can be retried"
         }
-        ErrorCode::DeadlineExceeded => "the time ran out before anything was executed; try again",
-        ErrorCode::Quarantined => "this node set itself apart; ask another one",
-        ErrorCode::Internal => "internal error; the node's log says more",
-        ErrorCode::SessionUnknown => "unknown or ended session; open a new one",
+        ErrorCode::OutcomeUnknown => {
+            "the request may or may not have been executed; check its effect before retrying"
+        }
+        ErrorCode::DeadlineExceeded => {
+            "the request timed out before it was executed and can be retried"
+        }
+        ErrorCode::Quarantined => "this node is quarantined; use another node",
+        ErrorCode::Internal => "internal error; see the server log",
+        ErrorCode::SessionUnknown => "unknown or expired session; open a new one",
         ErrorCode::DiskFull => {
-            "the disks of the nodes that could lead are full; free space there to write"
+            "the disk is full on every node that could be the leader; free disk space to write"
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use conclave_core::{Error, Request, Response, Standing, Token};
+use conclave_core::{Error, ErrorCode, Request, Response, Standing, Token};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use zeroize::Zeroizing;
@@ -143,6 +143,15 @@ pub trait Service: Send + Sync + 'static {
         force: bool,
         backup: SnapshotBytes,
     ) -> BoxFuture<'_, Result<Response, Error>>;
+
+    /// The node's log from now on, for an authorized caller.
+    fn monitor(
+        &self,
+        _request: Request,
+    ) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Error>> {
+        let error = Error::new(ErrorCode::UnsupportedOperation, "unsupported operation");
+        Box::pin(std::future::ready(Err(error)))
+    }
 
     /// Metrics, for listeners that serve them without a token.
     fn metrics(&self) -> String;

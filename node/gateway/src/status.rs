@@ -33,6 +33,7 @@ pub(crate) fn health_json(status: &NodeStatus, now_ms: u64) -> Result<Bytes, Ref
         replication_dr_mode: "disabled",
         server_time_utc: now_ms / 1000,
         version: API_VERSION,
+        conclave_version: env!("CARGO_PKG_VERSION"),
         cluster_name: &status.cluster_name,
         cluster_id: &status.cluster_id,
         removed_from_cluster: status.removed,
@@ -71,6 +72,7 @@ pub(crate) fn seal_status_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
         progress: status.progress,
         nonce: &status.nonce,
         version: API_VERSION,
+        conclave_version: env!("CARGO_PKG_VERSION"),
         build_date: "",
         migration: false,
         cluster_name: &status.cluster_name,
@@ -99,7 +101,7 @@ const NEVER: &str = "0001-01-01T00:00:00Z";
 /// `value` as a JSON line.
 pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, Refusal> {
     let mut out = serde_json::to_vec(value)
-        .map_err(|_| Refusal::internal("an answer cannot be written as JSON"))?;
+        .map_err(|_| Refusal::internal("cannot encode the response as JSON"))?;
     out.push(b'\n');
     Ok(out.into())
 }
@@ -119,6 +121,7 @@ struct Health<'a> {
     replication_dr_mode: &'static str,
     server_time_utc: u64,
     version: &'static str,
+    conclave_version: &'static str,
     cluster_name: &'a str,
     cluster_id: &'a str,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -140,6 +143,7 @@ struct SealStatus<'a> {
     progress: u8,
     nonce: &'a str,
     version: &'static str,
+    conclave_version: &'static str,
     build_date: &'static str,
     migration: bool,
     cluster_name: &'a str,

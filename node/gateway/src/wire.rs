@@ -167,7 +167,7 @@ impl<I> Wire<I> {
         let is_over = self.head.len() > HEAD_BYTES_MAX;
         let end = find_head_end(&self.head, seen);
         if let Some(end) = end.filter(|end| is_ambiguous(&self.head[..*end])) {
-            tracing::debug!(bytes = end, "a request head could be framed in two ways");
+            tracing::debug!(bytes = end, "a request has ambiguous framing");
             self.signals.ambiguous.store(true, Ordering::Release);
         }
         if end.is_some() || is_over {
@@ -188,7 +188,10 @@ impl<I> Wire<I> {
     fn poll_head_limit(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let Some(limit) = &mut self.head_limit else { return Ok(()) };
         if limit.poll_unpin(context).is_ready() {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "the head took too long"));
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "timed out reading the request headers",
+            ));
         }
         Ok(())
     }

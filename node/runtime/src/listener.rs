@@ -1,71 +1,91 @@
-//! The public listeners: each accepts, does TLS, and hands each connection to its gateway.
+//! The API listeners: each accepts connections, reads a PROXY header, does TLS, and hands the
+//! connection to its gateway.
 //!
-//! Invariant: what is not encrypted is served on loopback addresses alone, whatever a name in the
-//! configuration resolves to.
+//! Invariant: no connection makes another wait for a free slot.
 
-use std::net::SocketAddr;
+mod bound;
+mod connections;
+mod lingering;
+mod proxy_header;
+mod strikes;
+
+use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
 use conclave_gateway::{Ending, Gateway, GatewayConfig};
+use conclave_mount::Networks;
 use conclave_ports::Ports;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, oneshot, watch};
+use rustix::process::{Resource, getrlimit};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
 
-use crate::config::{Address, Listener};
-use crate::lingering::{Lent, Lingering};
+pub(crate) use bound::Bound;
+
+use crate::config::{Address, Listener, ProxyProtocol};
 use crate::node::Node;
-use crate::strikes::Strikes;
 use crate::system;
 use crate::tls::PublicTls;
+use bound::Socket;
+use connections::{Activity, Connections};
+use lingering::{Lent, Lingering};
+use proxy_header::Parsed;
+use strikes::Strikes;
 
-/// Binds `address`; `key` is the configuration key to name where that fails.
+/// Binds `address`; `key` is the configuration key to name if that fails.
 ///
 /// # Errors
-/// The address is in use or not ours.
+/// The address is in use or does not belong to this machine.
 pub async fn bind(address: &Address, key: &str) -> anyhow::Result<TcpListener> {
-    TcpListener::bind((address.host(), address.port())).await.with_context(|| {
-        format!("cannot listen on {address} ({key}): free it or configure another address")
-    })
+    TcpListener::bind((address.host(), address.port()))
+        .await
+        .with_context(|| format!("cannot listen on {address} ({key})"))
 }
 
-/// Binds a public listener.
+/// Binds a TCP listener.
 ///
 /// # Errors
-/// The address is in use or not ours, or is not a loopback address where there is no TLS.
+/// As [`bind`].
 pub async fn bind_public(listener: &Listener) -> anyhow::Result<TcpListener> {
-    let bound = bind(&listener.address, "listener.tcp.address").await?;
-    let local = bound.local_addr()?.ip();
-    anyhow::ensure!(
-        !listener.plain || local.is_loopback(),
-        "{} is {local}, which is no loopback address, and listener.tcp.tls_disable is set: name \
-         127.0.0.1 or [::1], or remove tls_disable",
-        listener.address
-    );
-    Ok(bound)
+    bind(&listener.address, "listener.tcp.address").await
 }
 
 /// A listener that clients reach.
 pub struct PublicListener {
+    node: Arc<Node>,
     gateway: Gateway,
     /// `None` without TLS.
     acceptor: Option<TlsAcceptor>,
+    proxy_protocol: Option<ProxyProtocol>,
+    /// HTTP proxies, each of which stands for many clients and is never delayed.
+    proxies: Networks,
     ports: Ports,
-    connections: Arc<Semaphore>,
+    connections: Arc<Connections>,
     strikes: Strikes,
     waiting: Semaphore,
     lingering: Lingering,
+}
+
+/// A connection that has sent its first bytes.
+struct Opened {
+    socket: Box<dyn Socket>,
+    /// Those bytes, after any PROXY header. Never empty.
+    first: Vec<u8>,
+    client: IpAddr,
+    /// Whether `client` is a configured proxy.
+    is_proxy: bool,
 }
 
 impl PublicListener {
     /// Serves `node` with the listener's limits; `tls` is `None` for one without TLS.
     ///
     /// # Errors
-    /// The TLS configuration cannot be made.
+    /// The TLS settings are unusable.
     pub fn new(
         listener: &Listener,
         tls: Option<&Arc<PublicTls>>,
@@ -73,13 +93,15 @@ impl PublicListener {
     ) -> anyhow::Result<Self> {
         let ports = system::ports();
         let gateway = Gateway::new(
-            node,
+            node.clone(),
             ports.clone(),
             GatewayConfig {
                 request_bytes_max: usize::try_from(listener.request_bytes_max)
                     .unwrap_or(usize::MAX),
                 time_limit: listener.request_duration_max,
+                timeouts: listener.timeouts,
                 unauthenticated_metrics: listener.unauthenticated_metrics_access,
+                metrics_only: listener.metrics_only,
                 tls: tls.is_some(),
                 json: listener.json,
                 proxies: listener.proxies.clone(),
@@ -87,106 +109,177 @@ impl PublicListener {
                 ..GatewayConfig::default()
             },
         );
-        let acceptor = match tls {
-            Some(tls) => Some(TlsAcceptor::from(tls.server_config(listener.tls_version_min)?)),
-            None => None,
-        };
-        let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        let (strikes, waiting) = (Strikes::new(), Semaphore::new(WAITING_MAX));
-        let lingering = Lingering::start(&ports);
-        Ok(Self { gateway, acceptor, ports, connections, strikes, waiting, lingering })
+        let (version_min, policy) = (listener.tls_version_min, &listener.tls_policy);
+        let tls = tls.map(|tls| tls.server_config_with(version_min, policy)).transpose()?;
+        // The other half of the file descriptors is for storage and peers.
+        let files = getrlimit(Resource::Nofile).current.and_then(|max| usize::try_from(max).ok());
+        Ok(Self {
+            node,
+            gateway,
+            acceptor: tls.map(TlsAcceptor::from),
+            proxy_protocol: listener.proxy_protocol.clone(),
+            proxies: listener.proxies.clone().map(|proxies| proxies.networks).unwrap_or_default(),
+            connections: Connections::new(CONNECTIONS_MAX.min(files.unwrap_or(usize::MAX) / 2)),
+            strikes: Strikes::new(),
+            waiting: Semaphore::new(WAITING_MAX),
+            lingering: Lingering::start(&ports),
+            ports,
+        })
     }
 
     /// Accepts until `stop` turns true, then waits until every connection has ended. A connection
     /// that fails never ends the loop.
     pub async fn serve(self, listener: TcpListener, stop: watch::Receiver<bool>) {
-        let this = Arc::new(self);
-        let mut stopping = stop.clone();
-        tokio::select! {
-            biased;
-            _ = stopping.wait_for(|stop| *stop) => {}
-            () = this.accept(&listener, &stop) => {}
-        }
-        let every = u32::try_from(CONNECTIONS_MAX).expect("the bound is small");
-        let _ = this.connections.acquire_many(every).await;
+        self.serve_bound(Bound::Tcp(listener), stop).await;
     }
 
-    async fn accept(self: &Arc<Self>, listener: &TcpListener, stop: &watch::Receiver<bool>) {
+    /// Like [`PublicListener::serve`], for any type of socket.
+    pub(crate) async fn serve_bound(self, listener: Bound, mut stop: watch::Receiver<bool>) {
+        let this = Arc::new(self);
         loop {
-            let Ok(permit) = self.connections.clone().acquire_owned().await else { return };
-            let accepted = listener.accept().await;
-            match accepted {
-                Ok((stream, peer)) => {
+            // Dropping the sender closes the connections accepted meanwhile, gracefully.
+            let (_keep_open, close) = watch::channel(false);
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => break,
+                () = this.after_next_seal() => {}
+                () = this.accept(&listener, &close) => {}
+            }
+        }
+        drop(listener);
+        this.connections.drained().await;
+    }
+
+    /// An open connection keeps its last request in its buffers, and a sealed node must hold no
+    /// secrets. The delay spares the client that seals and sends its next request at once.
+    async fn after_next_seal(&self) {
+        self.node.wait_until_sealed(false).await;
+        self.node.wait_until_sealed(true).await;
+        self.ports.clock.sleep(SEAL_GRACE).await;
+    }
+
+    async fn accept(self: &Arc<Self>, listener: &Bound, stop: &watch::Receiver<bool>) {
+        loop {
+            match listener.accept().await {
+                Ok((socket, peer)) => {
                     let (this, stop) = (self.clone(), stop.clone());
-                    self.ports.spawn.spawn(
-                        "connection",
-                        Box::pin(async move {
-                            this.serve_in_turn(stream, peer, stop).await;
-                            drop(permit);
-                        }),
-                    );
+                    let connection = self.connections.add();
+                    let task = async move {
+                        let activity = &connection.activity;
+                        tokio::select! {
+                            biased;
+                            () = this.serve_connection(socket, peer, activity, stop) => {}
+                            () = activity.evicted() => {}
+                        }
+                        drop(connection);
+                    };
+                    self.ports.spawn.spawn("connection", Box::pin(task));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
+                    tracing::warn!(%error, "cannot accept a connection");
                     self.ports.clock.sleep(ACCEPT_PAUSE).await;
                 }
             }
         }
     }
 
-    async fn serve_in_turn(
+    async fn serve_connection(
         &self,
-        stream: TcpStream,
-        peer: SocketAddr,
-        stop: watch::Receiver<bool>,
+        socket: Box<dyn Socket>,
+        peer: IpAddr,
+        activity: &Arc<Activity>,
+        mut stop: watch::Receiver<bool>,
     ) {
-        let clock = &self.ports.clock;
-        let wait = self.strikes.wait(peer.ip(), clock.monotonic());
+        let opened = tokio::select! {
+            biased;
+            opened = self.ports.within(HANDSHAKE_MAX, self.open(socket, peer)) => opened,
+            _ = stop.wait_for(|stop| *stop) => return,
+        };
+        // A TCP health check sends nothing. It costs no handshake and is not held against its source.
+        let opened = match opened {
+            Ok(Ok(Some(opened))) => opened,
+            Ok(Err(error)) => return tracing::debug!(%peer, %error, "closed a new connection"),
+            Ok(Ok(None)) | Err(_) => return,
+        };
+        let (clock, client, is_proxy) = (&self.ports.clock, opened.client, opened.is_proxy);
+        let wait =
+            if is_proxy { Duration::ZERO } else { self.strikes.wait(client, clock.monotonic()) };
         if !wait.is_zero()
             && let Ok(_waiting) = self.waiting.try_acquire()
         {
             metrics::counter!("conclave_connections_delayed_total").increment(1);
             clock.sleep(wait).await;
         }
-        if self.serve_connection(stream, peer, stop).await == Ending::Wasted {
-            self.strikes.add(peer.ip(), clock.monotonic());
+        if self.serve_opened(opened, activity, stop).await == Ending::Wasted && !is_proxy {
+            self.strikes.add(client, clock.monotonic());
         }
     }
 
-    async fn serve_connection(
-        &self,
-        stream: TcpStream,
-        peer: SocketAddr,
-        stop: watch::Receiver<bool>,
-    ) -> Ending {
-        let _ = stream.set_nodelay(true);
-        let Some(acceptor) = &self.acceptor else {
-            let (stream, back) = Lent::new(stream);
-            return self.hand_over(stream, back, peer, stop).await;
+    /// Reads the PROXY header, if any, and the first bytes after it. `None` if there are none.
+    async fn open(&self, mut socket: Box<dyn Socket>, peer: IpAddr) -> io::Result<Option<Opened>> {
+        let is_trusted = match &self.proxy_protocol {
+            None => false,
+            Some(ProxyProtocol::UseAlways) => true,
+            Some(ProxyProtocol::AllowAuthorized(proxies)) => proxies.contain(peer),
+            Some(ProxyProtocol::DenyUnauthorized(proxies)) if proxies.contain(peer) => true,
+            Some(ProxyProtocol::DenyUnauthorized(_)) => {
+                return Err(io::Error::other("the peer is not in proxy_protocol_authorized_addrs"));
+            }
         };
-        let handshake = async {
-            let Some(stream) = refuse_plain(stream).await? else { return Ok(None) };
-            let (stream, back) = Lent::new(stream);
-            acceptor.accept(stream).await.map(|stream| Some((stream, back)))
-        };
-        match self.ports.within(HANDSHAKE_MAX, handshake).await {
-            Ok(Ok(Some((stream, back)))) => return self.hand_over(stream, back, peer, stop).await,
-            Ok(Ok(None)) => tracing::debug!(%peer, "a client spoke without TLS and was told"),
-            Ok(Err(error)) => tracing::debug!(%peer, %error, "no TLS with this client"),
-            Err(_) => tracing::debug!(%peer, "a client did not finish its TLS handshake in time"),
+        let (mut first, mut named) = (Vec::new(), None);
+        let mut expects_header = self.proxy_protocol.is_some();
+        while expects_header || first.is_empty() {
+            first.reserve(FIRST_READ_BYTES);
+            if socket.read_buf(&mut first).await? == 0 {
+                return Ok(None);
+            }
+            match if expects_header { proxy_header::parse(&first) } else { Parsed::Absent } {
+                Parsed::Incomplete => continue,
+                Parsed::Absent => {}
+                Parsed::Invalid => return Err(io::Error::other("the PROXY header is malformed")),
+                Parsed::Header { length, client } => {
+                    first.drain(..length);
+                    named = client.filter(|_| is_trusted);
+                }
+            }
+            expects_header = false;
         }
-        Ending::Wasted
+        let client = named.unwrap_or(peer).to_canonical();
+        let is_listed = is_trusted && self.proxy_protocol != Some(ProxyProtocol::UseAlways);
+        let is_proxy = self.proxies.contain(client) || (is_listed && client == peer.to_canonical());
+        Ok(Some(Opened { socket, first, client, is_proxy }))
     }
 
-    /// Has the gateway serve `stream`, whose socket comes `back` at its end.
-    async fn hand_over(
+    async fn serve_opened(
         &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        mut back: oneshot::Receiver<TcpStream>,
-        peer: SocketAddr,
+        Opened { mut socket, first, client, .. }: Opened,
+        activity: &Arc<Activity>,
         stop: watch::Receiver<bool>,
     ) -> Ending {
-        let ending = self.gateway.serve_connection(TokioIo::new(stream), peer.ip(), stop).await;
+        if self.acceptor.is_some() && first[0].is_ascii_uppercase() {
+            tracing::debug!(%client, "a client sent plain HTTP to a TLS listener");
+            let _ = self.ports.within(HANDSHAKE_MAX, socket.write_all(SPOKE_WITHOUT_TLS)).await;
+            let _ = socket.shutdown().await;
+            // Closing a socket with unread bytes would discard the response.
+            self.lingering.hold(socket);
+            return Ending::Wasted;
+        }
+        let (stream, mut back) = Lent::new(socket, first, activity.clone());
+        let ending = match &self.acceptor {
+            None => self.gateway.serve_connection(TokioIo::new(stream), client, stop).await,
+            Some(acceptor) => match self.ports.within(HANDSHAKE_MAX, acceptor.accept(stream)).await
+            {
+                Ok(Ok(tls)) => self.gateway.serve_connection(TokioIo::new(tls), client, stop).await,
+                Ok(Err(error)) => {
+                    tracing::debug!(%client, %error, "TLS handshake failed");
+                    Ending::Wasted
+                }
+                Err(_) => {
+                    tracing::debug!(%client, "TLS handshake timed out");
+                    Ending::Wasted
+                }
+            },
+        };
         if let (Ending::Unread, Ok(socket)) = (ending, back.try_recv()) {
             self.lingering.hold(socket);
         }
@@ -194,51 +287,13 @@ impl PublicListener {
     }
 }
 
-/// Gives the connection back, unless its first byte begins a word and no TLS: somebody wrote `http://`,
-/// and is told so in the words that people search for.
-async fn refuse_plain(mut stream: TcpStream) -> std::io::Result<Option<TcpStream>> {
-    let mut head = [0; 1024];
-    let seen = stream.peek(&mut head[..1]).await?;
-    if !head[..seen].iter().any(u8::is_ascii_uppercase) {
-        return Ok(Some(stream));
-    }
-    // A socket that is closed with unread bytes takes the answer back.
-    if stream.read(&mut head).await? > 0 {
-        stream.write_all(SPOKE_WITHOUT_TLS).await?;
-        stream.shutdown().await?;
-    }
-    Ok(None)
-}
-
+/// Clients and search engines know this text from Go's HTTP server.
 const SPOKE_WITHOUT_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
     Client sent an HTTP request to an HTTPS server.\n";
 const CONNECTIONS_MAX: usize = 16_384;
-/// For their turns. Further ones are served at once: who has hung up must not fill the places of all.
+/// Delayed connections. Further ones are served at once, so that a flood cannot fill the listener.
 const WAITING_MAX: usize = 512;
+const FIRST_READ_BYTES: usize = 512;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+const SEAL_GRACE: Duration = Duration::from_secs(3);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn who_speaks_without_tls_is_told() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        for (sent, is_refused) in
-            [(&b"GET / HTTP/1.1\r\n\r\n"[..], true), (&[0x16, 3, 1][..], false)]
-        {
-            let mut client = TcpStream::connect(address).await.expect("connected");
-            client.write_all(sent).await.expect("sent");
-            let (stream, _) = listener.accept().await.expect("accepted");
-            let kept = refuse_plain(stream).await.expect("read");
-            assert_eq!(kept.is_none(), is_refused);
-            drop(kept);
-            let mut told = Vec::new();
-            // A connection that is dropped unread may end with an error.
-            let _ = client.read_to_end(&mut told).await;
-            assert_eq!(told, if is_refused { SPOKE_WITHOUT_TLS } else { b"" });
-        }
-    }
-}

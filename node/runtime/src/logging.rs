@@ -1,11 +1,24 @@
-//! Logs on standard error, as text or JSON, with a level that can change while the process runs.
+//! The node's log: on standard error, in an optional file and for monitors, with levels that can
+//! change while the process runs.
 //!
 //! Only this project's own crates follow the configured level. Crates of others stay at `warn`
 //! whatever an operator sets: their debug output prints frames and headers, and no secret may
 //! reach a log.
 
-use std::str::FromStr;
+mod monitor;
 
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::Path;
+use std::str::FromStr;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use tracing::{Level, Metadata};
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::writer::OptionalWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
@@ -27,13 +40,23 @@ pub enum LogLevel {
 }
 
 impl LogLevel {
-    fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Error => "error",
             Self::Warn => "warn",
             Self::Info => "info",
             Self::Debug => "debug",
             Self::Trace => "trace",
+        }
+    }
+
+    fn of(level: Level) -> Self {
+        match level {
+            Level::ERROR => Self::Error,
+            Level::WARN => Self::Warn,
+            Level::INFO => Self::Info,
+            Level::DEBUG => Self::Debug,
+            _ => Self::Trace,
         }
     }
 
@@ -73,28 +96,150 @@ pub enum LogFormat {
 #[derive(Debug, thiserror::Error)]
 pub enum LoggingError {
     /// Something else in this process installed a subscriber before.
-    #[error("logging is set up already; install it once, at the start of main")]
+    #[error("logging is already installed")]
     Installed,
     /// The subscriber is gone.
-    #[error("the log level cannot be changed any more; restart the node")]
+    #[error("the log level can no longer be changed")]
     Gone,
 }
 
 /// Changes the level of the installed logs.
 #[derive(Clone)]
 pub struct LogControl {
+    /// Lets through what the most verbose output needs; each output then filters for itself.
     filter: reload::Handle<EnvFilter, Registry>,
+    outputs: Outputs,
+}
+
+#[derive(Clone, Default)]
+struct Outputs(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    configured: LogLevel,
+    /// Set through `sys/loggers`.
+    overrides: BTreeMap<&'static str, LogLevel>,
+    file: Option<Arc<File>>,
+    monitors: Vec<monitor::Monitor>,
 }
 
 impl LogControl {
-    /// Sets the level from now on.
+    /// The log of this process, once it is installed.
+    pub(crate) fn installed() -> Option<&'static Self> {
+        INSTALLED.get()
+    }
+
+    /// Sets the configured level of every logger, and removes overrides.
     ///
     /// # Errors
     /// [`LoggingError::Gone`] while the process ends.
     pub fn set_level(&self, level: LogLevel) -> Result<(), LoggingError> {
-        self.filter.reload(level.filter()).map_err(|_| LoggingError::Gone)
+        self.change(|state| (state.configured, state.overrides) = (level, BTreeMap::new()))
+    }
+
+    /// The level of loggers without an override.
+    pub(crate) fn configured_level(&self) -> LogLevel {
+        self.outputs.lock().configured
+    }
+
+    /// The level of each logger.
+    pub(crate) fn levels(&self) -> BTreeMap<&'static str, LogLevel> {
+        let state = self.outputs.lock();
+        LOGGERS.into_iter().map(|logger| (logger, state.level_of(logger))).collect()
+    }
+
+    /// Overrides the level of one logger, or of all. `None` restores the configured level.
+    pub(crate) fn override_level(
+        &self,
+        logger: Option<&str>,
+        level: Option<LogLevel>,
+    ) -> Result<(), LoggingError> {
+        self.change(|state| {
+            for name in LOGGERS.into_iter().filter(|name| logger.is_none_or(|one| one == *name)) {
+                state.overrides.remove(name);
+                state.overrides.extend(level.map(|level| (name, level)));
+            }
+        })
+    }
+
+    /// Also appends the log to `path`, or to `conclave.log` if that is a directory.
+    pub(crate) fn set_file(&self, path: Option<&Path>) -> io::Result<()> {
+        let open = |path: &Path| {
+            let path = if path.is_dir() { path.join("conclave.log") } else { path.to_owned() };
+            File::options().append(true).create(true).open(path).map(Arc::new)
+        };
+        self.outputs.lock().file = path.map(open).transpose()?;
+        Ok(())
+    }
+
+    /// Streams log lines from now on, at a level of their own.
+    pub(crate) fn monitor(&self, level: LogLevel, format: LogFormat) -> BoxStream<'static, Bytes> {
+        monitor::start(self, level, format)
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) -> Result<(), LoggingError> {
+        // Reloading evaluates the filter but emits no event, so the lock is not taken again.
+        let mut state = self.outputs.lock();
+        change(&mut state);
+        let monitors = state.monitors.iter().map(|monitor| monitor.level);
+        let most =
+            monitors.chain(state.overrides.values().copied()).fold(state.configured, Ord::max);
+        self.filter.reload(most.filter()).map_err(|_| LoggingError::Gone)
     }
 }
+
+impl State {
+    fn level_of(&self, logger: &str) -> LogLevel {
+        self.overrides.get(logger).copied().unwrap_or(self.configured)
+    }
+}
+
+impl Outputs {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl MakeWriter<'_> for Outputs {
+    type Writer = OptionalWriter<Lines>;
+
+    fn make_writer(&self) -> Self::Writer {
+        OptionalWriter::some(Lines(self.lock().file.clone()))
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Self::Writer {
+        let level = self.lock().level_of(logger_of(event.target()));
+        let is_logged = LogLevel::of(*event.level()) <= level;
+        if is_logged { self.make_writer() } else { OptionalWriter::none() }
+    }
+}
+
+/// Writes to standard error and the log file.
+struct Lines(Option<Arc<File>>);
+
+impl Write for Lines {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let in_file = self.0.as_deref().map_or(Ok(()), |mut file| file.write_all(line));
+        io::stderr().write_all(line).and(in_file).map(|()| line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// `raft` for the target `conclave_raft::node`, and `runtime` for crates without a logger.
+fn logger_of(target: &str) -> &'static str {
+    let name = target.split("::").next().and_then(|name| name.strip_prefix("conclave_"));
+    LOGGERS.into_iter().find(|logger| Some(*logger) == name).unwrap_or("runtime")
+}
+
+const LOGGERS: [&str; 12] = [
+    "auth", "barrier", "core", "database", "engines", "gateway", "jwt", "raft", "runtime", "seal",
+    "store", "transit",
+];
+
+static INSTALLED: OnceLock<LogControl> = OnceLock::new();
 
 /// Sends the logs of this process to standard error.
 ///
@@ -102,16 +247,19 @@ impl LogControl {
 /// [`LoggingError::Installed`] where that happened before.
 pub fn install(format: LogFormat, level: LogLevel) -> Result<LogControl, LoggingError> {
     let (filter, control) = reload::Layer::new(level.filter());
+    let outputs = Outputs::default();
+    outputs.lock().configured = level;
     let lines: Box<dyn Layer<_> + Send + Sync> = match format {
-        LogFormat::Text => fmt::layer().with_writer(std::io::stderr).with_ansi(false).boxed(),
-        LogFormat::Json => fmt::layer().json().with_writer(std::io::stderr).boxed(),
+        LogFormat::Text => fmt::layer().with_writer(outputs.clone()).with_ansi(false).boxed(),
+        LogFormat::Json => fmt::layer().json().with_writer(outputs.clone()).boxed(),
     };
     tracing_subscriber::registry()
         .with(filter)
         .with(lines)
+        .with(outputs.clone())
         .try_init()
         .map_err(|_| LoggingError::Installed)?;
-    Ok(LogControl { filter: control })
+    Ok(INSTALLED.get_or_init(|| LogControl { filter: control, outputs }).clone())
 }
 
 #[cfg(test)]

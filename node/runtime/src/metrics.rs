@@ -8,7 +8,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
 /// The recorder was installed before, or its buckets are wrong.
 #[derive(Debug, thiserror::Error)]
-#[error("metrics cannot be set up: {0}; install them once, at the start of main")]
+#[error("cannot install the metrics recorder: {0}")]
 pub struct MetricsError(String);
 
 /// Renders what was recorded.
@@ -53,50 +53,57 @@ fn builder() -> Result<PrometheusBuilder, metrics_exporter_prometheus::BuildErro
 type Description = (&'static str, Unit, &'static str);
 
 fn describe() {
-    for (name, unit, text) in GAUGES {
+    for &(name, unit, text) in GAUGES {
         describe_gauge!(name, unit, text);
     }
-    for (name, unit, text) in COUNTERS {
+    for &(name, unit, text) in COUNTERS {
         describe_counter!(name, unit, text);
     }
-    for (name, unit, text) in HISTOGRAMS {
+    for &(name, unit, text) in HISTOGRAMS {
         describe_histogram!(name, unit, text);
     }
 }
 
-const GAUGES: [Description; 13] = [
-    ("conclave_disk_free_bytes", Unit::Bytes, "What the data directory may still take"),
-    ("conclave_disk_full", Unit::Count, "1 where less than the reserve is left"),
-    ("conclave_raft_term", Unit::Count, "The Raft term this node is in"),
-    ("conclave_raft_leader", Unit::Count, "1 where this node leads"),
-    ("conclave_raft_committed_index", Unit::Count, "The newest entry known to be committed"),
-    ("conclave_raft_applied_index", Unit::Count, "The newest entry applied to the state"),
-    ("conclave_raft_purged_index", Unit::Count, "The newest entry that was cut from the log"),
-    ("conclave_raft_apply_seconds_max", Unit::Seconds, "The longest that an entry took to apply"),
-    ("conclave_raft_proposals_waiting", Unit::Count, "Commands that wait to be proposed"),
-    ("conclave_core_sealed", Unit::Count, "1 where this node holds no keys"),
-    ("conclave_state_overlay_bytes", Unit::Bytes, "Applied state not yet handed to its engine"),
-    ("conclave_state_engine_bytes", Unit::Bytes, "The size of the state on disk"),
-    ("conclave_snapshot_last_index", Unit::Count, "The last entry in the newest own snapshot"),
+const GAUGES: &[Description] = &[
+    ("conclave_disk_free_bytes", Unit::Bytes, "Space available to the data directory"),
+    ("conclave_clock_skew_seconds", Unit::Seconds, "Wall clock of this node minus cluster time"),
+    ("conclave_disk_full", Unit::Count, "1 if the available space is below the reserve"),
+    ("conclave_raft_term", Unit::Count, "Current Raft term"),
+    ("conclave_raft_leader", Unit::Count, "1 if this node is the leader"),
+    ("conclave_raft_committed_index", Unit::Count, "Index of the last committed log entry"),
+    ("conclave_raft_applied_index", Unit::Count, "Index of the last applied log entry"),
+    (
+        "conclave_raft_purged_index",
+        Unit::Count,
+        "Index of the last log entry removed by compaction",
+    ),
+    ("conclave_raft_apply_seconds_max", Unit::Seconds, "Longest time to apply a log entry"),
+    ("conclave_raft_proposals_waiting", Unit::Count, "Pending Raft proposals"),
+    ("conclave_core_sealed", Unit::Count, "1 if this node is sealed"),
+    ("conclave_state_overlay_bytes", Unit::Bytes, "Applied state not yet written to disk"),
+    ("conclave_state_engine_bytes", Unit::Bytes, "Size of the state on disk"),
+    ("conclave_snapshot_last_index", Unit::Count, "Last log index in the latest local snapshot"),
 ];
 
-const COUNTERS: [Description; 10] = [
-    ("conclave_state_scrub_rounds_total", Unit::Count, "Whole rounds of the scrub"),
-    ("conclave_log_written_bytes_total", Unit::Bytes, "Written to the Raft log"),
-    ("conclave_snapshots_total", Unit::Count, "Own snapshots built"),
-    ("conclave_raft_read_barrier_rounds_total", Unit::Count, "Rounds that reads waited for"),
-    ("conclave_reads_handed_on_total", Unit::Count, "Reads that this node could not serve itself"),
-    ("conclave_core_lost_races_total", Unit::Count, "Commits that began again after a lost race"),
-    ("conclave_connections_delayed_total", Unit::Count, "Connections that waited behind a flood"),
-    ("conclave_http_requests_total", Unit::Count, "Requests by door, route template and status"),
+const COUNTERS: &[Description] = &[
+    ("conclave_state_scrub_rounds_total", Unit::Count, "Completed scrub passes"),
+    ("conclave_log_written_bytes_total", Unit::Bytes, "Bytes written to the Raft log"),
+    ("conclave_mlock_failures_total", Unit::Count, "Keys that could not be locked in memory"),
+    ("conclave_snapshots_total", Unit::Count, "Local snapshots created"),
+    ("conclave_raft_read_barrier_rounds_total", Unit::Count, "Read barrier rounds"),
+    ("conclave_reads_handed_on_total", Unit::Count, "Reads forwarded to the leader"),
+    ("conclave_core_lost_races_total", Unit::Count, "Commits retried after a conflict"),
+    ("conclave_connections_delayed_total", Unit::Count, "Connections delayed by flood control"),
+    ("conclave_connections_evicted_total", Unit::Count, "Idle connections closed to make room"),
+    ("conclave_http_requests_total", Unit::Count, "Requests by protocol, route and status"),
     ("conclave_peer_handshakes_total", Unit::Count, "TLS handshakes on the peer port by outcome"),
-    ("conclave_peer_refused_total", Unit::Count, "Peer messages whose sender was not authorised"),
+    ("conclave_peer_refused_total", Unit::Count, "Peer messages rejected as unauthorized"),
 ];
 
-const HISTOGRAMS: [Description; 3] = [
-    ("conclave_raft_proposal_seconds", Unit::Seconds, "From proposing a command to applying it"),
-    ("conclave_log_fsync_seconds", Unit::Seconds, "One group commit of the Raft log"),
-    ("conclave_http_request_seconds", Unit::Seconds, "A request, from its head to its answer"),
+const HISTOGRAMS: &[Description] = &[
+    ("conclave_raft_proposal_seconds", Unit::Seconds, "Time from proposal to apply"),
+    ("conclave_log_fsync_seconds", Unit::Seconds, "Duration of a Raft log fsync"),
+    ("conclave_http_request_seconds", Unit::Seconds, "Duration of an API request"),
 ];
 
 /// 50 microseconds to 10 seconds: from one fsync of a good disk to a request's time limit.
@@ -126,7 +133,7 @@ mod tests {
             "conclave_raft_term 7",
             "conclave_http_requests_total{status=\"200\"} 3",
             "conclave_log_fsync_seconds_bucket{le=\"0.00025\"} 1",
-            "# HELP conclave_raft_term The Raft term this node is in",
+            "# HELP conclave_raft_term Current Raft term",
         ] {
             assert!(text.lines().any(|got| got == line), "no line {line:?} in\n{text}");
         }

@@ -134,10 +134,12 @@ impl Spawn for TokioSpawn {
         let run = move || match tokio::runtime::Builder::new_current_thread().enable_time().build()
         {
             Ok(runtime) => runtime.block_on(task),
-            Err(error) => tracing::error!(name, %error, "a thread has no runtime"),
+            Err(error) => {
+                tracing::error!(name, %error, "cannot create the async runtime of a thread")
+            }
         };
         if let Err(error) = std::thread::Builder::new().name(name.to_owned()).spawn(run) {
-            tracing::error!(name, %error, "a thread cannot be started");
+            tracing::error!(name, %error, "cannot start a thread");
         }
     }
 }

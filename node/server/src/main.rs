@@ -1,8 +1,9 @@
 //! `conclaved`: a Conclave node.
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use conclave_memory::WipeOnFree;
 use conclave_server::commands::{audit, dev, recover, rejoin, server, snapshot};
 use tikv_jemallocator::Jemalloc;
@@ -11,9 +12,9 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: WipeOnFree<Jemalloc> = WipeOnFree(Jemalloc);
 
-/// A node of a Conclave secrets cluster.
+/// The Conclave server
 #[derive(Parser)]
-#[command(name = "conclaved", version)]
+#[command(name = "conclaved", version, after_help = EXAMPLES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -21,21 +22,37 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs one node from a configuration file.
+    /// Start a node from configuration files
+    #[command(after_help = SERVER_EXAMPLES, args_override_self = true)]
     Server(server::Arguments),
-    /// Sets a node's data aside, so that its next start joins its cluster anew.
+    /// Move a node's data aside, so that it joins its cluster again as a new member
+    #[command(after_help = "Example:\n  conclaved rejoin --config conclave.hcl")]
     Rejoin(rejoin::Arguments),
-    /// Makes this node the whole cluster, after most nodes were lost for good.
+    /// Make this node the only member, after a quorum was lost permanently
+    #[command(after_help = "Example:\n  conclaved recover --config conclave.hcl --confirm")]
     Recover(recover::Arguments),
-    /// Starts a whole cluster on this machine, for trying things out: joined, initialised, unsealed.
+    /// Start an initialized, unsealed cluster on this machine, for development
+    #[command(after_help = "Example:\n  conclaved dev --nodes 1 --plain-http --root-token root")]
     Dev(dev::Arguments),
-    /// Looks at backup files.
-    #[command(subcommand)]
+    /// Inspect and verify backup files
+    #[command(subcommand, after_help = "Example:\n  conclaved snapshot verify backup.snap")]
     Snapshot(snapshot::Command),
-    /// Looks at audit logs.
-    #[command(subcommand)]
+    /// Verify audit logs
+    #[command(subcommand, after_help = "Example:\n  conclaved audit verify audit.log.1 audit.log")]
     Audit(audit::Command),
 }
+
+const EXAMPLES: &str = "\
+Examples:
+  conclaved dev
+  conclaved server --config /etc/conclave/conclave.hcl";
+
+const SERVER_EXAMPLES: &str = "\
+Examples:
+  conclaved server --config /etc/conclave/conclave.hcl
+  conclaved server --config /etc/conclave --verify-only
+
+See docs/configuration.md for all keys and environment variables.";
 
 fn main() -> ExitCode {
     rustls::crypto::aws_lc_rs::default_provider()
@@ -43,7 +60,7 @@ fn main() -> ExitCode {
         .expect("nothing installed a provider before main");
     // Whatever the caller's umask: what this process writes is its owner's only, the state's too.
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
-    let outcome = match Arguments::parse().command {
+    let outcome = match Arguments::parse_from(std::env::args_os().map(with_two_dashes)).command {
         Command::Server(arguments) => server::run(arguments),
         Command::Rejoin(arguments) => rejoin::run(arguments),
         Command::Recover(arguments) => recover::run(arguments),
@@ -52,6 +69,19 @@ fn main() -> ExitCode {
         Command::Audit(command) => return finish(audit::run(command)),
     };
     finish(outcome.map(|()| ExitCode::SUCCESS))
+}
+
+/// Accepts `-config` for `--config`, as Vault does.
+fn with_two_dashes(word: OsString) -> OsString {
+    fn has_flag(command: &clap::Command, name: &str) -> bool {
+        command.get_arguments().any(|flag| flag.get_long() == Some(name))
+            || command.get_subcommands().any(|below| has_flag(below, name))
+    }
+    let name = word.to_str().and_then(|text| text.strip_prefix('-')?.split('=').next());
+    match name.is_some_and(|name| name == "help" || has_flag(&Arguments::command(), name)) {
+        true => OsString::from_iter(["-".into(), word]),
+        false => word,
+    }
 }
 
 fn finish(outcome: anyhow::Result<ExitCode>) -> ExitCode {

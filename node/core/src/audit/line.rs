@@ -353,7 +353,10 @@ impl Line<'_> {
     }
 
     fn path(self, name: &'static str, value: &str, object: &mut Object<'_>) {
-        match self.format.options.hash_paths {
+        // A long path must not keep a request out of a device with short lines, such as syslog.
+        let is_too_long =
+            self.detail == Detail::Brief && value.len() > self.format.line_bytes_max / 15;
+        match self.format.options.hash_paths || is_too_long {
             true => self.secret(name, value, object),
             false => object.text(name, value),
         }

@@ -5,6 +5,7 @@ mod audited_headers;
 mod capabilities;
 mod config_routes;
 mod cors;
+mod diagnostics;
 mod explain;
 mod generate_root;
 mod join_token;
@@ -46,6 +47,7 @@ use crate::routes::{CoreRoute, not_a_stream};
 pub(crate) use config_routes::CONFIG_ROUTES;
 pub(crate) use cors::CorsCache;
 pub use cors::CorsRules;
+pub(crate) use diagnostics::DIAGNOSTIC_ROUTES;
 pub(crate) use key_routes::KEY_ROUTES;
 pub(crate) use key_shares::Recipients;
 pub(crate) use leases::LEASE_ROUTES;
@@ -54,9 +56,9 @@ pub(crate) use namespaces::NAMESPACE_ROUTES;
 pub(crate) use rotate::maintain as rotate_where_due;
 pub(crate) use version_history::{begin as begin_versions, note as note_version};
 
-/// The version that `seal-status`, `health` and others name: clients of the Vault API parse it as strict
-/// semver and switch features on by it, so it is the version of the API, with ours as build data.
-pub const API_VERSION: &str = concat!("1.17.0+conclave.", env!("CARGO_PKG_VERSION"));
+/// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
+/// is the version of the API. Some of their parsers reject a dot after the `+`.
+pub const API_VERSION: &str = "1.17.0+conclave";
 
 const fn route(
     pattern: &'static str,

@@ -9,10 +9,12 @@ use prost::Message;
 use serde::Serialize;
 use serde_json::json;
 
-use super::API_VERSION;
 use crate::routes::Ask;
 use crate::update::update;
 use crate::{Core, Error, Response, errors, rows};
+
+/// The API version and our own, so that each release has an entry.
+const VERSION: &str = concat!("1.17.0+conclave.", env!("CARGO_PKG_VERSION"));
 
 /// Versions that are kept; then the oldest goes.
 const VERSIONS_MAX: usize = 256;
@@ -64,23 +66,23 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
 /// Notes the version that makes a cluster.
 pub(crate) fn begin(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
     let mut table = VersionTable::default();
-    table.add(API_VERSION, now_ms);
+    table.add(VERSION, now_ms);
     store(tx, &table)
 }
 
 /// Notes the version of this program, unless it stands there already. Runs on the leader.
 pub(crate) async fn note(core: &Core) -> Result<(), Error> {
     let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-    if load(&mut tx)?.has(API_VERSION) {
+    if load(&mut tx)?.has(VERSION) {
         return Ok(());
     }
     drop(tx);
     update(&core.barrier, |tx, now_ms| {
         let mut table = load(tx)?;
-        if table.has(API_VERSION) {
+        if table.has(VERSION) {
             return Ok(());
         }
-        table.add(API_VERSION, now_ms);
+        table.add(VERSION, now_ms);
         store(tx, &table)
     })
     .await
@@ -138,8 +140,8 @@ mod tests {
         finish(bench.core.maintain()).unwrap();
         assert_eq!(bench.ledger.revision(), settled, "it stands there already");
         let history = bench.call(Operation::List, "sys/version-history", &json!({})).unwrap();
-        assert_eq!(history["keys"], json!([API_VERSION]));
-        let info = &history["key_info"][API_VERSION];
+        assert_eq!(history["keys"], json!([VERSION]));
+        let info = &history["key_info"][VERSION];
         assert_eq!(info["previous_version"], json!(null));
         assert!(info["timestamp_installed"].as_str().unwrap().starts_with("2018-03-22T"));
     }
@@ -157,7 +159,7 @@ mod tests {
         finish(bench.rival().maintain()).unwrap();
         assert_eq!(bench.ledger.revision(), settled, "once");
         let history = bench.call(Operation::List, "sys/version-history", &json!({})).unwrap();
-        assert_eq!(history["keys"], json!(["1.0.0", API_VERSION]));
-        assert_eq!(history["key_info"][API_VERSION]["previous_version"], "1.0.0");
+        assert_eq!(history["keys"], json!(["1.0.0", VERSION]));
+        assert_eq!(history["key_info"][VERSION]["previous_version"], "1.0.0");
     }
 }

@@ -86,7 +86,7 @@ impl Answered {
 pub(super) fn parse_data<'a, T: Deserialize<'a>>(data: Option<&'a Bytes>) -> Result<T, Refusal> {
     let data: &[u8] = data.map_or(b"{}", |data| data.as_ref());
     serde_json::from_slice(data)
-        .map_err(|_| Refusal::internal("the core's answer lacks a field that gRPC carries"))
+        .map_err(|_| Refusal::internal("the core's response lacks a field that gRPC requires"))
 }
 
 /// Splits a call into who asks and what they ask.
@@ -94,7 +94,7 @@ pub(super) fn open<T>(request: tonic::Request<T>) -> Result<(Context, T), Status
     let (metadata, mut extensions, message) = request.into_parts();
     let arrival = extensions
         .remove::<Arrival>()
-        .ok_or_else(|| Refusal::internal("a gRPC call did not come through the door"))?;
+        .ok_or_else(|| Refusal::internal("a gRPC call has no request context"))?;
     let headers = metadata.into_headers();
     let context = Context {
         token: head::token(&headers)?,
@@ -187,7 +187,7 @@ impl Context {
 
 fn idempotency(tag: v1::RequestTag) -> Result<Idempotency, Refusal> {
     if tag.session.is_empty() {
-        return Err(Refusal::invalid("the request id names no session; open one first"));
+        return Err(Refusal::invalid("the request ID has no session; open one first"));
     }
     let v1::RequestTag { session, sequence, low_water } = tag;
     Ok(Idempotency::Numbered(RequestNumber { session, sequence, low_water }))

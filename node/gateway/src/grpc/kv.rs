@@ -94,7 +94,7 @@ impl Kv for Handlers {
 fn of_secret(operation: Operation, mount: &str, kind: &str, path: &str) -> Result<Ask, Refusal> {
     let mount = mount_name(mount)?;
     if path.is_empty() {
-        return Err(Refusal::invalid("the path is empty; name a secret"));
+        return Err(Refusal::invalid("'path' is required"));
     }
     Ok(at_mount(operation, mount, format!("{mount}/{kind}/{path}")))
 }
@@ -114,7 +114,7 @@ fn at_mount(operation: Operation, mount: &str, path: String) -> Ask {
 fn mount_name(mount: &str) -> Result<&str, Refusal> {
     let name = mount.strip_suffix('/').unwrap_or(mount);
     if name.is_empty() {
-        return Err(Refusal::invalid("the mount is empty; name one, such as secret"));
+        return Err(Refusal::invalid("'mount' is required"));
     }
     Ok(name)
 }

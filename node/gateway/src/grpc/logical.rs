@@ -72,7 +72,7 @@ fn error_data_bytes_max(request: &Request<LogicalRequest>) -> Option<usize> {
 
 fn operation(operation: Operation) -> Result<core::Operation, Refusal> {
     match operation {
-        Operation::Unspecified => Err(Refusal::invalid("the operation is missing; name one")),
+        Operation::Unspecified => Err(Refusal::invalid("'operation' is required")),
         Operation::Read => Ok(core::Operation::Read),
         Operation::Write => Ok(core::Operation::Write),
         Operation::List => Ok(core::Operation::List),

@@ -31,7 +31,9 @@ pub(super) async fn save(handlers: &Handlers, context: Context) -> Result<Respon
     let bytes = handlers.caller.save(request, permit).await?;
     let messages = bytes.map(|part| match part {
         Ok(data) => Ok(SnapshotBytes { data }),
-        Err(error) => Err(Refusal::internal(&format!("a backup broke off: {error}")).into()),
+        Err(error) => {
+            Err(Refusal::internal(&format!("the backup was interrupted: {error}")).into())
+        }
     });
     Ok(Response::new(messages.boxed()))
 }
@@ -60,7 +62,7 @@ fn holds_a_message(bytes: &[u8]) -> Result<bool, Refusal> {
 }
 
 fn no_start() -> Refusal {
-    Refusal::invalid("a restore begins with its start; send it first")
+    Refusal::invalid("the first message of a restore must be 'start'")
 }
 
 pub(super) async fn restore(
@@ -78,7 +80,7 @@ pub(super) async fn restore(
         handlers.request(context, Ask::new(Operation::Write, path.to_owned()))?;
     let bytes = parts.map(|message| match message {
         Ok(RestoreSnapshotPart { part: Some(Part::Data(data)) }) => Ok(data),
-        Ok(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "a message holds no data")),
+        Ok(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "a message contains no data")),
         Err(status) => Err(io::Error::other(status.message().to_owned())),
     });
     let response = handlers.caller.restore(request, force, bytes.boxed(), permit).await?;

@@ -69,7 +69,7 @@ impl Origin {
 /// What a page may send, for as long as the browser remembers it.
 fn preflight(allowed_headers: &[String]) -> Result<Response<Bytes>, Refusal> {
     let names = HeaderValue::try_from(allowed_headers.join(","))
-        .map_err(|_| Refusal::internal("the rules allow a header that has no valid name"))?;
+        .map_err(|_| Refusal::internal("the CORS configuration has an invalid header name"))?;
     let methods = HeaderValue::try_from(METHODS.join(","))
         .map_err(|_| Refusal::internal("a method has no valid name"))?;
     let mut answer = json_answer(StatusCode::NO_CONTENT, Bytes::new());

@@ -23,7 +23,7 @@ pub(super) fn to_object(body: &[u8], limits: &JsonLimits) -> Result<Bytes, Refus
     let mut fields = BTreeMap::<String, Field>::new();
     for (count, pair) in head::pairs(text).enumerate() {
         if count >= limits.values_max {
-            return Err(Refusal::invalid("the form has too many fields; send fewer at once"));
+            return Err(Refusal::invalid("the form has too many fields"));
         }
         let (name, value) = pair.ok_or_else(broken)?;
         match fields.get_mut(&name) {
@@ -36,9 +36,7 @@ pub(super) fn to_object(body: &[u8], limits: &JsonLimits) -> Result<Bytes, Refus
 }
 
 fn broken() -> Refusal {
-    Refusal::invalid(
-        "the form holds a broken percent escape, or is not UTF-8; encode it again, or send JSON",
-    )
+    Refusal::invalid("the form contains an invalid percent escape or is not UTF-8")
 }
 
 #[derive(Serialize)]
@@ -90,7 +88,7 @@ mod tests {
         for body in ["canary=%zz", "canary=%ff"] {
             let message = object(body).expect_err(body);
             assert!(
-                message.contains("encode it again") && !message.contains("canary"),
+                message.contains("invalid percent escape") && !message.contains("canary"),
                 "{message}"
             );
         }

@@ -22,7 +22,7 @@ impl HttpDoor {
         let as_text = match query.get("format").map_or("", |format| format.as_str()) {
             "" => accepts_text(request.headers()),
             "prometheus" => true,
-            _ => return Err(Refusal::invalid("the format must be prometheus, or left out")),
+            _ => return Err(Refusal::invalid("'format' must be prometheus or omitted")),
         };
         let text: String = if self.unauthenticated_metrics {
             self.caller.service.metrics()
@@ -31,7 +31,7 @@ impl HttpDoor {
             let response = self.call_core("sys/metrics", &id, request, peer).await?;
             let data = response.data.unwrap_or_default();
             serde_json::from_slice(&data)
-                .map_err(|_| Refusal::internal("the core's metrics are no JSON string"))?
+                .map_err(|_| Refusal::internal("the core's metrics are not a JSON string"))?
         };
         if !as_text {
             let summary = Summary::new(&text, self.ports.clock.wall_ms());

@@ -6,6 +6,7 @@ mod envelope;
 mod form;
 mod logical;
 mod metrics;
+mod monitor;
 mod openid;
 mod sdk;
 mod snapshot;
@@ -123,6 +124,9 @@ impl HttpDoor {
         route: &mut &'static str,
         standing: &mut Option<Standing>,
     ) -> Result<Response<AnswerBody>, Refusal> {
+        if let Some(target) = path::without_repeated_slashes(request.uri()) {
+            return Err(Refusal::unclean_path(target));
+        }
         let path = path::decode(request.uri().path())?;
         let path = path.strip_prefix("v1/").ok_or_else(|| sdk::outside_api(request.headers()))?;
         let path = self.split_namespace(path, request.headers_mut())?;
@@ -146,6 +150,9 @@ impl HttpDoor {
         }
         if let Some(force) = snapshot::route(path) {
             return Box::pin(self.snapshot(path, force, request, peer)).await;
+        }
+        if path == monitor::PATH {
+            return Box::pin(self.monitor(request, peer)).await;
         }
         if is_of_keys(path) {
             let answer = Box::pin(self.key_ceremony(path, request, peer)).await?;

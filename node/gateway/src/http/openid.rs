@@ -95,7 +95,9 @@ impl Credentials {
     fn read(headers: &HeaderMap) -> Result<Option<Self>, Refusal> {
         let Some(sent) = head::credentials(headers, "basic")? else { return Ok(None) };
         let read = Self::decode(sent).ok_or_else(|| {
-            Refusal::invalid("the Authorization header holds no client id and secret in base64")
+            Refusal::invalid(
+                "the Authorization header is not a base64-encoded client ID and secret",
+            )
         });
         read.map(Some)
     }
@@ -114,7 +116,7 @@ impl Credentials {
         let mut fields: Map<String, Value> = match body.is_empty() {
             true => Map::new(),
             false => serde_json::from_slice(body)
-                .map_err(|_| Refusal::invalid("the body is no object of fields"))?,
+                .map_err(|_| Refusal::invalid("the body must be a JSON object"))?,
         };
         for (field, value) in
             [("client_id", &self.client_id), ("client_secret", &*self.client_secret)]
@@ -124,8 +126,7 @@ impl Credentials {
             let before = before.filter(|before| !before.is_null() && before.as_str() != Some(""));
             if before.is_some_and(|before| before != value.as_str()) {
                 return Err(Refusal::invalid(format!(
-                    "the Authorization header and the body say different things as '{field}'; send \
-                     it once"
+                    "'{field}' differs between the Authorization header and the body"
                 )));
             }
         }

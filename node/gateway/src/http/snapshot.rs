@@ -52,7 +52,7 @@ impl HttpDoor {
         answer.map_err(named(&id))
     }
 
-    fn streaming_request(
+    pub(super) fn streaming_request(
         &self,
         id: &str,
         operation: Operation,

@@ -34,7 +34,7 @@ async fn pages_of_named_origins_may_call() {
         ("GET /v1/secret/data/app", 200),
         ("GET /v1/sys/leader", 200),
         ("GET /v1/nothing", 404),
-        ("GET /v1/a//b", 400),
+        ("GET /v1/a/../b", 400),
         ("DELETE /v1/sys/health", 405),
     ] {
         let answer = bench.ask(line, "origin: https://ui.example", "").await;

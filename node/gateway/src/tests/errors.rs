@@ -128,7 +128,7 @@ async fn row_071_no_refusal_quotes_what_was_sent() {
         ("PUT /v1/sys/init", "", r#"{"secret_shares":"canary"}"#),
         ("PUT /v1/echo/a", "", r#"{"password":canary}"#),
         ("PUT /v1/echo/a", "", r#"{"canary":1,"canary":2}"#),
-        ("GET /v1/a//canary", "", ""),
+        ("GET /v1/a/../canary", "", ""),
         ("GET /v1/a?canary=1&canary=2", "", ""),
         ("GET /v1/a", "x-conclave-revision: canary", ""),
     ] {
@@ -170,7 +170,7 @@ async fn row_108_a_message_with_two_lengths_is_refused_or_ends_its_connection() 
     }
     // Nothing comes after this head that would end it for a reader of other lines.
     let answer = bench.talk("GET /v1/echo/a HTTP/1.1\r\nhost: conclave\r\nx: a\n\r\n").await;
-    assert!(answer.contains("two ways"), "{answer}");
+    assert!(answer.contains("is ambiguous"), "{answer}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,7 +14,7 @@ async fn row_048_a_huge_body_is_refused_early() {
     let announced = "POST /v1/echo/a HTTP/1.1\r\nhost: c\r\ncontent-length: 99999999\r\n\r\n";
     let answer = bench.talk(announced).await;
     assert_eq!(status(&answer), 413);
-    assert!(body(&answer).contains("above 100000 bytes"), "{answer}");
+    assert!(body(&answer).contains("exceeds 100000 bytes"), "{answer}");
     let mut endless =
         "POST /v1/echo/a HTTP/1.1\r\nhost: c\r\ntransfer-encoding: chunked\r\n\r\n".to_owned();
     for _ in 0..200 {

@@ -193,7 +193,7 @@ async fn long_messages_are_refused_before_they_are_decoded() {
     let bench = Bench::new();
     let mut sender = connect(&bench).await;
     for (call, expected) in
-        [("Operator/RestoreSnapshot", "begins%20with%20its%20start"), ("Kv/Delete", "is%20above")]
+        [("Operator/RestoreSnapshot", "first%20message"), ("Kv/Delete", "exceeds")]
     {
         let (mut body, _) = Slow::new(0, 1, 0);
         // Half of what is announced: whoever decodes it finds another fault.

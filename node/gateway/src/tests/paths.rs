@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use super::support::{Bench, Transcript, status};
 
 #[tokio::test(start_paused = true)]
-async fn unclean_paths_are_refused_before_anybody_is_asked() {
+async fn unclean_paths_are_refused_or_redirected_before_anybody_is_asked() {
     let bench = Bench::new();
     let mut script = Transcript::default();
     for path in [
@@ -19,7 +19,7 @@ async fn unclean_paths_are_refused_before_anybody_is_asked() {
         "/v1//sys/health",
         "//v1/sys/health",
         "/v1/kv//data/x",
-        "/v1/a%2Fb",
+        "/v1/a%2F%2Fb",
         "/v1/a%00b",
         "/v1/%0d%0a",
         "/v1/%ff",

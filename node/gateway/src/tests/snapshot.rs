@@ -66,7 +66,7 @@ async fn a_backup_has_a_limit_of_its_own() {
     );
     assert_eq!(status(&bench.talk(unannounced).await), 400);
     let told = told(&bench);
-    assert!(told[0].contains("1000 the backup is above 1000 bytes"), "{told:?}");
+    assert!(told[0].contains("1000 the backup exceeds 1000 bytes"), "{told:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -81,7 +81,7 @@ async fn a_backup_that_breaks_off_or_stands_still_is_not_whole() {
     let mut answer = [0; 12];
     stalled.read_exact(&mut answer).await.unwrap();
     assert_eq!(&answer, b"HTTP/1.1 400");
-    assert!(told(&bench)[0].ends_with("2 nothing more of it came for too long"));
+    assert!(told(&bench)[0].ends_with("2 timed out waiting for more data"));
 }
 
 /// An answer that broke off must not look whole: the connection ends without the last chunk.

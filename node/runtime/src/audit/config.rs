@@ -8,6 +8,8 @@ use conclave_core::audit::{DeviceOptions, Filter};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::config::{AuditConfig, parse_boolean};
+
 /// The longest prefix and tag.
 const TEXT_BYTES_MAX: usize = 256;
 
@@ -49,6 +51,8 @@ pub enum Target {
     },
     /// Writes to the process's standard output, where containers keep their logs.
     Stdout,
+    /// Writes nothing. Test suites use it.
+    Discard,
     /// Sends datagrams to the system log.
     Syslog {
         /// Its socket.
@@ -57,6 +61,8 @@ pub enum Target {
         facility: u8,
         /// The name of the program.
         tag: String,
+        /// The longest message that the system log stores whole, with its header.
+        message_bytes_max: usize,
     },
     /// Sends lines over a socket.
     Socket {
@@ -80,7 +86,7 @@ pub enum SocketAddress {
 
 /// Why a device was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{key}` of the audit device is wrong; {expected}")]
+#[error("invalid `{key}` for the audit device: {expected}")]
 pub struct DeviceConfigError {
     /// `type`, `path`, or the option.
     pub key: &'static str,
@@ -125,42 +131,59 @@ impl DeviceConfig {
         let file = |config: &Self| match &config.target {
             Target::File { path, .. } => Some(path.canonicalize().unwrap_or_else(|_| path.clone())),
             Target::Stdout => Some("/dev/stdout".into()),
-            Target::Syslog { .. } | Target::Socket { .. } => None,
+            Target::Discard | Target::Syslog { .. } | Target::Socket { .. } => None,
         };
         file(self).is_some_and(|own| Some(own) == file(other))
     }
 
     /// Whether this device may be enabled by an API, whose caller is not the node's operator: only
-    /// a plain file inside `directory`, which the node's own configuration names.
+    /// standard output, or a regular file inside `directory`, which the node's own configuration names.
     ///
     /// # Errors
     /// What to change.
     pub fn check_from_api(&self, directory: Option<&Path>) -> Result<(), DeviceConfigError> {
-        let Target::File { path, mode } = &self.target else {
-            return Err(wrong("type", "by API only file devices are enabled"));
+        if !self.device.prefix.is_empty() || self.device.danger_log_raw {
+            return Err(wrong("prefix", NO_PREFIX));
+        }
+        let (path, mode) = match &self.target {
+            Target::File { path, mode } => (path, mode),
+            Target::Stdout => return Ok(()),
+            Target::Discard => return Err(wrong("file_path", NOT_BY_API)),
+            Target::Syslog { .. } | Target::Socket { .. } => return Err(wrong("type", NOT_BY_API)),
         };
         let Some(directory) = directory else {
             return Err(wrong(
                 "file_path",
-                "no API may name one here; set audit_api_directory in the node's configuration, or \
-                 name the device there",
+                "the API cannot create audit files; set `audit_api_directory` or add an `audit` \
+                 block in the server configuration",
             ));
         };
-        if !self.device.prefix.is_empty() || self.device.danger_log_raw {
-            return Err(wrong("prefix", "by API neither a prefix nor danger_log_raw can be set"));
-        }
         if mode & !0o640 != 0 {
-            return Err(wrong("mode", "by API it grants at most 0640"));
+            return Err(wrong("mode", "the API can grant at most 0640"));
         }
         match inside_of(path, directory) && path.is_absolute() {
             true => Ok(()),
-            false => Err(wrong(
-                "file_path",
-                "name a file inside the directory that the node's configuration allows",
-            )),
+            false => {
+                Err(wrong("file_path", "it must be a regular file inside `audit_api_directory`"))
+            }
         }
     }
+
+    /// Like [`DeviceConfig::check_from_api`], under all of a node's settings for it.
+    pub(super) fn check_allowed(&self, node: &AuditConfig) -> Result<(), DeviceConfigError> {
+        if !node.api_unrestricted {
+            return self.check_from_api(node.api_directory.as_deref());
+        }
+        if self.device.danger_log_raw || !(self.device.prefix.is_empty() || node.api_prefix) {
+            return Err(wrong("prefix", NO_PREFIX));
+        }
+        Ok(())
+    }
 }
+
+const NO_PREFIX: &str = "only the server configuration can set `prefix` or `danger_log_raw`";
+const NOT_BY_API: &str = "the API cannot enable this device; add an `audit` block or set \
+    `unsafe_allow_api_audit_creation` in the server configuration";
 
 fn inside_of(path: &Path, directory: &Path) -> bool {
     let plain = path.components().all(|part| !matches!(part, Component::ParentDir));
@@ -178,25 +201,29 @@ fn device_path(text: &str) -> Result<String, DeviceConfigError> {
     let segments = name.split('/').all(|segment| !matches!(segment, "" | "." | ".."));
     match segments && name.chars().all(good) && name.len() <= TEXT_BYTES_MAX {
         true => Ok(format!("{name}/")),
-        false => Err(wrong("path", "write letters, digits and - _ . with single slashes")),
+        false => Err(wrong(
+            "path",
+            "set it to letters, digits, `-`, `_` and `.`, separated by single slashes",
+        )),
     }
 }
 
 fn read_common(options: &mut Options) -> Result<DeviceOptions, DeviceConfigError> {
-    if options.take("log_raw").is_some_and(|value| value != "false") {
-        return Err(wrong("log_raw", "only the node's configuration has it, as danger_log_raw"));
+    if options.boolean("log_raw")? == Some(true) {
+        return Err(wrong(
+            "log_raw",
+            "set it to false, or use `danger_log_raw` in the server configuration",
+        ));
     }
-    if options.take("format").is_some_and(|format| format != "json") {
+    if options.take("format").is_some_and(|format| !format.eq_ignore_ascii_case("json")) {
         return Err(wrong("format", "set it to json"));
     }
     let filter = options.take("filter").map(|text| Filter::parse(&text)).transpose();
     let filter = filter.map_err(|error| wrong("filter", error.to_string()))?;
+    options.take("skip_test");
     let fallback = options.boolean("fallback")?.unwrap_or(false);
     if fallback && filter.is_some() {
-        return Err(wrong(
-            "fallback",
-            "a device that takes the rest has no filter; remove one of them",
-        ));
+        return Err(wrong("fallback", "set it to false for a device that has a `filter`"));
     }
     Ok(DeviceOptions {
         prefix: options.text("prefix")?.unwrap_or_default(),
@@ -215,23 +242,19 @@ fn read_common(options: &mut Options) -> Result<DeviceOptions, DeviceConfigError
 fn read_file(options: &mut Options, base: &Path) -> Result<Target, DeviceConfigError> {
     let path = options.take("file_path").or_else(|| options.take("path"));
     let path = path.filter(|path| !path.is_empty());
-    let path = path.ok_or_else(|| wrong("file_path", "set it to the path of the log's file"))?;
+    let path = path.ok_or_else(|| wrong("file_path", "set it to the path of the log file"))?;
     match path.as_str() {
-        "stdout" => return Ok(Target::Stdout),
-        "discard" => {
-            return Err(wrong(
-                "file_path",
-                "a log that keeps nothing is none; leave the device out",
-            ));
-        }
+        "stdout" | "/dev/stdout" => return Ok(Target::Stdout),
+        "discard" | "/dev/null" => return Ok(Target::Discard),
         _ => {}
     }
     let mode = match options.take("mode") {
         None => 0o600,
-        Some(text) => u32::from_str_radix(&text, 8)
-            .ok()
-            .filter(|mode| mode & !0o666 == 0)
-            .ok_or_else(|| wrong("mode", "set it to octal digits without execute bits, as 0600"))?,
+        Some(text) => {
+            u32::from_str_radix(&text, 8).ok().filter(|mode| mode & !0o666 == 0).ok_or_else(
+                || wrong("mode", "set it to octal permissions without execute bits, such as 0600"),
+            )?
+        }
     };
     Ok(Target::File { path: base.join(path), mode })
 }
@@ -250,6 +273,11 @@ fn read_syslog(options: &mut Options) -> Result<Target, DeviceConfigError> {
             wrong("facility", "set it to AUTH, AUTHPRIV, DAEMON, USER or LOCAL0 to LOCAL7")
         })?,
         tag,
+        message_bytes_max: match options.take("max_message_size") {
+            None => SYSLOG_MESSAGE_BYTES,
+            Some(text) => (text.parse().ok().filter(|bytes| (4096..=65_536).contains(bytes)))
+                .ok_or_else(|| wrong("max_message_size", "set it to 4096 to 65536 bytes"))?,
+        },
     })
 }
 
@@ -283,7 +311,7 @@ impl Options {
                 Value::String(text) => text,
                 Value::Bool(value) => value.to_string(),
                 Value::Number(value) => value.to_string(),
-                _ => return Err(wrong("options", "set each to a text, a number or a boolean")),
+                _ => return Err(wrong("options", "set it to strings, numbers or booleans")),
             };
             options.insert(name, text);
         }
@@ -291,6 +319,8 @@ impl Options {
     }
 
     fn take(&mut self, name: &str) -> Option<String> {
+        #[cfg(test)]
+        crate::config::tests::record_key(name);
         self.0.remove(name)
     }
 
@@ -306,12 +336,8 @@ impl Options {
     }
 
     fn boolean(&mut self, name: &'static str) -> Result<Option<bool>, DeviceConfigError> {
-        match self.take(name).as_deref() {
-            None => Ok(None),
-            Some("true" | "1") => Ok(Some(true)),
-            Some("false" | "0") => Ok(Some(false)),
-            Some(_) => Err(wrong(name, "set it to true or false")),
-        }
+        let Some(text) = self.take(name) else { return Ok(None) };
+        parse_boolean(&text).map(Some).ok_or_else(|| wrong(name, "set it to true or false"))
     }
 
     fn duration(&mut self, name: &'static str) -> Result<Option<Duration>, DeviceConfigError> {
@@ -332,6 +358,8 @@ fn wrong(key: &'static str, expected: impl Into<String>) -> DeviceConfigError {
     DeviceConfigError { key, expected: expected.into() }
 }
 
+/// The default `maxMessageSize` of rsyslog.
+const SYSLOG_MESSAGE_BYTES: usize = 8096;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 const WRITE_TIMEOUT_MS_MAX: u64 = 60_000;
 
@@ -372,7 +400,8 @@ mod tests {
         let syslog = read(json!({"type": "syslog", "path": "a/b", "options": {}})).unwrap();
         assert_eq!(syslog.device.path, "a/b/");
         let socket = PathBuf::from("/dev/log");
-        assert_eq!(syslog.target, Target::Syslog { socket, facility: 4, tag: "conclave".into() });
+        let (tag, message_bytes_max) = ("conclave".into(), 8096);
+        assert_eq!(syslog.target, Target::Syslog { socket, facility: 4, tag, message_bytes_max });
         let options = json!({"address": "[::1]:9", "write_timeout": "500ms", "sync": "true", "filter": "operation == list"});
         let socket = read(json!({"type": "socket", "options": options})).unwrap();
         assert!(socket.device.sync && socket.device.filter.is_some());
@@ -450,6 +479,7 @@ mod tests {
             "no/such",
             "/etc/cron.d/a",
             "/dev/null",
+            "/dev/zero",
             "..",
         ];
         for path in paths {

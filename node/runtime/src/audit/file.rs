@@ -47,7 +47,7 @@ impl FileSink {
     fn append_now(&mut self, lines: &[Bytes]) -> Result<(), AppendError> {
         let length = || self.file.metadata().ok().map(|metadata| metadata.len());
         if self.failed_at.is_some() && self.failed_at != length() {
-            let error = SinkError::Unusable("the audit log was cut; it is opened again".into());
+            let error = SinkError::Unusable("the audit log was truncated; reopening it".into());
             return Err(AppendError { lines: 0, bytes: 0, error });
         }
         let outcome = append_to(&self.file, lines);
@@ -95,7 +95,7 @@ fn open(path: &Path, mode: u32, prefix: &str) -> Result<(File, Tail), SinkError>
     let opened = rustix::fs::open(path, flags, Mode::from_raw_mode(created));
     let mut file = File::from(opened.map_err(|error| unusable(path, &error.into()))?);
     if !file.metadata()?.is_file() {
-        return Err(unusable(path, &io::Error::other("it is no regular file")));
+        return Err(unusable(path, &io::Error::other("it is not a regular file")));
     }
     // A umask takes bits away, and a file that existed has its own.
     if mode != 0 || fresh {

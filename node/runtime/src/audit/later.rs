@@ -1,8 +1,6 @@
 //! A file that is opened by its device's writer, and again until it can be: a place that is not
 //! there, full or forbidden holds up requests and nothing else of the node.
 
-use std::path::PathBuf;
-
 use bytes::Bytes;
 use conclave_core::audit::{AppendError, LINE_BYTES_MAX, Sink, SinkError, Tail};
 use futures::FutureExt as _;
@@ -10,6 +8,7 @@ use futures::future::BoxFuture;
 
 use super::file::FileSink;
 use super::{DeviceConfig, Target, blocking};
+use crate::config::AuditConfig;
 
 /// Where a file device writes once it is open.
 pub(super) struct LaterFile {
@@ -21,14 +20,8 @@ pub(super) struct LaterFile {
 #[derive(Debug, Clone)]
 pub(super) struct Place {
     pub(super) config: DeviceConfig,
-    /// Present where an API named the file.
-    pub(super) from_api: Option<FromApi>,
-}
-
-/// What an API names must lie inside this directory; nowhere, if there is none.
-#[derive(Debug, Clone)]
-pub(super) struct FromApi {
-    pub(super) directory: Option<PathBuf>,
+    /// The node's settings, if the device was enabled through the API.
+    pub(super) from_api: Option<AuditConfig>,
 }
 
 impl LaterFile {
@@ -43,12 +36,12 @@ impl Place {
     pub(super) async fn open(self) -> Result<(FileSink, Tail), SinkError> {
         let Self { config, from_api } = self;
         let Target::File { path, mode } = config.target.clone() else {
-            return Err(SinkError::Unusable("the audit device is no file".into()));
+            return Err(SinkError::Unusable("the audit device is not a file".into()));
         };
         let prefix = config.device.prefix.clone();
-        if let Some(FromApi { directory }) = from_api {
+        if let Some(node) = from_api {
             blocking(move || {
-                let checked = config.check_from_api(directory.as_deref());
+                let checked = config.check_allowed(&node);
                 checked.map_err(|error| SinkError::Unusable(error.to_string()))
             })
             .await?;

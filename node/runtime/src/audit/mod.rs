@@ -39,9 +39,11 @@ fn start_device(place: Place, known: Option<Head>, ports: &Ports) -> Arc<Device>
             let sink = Box::new(LaterFile::new(Ok(place)));
             return Device::start_unopened(options, sink, known, ports);
         }
-        Target::Stdout => Box::new(StdoutSink),
-        Target::Syslog { socket, facility, tag } => {
-            Box::new(SyslogSink::new(socket.clone(), *facility, tag, ports.clock.clone()))
+        Target::Stdout => Box::new(StdoutSink { discards: false }),
+        Target::Discard => Box::new(StdoutSink { discards: true }),
+        Target::Syslog { socket, facility, tag, message_bytes_max } => {
+            let clock = ports.clock.clone();
+            Box::new(SyslogSink::new(socket.clone(), *facility, tag, *message_bytes_max, clock))
         }
         Target::Socket { address, write_timeout } => {
             Box::new(SocketSink::new(address.clone(), *write_timeout))

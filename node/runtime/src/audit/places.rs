@@ -13,8 +13,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-use super::later::{FromApi, LaterFile, Place};
-use super::{DeviceConfig, DeviceConfigError, RawDevice, start_device};
+use super::later::{LaterFile, Place};
+use super::{DeviceConfig, DeviceConfigError, RawDevice, Target, start_device};
 use crate::config::AuditConfig;
 
 /// How long the node waits for a device that is opened again or ends.
@@ -41,13 +41,13 @@ impl AuditDevices {
         for device in devices {
             let path = &device.options().path;
             match self.ports.within(DEVICE_WAIT_MAX, device.reopen()).await {
-                Ok(Ok(())) => tracing::info!(device = path, "the audit log was opened again"),
+                Ok(Ok(())) => tracing::info!(device = path, "reopened the audit log"),
                 Ok(Err(error)) => {
-                    tracing::error!(device = path, %error, "the audit log was not opened again");
+                    tracing::error!(device = path, %error, "cannot reopen the audit log");
                 }
                 Err(_) => tracing::error!(
                     device = path,
-                    "the audit log was not opened again in time; see whether its disk hangs"
+                    "timed out reopening the audit log; check its disk"
                 ),
             }
         }
@@ -59,7 +59,10 @@ impl AuditDevices {
         for device in devices.values() {
             if self.ports.within(DEVICE_WAIT_MAX, device.close()).await.is_err() {
                 let path = &device.options().path;
-                tracing::error!(device = path, "the end of the audit log may not be written");
+                tracing::error!(
+                    device = path,
+                    "timed out closing the audit log; its last records may be missing"
+                );
             }
         }
     }
@@ -75,8 +78,11 @@ impl AuditDevices {
             return Ok(Place { config: config.clone(), from_api: None });
         }
         let config = DeviceConfig::new(raw(wanted), Path::new(""), &mut Vec::new())?;
-        let from_api = Some(FromApi { directory: self.config.api_directory.clone() });
-        Ok(Place { config, from_api })
+        // A file is checked each time it is opened.
+        if !matches!(config.target, Target::File { .. }) {
+            config.check_allowed(&self.config)?;
+        }
+        Ok(Place { config, from_api: Some(self.config.clone()) })
     }
 }
 
@@ -123,23 +129,19 @@ impl AuditPlaces for AuditDevices {
         let refused = |error: &dyn std::error::Error| Error::invalid(error.to_string());
         async move {
             let place = self.place(wanted).map_err(|error| refused(&error))?;
-            place
-                .config
-                .check_from_api(self.config.api_directory.as_deref())
-                .map_err(|error| refused(&error))?;
+            place.config.check_allowed(&self.config).map_err(|error| refused(&error))?;
             let mut others = others.iter().filter_map(|other| self.place(other).ok());
             if others.any(|other| other.config.shares_file_with(&place.config)) {
-                return Err(Error::invalid(
-                    "another audit device writes this file; name one of its own",
-                ));
+                return Err(Error::invalid("another audit device already writes to this file"));
+            }
+            if !matches!(place.config.target, Target::File { .. }) {
+                return Ok(());
             }
             let opened = self.ports.within(DEVICE_WAIT_MAX, place.open()).await;
             match opened {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(error)) => Err(refused(&error)),
-                Err(_) => Err(Error::invalid(
-                    "the audit device cannot be opened in time; see whether its disk hangs",
-                )),
+                Err(_) => Err(Error::invalid("timed out opening the audit log; check its disk")),
             }
         }
         .boxed()

@@ -159,7 +159,7 @@ fn send_datagram(socket: &UdpSocket, line: &[u8]) -> io::Result<usize> {
 }
 
 fn connect_tcp(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut failed = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut failed = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
     for address in address.to_socket_addrs()?.take(ADDRESSES_MAX) {
         match TcpStream::connect_timeout(&address, timeout) {
             Ok(stream) => return Ok(stream),
@@ -170,7 +170,7 @@ fn connect_tcp(address: &str, timeout: Duration) -> io::Result<TcpStream> {
 }
 
 fn resolve(address: &str) -> io::Result<std::net::SocketAddr> {
-    let none = || io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let none = || io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
     address.to_socket_addrs()?.next().ok_or_else(none)
 }
 

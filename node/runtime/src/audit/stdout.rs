@@ -10,11 +10,14 @@ use futures::future::{BoxFuture, ready};
 use super::file::append_to;
 
 /// Whoever reads it keeps it: there is nothing to sync or to open anew.
-pub(super) struct StdoutSink;
+pub(super) struct StdoutSink {
+    /// Whether records are dropped instead.
+    pub(super) discards: bool,
+}
 
 impl Sink for StdoutSink {
     fn append(&mut self, lines: Vec<Bytes>) -> BoxFuture<'_, Result<(), AppendError>> {
-        ready(append_to(io::stdout(), &lines)).boxed()
+        ready(if self.discards { Ok(()) } else { append_to(io::stdout(), &lines) }).boxed()
     }
 
     fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>> {

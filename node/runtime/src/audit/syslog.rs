@@ -1,4 +1,6 @@
-//! A log in datagrams to the system log (RFC 5424, over its local socket).
+//! A log in datagrams to the system log over its local socket.
+//!
+//! Messages have the format of `syslog(3)`, the only one that rsyslog and journald parse there.
 
 use std::io;
 use std::os::unix::net::UnixDatagram;
@@ -12,8 +14,8 @@ use conclave_ports::Clock;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-/// The longest line: system logs cut longer messages.
-const LINE_BYTES_MAX: usize = 60 << 10;
+/// The priority and the timestamp.
+const HEADER_BYTES_MAX: usize = "<191>Jan  1 00:00:00 ".len();
 
 /// For each datagram.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,20 +27,29 @@ pub(super) struct SyslogSink {
     priority: u8,
     /// What stands between the time and the line.
     sender: String,
+    line_bytes_max: usize,
     connection: Option<UnixDatagram>,
 }
 
 impl SyslogSink {
-    pub(super) fn new(socket: PathBuf, facility: u8, tag: &str, clock: Arc<dyn Clock>) -> Self {
-        let sender = format!("{} {tag} {} audit -", host(), std::process::id());
+    pub(super) fn new(
+        socket: PathBuf,
+        facility: u8,
+        tag: &str,
+        message_bytes_max: usize,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let sender = format!("{tag}[{}]: ", std::process::id());
+        let line_bytes_max = message_bytes_max - HEADER_BYTES_MAX - sender.len();
         let priority = facility * 8 + SEVERITY_INFO;
-        Self { socket, clock, priority, sender, connection: None }
+        Self { socket, clock, priority, sender, line_bytes_max, connection: None }
     }
 
     fn message(&self, line: &[u8]) -> Vec<u8> {
         let ms = i64::try_from(self.clock.wall_ms()).unwrap_or(i64::MAX);
         let time = jiff::Timestamp::from_millisecond(ms).unwrap_or(jiff::Timestamp::MAX);
-        let mut message = format!("<{}>1 {time} {} ", self.priority, self.sender).into_bytes();
+        let time = time.strftime("%b %e %H:%M:%S");
+        let mut message = format!("<{}>{time} {}", self.priority, self.sender).into_bytes();
         message.extend_from_slice(line.strip_suffix(b"\n").unwrap_or(line));
         message
     }
@@ -65,7 +76,7 @@ impl Sink for SyslogSink {
     }
 
     fn line_bytes_max(&self) -> usize {
-        LINE_BYTES_MAX
+        self.line_bytes_max
     }
 }
 
@@ -99,14 +110,6 @@ fn connect(socket: &PathBuf) -> io::Result<UnixDatagram> {
     connection.set_write_timeout(Some(WRITE_TIMEOUT))?;
     connection.connect(socket)?;
     Ok(connection)
-}
-
-/// RFC 5424 takes printable ASCII; `-` stands for an unknown host.
-fn host() -> String {
-    let name = rustix::system::uname();
-    let name = name.nodename().to_string_lossy().into_owned();
-    let good = !name.is_empty() && name.len() <= 255 && name.bytes().all(|b| b.is_ascii_graphic());
-    if good { name } else { "-".to_owned() }
 }
 
 const SEVERITY_INFO: u8 = 6;

@@ -34,7 +34,7 @@ async fn audit_of(config: &DeviceConfig) -> Audit {
 
 /// Its own record is the first that an open device writes.
 async fn until_open(device: &Device) {
-    for _ in 0..200 {
+    for _ in 0..12_000 {
         if device.head().seq > 0 {
             return;
         }

@@ -12,30 +12,31 @@ use serde_json::{Value, json};
 /// `conclaved audit`
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// Checks that no line of a log is missing or was changed. Ends with 0 where it is whole, with 2
-    /// where it is not, with 1 where it cannot be read.
+    /// Verify that no record of an audit log is missing or modified
+    ///
+    /// Exits with 0 if the log is intact, 2 if it is not, and 1 if it cannot be read.
     Verify(Verify),
 }
 
 /// `conclaved audit verify`
 #[derive(clap::Args)]
 pub struct Verify {
-    /// A head of this log that the cluster committed; may be given several times.
+    /// An anchor that the cluster committed for this log; can be repeated
     #[arg(long, value_name = "SEQ:HASH")]
     anchor: Vec<Head>,
-    /// The log is given from its very first line on: records missing before it are a fault.
+    /// Require the log to start at record 1
     #[arg(long)]
     from_start: bool,
-    /// What stands before each line, as the device's option `prefix` says.
+    /// The device's `prefix` option
     #[arg(long, value_name = "TEXT", default_value = "", conflicts_with = "any_prefix")]
     prefix: String,
-    /// Anything may stand before a line, as collectors put it there.
+    /// Ignore any text before each record, such as a syslog header
     #[arg(long)]
     any_prefix: bool,
-    /// How to print the answer.
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
-    /// The files of one log, from the oldest to the newest.
+    /// The files of one log, oldest first
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
 }
@@ -43,9 +44,9 @@ pub struct Verify {
 /// How to print.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Format {
-    /// For people.
+    /// Aligned text
     Table,
-    /// For scripts.
+    /// JSON, for scripts
     Json,
 }
 
@@ -71,8 +72,8 @@ fn verify(arguments: Verify) -> anyhow::Result<Report> {
     let mut verifier = Verifier::new(Expectation { anchors: anchor, from_start, prefix });
     for file in files {
         let name = file.display().to_string();
-        let mut log = open(&file).with_context(|| format!("{name} cannot be opened"))?;
-        verifier.read(&name, &mut *log).with_context(|| format!("{name} cannot be read"))?;
+        let mut log = open(&file).with_context(|| format!("cannot open {name}"))?;
+        verifier.read(&name, &mut *log).with_context(|| format!("cannot read {name}"))?;
     }
     Ok(verifier.finish())
 }
@@ -89,7 +90,7 @@ fn open(path: &Path) -> std::io::Result<Box<dyn BufRead>> {
 
 fn table(report: &Report) -> String {
     let result = match &report.fault {
-        None => "whole".to_owned(),
+        None => "intact".to_owned(),
         Some(fault) => format!("{}, line {}: {}", fault.file, fault.line, fault.kind),
     };
     let rows = [
@@ -105,15 +106,15 @@ fn table(report: &Report) -> String {
 
 fn begins(report: &Report) -> String {
     match report.begins {
-        0 => "the files hold no record".to_owned(),
+        0 => "the files contain no record".to_owned(),
         1 => "with record 1".to_owned(),
-        seq => format!("with record {seq}; what was written before is not in these files"),
+        seq => format!("with record {seq}; earlier records are not in these files"),
     }
 }
 
 fn torn(report: &Report) -> String {
     let end = match report.torn_end {
-        true => ", and the end: the node ended while it wrote, unless somebody cut the file",
+        true => ", and the last line: the node crashed while writing, or the file was truncated",
         false => "",
     };
     format!("{}{end}", report.torn)
@@ -122,7 +123,7 @@ fn torn(report: &Report) -> String {
 fn unanchored(report: &Report) -> String {
     match report.unanchored_from {
         None => "nothing".to_owned(),
-        Some(seq) => format!("from record {seq} on; give a newer head with --anchor"),
+        Some(seq) => format!("from record {seq} on; pass a newer anchor with --anchor"),
     }
 }
 
@@ -158,7 +159,7 @@ mod tests {
         let report = Report { lines: 9, begins: 1, head: Some(head), torn: 1, ..Report::default() };
         let expected = format!(
             "\
-Result      whole
+Result      intact
 Lines       9
 Begins      with record 1
 Head        9:{}
@@ -184,8 +185,8 @@ Unanchored  nothing
         };
         let text = table(&report);
         assert!(text.starts_with("Result      a.log, line 3: missing before it: records 4 to 5\n"));
-        assert!(text.contains("Unanchored  from record 2 on; give a newer head with --anchor\n"));
-        assert!(text.contains("with record 2; what was written before is not in these files"));
+        assert!(text.contains("Unanchored  from record 2 on; pass a newer anchor with --anchor\n"));
+        assert!(text.contains("with record 2; earlier records are not in these files"));
         let document = document(&report);
         assert_eq!(document["whole"], false);
         assert_eq!(document["fault"]["what"], "missing before it: records 4 to 5");

@@ -1,5 +1,7 @@
 //! `conclaved dev`.
 
+use std::ffi::OsString;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,41 +14,73 @@ use crate::system;
 /// `conclaved dev`
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// How many nodes: 1, 3 or 5.
+    /// Number of nodes: 1, 3 or 5
     #[arg(long, default_value_t = 3, value_parser = parse_nodes)]
     nodes: u16,
-    /// Where the nodes keep their data. It is kept; without it a temporary directory is used and
-    /// removed at exit.
+    /// Keep the cluster's data in this directory [default: a temporary directory]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The first port; each node takes two. Free ports are chosen without it.
+    /// First port to listen on; each node uses two [default: free ports]
     #[arg(long, value_name = "PORT")]
     listen_base_port: Option<u16>,
-    /// Writes, once the cluster serves, a JSON document for scripts.
+    /// IP address of the API listeners of a new cluster [default: 127.0.0.1]
+    #[arg(long, value_name = "IP")]
+    listen_ip: Option<IpAddr>,
+    /// Write the addresses, root token and unseal key to this JSON file once the cluster is ready
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
-    /// How the nodes are unsealed after a restart; of a kept directory as at its first start
-    /// [default: shamir]
+    /// Seal type of a new cluster [default: shamir]
     #[arg(long, value_enum)]
     seal: Option<DevSeal>,
-    /// The HTTP API without TLS, for tools that cannot be told whom to trust: everybody on this
-    /// machine who can listen in on loopback reads it.
+    /// Serve the API without TLS
     #[arg(long)]
     plain_http: bool,
-    /// Also writes the certificate of the authority to trust to this file.
+    /// Copy the CA certificate to this file
     #[arg(long, value_name = "FILE", conflicts_with = "plain_http")]
     ca_copy: Option<PathBuf>,
-    /// `secret/` keeps no versions; of a new cluster.
+    /// Additional host name or IP address for the certificates of a new cluster; can be repeated
+    #[arg(long, value_name = "NAME", conflicts_with = "plain_http")]
+    tls_san: Vec<String>,
+    /// Mount KV version 1 at secret/ in a new cluster
     #[arg(long)]
     kv_v1: bool,
-    /// The text of a new cluster's root token, for tools that have one written down; without it, a
-    /// secret one.
+    /// Do not mount secret/ in a new cluster
+    #[arg(long)]
+    no_kv: bool,
+    /// Root token of a new cluster [default: random]
     #[arg(long, value_name = "TOKEN")]
     root_token: Option<String>,
-    /// Each node writes what its peers say, as it stands inside TLS, to `peer-frames.bin` beside
-    /// its configuration. For tests; of a kept directory only at its first start.
+    /// Allow what test suites for Vault expect of a new cluster: any audit device through the API,
+    /// and root tokens through a role
+    #[arg(long)]
+    relaxed: bool,
+    /// Additional configuration file or directory for every node; can be repeated
+    #[arg(long, value_name = "PATH")]
+    config: Vec<PathBuf>,
+    /// Log level of the nodes: trace, debug, info, warn or error
+    #[arg(long, value_name = "LEVEL")]
+    log_level: Option<String>,
+    /// Log format of the nodes: standard or json
+    #[arg(long, value_name = "FORMAT")]
+    log_format: Option<String>,
+    /// Also append the nodes' logs to this file
+    #[arg(long, value_name = "FILE")]
+    log_file: Option<String>,
+    /// For tests: each node of a new cluster records its decrypted peer traffic in peer-frames.bin
     #[arg(long, hide = true)]
     record_peer_frames: bool,
+}
+
+impl Arguments {
+    fn server_flags(&self) -> Vec<OsString> {
+        let configs = self.config.iter().flat_map(|path| ["--config".into(), path.into()]);
+        let log =
+            [("level", &self.log_level), ("format", &self.log_format), ("file", &self.log_file)];
+        let log = log.into_iter().filter_map(|(flag, value)| {
+            value.as_ref().map(|value| format!("--log-{flag}={value}").into())
+        });
+        configs.chain(log).collect()
+    }
 }
 
 fn parse_nodes(text: &str) -> Result<u16, String> {
@@ -72,7 +106,7 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
             tempfile::Builder::new()
                 .prefix("conclave-dev-")
                 .tempdir()
-                .context("a temporary directory cannot be made")?,
+                .context("cannot create a temporary directory")?,
         ),
     };
     let data_dir = match (&arguments.data_dir, &temporary) {
@@ -81,7 +115,12 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
         (None, None) => unreachable!("one of the two was made above"),
     };
     let options = DevOptions {
+        server_flags: arguments.server_flags(),
         nodes: arguments.nodes,
+        listen_ip: arguments.listen_ip,
+        tls_names: arguments.tls_san,
+        no_kv: arguments.no_kv,
+        relaxed: arguments.relaxed,
         data_dir,
         base_port: arguments.listen_base_port,
         seal: arguments.seal,
@@ -90,6 +129,9 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
         root_token: arguments.root_token,
         kv_v1: arguments.kv_v1,
     };
+    if options.listen_ip.is_some_and(|ip| !ip.is_loopback()) && options.plain_http {
+        eprintln!("warning: TLS is disabled, and other machines can reach this cluster");
+    }
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     // The terminal was closed: what is temporary must go all the same.
@@ -130,6 +172,7 @@ async fn serve(
     if let Some(path) = ready_file {
         ready.write(&path)?;
     }
+    crate::service_manager::notify_ready();
     loop {
         if let Some(ended) = cluster.newly_ended() {
             eprintln!("{ended}");

@@ -6,31 +6,54 @@ use std::sync::Arc;
 use anyhow::Context;
 use conclave_mount::Engine;
 use futures::FutureExt;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::net::TcpListener;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::config::{Config, Listener};
+use crate::config::{Config, ConfigError, Listener, Overrides, Storage, StorageKind};
 use crate::files::write_private;
-use crate::listener::{PublicListener, bind, bind_public};
+use crate::listener::{Bound, PublicListener, bind};
 use crate::logging::{self, LogControl};
 use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::peer::{FrameRecorder, PeerServer};
-use crate::system;
 use crate::tls::PublicTls;
+use crate::{service_manager, system};
 
 /// `conclaved server`
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The configuration, in HCL or JSON: a file, or a directory of *.hcl and *.json files. Given
-    /// several times, later files count.
+    /// Configuration file in HCL or JSON, or a directory of *.hcl and *.json files. If repeated,
+    /// later files take precedence
     #[arg(long, value_name = "PATH", required = true)]
     config: Vec<PathBuf>,
-    /// Ends when standard input does: how `conclaved dev` makes sure that no node outlives it.
+    /// Log level: trace, debug, info, warn or error [env: CONCLAVE_LOG_LEVEL]
+    #[arg(long, value_name = "LEVEL")]
+    log_level: Option<String>,
+    /// Log format: standard or json [env: CONCLAVE_LOG_FORMAT]
+    #[arg(long, value_name = "FORMAT")]
+    log_format: Option<String>,
+    /// Also append the log to this file
+    #[arg(long, value_name = "FILE")]
+    log_file: Option<String>,
+    /// Validate the configuration and exit
+    #[arg(long, alias = "test-verify-only")]
+    verify_only: bool,
+    /// Exit when standard input closes, so that no node outlives `conclaved dev`
     #[arg(long, hide = true)]
     exit_with_parent: bool,
+}
+
+impl Arguments {
+    fn load(&self) -> Result<Config, ConfigError> {
+        let mut overrides = Overrides::from_environment();
+        overrides.set("log_level", self.log_level.clone(), "--log-level");
+        overrides.set("log_format", self.log_format.clone(), "--log-format");
+        overrides.set("log_file", self.log_file.clone(), "--log-file");
+        Config::load_with(&self.config, &overrides)
+    }
 }
 
 /// Runs the node.
@@ -46,27 +69,50 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
 /// # Errors
 /// As [`run`].
 pub fn run_with(arguments: Arguments, engines: Vec<Arc<dyn Engine>>) -> anyhow::Result<()> {
-    let config = Config::load(&arguments.config)?;
-    let logging = logging::install(config.log_format, config.log_level)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .context("the async runtime cannot be started")?;
-    let outcome = runtime.block_on(serve(arguments, config, logging, engines));
+        .context("cannot start the async runtime")?;
+    let outcome = runtime.block_on(Box::pin(start(arguments, engines)));
     // Everything that writes has ended; a read of standard input would keep the process for ever.
     runtime.shutdown_background();
     outcome
 }
 
-async fn serve(
-    arguments: Arguments,
-    config: Config,
-    logging: LogControl,
-    engines: Vec<Arc<dyn Engine>>,
-) -> anyhow::Result<()> {
+async fn start(arguments: Arguments, engines: Vec<Arc<dyn Engine>>) -> anyhow::Result<()> {
+    // First, because an unhandled SIGHUP terminates the process. It is acted on after start-up.
+    let hangup = signal(SignalKind::hangup())?;
+    let mut config = arguments.load()?;
+    let logging = logging::install(config.log_format, config.log_level)?;
+    logging.set_file(config.log_file.as_deref()).context("cannot open `log_file`")?;
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+    refuse_vault_data(&config.storage)?;
+    if arguments.verify_only {
+        for listener in &config.listeners {
+            load_public_tls(listener, &config)?;
+        }
+        println!("The configuration is valid.");
+        return Ok(());
+    }
+    let mut temporary = None;
+    if config.storage.kind == StorageKind::InMemory {
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+        config.storage.path = temporary.insert(directory).path().to_owned();
+        let path = config.storage.path.display();
+        tracing::warn!(%path, "`storage \"inmem\"` uses a temporary directory, deleted on exit");
+    }
+    serve(&arguments, &config, &logging, hangup, engines).await
+}
+
+async fn serve(
+    arguments: &Arguments,
+    config: &Config,
+    logging: &LogControl,
+    hangup: Signal,
+    engines: Vec<Arc<dyn Engine>>,
+) -> anyhow::Result<()> {
     for undone in conclave_memory::harden_process() {
         tracing::warn!("{undone}");
     }
@@ -74,26 +120,26 @@ async fn serve(
     let metrics = Metrics::install()?;
     let mut public = Vec::new();
     for listener in &config.listeners {
-        public.push((listener, load_public_tls(listener, &config)?, bind_public(listener).await?));
+        public.push((listener, load_public_tls(listener, config)?, Bound::bind(listener).await?));
     }
-    let certificates = public.iter().filter_map(|(_, tls, _)| tls.clone()).collect();
-    let cluster = bind(&config.cluster_address, "listener.tcp.cluster_address").await?;
+    let certificates: Vec<_> = public.iter().filter_map(|(_, tls, _)| tls.clone()).collect();
+    let mut cluster = Vec::new();
+    for address in [&config.cluster_address].into_iter().chain(&config.more_cluster_addresses) {
+        cluster.push(bind(address, "listener.tcp.cluster_address").await?);
+    }
     let (ports, boot_id) = (system::ports(), system::boot_id());
     let node = Node::open(config.clone(), ports, boot_id, metrics, engines).await?;
+    let stop = stop_requested(arguments.exit_with_parent)?;
     // Only now is it sure that no other process has the directory, and so the file.
     if let Some(path) = &config.pid_file {
         write_private(path, std::process::id().to_string().as_bytes())?;
     }
 
-    let mut peers = PeerServer::new(node.tls(), node.clone(), node.clone(), system::ports());
-    if let Some(path) = &config.danger_record_peer_frames {
-        peers = peers.danger_record(FrameRecorder::open(path)?);
-    }
     let (stop_listening, listening) = watch::channel(false);
-    let mut doors = Vec::new();
+    let mut apis = Vec::new();
     for (listener, tls, bound) in public {
-        let door = PublicListener::new(listener, tls.as_ref(), node.clone())?;
-        doors.push(door.serve(bound, listening.clone()));
+        let api = PublicListener::new(listener, tls.as_ref(), node.clone())?;
+        apis.push(api.serve_bound(bound, listening.clone()));
     }
     tracing::info!(
         api_addr = %config.api_addr,
@@ -101,21 +147,21 @@ async fn serve(
         node = config.storage.node_name.as_str(),
         "conclaved is up"
     );
+    service_manager::notify_ready();
     let stop = async {
-        let reason = stop_requested(arguments.exit_with_parent).await;
+        let reason = stop.await;
         tracing::info!(reason, "stopping");
+        service_manager::notify_stopping();
     };
-    let mut peers_stop = listening;
-    let peers = peers.run(cluster, async move {
-        let _ = peers_stop.wait_for(|stop| *stop).await;
-    });
-    let listeners = async { tokio::join!(join_all(doors), peers).1 };
+    let peers =
+        cluster.into_iter().map(|bound| serve_peers(config, &node, bound, listening.clone()));
+    let listeners = async { tokio::try_join!(join_all(apis).map(Ok), try_join_all(peers)) };
     let mut listeners = Box::pin(listeners.fuse());
     let outcome = tokio::select! {
         biased;
         ended = node.run(stop) => ended,
-        ended = &mut listeners => ended.context("the listeners have ended"),
-        () = reload_on_hangup(arguments.config, certificates, logging, &node) => Ok(()),
+        ended = &mut listeners => ended.map(drop).context("a listener failed"),
+        () = reload_on_hangup(hangup, arguments, &certificates, logging, &node) => Ok(()),
     };
     // Leadership is with another node: what arrives now is refused, what is under way may finish.
     let _ = stop_listening.send(true);
@@ -127,45 +173,79 @@ async fn serve(
     outcome
 }
 
+async fn serve_peers(
+    config: &Config,
+    node: &Arc<Node>,
+    bound: TcpListener,
+    mut stop: watch::Receiver<bool>,
+) -> anyhow::Result<()> {
+    let mut peers = PeerServer::new(node.tls(), node.clone(), node.clone(), system::ports());
+    if let Some(path) = &config.danger_record_peer_frames {
+        peers = peers.danger_record(FrameRecorder::open(path)?);
+    }
+    let stopped = async move {
+        let _ = stop.wait_for(|stop| *stop).await;
+    };
+    Ok(peers.run(bound, stopped).await?)
+}
+
+/// A node that started on Vault's data would look uninitialized, as if the data were lost.
+fn refuse_vault_data(storage: &Storage) -> anyhow::Result<()> {
+    let markers = ["core/_keyring", "core/_seal-config", "vault.db", "raft/raft.db"];
+    let found = markers.into_iter().find(|marker| storage.path.join(marker).exists());
+    match found.filter(|_| storage.kind != StorageKind::InMemory) {
+        None => Ok(()),
+        Some(marker) => anyhow::bail!(
+            "{} contains data of Vault or OpenBao ({marker}), which Conclave cannot read; set \
+             `storage.{}.path` to an empty directory and copy the secrets through the API",
+            storage.path.display(),
+            storage.kind.name()
+        ),
+    }
+}
+
 /// As many as the system allows: with the usual 1,024, connections would leave none for the log's next segment.
 fn allow_open_files() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
-        tracing::warn!(%error, "the limit on open files was not raised");
+        tracing::warn!(%error, "cannot raise the limit on open files");
     }
 }
 
 /// The configured certificate, or one made for this start; none for a listener without TLS.
 fn load_public_tls(listener: &Listener, config: &Config) -> anyhow::Result<Option<Arc<PublicTls>>> {
+    if listener.socket.is_some() {
+        return Ok(None);
+    }
     if listener.plain {
         tracing::warn!(
             address = %listener.address,
-            "this listener has no TLS: everybody on this machine who can listen in reads what it says"
+            "TLS is disabled on this listener: tokens and secrets are sent unencrypted"
         );
         return Ok(None);
     }
     let tls = match &listener.tls_files {
         Some(files) => PublicTls::load(files)?,
         None => {
-            tracing::warn!(
-                "no listener.tcp.tls_cert_file: a certificate that nobody trusts was made for this start"
-            );
+            tracing::warn!("`tls_cert_file` is not set: using a temporary self-signed certificate");
             PublicTls::make(&[config.api_addr.address().host().to_owned()])?
         }
     };
     Ok(Some(tls))
 }
 
-/// Completes with what asked for the stop.
-async fn stop_requested(exit_with_parent: bool) -> &'static str {
-    let mut terminate = signal(SignalKind::terminate()).expect("the runtime handles signals");
-    let mut interrupt = signal(SignalKind::interrupt()).expect("the runtime handles signals");
-    tokio::select! {
-        biased;
-        _ = terminate.recv() => "SIGTERM",
-        _ = interrupt.recv(), if !exit_with_parent => "SIGINT",
-        () = parent_gone(), if exit_with_parent => "the parent has ended",
-    }
+/// Installs the signal handlers. The future completes with the reason to stop.
+fn stop_requested(exit_with_parent: bool) -> anyhow::Result<impl Future<Output = &'static str>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    Ok(async move {
+        tokio::select! {
+            biased;
+            _ = terminate.recv() => "SIGTERM",
+            _ = interrupt.recv(), if !exit_with_parent => "SIGINT",
+            () = parent_gone(), if exit_with_parent => "the parent process exited",
+        }
+    })
 }
 
 /// Completes when standard input ends.
@@ -176,39 +256,38 @@ async fn parent_gone() {
     while !matches!(stdin.read(&mut buffer).await, Ok(0) | Err(_)) {}
 }
 
-/// Re-reads certificate files, the log level and the limits of the disk, and opens audit logs anew,
-/// at each `SIGHUP`; never completes.
+/// On each `SIGHUP`, reloads certificates, log settings and disk limits, and reopens the audit
+/// logs. Never completes.
 async fn reload_on_hangup(
-    config: Vec<PathBuf>,
-    certificates: Vec<Arc<PublicTls>>,
-    logging: LogControl,
+    mut hangup: Signal,
+    arguments: &Arguments,
+    certificates: &[Arc<PublicTls>],
+    logging: &LogControl,
     node: &Node,
 ) {
-    let mut hangup = signal(SignalKind::hangup()).expect("the runtime handles signals");
     while hangup.recv().await.is_some() {
+        service_manager::notify_reloading();
         node.reopen_audit().await;
-        for tls in &certificates {
+        for tls in certificates {
             match tls.reload() {
-                Ok(()) => tracing::info!("certificate files read again"),
+                Ok(()) => tracing::info!("reloaded the TLS certificate"),
                 Err(error) => {
-                    tracing::error!(%error, "TLS files were not reloaded; the old ones stay");
+                    tracing::error!(%error, "cannot reload the TLS certificate; keeping the old one");
                 }
             }
         }
-        match Config::load(&config) {
-            Ok(fresh) => {
-                node.set_space(fresh.storage.space);
-                match logging.set_level(fresh.log_level) {
-                    Ok(()) => {
-                        tracing::info!(level = ?fresh.log_level, "log level and limits of the disk set")
-                    }
-                    Err(error) => tracing::error!(%error, "the log level was not changed"),
-                }
-            }
-            Err(error) => {
-                tracing::error!(%error, "the configuration cannot be read; nothing changes");
-            }
+        let reload = || {
+            let fresh = arguments.load()?;
+            node.set_space(fresh.storage.space);
+            logging.set_level(fresh.log_level)?;
+            logging.set_file(fresh.log_file.as_deref()).context("cannot open `log_file`")?;
+            anyhow::Ok(fresh.log_level)
+        };
+        match reload() {
+            Ok(level) => tracing::info!(?level, "reloaded the log settings and disk limits"),
+            Err(error) => tracing::error!("cannot reload the configuration: {error:#}"),
         }
+        service_manager::notify_ready();
     }
     std::future::pending().await
 }

@@ -11,41 +11,41 @@ use crate::backup::{Manifest, PublicKey, SpoolDir, inspect, verify};
 /// `conclaved snapshot`
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// Checks every byte of a backup, and who signed it.
+    /// Verify a backup's integrity and signature
     Verify(Verify),
-    /// Shows what a backup says of itself, unchecked.
+    /// Show a backup's manifest without verifying it
     Inspect(Inspect),
 }
 
 /// `conclaved snapshot verify`
 #[derive(clap::Args)]
 pub struct Verify {
-    /// The key that must have signed it, as `conclave operator members` shows it.
+    /// Public key that must have signed the backup, as shown by `conclave operator members`
     #[arg(long, value_name = "KEY", value_parser = parse_key)]
     key: Option<PublicKey>,
-    /// How to print the answer.
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
-    /// The backup.
+    /// Backup file
     file: PathBuf,
 }
 
 /// `conclaved snapshot inspect`
 #[derive(clap::Args)]
 pub struct Inspect {
-    /// How to print the answer.
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
-    /// The backup.
+    /// Backup file
     file: PathBuf,
 }
 
 /// How to print.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Format {
-    /// For people.
+    /// Aligned text
     Table,
-    /// For scripts.
+    /// JSON, for scripts
     Json,
 }
 
@@ -74,7 +74,7 @@ pub fn run(command: Command) -> anyhow::Result<()> {
 }
 
 fn open(file: &PathBuf) -> anyhow::Result<File> {
-    File::open(file).with_context(|| format!("{} cannot be opened", file.display()))
+    File::open(file).with_context(|| format!("cannot open {}", file.display()))
 }
 
 fn parse_key(text: &str) -> Result<PublicKey, String> {
@@ -108,9 +108,9 @@ fn table(manifest: &Manifest, checked: Option<bool>) -> String {
 
 fn checked_text(checked: Option<bool>) -> &'static str {
     match checked {
-        Some(true) => "every byte, and signed by the given key",
-        Some(false) => "every byte; compare the key below, or give it with -key",
-        None => "nothing; `snapshot verify` checks it",
+        Some(true) => "contents and signature, against the given key",
+        Some(false) => "contents only; compare the key below, or pass it with -key",
+        None => "nothing; run `snapshot verify`",
     }
 }
 
@@ -165,7 +165,7 @@ mod tests {
     fn a_backup_is_shown_for_people() {
         let text = table(&manifest(), Some(true));
         let expected = "\
-Checked         every byte, and signed by the given key
+Checked         contents and signature, against the given key
 Backup Key      0303030303030303030303030303030303030303030303030303030303030303
 Cluster Name    con\\u{1b}clave
 Cluster ID      01010101010101010101010101010101

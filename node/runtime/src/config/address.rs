@@ -11,9 +11,10 @@ pub struct Address {
 }
 
 impl Address {
-    pub(super) const EXPECTED: &'static str = "host:port, as \"127.0.0.1:8200\" or \"[::1]:8200\"";
+    pub(super) const EXPECTED: &'static str =
+        "host:port, such as \"127.0.0.1:8200\" or \"[::1]:8200\"";
     pub(super) const EXPECTED_REACHABLE: &'static str =
-        "host:port under which other nodes reach this one (not 0.0.0.0 or [::])";
+        "the host:port that other nodes connect to, such as \"10.0.0.1:8201\"";
 
     /// Parses `host:port`; an IPv6 address stands in brackets.
     #[must_use]
@@ -35,6 +36,31 @@ impl Address {
             && host.chars().all(plain)
             && (bracketed || !host.contains(':'));
         valid.then_some(Self { host, port })
+    }
+
+    /// Parses an address to listen on. `:8200` means every IPv4 interface.
+    pub(super) fn parse_bind(text: &str) -> Option<Self> {
+        let is_bare_port = text.starts_with(':');
+        Self::parse(&if is_bare_port { format!("0.0.0.0{text}") } else { text.to_owned() })
+    }
+
+    /// Parses a host with an optional scheme and port. Also returns whether the scheme is `http`.
+    pub(super) fn parse_url(text: &str, default_port: u16) -> Option<(Self, bool)> {
+        let (scheme, rest) = text.trim().split_once("://").unwrap_or(("https", text.trim()));
+        let plain = scheme.eq_ignore_ascii_case("http");
+        let rest = rest.trim_end_matches('/');
+        let address =
+            Self::parse(rest).or_else(|| Self::parse(&format!("{rest}:{default_port}")))?;
+        (plain || scheme.eq_ignore_ascii_case("https")).then_some((address, plain))
+    }
+
+    pub(super) fn of(host: impl ToString, port: u16) -> Self {
+        Self { host: host.to_string(), port }
+    }
+
+    /// A loopback port that the operating system chooses.
+    pub(super) fn any_loopback_port() -> Self {
+        Self::of("127.0.0.1", 0)
     }
 
     /// Without brackets.
@@ -79,8 +105,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// The URL of a node's public listener: `https://host:port` without a path, or `http://…` of a
-/// loopback address.
+/// The URL of a node's API listener: `https://host:port` or `http://host:port`, without a path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiAddr {
     address: Address,
@@ -88,19 +113,13 @@ pub struct ApiAddr {
 }
 
 impl ApiAddr {
-    pub(super) const EXPECTED: &'static str = "a URL like \"https://node1.example:8200\"";
+    pub(super) const EXPECTED: &'static str = "a URL such as \"https://node1.example:8200\"";
 
     /// Parses the URL; without a port it means 8200.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        let (rest, plain) = match text.strip_prefix("http://") {
-            Some(rest) => (rest, true),
-            None => (text.strip_prefix("https://")?, false),
-        };
-        let rest = rest.trim_end_matches('/');
-        let address = Address::parse(rest).or_else(|| Address::parse(&format!("{rest}:8200")))?;
-        let allowed = !address.is_unspecified() && (!plain || address.is_loopback());
-        allowed.then_some(Self { address, plain })
+        let (address, plain) = Address::parse_url(text, 8200).filter(|_| text.contains("://"))?;
+        (!address.is_unspecified()).then_some(Self { address, plain })
     }
 
     /// The URL of a listener at `address`; `plain` is without TLS.

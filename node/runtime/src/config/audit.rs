@@ -17,8 +17,12 @@ use crate::audit::{DeviceConfig, RawDevice};
 pub struct AuditConfig {
     /// Its own devices, in force from the first request on.
     pub devices: Vec<DeviceConfig>,
-    /// An API may enable file devices inside this directory; none where it is absent.
+    /// The API may enable file devices inside this directory.
     pub api_directory: Option<PathBuf>,
+    /// `unsafe_allow_api_audit_creation`: the API may enable any device with any target.
+    pub api_unrestricted: bool,
+    /// `allow_audit_log_prefixing`: such a device may also have a prefix.
+    pub api_prefix: bool,
 }
 
 pub(super) fn read(
@@ -37,12 +41,20 @@ pub(super) fn read(
                 return Err(root.wrong("audit", "devices with different names"));
             }
             if devices.iter().any(|other| other.shares_file_with(&device)) {
-                return Err(root.wrong("audit", "devices with a file each"));
+                return Err(root.wrong("audit", "devices that write to different files"));
             }
             devices.push(device);
         }
     }
-    Ok(AuditConfig { devices, api_directory: root.path("audit_api_directory")? })
+    let api_unrestricted = root.boolean("unsafe_allow_api_audit_creation")?.unwrap_or(false);
+    let api_prefix = root.boolean("allow_audit_log_prefixing")?.unwrap_or(false);
+    if api_prefix && !api_unrestricted {
+        let warning = "`allow_audit_log_prefixing` has no effect: \
+                       `unsafe_allow_api_audit_creation` is not set";
+        warnings.push(warning.to_owned());
+    }
+    let api_directory = root.path("audit_api_directory")?;
+    Ok(AuditConfig { devices, api_directory, api_unrestricted, api_prefix })
 }
 
 fn read_device(
@@ -57,10 +69,11 @@ fn read_device(
         description: section.string("description")?.unwrap_or_default(),
         options: section.values("options")?,
     };
+    section.ignore("local", None, warnings);
     let place = section.place("options");
     let mut unknown = Vec::new();
     let device = DeviceConfig::new(raw, place.base(), &mut unknown)
-        .map_err(|error| section.wrong(error.key, error.expected))?;
+        .map_err(|error| section.wrong(error.key, error.expected.replace("set it to ", "")))?;
     if place.is_strict() && !unknown.is_empty() {
         return Err(section.wrong("options", UNKNOWN_OPTION));
     }
@@ -69,7 +82,7 @@ fn read_device(
     Ok(device)
 }
 
-const UNKNOWN_OPTION: &str = "options that this type of device has";
+const UNKNOWN_OPTION: &str = "options that this device type supports";
 
 #[cfg(test)]
 mod tests {
@@ -97,7 +110,7 @@ mod tests {
         )
         .expect("it is valid");
         assert_eq!(config.warnings, Vec::<String>::new());
-        let AuditConfig { devices, api_directory } = config.audit;
+        let AuditConfig { devices, api_directory, .. } = config.audit;
         assert_eq!(api_directory.as_deref(), Some(Path::new("/etc/conclave/api")));
         let names: Vec<_> = devices.iter().map(|device| device.device.path.as_str()).collect();
         assert_eq!(names, ["file/", "second/", "logs/"]);

@@ -44,7 +44,7 @@ pub enum ConfigError {
         expected: &'static str,
     },
     /// A key has a value of the wrong type or out of range.
-    #[error("{place}: `{key}` is wrong; set it to {expected}")]
+    #[error("{place}: `{key}` is invalid; set it to {expected}")]
     Wrong {
         /// Where the key stands.
         place: Place,
@@ -54,7 +54,7 @@ pub enum ConfigError {
         expected: String,
     },
     /// A key that has one value is given two in one file.
-    #[error("{place}: `{key}` is given again, after {first}; keep one of them")]
+    #[error("{place}: `{key}` is already set at {first}; remove one of them")]
     Twice {
         /// Where the second stands.
         place: Place,
@@ -88,6 +88,6 @@ pub enum ConfigError {
 fn advice(nearest: Option<&str>) -> String {
     match nearest {
         Some(nearest) => format!("did you mean `{nearest}`?"),
-        None => "remove it, or look up how it is spelled".to_owned(),
+        None => "see docs/configuration.md for the supported keys".to_owned(),
     }
 }

@@ -1,6 +1,7 @@
 //! Headers by configuration: whose `X-Forwarded-For` is believed, and what answers carry. Names and
 //! defaults are Vault's.
 
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
 use conclave_gateway::{Proxies, ResponseHeaders};
@@ -12,18 +13,28 @@ use super::{ConfigError, Listener, NodeName};
 
 /// `x_forwarded_for_*` of a listener; none where it names no address.
 pub(super) fn read_proxies(section: &mut Section) -> Result<Option<Proxies>, ConfigError> {
-    let lists = section.strings(PROXY_ADDRESSES)?;
-    let texts = lists.iter().flat_map(|list| list.split(','));
-    let texts: Vec<_> = texts.map(|text| text.trim().to_owned()).collect();
+    let networks = read_networks(section, PROXY_ADDRESSES)?;
     let hop_skips = section.integer("x_forwarded_for_hop_skips", 0..=HOP_SKIPS_MAX)?;
     let proxies = Proxies {
-        networks: Networks::parse(&texts)
-            .map_err(|_| section.wrong(PROXY_ADDRESSES, "addresses or networks, as 10.1.0.0/16"))?,
+        networks: networks.clone().unwrap_or_default(),
         hop_skips: usize::try_from(hop_skips.unwrap_or(0)).expect("the bound is small"),
         refuses_others: section.boolean("x_forwarded_for_reject_not_authorized")?.unwrap_or(true),
         requires_header: section.boolean("x_forwarded_for_reject_not_present")?.unwrap_or(true),
     };
-    Ok((!texts.is_empty()).then_some(proxies))
+    Ok(networks.map(|_| proxies))
+}
+
+/// Addresses and CIDR blocks; `None` if there are none. A port after an address is ignored.
+pub(super) fn read_networks(
+    section: &mut Section,
+    key: &str,
+) -> Result<Option<Networks>, ConfigError> {
+    let without_port =
+        |text: String| text.parse::<SocketAddr>().map_or(text, |socket| socket.ip().to_string());
+    let texts: Vec<_> = section.items(key)?.into_iter().map(without_port).collect();
+    let networks = Networks::parse(&texts)
+        .map_err(|_| section.wrong(key, "IP addresses or CIDR blocks, such as 10.1.0.0/16"))?;
+    Ok((!texts.is_empty()).then_some(networks))
 }
 
 /// `custom_response_headers` of a listener.
@@ -57,7 +68,7 @@ pub(super) fn read_names(
             continue;
         }
         let value = HeaderValue::from_bytes(value)
-            .map_err(|_| root.unsupported(key, "no header can hold that name; remove the key"))?;
+            .map_err(|_| root.unsupported(key, "the name is not a valid header value"))?;
         for listener in &mut *listeners {
             listener.headers.add(EVERY_CODE, HeaderName::from_static(name), value.clone());
         }
@@ -84,5 +95,6 @@ const FRAMING: [&str; 5] =
 const EVERY_CODE: RangeInclusive<u16> = 100..=599;
 const HOP_SKIPS_MAX: u64 = 64;
 const PROXY_ADDRESSES: &str = "x_forwarded_for_authorized_addrs";
-const NO_CODES: &str = "it names no status; write default, a class as 4xx, or a code as 404";
-const NO_NAME: &str = "it is no header's name, or of one that only the node sets; remove it";
+const NO_CODES: &str =
+    "the label must be \"default\", a status class such as \"4xx\" or a status code";
+const NO_NAME: &str = "the header name is invalid or reserved for the server";

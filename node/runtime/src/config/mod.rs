@@ -1,40 +1,49 @@
 //! The node's configuration: Vault's blocks and key names where they mean the same, in HCL 1 or JSON.
 //!
 //! Reading yields a [`Config`] whose every field is validated, or an error that names file, line and
-//! column, the key, and what it expects. A key that nobody knows is an error in HCL, which people
-//! write, and a line of [`Config::warnings`] in JSON, which programs write for several versions.
+//! column, the key, and what it expects. An unknown key is a line of [`Config::warnings`], except
+//! that in HCL a misspelling of a known key is an error.
 //!
 //! Of several files the later ones count: their scalars and single blocks replace those of earlier
 //! files, while listeners, seals and audit devices add up.
 
 mod address;
+mod advertised;
 mod audit;
 mod error;
 mod headers;
 mod listener;
+mod overrides;
+mod sanitized;
 mod seal;
 mod section;
+mod settings;
 mod source;
 mod storage;
+mod template;
 mod timing;
 mod vault;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
+use conclave_core::Settings;
 use conclave_hcl::Body;
+use conclave_network::AddressRule;
 
 pub use address::{Address, ApiAddr, NodeName};
 pub use audit::AuditConfig;
 pub use error::ConfigError;
-pub use listener::{Listener, TlsFiles, TlsVersion};
+pub use listener::{Listener, ProxyProtocol, TlsFiles, TlsPolicy, TlsVersion, UnixSocket};
+pub use overrides::Overrides;
+pub(crate) use overrides::variables;
 pub use seal::Seal;
+pub(crate) use section::parse_boolean;
 pub use source::Place;
-pub use storage::{RetryJoin, SpaceLimits, Storage};
+pub use storage::{RetryJoin, SpaceLimits, Storage, StorageKind};
 pub use timing::RaftTiming;
 
 use crate::logging::{LogFormat, LogLevel};
@@ -48,6 +57,14 @@ pub struct Config {
     pub listeners: Vec<Listener>,
     /// Where peers and joining nodes connect.
     pub cluster_address: Address,
+    /// The `cluster_address` values of further listeners.
+    pub more_cluster_addresses: Vec<Address>,
+    /// Lease TTLs and user lockout.
+    pub settings: Settings,
+    /// The hosts and networks that engines may connect to.
+    pub outbound_allow: AddressRule,
+    /// A file that receives the log in addition to standard error.
+    pub log_file: Option<PathBuf>,
     /// The data directory, the node's name and whom to join.
     pub storage: Storage,
     /// A file with the secret by which nodes of one configuration join each other.
@@ -94,20 +111,30 @@ pub struct PeerUnseal {
 
 impl Config {
     /// Reads and validates the files that `paths` name; a directory stands for its `*.hcl` and
-    /// `*.json` files by name. Relative paths in a file count from its directory.
+    /// `*.json` files by name. Relative paths in a file count from its directory. Environment
+    /// variables override the files.
     ///
     /// # Errors
     /// [`ConfigError`], which names place and key.
     pub fn load(paths: &[PathBuf]) -> Result<Self, ConfigError> {
+        Self::load_with(paths, &Overrides::from_environment())
+    }
+
+    /// Like [`Config::load`], with `overrides` in place of the environment.
+    ///
+    /// # Errors
+    /// [`ConfigError`], which names the location and the key.
+    pub fn load_with(paths: &[PathBuf], overrides: &Overrides) -> Result<Self, ConfigError> {
         let mut texts = Vec::new();
         for path in source::files_of(paths)? {
-            let text = std::fs::read_to_string(&path)
+            let text = std::fs::read(&path)
+                .map(|bytes| crate::text::decode(&bytes))
                 .map_err(|source| ConfigError::Read { path: path.clone(), source })?;
             let base = path.parent().unwrap_or(Path::new(""));
             texts.push(Source::parse(&path.display().to_string(), &text, base)?);
         }
         let names: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
-        Self::read(texts, &names.join(", "))
+        Self::read(texts, &names.join(", "), overrides)
     }
 
     /// Validates `text`, which errors call `configuration`; relative paths in it count from `base`.
@@ -115,19 +142,27 @@ impl Config {
     /// # Errors
     /// [`ConfigError`], which names place and key.
     pub fn parse(text: &str, base: &Path) -> Result<Self, ConfigError> {
-        Self::read(vec![Source::parse("configuration", text, base)?], "configuration")
+        let texts = vec![Source::parse("configuration", text, base)?];
+        Self::read(texts, "configuration", &Overrides::default())
     }
 
-    fn read(texts: Vec<(Arc<Source>, Body)>, name: &str) -> Result<Self, ConfigError> {
+    fn read(
+        texts: Vec<(Arc<Source>, Body)>,
+        name: &str,
+        overrides: &Overrides,
+    ) -> Result<Self, ConfigError> {
         let mut warnings = Vec::new();
         let whole = Place::whole(Source::new(name, Path::new(""), true));
         let mut root = Section::root(texts, whole);
+        root.apply(overrides, "");
         vault::ignore(&mut root, vault::ROOT, &mut warnings);
-        let (mut listeners, cluster_address) = listener::read(&mut root, &mut warnings)?;
-        let (storage, multiplier) = storage::read(&mut root, &mut warnings)?;
+        let (mut listeners, cluster) = listener::read(&mut root, &mut warnings)?;
+        listener::read_default_duration(&mut root, &mut listeners)?;
+        let (storage, multiplier) = storage::read(&mut root, overrides, &mut warnings)?;
         headers::read_names(&mut root, &storage.node_name, &mut listeners)?;
-        let api_addr = read_api_addr(&mut root, &listeners)?;
-        let cluster_addr = read_cluster_addr(&mut root, &cluster_address)?;
+        let api_addr = advertised::read_api_addr(&mut root, &listeners, &mut warnings)?;
+        let cluster =
+            advertised::read_cluster(&mut root, storage.kind, &listeners, cluster, &api_addr)?;
         let config = Self {
             seal: seal::read(&mut root, &mut warnings)?,
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
@@ -138,68 +173,46 @@ impl Config {
             cluster_name: root.string("cluster_name")?.unwrap_or_else(|| "conclave".to_owned()),
             log_level: read_log_level(&mut root)?,
             log_format: read_log_format(&mut root)?,
+            log_file: root.path("log_file")?,
+            settings: settings::read(&mut root, overrides, &mut warnings)?,
+            outbound_allow: read_outbound_allow(&mut root)?,
             pid_file: root.path("pid_file")?,
             danger_record_peer_frames: read_peer_recording(&mut root, &mut warnings)?,
             listeners,
-            cluster_address,
+            cluster_address: cluster.bound,
+            more_cluster_addresses: cluster.also_bound,
             storage,
             api_addr,
-            cluster_addr,
+            cluster_addr: cluster.advertised,
             warnings: Vec::new(),
         };
-        read_lifetimes(&mut root, &mut warnings)?;
+        warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;
         Ok(Self { warnings, ..config })
     }
 }
 
-fn read_api_addr(root: &mut Section, listeners: &[Listener]) -> Result<ApiAddr, ConfigError> {
-    let plain = listeners.iter().any(|listener| listener.plain);
-    if let Some(text) = root.string("api_addr")? {
-        let api_addr = ApiAddr::parse(&text).filter(|api_addr| plain || !api_addr.is_plain());
-        return api_addr.ok_or_else(|| root.wrong("api_addr", ApiAddr::EXPECTED));
+/// Warns about variables of Vault's server that request something this node does not do.
+fn warn_about_variables(overrides: &Overrides, config: &Config, warnings: &mut Vec<String>) {
+    for (key, value, variable) in overrides.below("environment.") {
+        let reason = match key {
+            "seal_type" if !value.eq_ignore_ascii_case(config.seal.name()) => {
+                "the seal is set by the `seal` block"
+            }
+            "file_permissions_check" if parse_boolean(value) != Some(false) => {
+                "the permissions of configuration files are not checked"
+            }
+            _ => continue,
+        };
+        warnings.push(format!("{variable} has no effect: {reason}"));
     }
-    // Others can use an address with TLS only.
-    let Some(listener) = listeners.iter().min_by_key(|listener| listener.plain) else {
-        return Err(root.missing("listener", listener::EXPECTED));
-    };
-    if listener.address.is_unspecified() {
-        return Err(root.missing(
-            "api_addr",
-            "the URL under which clients reach this node, as https://host:8200 (the listener has no \
-             address to derive it from)",
-        ));
-    }
-    Ok(ApiAddr::of(&listener.address, listener.plain))
 }
 
-fn read_cluster_addr(root: &mut Section, listener: &Address) -> Result<Address, ConfigError> {
-    if let Some(text) = root.string("cluster_addr")? {
-        let bare = text.strip_prefix("https://").unwrap_or(&text).trim_end_matches('/');
-        let address = Address::parse(bare).filter(|address| !address.is_unspecified());
-        return address.ok_or_else(|| root.wrong("cluster_addr", Address::EXPECTED_REACHABLE));
-    }
-    if listener.is_unspecified() {
-        return Err(root.missing(
-            "cluster_addr",
-            "where the other nodes reach this one, as host:8201 (the listener has no address to \
-             derive it from)",
-        ));
-    }
-    Ok(listener.clone())
-}
-
-/// The lifetimes of tokens are those of each mount; the defaults under them are fixed.
-fn read_lifetimes(root: &mut Section, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
-    for key in ["default_lease_ttl", "max_lease_ttl"] {
-        if root.duration(key)?.is_some_and(|lifetime| lifetime != LEASE_TTL) {
-            warnings.push(format!(
-                "`{key}` has no effect: it is 768h; tune it at each mount that needs another, `auth/token/` too"
-            ));
-        }
-    }
-    Ok(())
+fn read_outbound_allow(root: &mut Section) -> Result<AddressRule, ConfigError> {
+    let expected = "IP addresses, CIDR blocks, host names or `*.domain`, without a scheme or port";
+    AddressRule::parse(root.items("outbound_allow")?)
+        .map_err(|_| root.wrong("outbound_allow", expected))
 }
 
 fn read_telemetry(root: &mut Section, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
@@ -222,10 +235,10 @@ fn read_peer_unseal(
 }
 
 fn read_vault_compat(root: &mut Section) -> Result<bool, ConfigError> {
-    match root.string("compat")?.as_deref() {
+    match root.word("compat")?.as_deref() {
         None => Ok(false),
         Some("vault") => Ok(true),
-        Some(_) => Err(root.wrong("compat", "\"vault\", or leave it out")),
+        Some(_) => Err(root.wrong("compat", "\"vault\", or remove it")),
     }
 }
 
@@ -236,28 +249,26 @@ fn read_peer_recording(
     let path = root.path(PEER_RECORDING)?;
     if path.is_some() {
         warnings.push(format!(
-            "`{PEER_RECORDING}` is set: what peers say is written to a file without TLS; \
-             remove the key and the file unless this is a test"
+            "`{PEER_RECORDING}` is set: peer traffic is written to a file unencrypted; \
+             use this only in tests"
         ));
     }
     Ok(path)
 }
 
 fn read_log_level(root: &mut Section) -> Result<LogLevel, ConfigError> {
-    let Some(text) = root.string("log_level")? else { return Ok(LogLevel::default()) };
+    let Some(text) = root.word("log_level")? else { return Ok(LogLevel::default()) };
     text.parse().map_err(|()| {
         root.wrong("log_level", "one of \"error\", \"warn\", \"info\", \"debug\", \"trace\"")
     })
 }
 
 fn read_log_format(root: &mut Section) -> Result<LogFormat, ConfigError> {
-    match root.string("log_format")?.as_deref() {
+    match root.word("log_format")?.as_deref() {
         None | Some("text" | "standard") => Ok(LogFormat::Text),
         Some("json") => Ok(LogFormat::Json),
-        Some(_) => Err(root.wrong("log_format", "\"text\" or \"json\"")),
+        Some(_) => Err(root.wrong("log_format", "\"standard\" or \"json\"")),
     }
 }
 
-/// What mounts begin with.
-const LEASE_TTL: Duration = Duration::from_secs(768 * 3600);
 const PEER_RECORDING: &str = "danger_record_peer_frames";

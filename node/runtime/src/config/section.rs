@@ -1,14 +1,14 @@
 //! One block of the configuration: each key is taken once, and what nobody took is not known.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_hcl::{Body, Item, Value};
 
 use super::source::Source;
-use super::{ConfigError, Place};
+use super::{ConfigError, Overrides, Place, template};
 
 /// A block of the configuration, or all of its files together. Which keys it knows is what its
 /// reader asked for.
@@ -25,6 +25,8 @@ pub(super) struct Section {
 struct Given {
     value: Value,
     place: Place,
+    /// Orders the values of one key across files.
+    file_number: usize,
 }
 
 impl Section {
@@ -32,8 +34,8 @@ impl Section {
     /// ones, blocks that may be repeated add up.
     pub(super) fn root(texts: Vec<(Arc<Source>, Body)>, start: Place) -> Self {
         let mut root = Self::empty(String::new(), start);
-        for (source, body) in texts {
-            root.add(&source, body);
+        for (file_number, (source, body)) in texts.into_iter().enumerate() {
+            root.add(&source, body, file_number);
         }
         root
     }
@@ -44,7 +46,7 @@ impl Section {
     }
 
     /// `a "b" { … }` counts as `a { b { … } }`.
-    fn add(&mut self, source: &Arc<Source>, body: Body) {
+    fn add(&mut self, source: &Arc<Source>, body: Body, file_number: usize) {
         for Item { mut keys, value, position } in body.items {
             let inner = keys.split_off(1);
             let Some(first) = keys.pop() else { continue };
@@ -56,7 +58,29 @@ impl Section {
             };
             let place = Place::new(source, position);
             self.places.insert(first.text.clone(), place.clone());
-            self.values.entry(first.text).or_default().push(Given { value, place });
+            self.values.entry(first.text).or_default().push(Given { value, place, file_number });
+        }
+    }
+
+    /// Replaces values with those of flags and environment variables. `prefix` selects the
+    /// overrides of this block.
+    pub(super) fn apply(&mut self, overrides: &Overrides, prefix: &str) {
+        for (key, value, origin) in overrides.below(prefix) {
+            self.take_all(key);
+            let place = Place::whole(Source::new(origin, Path::new(""), true));
+            self.places.insert(key.to_owned(), place.clone());
+            let value = Value::String(value.to_owned());
+            self.values
+                .insert(key.to_owned(), vec![Given { value, place, file_number: usize::MAX }]);
+        }
+    }
+
+    /// Moves `other_key` of `other` here as `key`, unless `key` is set.
+    pub(super) fn adopt(&mut self, key: &str, other: &mut Self, other_key: &str) {
+        let given = other.take_all(other_key);
+        if !given.is_empty() && !self.has_any(&[key]) {
+            self.places.insert(key.to_owned(), other.place(other_key));
+            self.values.insert(key.to_owned(), given);
         }
     }
 
@@ -100,8 +124,27 @@ impl Section {
 
     /// Everything that is given for `key`.
     fn take_all(&mut self, key: &str) -> Vec<Given> {
-        self.known.insert(key.to_owned());
+        self.recognize(key);
         self.values.remove(key).unwrap_or_default()
+    }
+
+    /// Marks `key` as known and merges its other spellings into it: `API_ADDR` and `ApiAddr` are
+    /// both `api_addr`, as in Vault.
+    fn recognize(&mut self, key: &str) {
+        #[cfg(test)]
+        super::tests::record_key(key);
+        self.known.insert(key.to_owned());
+        let joined = key.replace('_', "");
+        let is_variant = |other: &String| {
+            other != key && (other.eq_ignore_ascii_case(key) || other.eq_ignore_ascii_case(&joined))
+        };
+        for variant in self.keys().into_iter().filter(is_variant) {
+            let given = self.values.remove(&variant).unwrap_or_default();
+            let all = self.values.entry(key.to_owned()).or_default();
+            all.extend(given);
+            all.sort_by_key(|given| given.file_number);
+            self.places.extend(all.last().map(|last| (key.to_owned(), last.place.clone())));
+        }
     }
 
     /// The one value of `key`. An empty string, and so JSON's `null`, is as good as absent.
@@ -124,7 +167,55 @@ impl Section {
         match self.take(key)? {
             None => Ok(None),
             Some(Value::String(text)) => Ok(Some(text)),
+            Some(Value::Number(number)) => Ok(Some(number.as_str().to_owned())),
             Some(_) => Err(self.wrong(key, "a string")),
+        }
+    }
+
+    /// One of a fixed set of words, in lower case.
+    pub(super) fn word(&mut self, key: &str) -> Result<Option<String>, ConfigError> {
+        Ok(self.string(key)?.map(|text| text.trim().to_ascii_lowercase()))
+    }
+
+    /// An address or URL, with its `{{ … }}` templates evaluated.
+    pub(super) fn address(&mut self, key: &str) -> Result<Option<String>, ConfigError> {
+        let Some(text) = self.string(key)? else { return Ok(None) };
+        let rendered = template::render(text.trim()).map_err(|reason| {
+            self.wrong(key, format!("an address, or a template that yields one ({reason})"))
+        });
+        rendered.map(Some)
+    }
+
+    /// A list of strings, each of which may hold several items separated by commas.
+    pub(super) fn items(&mut self, key: &str) -> Result<Vec<String>, ConfigError> {
+        let lists = self.strings(key)?;
+        let items = lists.iter().flat_map(|list| list.split(','));
+        Ok(items.map(|item| item.trim().to_owned()).collect())
+    }
+
+    /// The path of a file to read. Vault resolves it from the working directory, so that is tried
+    /// if the file is not next to the configuration.
+    pub(super) fn input_file(&mut self, key: &str) -> Result<Option<PathBuf>, ConfigError> {
+        let Some(text) = self.string(key)? else { return Ok(None) };
+        let (path, relative) = (self.place(key).base().join(&text), PathBuf::from(text));
+        Ok(Some(if !path.exists() && relative.is_file() { relative } else { path }))
+    }
+
+    /// A limit within `range`. Zero selects the default; a negative or larger number selects the
+    /// highest limit.
+    pub(super) fn limit(
+        &mut self,
+        key: &str,
+        range: std::ops::RangeInclusive<u64>,
+    ) -> Result<Option<u64>, ConfigError> {
+        let Some(value) = self.take(key)? else { return Ok(None) };
+        match as_integer(&value).map(|number| u64::try_from(number).unwrap_or(u64::MAX)) {
+            Some(0) => Ok(None),
+            Some(number) if number >= *range.start() => Ok(Some(number.min(*range.end()))),
+            _ => Err(self.wrong(
+                key,
+                format!("an integer of at least {}, or 0 for the default", range.start()),
+            )),
         }
     }
 
@@ -165,19 +256,18 @@ impl Section {
         range: std::ops::RangeInclusive<u64>,
     ) -> Result<Option<u64>, ConfigError> {
         let Some(value) = self.take(key)? else { return Ok(None) };
-        let number = match &value {
-            Value::Number(number) => number.as_i64().and_then(|number| number.try_into().ok()),
-            Value::String(text) => text.trim().parse().ok(),
-            _ => None,
-        };
+        let number = as_integer(&value).and_then(|number| u64::try_from(number).ok());
         match number.filter(|number| range.contains(number)) {
             Some(number) => Ok(Some(number)),
-            None => Err(self
-                .wrong(key, format!("a whole number from {} to {}", range.start(), range.end()))),
+            None => {
+                Err(self
+                    .wrong(key, format!("an integer from {} to {}", range.start(), range.end())))
+            }
         }
     }
 
-    /// A duration: a number of seconds, or a string like `90s`, `500ms`, `1h30m`.
+    /// A duration: a number of seconds, or a string like `90s`, `1.5h` or `1h30m`. Zero selects the
+    /// default.
     pub(super) fn duration(&mut self, key: &str) -> Result<Option<Duration>, ConfigError> {
         let Some(value) = self.take(key)? else { return Ok(None) };
         let duration = match &value {
@@ -187,8 +277,8 @@ impl Section {
             Value::String(text) => parse_duration(text.trim()),
             _ => None,
         };
-        match duration.filter(|duration| !duration.is_zero()) {
-            Some(duration) => Ok(Some(duration)),
+        match duration.filter(|duration| *duration <= DURATION_MAX) {
+            Some(duration) => Ok(Some(duration).filter(|duration| !duration.is_zero())),
             None => Err(self.wrong(key, "a duration like \"90s\", \"500ms\", \"2m\" or \"1h\"")),
         }
     }
@@ -205,6 +295,7 @@ impl Section {
 
     /// Forgets what earlier texts than the last one say of `key`.
     pub(super) fn keep_latest(&mut self, key: &str) {
+        self.recognize(key);
         let Some(given) = self.values.get_mut(key) else { return };
         let Some(last) = given.last().map(|last| last.place.clone()) else { return };
         given.retain(|one| one.place.is_beside(&last));
@@ -232,7 +323,7 @@ impl Section {
 
     /// Whether one of these keys is there.
     pub(super) fn has_any(&mut self, keys: &[&str]) -> bool {
-        self.known.extend(keys.iter().map(|key| (*key).to_owned()));
+        keys.iter().for_each(|key| self.recognize(key));
         keys.iter().any(|key| self.values.contains_key(*key))
     }
 
@@ -251,7 +342,8 @@ impl Section {
     pub(super) fn labelled(&mut self, key: &str) -> Result<Vec<(String, Self)>, ConfigError> {
         let mut blocks = Vec::new();
         for outer in self.sections(key)? {
-            blocks.extend(outer.into_labelled()?);
+            let inner = outer.into_labelled()?.into_iter();
+            blocks.extend(inner.map(|(label, section)| (label.to_ascii_lowercase(), section)));
         }
         Ok(blocks)
     }
@@ -259,7 +351,7 @@ impl Section {
     /// Each of `given` is an object or a list of objects.
     fn objects(&self, key: &str, given: Vec<Given>) -> Result<Vec<Self>, ConfigError> {
         let mut bodies = Vec::new();
-        for Given { value, place } in given {
+        for Given { value, place, .. } in given {
             match value {
                 Value::Object(body) => bodies.push((body, place)),
                 Value::List(elements) => {
@@ -281,7 +373,7 @@ impl Section {
             let at = if numbered { format!("{at}[{number}]") } else { at };
             let source = Arc::clone(place.source());
             let mut section = Self::empty(at, place);
-            section.add(&source, body);
+            section.add(&source, body, 0);
             section
         });
         Ok(sections.collect())
@@ -310,12 +402,13 @@ impl Section {
         left.into_iter()
     }
 
-    /// Refuses the first key that nobody took; of a lenient text it warns about each.
+    /// Warns about each unknown key. In HCL, a misspelling of a known key is an error instead,
+    /// because the setting that was meant may be a protection.
     pub(super) fn finish(self, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
         for (key, given) in self.left_over() {
             let nearest = nearest(key, self.known.iter().map(String::as_str));
             let key = self.key(key);
-            if given.place.is_strict() {
+            if given.place.is_strict() && nearest.is_some() {
                 let nearest = nearest.map(str::to_owned);
                 return Err(ConfigError::Unknown { place: given.place.clone(), key, nearest });
             }
@@ -333,7 +426,25 @@ impl Section {
 fn as_boolean(value: &Value) -> Option<bool> {
     match value {
         Value::Bool(flag) => Some(*flag),
-        Value::String(text) => text.parse().ok(),
+        Value::Number(number) => number.as_i64().map(|number| number != 0),
+        Value::String(text) => parse_boolean(text),
+        _ => None,
+    }
+}
+
+/// The spellings of a boolean that Vault accepts in a string.
+pub(crate) fn parse_boolean(text: &str) -> Option<bool> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "1" | "t" | "true" => Some(true),
+        "0" | "f" | "false" => Some(false),
+        _ => None,
+    }
+}
+
+fn as_integer(value: &Value) -> Option<i64> {
+    match value {
+        Value::Number(number) => number.as_i64(),
+        Value::String(text) => text.trim().parse().ok(),
         _ => None,
     }
 }
@@ -348,39 +459,42 @@ fn into_json(value: Value) -> serde_json::Value {
     }
 }
 
-/// The name that is most like `key`, if one is.
+/// The name of which `key` is probably a misspelling.
 fn nearest<'a>(key: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let close = |name: &&str| strsim::jaro_winkler(key, name) > LIKENESS_MIN;
-    let likeness = |name: &&str| (strsim::jaro_winkler(key, name) * 1e6) as u32;
-    names.into_iter().filter(close).max_by_key(likeness)
+    let edits = |name: &&str| strsim::damerau_levenshtein(&key.to_ascii_lowercase(), name);
+    let is_close = |name: &&str| edits(name) <= (name.len() / 4).min(EDITS_MAX);
+    names.into_iter().filter(is_close).min_by_key(edits)
 }
 
-/// Numbers with units, the greatest first, as `1h30m`; a number alone counts seconds.
+/// Numbers with units, such as `1h30m` or `1.5h`. A number alone is in seconds.
 fn parse_duration(text: &str) -> Option<Duration> {
     if let Ok(seconds) = text.parse() {
         return Some(Duration::from_secs(seconds));
     }
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
     let mut sum = Duration::ZERO;
     let mut rest = text;
     while !rest.is_empty() {
-        let unit_at = rest.find(|c: char| !c.is_ascii_digit())?;
-        let number: u64 = rest[..unit_at].parse().ok()?;
-        let after = &rest[unit_at..];
-        let end = after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len());
-        let part = match &after[..end] {
-            "ms" => Duration::from_millis(number),
-            "s" => Duration::from_secs(number),
-            "m" => Duration::from_secs(number.checked_mul(60)?),
-            "h" => Duration::from_secs(number.checked_mul(3600)?),
-            "d" => Duration::from_secs(number.checked_mul(86_400)?),
+        let (number, after) = rest.split_at(rest.find(|c| !is_numeric(c))?);
+        let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
+        let unit_seconds = match unit {
+            "ns" => 1e-9,
+            "us" | "µs" => 1e-6,
+            "ms" => 1e-3,
+            "s" => 1.0,
+            "m" => 60.0,
+            "h" => 3600.0,
+            "d" => 86_400.0,
             _ => return None,
         };
-        sum = sum.checked_add(part)?;
-        rest = &after[end..];
+        let part = Duration::try_from_secs_f64(number.parse::<f64>().ok()? * unit_seconds);
+        sum = sum.checked_add(part.ok()?)?;
+        rest = after;
     }
     (!text.is_empty()).then_some(sum)
 }
 
 const OBJECTS: &str = "an object or an array of objects";
-/// `adress` and `address` are 0.96 alike, `node_name` and `node_id` 0.88, `ui` and `api_addr` 0.
-const LIKENESS_MIN: f64 = 0.87;
+const EDITS_MAX: usize = 2;
+/// About 290 years, as in Go. Sums of such durations cannot overflow.
+const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());

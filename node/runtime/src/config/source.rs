@@ -1,5 +1,6 @@
 //! Which texts a configuration is made of, and places in them.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,8 +16,8 @@ pub(super) struct Source {
     name: String,
     /// Relative paths in it count from here.
     base: PathBuf,
-    /// Whether a key that nobody knows is an error. JSON is written by programs, often for several
-    /// versions of a node, so there it is a warning.
+    /// Whether a misspelled or repeated key is an error. JSON is usually generated, often for
+    /// several versions, so there it is a warning.
     strict: bool,
 }
 
@@ -109,14 +110,23 @@ pub(super) fn files_of(paths: &[PathBuf]) -> Result<Vec<PathBuf>, ConfigError> {
         } else {
             files.push(path.clone());
         }
+        // Container entry points add a directory that may hold a file that is also named.
+        let mut seen = BTreeSet::new();
+        files.retain(|file| seen.insert(file.canonicalize().unwrap_or_else(|_| file.clone())));
         if files.len() > FILES_MAX {
             return Err(ConfigError::Files {
                 path: path.clone(),
-                reason: "a configuration has at most 64 files; merge some",
+                reason: "a configuration can have at most 64 files",
             });
         }
     }
-    Ok(files)
+    match paths.first().filter(|_| files.is_empty()) {
+        Some(path) => Err(ConfigError::Files {
+            path: path.clone(),
+            reason: "the directory contains no .hcl or .json file",
+        }),
+        None => Ok(files),
+    }
 }
 
 /// What editors leave behind is no configuration.
@@ -130,12 +140,6 @@ fn files_in(directory: &Path) -> Result<Vec<PathBuf>, ConfigError> {
         if known && !name.starts_with(['.', '#']) && !path.is_dir() {
             files.push(path);
         }
-    }
-    if files.is_empty() {
-        return Err(ConfigError::Files {
-            path: directory.to_owned(),
-            reason: "it holds no file whose name ends in .hcl or .json; name the file itself",
-        });
     }
     files.sort();
     Ok(files)

@@ -1,16 +1,18 @@
-//! `storage "raft"`: the data directory, the node's name, whom to join.
+//! `storage`: the data directory, the node's name, and the peers to join.
 
 use std::path::PathBuf;
 
 use conclave_store::state::EngineKind;
 
 use super::section::Section;
-use super::{Address, ApiAddr, ConfigError, NodeName, vault};
+use super::{Address, ApiAddr, ConfigError, NodeName, Overrides, vault};
 
 /// Where a node keeps its data and whom it belongs to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Storage {
-    /// The data directory.
+    /// The label of the block.
+    pub kind: StorageKind,
+    /// The data directory; empty for [`StorageKind::InMemory`] until the server creates one.
     pub path: PathBuf,
     /// `node_id` in the file: its name, a string. The Raft id is allocated through the log.
     pub node_name: NodeName,
@@ -32,6 +34,29 @@ pub struct Storage {
     pub scrub_bytes_per_s: u64,
 }
 
+/// The storage types of Vault that a node accepts. All use the same format on disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StorageKind {
+    /// `raft`: a member of a cluster.
+    Raft,
+    /// `file`: a single node.
+    File,
+    /// `inmem`: a single node in a temporary directory that is removed when it stops.
+    InMemory,
+}
+
+impl StorageKind {
+    /// The label in the configuration.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Raft => "raft",
+            Self::File => "file",
+            Self::InMemory => "inmem",
+        }
+    }
+}
+
 /// When the disk counts as full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpaceLimits {
@@ -50,9 +75,10 @@ pub struct RetryJoin {
     pub leader_api_addr: Option<ApiAddr>,
 }
 
-/// Reads the section, and the multiplier that stretches Raft's default times.
+/// Reads the block, and the multiplier for Raft's default timeouts.
 pub(super) fn read(
     root: &mut Section,
+    overrides: &Overrides,
     warnings: &mut Vec<String>,
 ) -> Result<(Storage, u64), ConfigError> {
     let key = if root.has_any(&["storage"]) { "storage" } else { "backend" };
@@ -61,21 +87,47 @@ pub(super) fn read(
     let Some((label, mut section)) = found.pop() else {
         return Err(root.missing("storage", "a block `storage \"raft\"` with `path` and `node_id`"));
     };
-    if label != "raft" || !found.is_empty() {
-        return Err(section.unsupported("", "the one storage is \"raft\"; use that"));
+    if !found.is_empty() {
+        return Err(section.unsupported("", "a node has only one storage block"));
+    }
+    let kinds = [StorageKind::Raft, StorageKind::File, StorageKind::InMemory];
+    let Some(kind) = kinds.into_iter().find(|kind| kind.name() == label) else {
+        return Err(section.unsupported("", "the type must be \"raft\", \"file\" or \"inmem\""));
+    };
+    if kind == StorageKind::Raft {
+        section.apply(overrides, "storage.");
+    }
+    // Older Vault configurations have the advertised addresses in this block.
+    for (key, root_key) in [
+        ("api_addr", "api_addr"),
+        ("redirect_addr", "api_addr"),
+        ("advertise_addr", "api_addr"),
+        ("cluster_addr", "cluster_addr"),
+    ] {
+        root.adopt(root_key, &mut section, key);
     }
     let multiplier = section.integer("performance_multiplier", 0..=10)?.unwrap_or(1).max(1);
-    let storage = read_raft(&mut section, warnings)?;
+    let storage = read_storage(kind, &mut section, warnings)?;
+    if kind != StorageKind::Raft && !storage.retry_join.is_empty() {
+        return Err(section.unsupported("retry_join", "only `storage \"raft\"` forms a cluster"));
+    }
     section.finish(warnings)?;
     Ok((storage, multiplier))
 }
 
-fn read_raft(section: &mut Section, warnings: &mut Vec<String>) -> Result<Storage, ConfigError> {
+fn read_storage(
+    kind: StorageKind,
+    section: &mut Section,
+    warnings: &mut Vec<String>,
+) -> Result<Storage, ConfigError> {
     vault::ignore(section, vault::RAFT, warnings);
-    let Some(path) = section.path("path")? else {
-        return Err(section.missing("path", "the path of the data directory"));
+    let path = match (kind, section.path("path")?) {
+        (StorageKind::InMemory, _) => PathBuf::new(),
+        (_, Some(path)) => path,
+        (_, None) => return Err(section.missing("path", "the path of the data directory")),
     };
     Ok(Storage {
+        kind,
         path,
         node_name: read_name(section)?,
         retry_join: read_retry_join(section, warnings)?,
@@ -110,11 +162,11 @@ fn read_name(section: &mut Section) -> Result<NodeName, ConfigError> {
 }
 
 fn read_state_engine(section: &mut Section) -> Result<EngineKind, ConfigError> {
-    match section.string("state_engine")?.as_deref() {
+    match section.word("state_engine")?.as_deref() {
         None => Ok(EngineKind::default()),
         Some("redb") => Ok(EngineKind::Redb),
         Some("sled") => Ok(EngineKind::Sled),
-        Some(_) => Err(section.wrong("state_engine", "`redb` or `sled`")),
+        Some(_) => Err(section.wrong("state_engine", "\"redb\" or \"sled\"")),
     }
 }
 
@@ -125,7 +177,7 @@ fn read_snapshot_entries(section: &mut Section) -> Result<u64, ConfigError> {
     match (ours, vaults) {
         (Some(_), Some(_)) => Err(section.unsupported(
             "snapshot_threshold",
-            "`snapshot_entries` means the same and is set too; keep one of them",
+            "it is an alias of `snapshot_entries`, which is also set",
         )),
         (one, other) => Ok(one.or(other).unwrap_or(SNAPSHOT_DEFAULT)),
     }
@@ -139,39 +191,39 @@ fn read_retry_join(
     if sections.len() > RETRY_JOIN_MAX {
         return Err(section.wrong("retry_join", format!("at most {RETRY_JOIN_MAX} nodes")));
     }
-    sections.into_iter().map(|entry| read_retry_join_entry(entry, warnings)).collect()
+    let entries = sections.into_iter().map(|entry| read_retry_join_entry(entry, warnings));
+    entries.filter_map(Result::transpose).collect()
 }
 
 fn read_retry_join_entry(
     mut entry: Section,
     warnings: &mut Vec<String>,
-) -> Result<RetryJoin, ConfigError> {
+) -> Result<Option<RetryJoin>, ConfigError> {
+    let discovers = entry.has_any(&["auto_join"]);
     vault::ignore(&mut entry, vault::RETRY_JOIN, warnings);
-    if entry.has_any(&["auto_join"]) {
-        return Err(entry.unsupported(
-            "auto_join",
-            "nodes are not looked for at cloud providers; name each as `leader_api_addr`",
-        ));
-    }
-    let api = match entry.string("leader_api_addr")? {
+    let api = match entry.address("leader_api_addr")? {
         None => None,
         Some(text) => Some(
             ApiAddr::parse(&text)
                 .ok_or_else(|| entry.wrong("leader_api_addr", ApiAddr::EXPECTED))?,
         ),
     };
-    let cluster = match entry.string("leader_cluster_addr")? {
+    let cluster = match entry.address("leader_cluster_addr")? {
         Some(text) => Some(
-            Address::parse(text.strip_prefix("https://").unwrap_or(&text))
+            Address::parse_url(&text, 8201)
+                .map(|(address, _)| address)
                 .ok_or_else(|| entry.wrong("leader_cluster_addr", Address::EXPECTED))?,
         ),
         None => api.as_ref().and_then(|api| api.address().next_port()),
     };
     let Some(leader_cluster_addr) = cluster else {
-        return Err(entry.missing("leader_api_addr", "that node's URL, as https://node1:8200"));
+        if discovers {
+            return entry.finish(warnings).map(|()| None);
+        }
+        return Err(entry.missing("leader_api_addr", "a peer's URL, such as https://node1:8200"));
     };
     entry.finish(warnings)?;
-    Ok(RetryJoin { leader_cluster_addr, leader_api_addr: api })
+    Ok(Some(RetryJoin { leader_cluster_addr, leader_api_addr: api }))
 }
 
 const ENTRIES_MAX: u64 = 100_000_000;

@@ -1,12 +1,18 @@
 //! Golden tests of what a configuration means, warns about and refuses.
 
+use std::time::Duration;
+
 use conclave_store::state::EngineKind;
 
 use super::*;
 
 mod errors;
 mod files;
+mod reference;
+mod spellings;
 mod vault;
+
+pub(crate) use reference::record_key;
 
 const MINIMAL: &str = r#"{
     "listener": {"tcp": {"address": "127.0.0.1:8200"}},
@@ -121,8 +127,8 @@ fn unknown_keys_are_named_with_their_whole_path() {
     assert_eq!(
         config.warnings,
         [
-            "`listener.tcp.tls_client_ca_file` has no effect yet: client certificates are not asked for",
             "unknown key `listener.tcp.telemetry.colour` is ignored",
+            "`listener.tcp.tls_client_ca_file` has no effect: `tls_require_and_verify_client_cert` is not set",
             "unknown key `listener.tcp.colours` is ignored",
             "unknown key `storage.raft.retry_join[1].flavour` is ignored",
             "unknown key `nodes` is ignored",
@@ -142,7 +148,7 @@ fn recording_peer_frames_is_warned_about() {
 
 #[test]
 fn row_094_no_value_of_a_key_is_repeated_in_an_error() {
-    let canary = "canary-3f0a";
+    let canary = "canary 3f0a";
     for key in
         ["log_level", "api_addr", "cluster_addr", "seal", "raft", "peer_unseal", "log_format"]
     {

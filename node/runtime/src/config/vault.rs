@@ -1,15 +1,14 @@
-//! Keys of Vault's and OpenBao's configuration files that a node takes and has no use for.
+//! Keys of Vault's and OpenBao's server configuration that a node accepts and ignores.
 //!
-//! Where leaving one without effect matters, the operator is told why. A key whose effect protects
-//! something is none of these: it is refused by its own reader, for a node must not start with less
-//! protection than its file asks for.
+//! A key has no warning only if ignoring it changes nothing that an operator could observe, or if
+//! the node always behaves as the key requests.
 
 use super::section::Section;
 
-/// A key, and why it matters that it has no effect.
+/// A key, and the reason to log if it is set.
 type Ignored = (&'static str, Option<&'static str>);
 
-/// Accepts every key of `table` that is there.
+/// Accepts every key of `table`.
 pub(super) fn ignore(section: &mut Section, table: &[Ignored], warnings: &mut Vec<String>) {
     for (key, why) in table {
         section.ignore(key, *why, warnings);
@@ -17,80 +16,144 @@ pub(super) fn ignore(section: &mut Section, table: &[Ignored], warnings: &mut Ve
 }
 
 pub(super) const ROOT: &[Ignored] = &[
-    ("administrative_namespace_path", NOT_THERE),
-    ("allow_audit_log_prefixing", Some("set `prefix` of an audit device in this file")),
+    ("adaptive_overload_protection", NOT_IMPLEMENTED),
+    ("administrative_namespace_path", NOT_IMPLEMENTED),
+    ("allow_unauthenticated_workflows", NOT_IMPLEMENTED),
     ("cache_size", None),
-    ("cluster_cipher_suites", Some("nodes speak TLS 1.3 with each other")),
+    ("cluster_cipher_suites", Some("nodes always use TLS 1.3 with each other")),
     ("detect_deadlocks", None),
-    ("disable_cache", None),
-    ("disable_clustering", None),
+    ("disable_cache", Some("set `state_cache_mib` in the storage block to size the cache")),
+    ("disable_clustering", NO_CLUSTERING_SWITCH),
     ("disable_indexing", None),
-    ("disable_mlock", Some("keys are kept in locked memory")),
-    ("disable_performance_standby", None),
-    ("disable_printable_check", None),
+    ("disable_mlock", Some("keys are locked in memory whenever the system permits it")),
+    ("disable_performance_standby", EVERY_NODE_READS),
+    ("disable_printable_check", Some("paths with control characters are always rejected")),
     ("disable_sealwrap", None),
     ("disable_sentinel_trace", None),
     ("disable_ssct", None),
-    ("enable_multiseal", NOT_THERE),
-    ("experiments", NOT_THERE),
+    ("disable_ssct_tokens", None),
+    ("disable_standby_reads", EVERY_NODE_READS),
+    ("enable_multiseal", NOT_IMPLEMENTED),
+    ("enable_post_unseal_trace", NOT_IMPLEMENTED),
+    ("enable_raw_endpoint", NOT_IMPLEMENTED),
+    (
+        "enable_unauthenticated_access",
+        Some("set `compat` to \"vault\" to allow rekey and generate-root without a token"),
+    ),
+    ("entropy", NOT_IMPLEMENTED),
+    ("experiments", NOT_IMPLEMENTED),
+    ("feature_flags", NOT_IMPLEMENTED),
+    ("ha_backend", Some("high availability comes from `storage \"raft\"`")),
+    ("ha_storage", Some("high availability comes from `storage \"raft\"`")),
     ("imprecise_lease_role_tracking", None),
-    ("introspection_endpoint", NOT_THERE),
+    ("initialize", Some("run `conclave operator init` to initialize the cluster")),
+    ("introspection_endpoint", NOT_IMPLEMENTED),
+    ("kms_library", NOT_IMPLEMENTED),
     ("license_path", None),
-    ("log_file", LOGS_GO_TO_STDERR),
-    ("log_requests_level", Some("requests are in the audit log")),
-    ("log_rotate_bytes", None),
-    ("log_rotate_duration", None),
-    ("log_rotate_max_files", None),
+    ("log_requests_level", Some("use an audit device to log requests")),
+    ("log_rotate_bytes", NO_ROTATION),
+    ("log_rotate_duration", NO_ROTATION),
+    ("log_rotate_max_files", NO_ROTATION),
+    ("observations", NOT_IMPLEMENTED),
+    ("plugin", NO_PLUGINS),
+    ("plugin_auto_download", NO_PLUGINS),
+    ("plugin_auto_register", NO_PLUGINS),
     ("plugin_directory", NO_PLUGINS),
+    ("plugin_download_behavior", NO_PLUGINS),
+    ("plugin_download_max_size", NO_PLUGINS),
     ("plugin_file_permissions", None),
     ("plugin_file_uid", None),
+    ("plugin_oci_auth", NO_PLUGINS),
     ("plugin_tmpdir", None),
-    ("raw_storage_endpoint", NOT_THERE),
-    ("remove_irrevocable_lease_after", NOT_THERE),
+    ("plugins", NO_PLUGINS),
+    ("post_unseal_trace_directory", NOT_IMPLEMENTED),
+    ("raw_storage_endpoint", NOT_IMPLEMENTED),
+    ("remove_irrevocable_lease_after", NOT_IMPLEMENTED),
+    ("replication", NOT_IMPLEMENTED),
     ("reporting", None),
-    ("service_registration", Some("the node registers nowhere")),
-    ("ui", Some("this version has no user interface")),
-    ("unsafe_allow_api_audit_creation", Some("set audit_api_directory in this file")),
+    ("reporting_scan_directory", None),
+    ("request_limiter", NOT_IMPLEMENTED),
+    ("sentinel", NOT_IMPLEMENTED),
+    (
+        "service_registration",
+        Some("the node does not register with Consul or label its pod; probe sys/health instead"),
+    ),
+    ("ui", Some("there is no web UI")),
+    ("unsafe_cross_namespace_identity", NOT_IMPLEMENTED),
 ];
 
 pub(super) const LISTENER: &[Ignored] = &[
-    ("disable_replication_status_endpoints", None),
-    ("disable_unauthed_rekey_endpoints", None),
-    ("http_idle_timeout", FIXED_TIMES),
-    ("http_read_header_timeout", FIXED_TIMES),
-    ("http_read_timeout", FIXED_TIMES),
-    ("http_write_timeout", FIXED_TIMES),
-    ("inflight_requests_logging", None),
-    ("profiling", None),
-    ("redact_addresses", NOT_THERE),
-    ("redact_cluster_name", NOT_THERE),
-    ("redact_version", NOT_THERE),
-    ("tls_cipher_suites", Some("only suites that are considered safe are offered")),
+    ("agent_api", NOT_IMPLEMENTED),
+    ("cors_allowed_headers", Some("configure CORS at sys/config/cors")),
+    ("cors_allowed_origins", Some("configure CORS at sys/config/cors")),
+    ("cors_enabled", Some("configure CORS at sys/config/cors")),
+    ("disable_replication_status_endpoints", NOT_IMPLEMENTED),
+    ("disable_request_limiter", None),
+    ("disable_unauthed_generate_root_endpoints", TOKEN_UNLESS_COMPAT),
+    ("disable_unauthed_rekey_endpoints", TOKEN_UNLESS_COMPAT),
+    ("http_write_timeout", Some("set `max_request_duration` to limit a request")),
+    ("inflight_requests_logging", NOT_IMPLEMENTED),
+    ("max_request_json_complexity", NOT_IMPLEMENTED),
+    ("max_token_header_size", Some("tokens are limited to 8 KiB")),
+    ("profiling", NOT_IMPLEMENTED),
+    ("proxy_api", NOT_IMPLEMENTED),
+    ("purpose", None),
+    ("redact_addresses", NO_REDACTION),
+    ("redact_cluster_name", NO_REDACTION),
+    ("redact_version", NO_REDACTION),
+    ("require_request_header", NOT_IMPLEMENTED),
+    ("role", NOT_IMPLEMENTED),
+    ("tls_acme_alpn_challenge_port", NO_ACME),
+    ("tls_acme_ca_directory", NO_ACME),
+    ("tls_acme_ca_root", NO_ACME),
+    ("tls_acme_cache_path", NO_ACME),
+    ("tls_acme_challenge_host", NO_ACME),
+    ("tls_acme_disable_alpn_challenge", NO_ACME),
+    ("tls_acme_disable_http_challenge", NO_ACME),
+    ("tls_acme_domains", NO_ACME),
+    ("tls_acme_eab_key_id", NO_ACME),
+    ("tls_acme_eab_mac_key", NO_ACME),
+    ("tls_acme_email", NO_ACME),
+    ("tls_acme_http_challenge_port", NO_ACME),
+    ("tls_acme_key_type", NO_ACME),
+    ("tls_acme_test_ca_directory", NO_ACME),
+    ("tls_auto_reload", RELOAD_BY_SIGNAL),
+    ("tls_auto_reload_interval", RELOAD_BY_SIGNAL),
     ("tls_disable_client_certs", None),
-    ("tls_max_version", Some("TLS 1.3 is always offered")),
+    ("tls_key_exchange_preferences", NOT_IMPLEMENTED),
     ("tls_prefer_server_cipher_suites", None),
-    ("x_forwarded_for_client_cert_header", Some("nobody logs in by a certificate yet")),
+    ("x_forwarded_for_client_cert_header", Some("there is no TLS certificate auth method")),
     ("x_forwarded_for_client_cert_header_decoders", None),
 ];
 
-pub(super) const LISTENER_TELEMETRY: &[Ignored] = &[("disallow_metrics", None)];
+pub(super) const LISTENER_TELEMETRY: &[Ignored] = &[
+    ("disallow_metrics", Some("this listener still serves sys/metrics")),
+    ("metrics_path", Some("metrics are served at /v1/sys/metrics")),
+];
 
 pub(super) const RAFT: &[Ignored] = &[
     ("autopilot_reconcile_interval", NO_AUTOPILOT),
     ("autopilot_redundancy_zone", NO_AUTOPILOT),
     ("autopilot_update_interval", NO_AUTOPILOT),
     ("autopilot_upgrade_version", NO_AUTOPILOT),
-    ("max_entry_size", Some("a value has at most 1 MiB")),
+    ("disable_clustering", NO_CLUSTERING_SWITCH),
+    ("election_timeout", Some("set the timeouts in the `raft` block")),
+    ("heartbeat_timeout", Some("set the timeouts in the `raft` block")),
+    ("leader_lease_timeout", Some("set the timeouts in the `raft` block")),
+    ("max_entry_size", Some("values are limited to 1 MiB")),
     ("max_mount_and_namespace_table_entry_size", None),
     ("max_transaction_size", None),
-    ("raft_log_verifier_enabled", None),
     ("raft_log_verification_interval", None),
+    ("raft_log_verifier_enabled", None),
     ("raft_wal", None),
-    ("snapshot_interval", Some("snapshots follow the number of entries, snapshot_threshold")),
+    ("snapshot_interval", Some("snapshots are taken every `snapshot_threshold` entries")),
 ];
 
-/// Nodes prove themselves to each other by the key that joins them; no certificate is asked for.
+/// A joining node and the cluster authenticate each other with a shared secret, not certificates.
 pub(super) const RETRY_JOIN: &[Ignored] = &[
+    ("auto_join", Some("cloud discovery is not supported; list the peers with `leader_api_addr`")),
+    ("auto_join_port", None),
+    ("auto_join_scheme", None),
     ("leader_ca_cert", None),
     ("leader_ca_cert_file", None),
     ("leader_client_cert", None),
@@ -101,44 +164,53 @@ pub(super) const RETRY_JOIN: &[Ignored] = &[
 ];
 
 pub(super) const TELEMETRY: &[Ignored] = &[
-    ("add_lease_metrics_namespace_labels", None),
-    ("add_mount_point_rollback_metrics", None),
-    ("circonus_api_app", NOTHING_IS_SENT),
-    ("circonus_api_token", NOTHING_IS_SENT),
-    ("circonus_api_url", NOTHING_IS_SENT),
-    ("circonus_broker_id", NOTHING_IS_SENT),
-    ("circonus_broker_select_tag", NOTHING_IS_SENT),
-    ("circonus_check_display_name", NOTHING_IS_SENT),
-    ("circonus_check_force_metric_activation", NOTHING_IS_SENT),
-    ("circonus_check_id", NOTHING_IS_SENT),
-    ("circonus_check_instance_id", NOTHING_IS_SENT),
-    ("circonus_check_search_tag", NOTHING_IS_SENT),
-    ("circonus_check_tags", NOTHING_IS_SENT),
-    ("circonus_submission_interval", NOTHING_IS_SENT),
-    ("circonus_submission_url", NOTHING_IS_SENT),
+    ("add_lease_metrics_namespace_labels", FIXED_METRICS),
+    ("add_mount_point_rollback_metrics", FIXED_METRICS),
+    ("circonus_api_app", NOT_PUSHED),
+    ("circonus_api_token", NOT_PUSHED),
+    ("circonus_api_url", NOT_PUSHED),
+    ("circonus_broker_id", NOT_PUSHED),
+    ("circonus_broker_select_tag", NOT_PUSHED),
+    ("circonus_check_display_name", NOT_PUSHED),
+    ("circonus_check_force_metric_activation", NOT_PUSHED),
+    ("circonus_check_id", NOT_PUSHED),
+    ("circonus_check_instance_id", NOT_PUSHED),
+    ("circonus_check_search_tag", NOT_PUSHED),
+    ("circonus_check_tags", NOT_PUSHED),
+    ("circonus_submission_interval", NOT_PUSHED),
+    ("circonus_submission_url", NOT_PUSHED),
     ("disable_hostname", None),
-    ("dogstatsd_addr", NOTHING_IS_SENT),
-    ("dogstatsd_tags", NOTHING_IS_SENT),
-    ("enable_hostname_label", None),
-    ("filter_default", None),
+    ("dogstatsd_addr", NOT_PUSHED),
+    ("dogstatsd_tags", NOT_PUSHED),
+    ("enable_hostname_label", FIXED_METRICS),
+    ("filter_default", FIXED_METRICS),
     ("lease_metrics_epsilon", None),
     ("maximum_gauge_cardinality", None),
-    ("metrics_prefix", Some("the names of metrics are fixed")),
+    ("metrics_prefix", FIXED_METRICS),
     ("num_lease_metrics_buckets", None),
-    ("prefix_filter", Some("every metric is served")),
+    ("prefix_filter", FIXED_METRICS),
     ("prometheus_retention_time", None),
-    ("stackdriver_debug_logs", NOTHING_IS_SENT),
-    ("stackdriver_location", NOTHING_IS_SENT),
-    ("stackdriver_namespace", NOTHING_IS_SENT),
-    ("stackdriver_project_id", NOTHING_IS_SENT),
-    ("statsd_address", NOTHING_IS_SENT),
-    ("statsite_address", NOTHING_IS_SENT),
+    ("stackdriver_debug_logs", NOT_PUSHED),
+    ("stackdriver_location", NOT_PUSHED),
+    ("stackdriver_namespace", NOT_PUSHED),
+    ("stackdriver_project_id", NOT_PUSHED),
+    ("statsd_address", NOT_PUSHED),
+    ("statsite_address", NOT_PUSHED),
     ("usage_gauge_period", None),
 ];
 
-const FIXED_TIMES: Option<&str> = Some("a slow head, body or connection has a fixed bound");
-const LOGS_GO_TO_STDERR: Option<&str> = Some("logs go to standard error");
-const NO_AUTOPILOT: Option<&str> = Some("this version has no autopilot");
-const NO_PLUGINS: Option<&str> = Some("this version has no plugins");
-const NOTHING_IS_SENT: Option<&str> = Some("metrics are served at sys/metrics and sent nowhere");
-const NOT_THERE: Option<&str> = Some("this version does not do that");
+const EVERY_NODE_READS: Option<&str> = Some("every node serves reads, and they are linearizable");
+const FIXED_METRICS: Option<&str> =
+    Some("the set of metrics, their names and their labels are fixed");
+const NO_ACME: Option<&str> = Some("ACME is not supported; set `tls_cert_file` and `tls_key_file`");
+const NO_AUTOPILOT: Option<&str> = Some("there is no autopilot");
+const NO_CLUSTERING_SWITCH: Option<&str> =
+    Some("a node with `storage \"raft\"` always accepts peers");
+const NO_PLUGINS: Option<&str> = Some("external plugins are not supported");
+const NO_REDACTION: Option<&str> = Some("status endpoints show this information without a token");
+const NO_ROTATION: Option<&str> = Some("rotate `log_file` externally, then send SIGHUP");
+const NOT_IMPLEMENTED: Option<&str> = Some("this feature is not implemented");
+const NOT_PUSHED: Option<&str> = Some("metrics are not pushed; scrape sys/metrics");
+const RELOAD_BY_SIGNAL: Option<&str> = Some("send SIGHUP to reload certificates");
+const TOKEN_UNLESS_COMPAT: Option<&str> =
+    Some("starting this operation requires a token unless `compat` is set");

@@ -1,5 +1,6 @@
 //! One node's process.
 
+use std::ffi::OsString;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 use std::process::Stdio;
@@ -18,22 +19,29 @@ pub(super) struct NodeProcess {
 }
 
 impl NodeProcess {
-    pub(super) fn start(layout: NodeLayout) -> anyhow::Result<Self> {
+    pub(super) fn start(layout: NodeLayout, flags: &[OsString]) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("the path of conclaved")?;
         let log = std::fs::OpenOptions::new()
             .create(true)
             .append(true)
             .open(&layout.log)
             .with_context(|| format!("opening {}", layout.log.display()))?;
-        let child = Command::new(program)
-            .args(["server", "--exit-with-parent", "--config"])
+        let mut command = Command::new(program);
+        // Addresses and storage come from the generated file alone, which is read last.
+        for (name, _) in crate::config::variables().filter(|(_, key)| !key.starts_with("log_")) {
+            command.env_remove(name);
+        }
+        let child = command
+            .env_remove(crate::service_manager::SOCKET_VARIABLE)
+            .args(["server", "--exit-with-parent"])
+            .args(flags)
+            .arg("--config")
             .arg(&layout.config)
             .stdin(Stdio::piped())
-            .stdout(Stdio::null())
             .stderr(log)
             .process_group(0)
             .spawn()
-            .context("a node cannot be started")?;
+            .context("cannot start a node")?;
         Ok(Self { layout, child, reported: false })
     }
 

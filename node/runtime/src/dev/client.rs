@@ -47,7 +47,9 @@ pub(super) async fn replace_root_token(
     text: &str,
 ) -> anyhow::Result<()> {
     let body = json!({"id": text, "policies": ["root"], "no_parent": true, "display_name": "root"});
-    write(layout, node, first, "auth/token/create", &body).await.context("making --root-token")?;
+    write(layout, node, first, "auth/token/create", &body)
+        .await
+        .context("creating the token for --root-token")?;
     let ended = write(layout, node, first, "auth/token/revoke-self", &json!({})).await;
     ended.context("revoking the first root token")
 }
@@ -66,7 +68,7 @@ async fn write(
         ..v1::LogicalRequest::default()
     });
     let bearer = format!("Bearer {token}");
-    let bearer = bearer.parse().context("the root token is no header's value")?;
+    let bearer = bearer.parse().context("the root token is not a valid header value")?;
     request.metadata_mut().insert("authorization", bearer);
     let answered = LogicalClient::new(channel_to(layout, node)?).call(request).await;
     // Its own words: the rest of a status is for programs.
@@ -79,8 +81,10 @@ fn channel_to(layout: &Layout, node: &NodeLayout) -> anyhow::Result<Channel> {
     let Some(ca_file) = &layout.ca_file else { return Ok(endpoint.connect_lazy()) };
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca_file).context("the development CA")?)?;
-    let mut config =
-        rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = rustls::ClientConfig::builder_with_provider(crate::tls::provider())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     let connector = TlsConnector::from(Arc::new(config));
     let connect = tower::service_fn(move |_: Uri| {

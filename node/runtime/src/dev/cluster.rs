@@ -1,5 +1,7 @@
 //! Starting, initialising and ending a development cluster.
 
+use std::ffi::OsString;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -34,6 +36,16 @@ pub struct DevOptions {
     pub root_token: Option<String>,
     /// Whether `secret/` of a new cluster keeps no versions.
     pub kv_v1: bool,
+    /// Whether a new cluster has no `secret/`.
+    pub no_kv: bool,
+    /// The IP address of the API listeners; loopback by default.
+    pub listen_ip: Option<IpAddr>,
+    /// Additional names for the certificates.
+    pub tls_names: Vec<String>,
+    /// Whether a new cluster allows what test suites expect of `vault server -dev`.
+    pub relaxed: bool,
+    /// Additional flags of `conclaved server` for every node.
+    pub server_flags: Vec<OsString>,
 }
 
 /// A running cluster.
@@ -42,7 +54,8 @@ pub struct DevCluster {
     processes: Vec<NodeProcess>,
     clients: Vec<OperatorClient<Channel>>,
     root_token: Option<String>,
-    kv_v1: bool,
+    /// Of `secret/`; `None` if it is not mounted.
+    kv_version: Option<&'static str>,
 }
 
 impl DevCluster {
@@ -56,15 +69,15 @@ impl DevCluster {
         let processes = layout
             .nodes
             .iter()
-            .map(|node| NodeProcess::start(node.clone()))
+            .map(|node| NodeProcess::start(node.clone(), &options.server_flags))
             .collect::<anyhow::Result<Vec<_>>>()?;
         let clients = layout
             .nodes
             .iter()
             .map(|node| operator_of(&layout, node))
             .collect::<anyhow::Result<Vec<_>>>()?;
-        let (root_token, kv_v1) = (options.root_token.clone(), options.kv_v1);
-        Ok(Self { layout, processes, clients, root_token, kv_v1 })
+        let kv_version = (!options.no_kv).then_some(if options.kv_v1 { "1" } else { "2" });
+        Ok(Self { layout, processes, clients, root_token: options.root_token.clone(), kv_version })
     }
 
     /// Initialises the cluster, or unseals one that an earlier start made, and waits until every
@@ -84,7 +97,7 @@ impl DevCluster {
                 (ready.root_token, ready.unseal_keys)
             }
             None => {
-                progress.begin("initialising");
+                progress.begin("initializing");
                 let (root_token, unseal_keys) = self.initialise().await?;
                 // At once: nobody can get at this cluster without them.
                 let ready = self.describe(root_token.clone(), unseal_keys.clone()).await?;
@@ -100,8 +113,9 @@ impl DevCluster {
         .await?;
         if founded {
             let first = &self.layout.nodes[0];
-            let version = if self.kv_v1 { "1" } else { "2" };
-            mount_secret(&self.layout, first, &root_token, version).await?;
+            if let Some(version) = self.kv_version {
+                mount_secret(&self.layout, first, &root_token, version).await?;
+            }
             if let Some(text) = self.root_token.take() {
                 replace_root_token(&self.layout, first, &root_token, &text).await?;
                 root_token = text;
@@ -119,7 +133,7 @@ impl DevCluster {
 
     async fn initialise(&mut self) -> anyhow::Result<(String, Vec<String>)> {
         let request = v1::InitRequest { secret_shares: 1, secret_threshold: 1 };
-        let answer = self.clients[0].init(request).await.context("initialising node-1")?;
+        let answer = self.clients[0].init(request).await.context("initializing node-1")?;
         let answer = answer.into_inner();
         Ok((answer.root_token, answer.keys.iter().map(hex::encode).collect()))
     }
@@ -143,7 +157,7 @@ impl DevCluster {
         let mut nodes = Vec::new();
         let mut leader_id = 0;
         for (process, client) in self.processes.iter().zip(&mut self.clients) {
-            let status = status(client).await.context("a node vanished")?;
+            let status = status(client).await.context("a node stopped responding")?;
             leader_id = leader_id.max(status.leader_id);
             nodes.push(ReadyNode {
                 id: status.node_id,
@@ -184,7 +198,7 @@ impl DevCluster {
             conclave_ports::Clock::sleep(&system::SystemClock, START_POLL).await;
         }
         anyhow::bail!(
-            "the cluster did not come up in time; the nodes' logs below {} say why",
+            "the cluster did not start in time; see the nodes' logs in {}",
             self.layout.base.display()
         )
     }
@@ -195,7 +209,7 @@ impl DevCluster {
         self.processes.iter_mut().find_map(|process| {
             let ended = process.newly_ended()?;
             Some(format!(
-                "{} has ended ({}); its log is {}; start it again with: {}{}",
+                "{} exited ({}); its log is {}; restart it with: {}{}",
                 process.layout.name,
                 ended.status,
                 process.layout.log.display(),
@@ -220,7 +234,7 @@ async fn give_shares(client: &mut OperatorClient<Channel>, keys: &[String]) -> a
         }
     }
     // Without shares it opens by its static key.
-    anyhow::ensure!(keys.is_empty(), "it needs more shares");
+    anyhow::ensure!(keys.is_empty(), "more unseal keys are required");
     Ok(())
 }
 
@@ -237,7 +251,7 @@ async fn give_share(
         }
         conclave_ports::Clock::sleep(&system::SystemClock, START_POLL).await;
     }
-    anyhow::bail!("it has not caught up in time")
+    anyhow::bail!("the node did not catch up in time")
 }
 
 /// Whether this node serves, knows a leader and sees all members.
@@ -249,6 +263,6 @@ fn serves(status: &v1::NodeStatusResponse, nodes: usize) -> bool {
 }
 
 const STAYS_SEALED: &str =
-    "stays sealed (after a rekey, write the new shares into ready.json, in hex)";
+    "is still sealed (after a rekey, put the new unseal keys in ready.json, in hex)";
 const START_POLL: Duration = Duration::from_millis(50);
 const START_POLLS_MAX: usize = 1_200;

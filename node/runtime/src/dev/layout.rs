@@ -1,6 +1,6 @@
 //! Where a development cluster's files lie, and what stands in them.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -34,9 +34,9 @@ impl NodeLayout {
 /// How the nodes get at the root key after a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum DevSeal {
-    /// By shares; the other nodes are unsealed by the first.
+    /// Unseal with a key share
     Shamir,
-    /// By a key file beside the nodes: each unseals by itself.
+    /// Unseal automatically with a key file in the data directory
     Static,
 }
 
@@ -71,7 +71,7 @@ impl Layout {
         if !existing.is_empty() {
             anyhow::ensure!(
                 existing.len() == usize::from(nodes),
-                "{} holds a cluster of {} nodes; give --nodes {} or another --data-dir",
+                "{} contains a cluster of {} nodes; use --nodes {} or another --data-dir",
                 base.display(),
                 existing.len(),
                 existing.len()
@@ -79,7 +79,7 @@ impl Layout {
             refuse_differences(&base, &existing[0], options)?;
             return Ok(Self { ca_file: ca_file(&existing), base, nodes: existing });
         }
-        let nodes = place_nodes(&base, nodes, base_port, options.plain_http)?;
+        let nodes = place_nodes(&base, nodes, base_port, options.listen_ip, options.plain_http)?;
         let ca_file = ca_file(&nodes);
         let ca = match &ca_file {
             Some(path) => {
@@ -106,21 +106,20 @@ fn refuse_differences(base: &Path, first: &NodeLayout, options: &DevOptions) -> 
     if options.seal.is_some_and(|asked| asked != seal) {
         let name = seal.name();
         anyhow::bail!(
-            "{} holds a cluster with the {name} seal; give --seal {name}, leave it out, or give \
-             another --data-dir",
+            "{} contains a cluster with the {name} seal; use --seal {name} or another --data-dir",
             base.display()
         );
     }
     if options.plain_http && !first.plain {
         anyhow::bail!(
-            "{} holds a cluster with TLS; leave out --plain-http, or give another --data-dir",
+            "{} contains a cluster with TLS; omit --plain-http or use another --data-dir",
             base.display()
         );
     }
     let port = first.api.port();
     if options.base_port.is_some_and(|asked| asked != port) {
         anyhow::bail!(
-            "{} holds a cluster whose first port is {port}; leave out --listen-base-port, or give \
+            "{} contains a cluster whose first port is {port}; omit --listen-base-port or use \
              another --data-dir",
             base.display()
         );
@@ -132,6 +131,7 @@ fn place_nodes(
     base: &Path,
     nodes: u16,
     base_port: Option<u16>,
+    ip: Option<IpAddr>,
     plain: bool,
 ) -> anyhow::Result<Vec<NodeLayout>> {
     let ports = match base_port {
@@ -145,7 +145,7 @@ fn place_nodes(
             let name = format!("node-{}", i + 1);
             let directory = base.join(&name);
             NodeLayout {
-                api: (Ipv4Addr::LOCALHOST, ports[2 * i]).into(),
+                api: reachable((ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), ports[2 * i]).into()),
                 cluster: (Ipv4Addr::LOCALHOST, ports[2 * i + 1]).into(),
                 data_dir: directory.join("data"),
                 config: directory.join("config.json"),
@@ -155,6 +155,16 @@ fn place_nodes(
             }
         })
         .collect())
+}
+
+/// The loopback address in place of a wildcard.
+fn reachable(mut address: SocketAddr) -> SocketAddr {
+    match address.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(ip) if ip.is_unspecified() => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    address
 }
 
 /// Ports that were free a moment ago, all different.
@@ -186,9 +196,8 @@ fn write_node(
         "cluster_name": "dev",
         "api_addr": node.api_addr(),
         "cluster_addr": node.cluster.to_string(),
-        "log_level": "info",
         "listener": {"tcp": {
-            "address": node.api.to_string(),
+            "address": SocketAddr::new(options.listen_ip.unwrap_or(node.api.ip()), node.api.port()),
             "cluster_address": node.cluster.to_string(),
         }},
         "storage": {"raft": {"path": "data", "node_id": node.name, "retry_join": peers}},
@@ -197,7 +206,8 @@ fn write_node(
     });
     match ca {
         Some(ca) => {
-            let names = ["127.0.0.1", "localhost"].map(str::to_owned);
+            let mut names = vec![node.api.ip().to_string(), "localhost".to_owned()];
+            names.extend_from_slice(&options.tls_names);
             let made = sign_dev_server(ca, &names)?;
             write_private(&directory.join("api.crt"), made.certificate_pem.as_bytes())?;
             write_private(&directory.join("api.key"), made.key_pem.as_bytes())?;
@@ -208,6 +218,14 @@ fn write_node(
     }
     if options.seal == Some(DevSeal::Static) {
         config["seal"] = json!({"static": {"key_file": "../seal.key"}});
+    }
+    if options.server_flags.is_empty() {
+        config["log_level"] = json!("info");
+    }
+    if options.relaxed {
+        config["danger_development_mode"] = json!(true);
+        config["unsafe_allow_api_audit_creation"] = json!(true);
+        config["allow_audit_log_prefixing"] = json!(true);
     }
     if options.record_peer_frames {
         config["danger_record_peer_frames"] = json!("peer-frames.bin");
@@ -225,10 +243,11 @@ fn existing_nodes(base: &Path) -> anyhow::Result<Vec<NodeLayout>> {
         if !config.exists() {
             return Ok(nodes);
         }
-        let parsed = crate::config::Config::load(std::slice::from_ref(&config))?;
+        let parsed =
+            crate::config::Config::load_with(std::slice::from_ref(&config), &Default::default())?;
         let listener = &parsed.listeners[0];
         nodes.push(NodeLayout {
-            api: listener.address.to_string().parse().context("listener address")?,
+            api: reachable(listener.address.to_string().parse().context("listener address")?),
             cluster: parsed.cluster_address.to_string().parse().context("cluster address")?,
             plain: listener.plain,
             data_dir: directory.join("data"),
@@ -281,10 +300,10 @@ mod tests {
         };
         let error = Layout::prepare(&plain_http, &crate::system::ports()).map(drop);
         let error = error.expect_err("it has TLS");
-        assert!(error.to_string().contains("leave out --plain-http"), "{error}");
+        assert!(error.to_string().contains("omit --plain-http"), "{error}");
         let error = prepare(folder.path(), Some(41_300), None).expect_err("another port");
         assert!(error.to_string().contains("first port is 41200"), "{error}");
         let error = prepare(folder.path(), None, Some(DevSeal::Static)).expect_err("another seal");
-        assert!(error.to_string().contains("give --seal shamir"), "{error}");
+        assert!(error.to_string().contains("use --seal shamir"), "{error}");
     }
 }

@@ -65,7 +65,7 @@ impl Ready {
         let text = std::fs::read_to_string(path)?;
         serde_json::from_str(&text)
             .map(Some)
-            .with_context(|| format!("{} is not a ready document", path.display()))
+            .with_context(|| format!("{} is not a valid ready file", path.display()))
     }
 
     /// Prints what a person needs, ending with lines to paste into a shell.
@@ -81,14 +81,14 @@ impl Ready {
         println!();
         match &self.ca_file {
             Some(file) => println!("CA file:    {}", file.display()),
-            None => println!("CA file:    none, the nodes are without TLS: on this machine only"),
+            None => println!("CA file:    none (TLS is disabled)"),
         }
         // Scripts that start a cluster look for the words before the colons.
         for key in &self.unseal_keys {
             println!("Unseal Key: {key}");
         }
         println!("Root Token: {}", self.root_token);
-        println!("\nPaste into a shell:\n");
+        println!("\nTo use this cluster, run:\n");
         let addresses: Vec<_> = self.nodes.iter().map(|node| node.api_addr.as_str()).collect();
         println!("  export CONCLAVE_ADDR={}", addresses.join(","));
         if let Some(file) = &self.ca_file {
@@ -96,7 +96,7 @@ impl Ready {
         }
         println!("  export CONCLAVE_TOKEN={}", self.root_token);
         println!("  conclave status\n");
-        println!("For Vault's own tools:\n");
+        println!("For Vault clients:\n");
         let ca = self.ca_file.as_ref().map(|file| format!(" VAULT_CACERT={}", file.display()));
         println!(
             "  export VAULT_ADDR={}{} VAULT_TOKEN={}",
@@ -104,6 +104,6 @@ impl Ready {
             ca.unwrap_or_default(),
             self.root_token
         );
-        println!("\nCtrl-C ends all of it.");
+        println!("\nPress Ctrl-C to stop the cluster.");
     }
 }

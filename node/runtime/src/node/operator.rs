@@ -91,6 +91,10 @@ impl Operator for Node {
     fn metrics(&self) -> String {
         self.metrics.render()
     }
+
+    fn diagnostics(&self) -> Option<&dyn conclave_core::Diagnostics> {
+        Some(self)
+    }
 }
 
 impl Node {

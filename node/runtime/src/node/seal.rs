@@ -144,14 +144,15 @@ impl Node {
         running: &Arc<Running>,
         barrier: Arc<Barrier>,
     ) -> Result<(), Error> {
-        let core = Core::open(CoreParts {
+        let parts = CoreParts {
             barrier,
             engines: self.engines(),
             operator: self.me(),
             audit_places: self.audit.clone(),
             ports: self.ports.clone(),
             workers: Arc::new(self.workers.clone()),
-        })?;
+        };
+        let core = Core::open_with(parts, self.config.settings.clone())?;
         self.follow_authority(running, &core);
         self.set_phase(Phase::Unsealed(running.clone(), Arc::new(core)));
         self.tell_readiness(running);

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use bytes::Bytes;
 use conclave_core::{Access, Error, Request, Response, Standing, Token};
 use conclave_gateway::{
     InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
@@ -10,6 +11,7 @@ use conclave_mount::format_time;
 use conclave_raft::{RaftStatus, was_removed};
 use conclave_store::identity::Out;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use zeroize::Zeroizing;
 
 use super::dispatch::leader_of;
@@ -75,6 +77,10 @@ impl Service for Node {
         backup: SnapshotBytes,
     ) -> BoxFuture<'_, Result<Response, Error>> {
         Box::pin(self.restore_backup(request, force, backup))
+    }
+
+    fn monitor(&self, request: Request) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Error>> {
+        Box::pin(self.monitor_log(request))
     }
 
     fn metrics(&self) -> String {

@@ -35,7 +35,7 @@ pub use public::PublicTls;
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read or written.
-    #[error("cannot access the TLS file {path}; check that it exists and who may read it")]
+    #[error("cannot access the TLS file {path}; check the path and its permissions")]
     File {
         /// Which.
         path: PathBuf,
@@ -44,7 +44,7 @@ pub enum TlsError {
         source: std::io::Error,
     },
     /// A file does not hold what it should.
-    #[error("{path} holds no usable {what}; replace it by a PEM file that does")]
+    #[error("{path} contains no usable {what}; it must be unencrypted PEM")]
     Content {
         /// Which.
         path: PathBuf,
@@ -52,22 +52,22 @@ pub enum TlsError {
         what: &'static str,
     },
     /// A certificate and a key do not belong together.
-    #[error("the certificate and the private key do not belong together ({0}); renew both")]
+    #[error("the private key does not match the certificate {0}")]
     Mismatch(String),
     /// Bytes that should be a certificate are none.
-    #[error("a certificate cannot be read ({0}); the peer must send a valid one")]
+    #[error("the peer sent an invalid certificate ({0})")]
     Certificate(String),
     /// A certificate was not signed by the cluster's authority.
-    #[error("a certificate is not of this cluster ({0}); join the node anew")]
+    #[error("the certificate was not issued by this cluster ({0}); rejoin the node")]
     Foreign(String),
     /// A certificate request cannot be used.
-    #[error("a certificate request was refused ({0}); the joining node must make a new one")]
+    #[error("the certificate signing request is invalid ({0})")]
     Request(String),
     /// A key or certificate could not be made.
-    #[error("a key or certificate could not be made ({0}); try again")]
+    #[error("cannot generate a key or certificate ({0})")]
     Make(String),
     /// TLS could not be configured.
-    #[error("TLS could not be configured ({0}); this is a bug")]
+    #[error("cannot configure TLS ({0})")]
     Configuration(String),
 }
 

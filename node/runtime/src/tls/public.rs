@@ -2,16 +2,19 @@
 //! made at start.
 
 use std::fmt;
+use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
+use rustls::{RootCertStore, ServerConfig};
+use zeroize::Zeroizing;
 
 use super::{TlsError, dev, provider, read_file};
-use crate::config::{TlsFiles, TlsVersion};
+use crate::config::{TlsFiles, TlsPolicy, TlsVersion};
 
 /// A certificate that new connections present; [`PublicTls::reload`] replaces it.
 pub struct PublicTls {
@@ -73,14 +76,48 @@ impl PublicTls {
     /// # Errors
     /// [`TlsError::Configuration`] where the provider lacks a version.
     pub fn server_config(self: &Arc<Self>, min: TlsVersion) -> Result<Arc<ServerConfig>, TlsError> {
-        let versions: &[_] = match min {
-            TlsVersion::Tls12 => &[&rustls::version::TLS13, &rustls::version::TLS12],
-            TlsVersion::Tls13 => &[&rustls::version::TLS13],
+        self.server_config_with(min, &TlsPolicy::default())
+    }
+
+    /// Like [`PublicTls::server_config`], with a listener's further restrictions.
+    ///
+    /// # Errors
+    /// The client CA file is unusable, or the restrictions leave no cipher suite.
+    pub fn server_config_with(
+        self: &Arc<Self>,
+        min: TlsVersion,
+        policy: &TlsPolicy,
+    ) -> Result<Arc<ServerConfig>, TlsError> {
+        use rustls::version::{TLS12, TLS13};
+        let allowed = min..=policy.version_max.unwrap_or(TlsVersion::Tls13);
+        let versions = [(TlsVersion::Tls13, &TLS13), (TlsVersion::Tls12, &TLS12)].into_iter();
+        let versions: Vec<_> =
+            versions.filter_map(|(name, one)| allowed.contains(&name).then_some(one)).collect();
+        let mut provider = Arc::unwrap_or_clone(provider());
+        provider.cipher_suites.retain(|suite| {
+            // Go also names the ChaCha20 suites without their hash.
+            let name = suite.suite().as_str().unwrap_or_default();
+            let is_named = |listed: &String| {
+                let names = [name, name.trim_end_matches("_SHA256")];
+                names.iter().any(|name| name.eq_ignore_ascii_case(listed))
+            };
+            suite.tls13().is_some()
+                || policy.cipher_suites.is_empty()
+                || policy.cipher_suites.iter().any(is_named)
+        });
+        if min == TlsVersion::Tls12
+            && provider.cipher_suites.iter().all(|one| one.tls13().is_some())
+        {
+            tracing::warn!("`tls_cipher_suites` names no supported TLS 1.2 suite; TLS 1.2 is off");
+        }
+        let verifier = match &policy.client_ca_file {
+            Some(ca_file) => client_verifier(ca_file)?,
+            None => WebPkiClientVerifier::no_client_auth(),
         };
-        let mut config = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(versions)
+        let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(&versions)
             .map_err(|error| TlsError::Configuration(error.to_string()))?
-            .with_no_client_auth()
+            .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::clone(self) as _);
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Arc::new(config))
@@ -100,9 +137,9 @@ impl ResolvesServerCert for PublicTls {
 }
 
 fn read(paths: &TlsFiles) -> Result<Arc<CertifiedKey>, TlsError> {
-    let certificate = read_file(&paths.certificate)?;
-    let key = read_file(&paths.key)?;
-    certified(&certificate, &key).map_err(|what| match what {
+    let certificate = read_pem(&paths.certificate)?;
+    let key = read_pem(&paths.key)?;
+    certified(certificate.as_bytes(), key.as_bytes()).map_err(|what| match what {
         CERTIFICATE => TlsError::Content { path: paths.certificate.clone(), what },
         KEY => TlsError::Content { path: paths.key.clone(), what },
         _ => TlsError::Mismatch(paths.certificate.display().to_string()),
@@ -118,7 +155,35 @@ fn certified(chain_pem: &[u8], key_pem: &[u8]) -> Result<Arc<CertifiedKey>, &'st
         return Err(CERTIFICATE);
     }
     let key = PrivateKeyDer::from_pem_slice(key_pem).map_err(|_| KEY)?;
-    CertifiedKey::from_der(chain, key, &provider()).map(Arc::new).map_err(|_| "pair")
+    let key = provider().key_provider.load_private_key(key).map_err(|_| KEY)?;
+    // Not `CertifiedKey::from_der`, whose parser takes only X.509 version 3.
+    let (_, leaf) = x509_parser::parse_x509_certificate(&chain[0]).map_err(|_| CERTIFICATE)?;
+    if key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
+        return Err("pair");
+    }
+    if leaf.version() != x509_parser::x509::X509Version::V3 {
+        tracing::warn!(
+            "the TLS certificate is X.509 version {} and has no subject alternative names, so most \
+             clients reject it; issue a version 3 certificate",
+            leaf.version().0 + 1
+        );
+    }
+    Ok(Arc::new(CertifiedKey::new(chain, key)))
+}
+
+/// Requires a client certificate that a CA in `ca_file` issued.
+fn client_verifier(ca_file: &Path) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+    let unusable = || TlsError::Content { path: ca_file.to_owned(), what: CERTIFICATE };
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(read_pem(ca_file)?.as_bytes()) {
+        roots.add(certificate.map_err(|_| unusable())?).map_err(|_| unusable())?;
+    }
+    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+    builder.build().map_err(|_| unusable())
+}
+
+fn read_pem(path: &Path) -> Result<Zeroizing<String>, TlsError> {
+    Ok(Zeroizing::new(crate::text::decode(&read_file(path)?)))
 }
 
 const CERTIFICATE: &str = "certificate";

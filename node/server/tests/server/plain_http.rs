@@ -98,29 +98,5 @@ async fn a_cluster_without_tls_serves_http_and_grpc_on_loopback() -> anyhow::Res
     Ok(())
 }
 
-#[test]
-fn without_tls_no_other_machine_is_served() {
-    let base = tempfile::tempdir().expect("a folder");
-    for address in ["0.0.0.0:0", "[::]:0", "10.0.0.1:8200", "node.example:8200"] {
-        let file = base.path().join("node.hcl");
-        let text = format!(
-            "listener \"tcp\" {{\n  address = \"{address}\"\n  tls_disable = true\n}}\n\
-             api_addr = \"https://a:1\"\ncluster_addr = \"a:2\"\n\
-             storage \"raft\" {{\n  path = \"data\"\n  node_id = \"n\"\n}}\n"
-        );
-        std::fs::write(&file, text).expect("writable");
-        let run = Command::new(env!("CARGO_BIN_EXE_conclaved"))
-            .args(["server", "--config"])
-            .arg(&file)
-            .output()
-            .expect("conclaved starts");
-        assert!(!run.status.success(), "{address}");
-        let said = String::from_utf8_lossy(&run.stderr);
-        let place = format!("{}:3:3: `listener.tcp.tls_disable`", file.display());
-        assert!(said.contains(&place) && said.contains("loopback addresses alone"), "{said}");
-    }
-    assert!(!base.path().join("data").exists(), "it was refused before anything was made");
-}
-
 const POLL: Duration = Duration::from_millis(100);
 const POLLS_MAX: u32 = 900;

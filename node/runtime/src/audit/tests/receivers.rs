@@ -132,7 +132,7 @@ async fn a_datagram_that_is_refused_is_no_record() {
 }
 
 #[tokio::test]
-async fn the_system_log_gets_rfc_5424_and_may_be_started_anew() {
+async fn the_system_log_gets_the_local_format_and_may_be_restarted() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("log");
     let receiver = UnixDatagram::bind(&path).unwrap();
@@ -148,13 +148,9 @@ async fn the_system_log_gets_rfc_5424_and_may_be_started_anew() {
     let mut lines = String::new();
     for _ in 0..2 {
         let message = message(&receiver);
-        let fields: Vec<_> = message.splitn(8, ' ').collect();
-        assert_eq!(
-            (fields[0], fields[3], fields[5], fields[6]),
-            ("<158>1", "vault-1", "audit", "-")
-        );
-        assert!(fields[1].ends_with('Z') && fields[4] == std::process::id().to_string());
-        assert!(fields[7].starts_with('{') && fields[7].ends_with('}'));
+        assert!(message.starts_with("<158>") && message.ends_with('}'), "{message}");
+        let sender = format!(" vault-1[{}]: {{", std::process::id());
+        assert!(message["<158>Jan  1 00:00:00".len()..].starts_with(&sender), "{message}");
         lines = [lines.as_str(), message.as_str(), "\n"].concat();
     }
     let expectation = Expectation {
@@ -184,4 +180,44 @@ async fn closing_ends_the_connection() {
         stream.read_to_string(&mut text).map(|_| text)
     });
     assert_eq!(ids(&text.await.unwrap().unwrap()), ["1"], "the last reference ends the writer");
+}
+
+#[tokio::test]
+async fn rsyslog_with_default_limits_stores_whole_records_under_the_tag() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name| directory.path().join(name).display().to_string();
+    let port = conclave_testkit::free_port();
+    // The TCP input only tells the test kit that rsyslog has started.
+    let rules = format!(
+        "module(load=\"imuxsock\" SysSock.Use=\"off\")\n\
+         input(type=\"imuxsock\" Socket=\"{}\")\n\
+         module(load=\"imtcp\")\n\
+         input(type=\"imtcp\" address=\"127.0.0.1\" port=\"{port}\")\n\
+         if $programname == \"conclave\" then action(type=\"omfile\" file=\"{}\")\n",
+        path("socket"),
+        path("audit.log"),
+    );
+    std::fs::write(path("rsyslog.conf"), rules).unwrap();
+    let mut command = std::process::Command::new(conclave_testkit::program("rsyslogd"));
+    command.args(["-n", "-f", &path("rsyslog.conf"), "-i", &path("pid")]);
+    let _rsyslog = conclave_testkit::Service::start(&mut command, port, path("out").as_ref());
+    conclave_testkit::wait_for("the socket", || std::fs::metadata(path("socket")).ok());
+
+    let device = json!({"type": "syslog", "options": {"socket": path("socket")}});
+    let audit = audit_of(&config(device)).await;
+    let long_path = "\"".repeat(4096);
+    for (fields, path) in [(3, "a"), (60, "a"), (200, "a"), (1, long_path.as_str())] {
+        let body: Value = (0..fields).map(|number| (format!("field{number}"), "x")).collect();
+        let body = body.to_string().into_bytes();
+        let request = RequestPart { body: &body, path, ..record("1").request };
+        audit.request(&Record { request, ..record("1") }).await.unwrap();
+    }
+    let log = conclave_testkit::wait_for("five lines", || {
+        let log = std::fs::read_to_string(path("audit.log")).ok()?;
+        (log.matches('\n').count() >= 5).then_some(log)
+    });
+    let prefix = conclave_core::audit::Prefix::Any;
+    let expectation = Expectation { prefix, from_start: true, ..Expectation::default() };
+    let report = conclave_core::audit::verify(&mut log.as_bytes(), expectation).unwrap();
+    assert_eq!((report.fault, report.lines, report.torn), (None, 5, 0), "{log}");
 }

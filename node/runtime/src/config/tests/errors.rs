@@ -48,7 +48,7 @@ fn every_key_that_is_taken_without_effect_is_taken() {
     }
 }
 
-const GOLDEN: [(In, &str, &str); 33] = [
+const GOLDEN: &[(In, &str, &str)] = &[
     (In::Whole, "{\n  \"listener\": ,\n}", ":2:15: expected a value, found something else"),
     (In::Whole, "listener \"tcp\" {\n  address = \n}", ":3:1: expected a value, found '}'"),
     (In::Whole, "[]", ":1:1: expected a key, found '['"),
@@ -66,44 +66,31 @@ const GOLDEN: [(In, &str, &str); 33] = [
     (In::Root, "aip_addr = \"x\"", ":2:1: unknown key `aip_addr`; did you mean `api_addr`?"),
     (
         In::Root,
-        "colour = \"x\"",
-        ":2:1: unknown key `colour`; remove it, or look up how it is spelled",
-    ),
-    (
-        In::Root,
         "log_level = \"warn\" log_level = \"info\"",
-        ":2:20: `log_level` is given again, after configuration:2:1; keep one of them",
+        ":2:20: `log_level` is already set at configuration:2:1; remove one of them",
     ),
     (
         In::Root,
-        "listener \"unix\" { address = \"/run/x\" }",
-        ":2:10: `listener[1].unix` is not supported: listeners are of type \"tcp\"; use that",
+        "listener \"udp\" { address = \"/run/x\" }",
+        ":2:10: `listener[1].udp` is not supported: the type must be \"tcp\" or \"unix\"",
     ),
     (
         In::Listener,
         "address = \"8200\"",
-        ":2:1: `listener.tcp.address` is wrong; set it to host:port, as \"127.0.0.1:8200\" or \
+        ":2:1: `listener.tcp.address` is invalid; set it to host:port, such as \"127.0.0.1:8200\" or \
          \"[::1]:8200\"",
     ),
-    (In::Listener, "address = 8200", ":2:1: `listener.tcp.address` is wrong; set it to a string"),
+    (In::Listener, "address = []", ":2:1: `listener.tcp.address` is invalid; set it to a string"),
     (
         In::Listener,
         "address = \"127.0.0.1:65535\"",
-        ":2:1: `listener.tcp.address` is wrong; set it to a port below 65535, or set \
+        ":2:1: `listener.tcp.address` is invalid; set it to a port below 65535, or set \
          `cluster_address` too",
     ),
     (
         In::Listener,
-        "tls_disable = 7",
-        ":2:1: `listener.tcp.tls_disable` is wrong; set it to true or false",
-    ),
-    (
-        In::Listener,
-        "address = \"0.0.0.0:8200\"\ntls_disable = true",
-        ":3:1: `listener.tcp.tls_disable` is not supported: without TLS tokens and secrets would \
-         cross the network in plain text, so it is for loopback addresses alone; set `address` to \
-         one, as \"127.0.0.1:8200\", or remove `tls_disable` (without `tls_cert_file` the node \
-         makes its own certificate)",
+        "tls_disable = \"maybe\"",
+        ":2:1: `listener.tcp.tls_disable` is invalid; set it to true or false",
     ),
     (
         In::Listener,
@@ -119,20 +106,14 @@ const GOLDEN: [(In, &str, &str); 33] = [
     (
         In::Listener,
         "max_request_size = 1",
-        ":2:1: `listener.tcp.max_request_size` is wrong; set it to a whole number from 65536 to \
-         1073741824",
+        ":2:1: `listener.tcp.max_request_size` is invalid; set it to an integer of at least 65536, or \
+         0 for the default",
     ),
     (
         In::Listener,
         "max_request_duration = \"5 days\"",
-        ":2:1: `listener.tcp.max_request_duration` is wrong; set it to a duration like \"90s\", \
+        ":2:1: `listener.tcp.max_request_duration` is invalid; set it to a duration like \"90s\", \
          \"500ms\", \"2m\" or \"1h\"",
-    ),
-    (
-        In::Listener,
-        "address = \"0.0.0.0:8200\"",
-        ": `api_addr` is missing; set it to the URL under which clients reach this node, as \
-         https://host:8200 (the listener has no address to derive it from)",
     ),
     (
         In::Raft,
@@ -142,36 +123,20 @@ const GOLDEN: [(In, &str, &str); 33] = [
     (
         In::Raft,
         "path = \"d\"\nnode_id = \"a/b\"",
-        ":3:1: `storage.raft.node_id` is wrong; set it to a name of 1 to 63 letters, digits, `-`, \
+        ":3:1: `storage.raft.node_id` is invalid; set it to a name of 1 to 63 letters, digits, `-`, \
          `_` or `.`",
     ),
     (
         In::Raft,
         "path = \"d\" node_id = \"n\"\nretry_join {}",
-        ":3:1: `storage.raft.retry_join.leader_api_addr` is missing; set it to that node's URL, as \
+        ":3:1: `storage.raft.retry_join.leader_api_addr` is missing; set it to a peer's URL, such as \
          https://node1:8200",
-    ),
-    (
-        In::Raft,
-        "path = \"d\" node_id = \"n\"\nretry_join { auto_join = \"provider=aws\" }",
-        ":3:14: `storage.raft.retry_join.auto_join` is not supported: nodes are not looked for at \
-         cloud providers; name each as `leader_api_addr`",
-    ),
-    (
-        In::Root,
-        "api_addr = \"http://plain:8200\"",
-        ":2:1: `api_addr` is wrong; set it to a URL like \"https://node1.example:8200\"",
-    ),
-    (
-        In::Root,
-        "api_addr = \"http://127.0.0.1:8200\"",
-        ":2:1: `api_addr` is wrong; set it to a URL like \"https://node1.example:8200\"",
     ),
     (
         In::Root,
         "cluster_addr = \"0.0.0.0:8201\"",
-        ":2:1: `cluster_addr` is wrong; set it to host:port under which other nodes reach this one \
-         (not 0.0.0.0 or [::])",
+        ":2:1: `cluster_addr` is invalid; set it to an address that other nodes can connect to, not \
+         0.0.0.0 or [::]",
     ),
     (
         In::Root,
@@ -187,22 +152,38 @@ const GOLDEN: [(In, &str, &str); 33] = [
     (
         In::Root,
         "audit \"file\" { options { file_path = \"a\" hmac_acessor = false } }",
-        ":2:16: `audit.file.options` is wrong; set it to options that this type of device has",
+        ":2:16: `audit.file.options` is invalid; set it to options that this device type supports",
     ),
     (
         In::Root,
         "log_level = \"loud\"",
-        ":2:1: `log_level` is wrong; set it to one of \"error\", \"warn\", \"info\", \"debug\", \
+        ":2:1: `log_level` is invalid; set it to one of \"error\", \"warn\", \"info\", \"debug\", \
          \"trace\"",
     ),
     (
         In::Root,
         "raft { heartbeat_ms = 300 }",
-        ":2:1: `raft.election_timeout_ms_min` is wrong; set it to at least twice `heartbeat_ms`",
+        ":2:1: `raft.election_timeout_ms_min` is invalid; set it to at least twice `heartbeat_ms`",
     ),
     (
         In::Root,
         "telemetry { statsd_adress = \"x\" }",
         ":2:13: unknown key `telemetry.statsd_adress`; did you mean `statsd_address`?",
+    ),
+    (
+        In::Root,
+        "api_addr = \"ftp://a\"",
+        ":2:1: `api_addr` is invalid; set it to a URL such as \"https://node1.example:8200\"",
+    ),
+    (
+        In::Root,
+        "api_addr = \"https://{{ GetMagicIP }}\"",
+        ":2:1: `api_addr` is invalid; set it to an address, or a template that yields one (the \
+         template uses an unsupported function or argument)",
+    ),
+    (
+        In::Root,
+        "default_lease_ttl = \"2h\" max_lease_ttl = \"1h\"",
+        ":2:1: `default_lease_ttl` is invalid; set it to at most `max_lease_ttl`",
     ),
 ];

@@ -65,5 +65,35 @@ fn errors_name_the_file() {
 fn a_directory_without_a_configuration_is_named() {
     let folder = folder(&[("readme.txt", "")]);
     let error = Config::load(&[folder.path().to_owned()]).expect_err("nothing there").to_string();
-    assert!(error.contains("it holds no file whose name ends in .hcl or .json"), "{error}");
+    assert!(error.contains("the directory contains no .hcl or .json file"), "{error}");
+}
+
+#[test]
+fn an_empty_directory_and_a_file_named_twice_add_nothing() {
+    let (empty, full) = (folder(&[]), folder(&[("a.json", MINIMAL)]));
+    let paths = [empty.path().to_owned(), full.path().to_owned(), full.path().join("./a.json")];
+    assert_eq!(Config::load(&paths).expect("valid").listeners.len(), 1);
+}
+
+#[test]
+fn files_saved_on_windows_mean_the_same() {
+    let hcl = format!("# Zürich\nlistener \"tcp\" {{}}\n{STORAGE}\n");
+    let folder = folder(&[]);
+    let load = |bytes: &[u8]| {
+        let file = folder.path().join("node.hcl");
+        std::fs::write(&file, bytes).expect("writable");
+        Config::load(&[file]).expect("valid")
+    };
+    for text in [hcl.as_str(), MINIMAL] {
+        let crlf = text.replace('\n', "\r\n");
+        let marked = format!("\u{feff}{crlf}");
+        for saved in [
+            marked.clone().into_bytes(),
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            crlf.chars().map(|c| u8::try_from(c).expect("Latin-1")).collect(),
+        ] {
+            assert_eq!(load(&saved), load(text.as_bytes()));
+        }
+    }
 }

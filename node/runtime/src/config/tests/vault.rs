@@ -97,10 +97,10 @@ fn a_full_configuration_of_vault_is_read_key_by_key() {
     assert_eq!(
         config.warnings,
         [
-            "`disable_mlock` has no effect: keys are kept in locked memory",
-            "`ui` has no effect: this version has no user interface",
-            "`storage.raft.autopilot_reconcile_interval` has no effect: this version has no autopilot",
-            "`telemetry.statsd_address` has no effect: metrics are served at sys/metrics and sent nowhere",
+            "`disable_mlock` has no effect: keys are locked in memory whenever the system permits it",
+            "`ui` has no effect: there is no web UI",
+            "`storage.raft.autopilot_reconcile_interval` has no effect: there is no autopilot",
+            "`telemetry.statsd_address` has no effect: metrics are not pushed; scrape sys/metrics",
         ]
     );
     assert_eq!(config.cluster_name, "prod-eu");
@@ -176,8 +176,7 @@ fn the_same_in_json_means_the_same() {
 #[test]
 fn what_protects_is_refused_where_it_cannot_be_had() {
     for line in [
-        "tls_require_and_verify_client_cert = true",
-        "proxy_protocol_behavior = \"use_always\"",
+        "tls_require_and_verify_client_cert = true tls_disable = true",
         "chroot_namespace = \"team\"",
     ] {
         let text = format!(
@@ -231,9 +230,9 @@ fn no_custom_header_breaks_an_answer() {
     let custom = |line: &str| listener_with(&format!("custom_response_headers {{ {line} }}"));
     custom(r#""default" = { "A" = ["b", "c"], "D" = ["e"] }, "2xx" = { "A" = ["f"] }"#).unwrap();
     for (line, said) in [
-        (r#""6xx" = { "A" = ["b"] }"#, "names no status"),
-        (r#""200" = { "Content-Length" = ["1"] }"#, "only the node sets"),
-        (r#""200" = { "X-Vault-Index" = ["1"] }"#, "only the node sets"),
+        (r#""6xx" = { "A" = ["b"] }"#, "a status class"),
+        (r#""200" = { "Content-Length" = ["1"] }"#, "reserved for the server"),
+        (r#""200" = { "X-Vault-Index" = ["1"] }"#, "reserved for the server"),
         (r#""200" = { "A" = ["b\nC: d"] }"#, "printable"),
     ] {
         let error = custom(line).expect_err(line).to_string();

@@ -4,20 +4,25 @@
 //! descriptors: they have no buffer of ours, what arrives wakes nobody, and they are closed together.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use conclave_ports::Ports;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 
+use super::bound::Socket;
+use super::connections::Activity;
+
 /// Holds sockets open for one to two [`ROUND`]s.
-pub(crate) struct Lingering(mpsc::Sender<std::net::TcpStream>);
+pub(super) struct Lingering(mpsc::Sender<OwnedFd>);
 
 impl Lingering {
-    pub(crate) fn start(ports: &Ports) -> Self {
+    pub(super) fn start(ports: &Ports) -> Self {
         let (sender, mut arriving) = mpsc::channel(SOCKETS_MAX);
         let clock = ports.clock.clone();
         let rounds = async move {
@@ -32,30 +37,44 @@ impl Lingering {
     }
 
     /// Where too many wait already it is closed at once.
-    pub(crate) fn hold(&self, socket: TcpStream) {
-        if let Ok(bare) = socket.into_std() {
+    pub(super) fn hold(&self, socket: Box<dyn Socket>) {
+        if let Ok(bare) = socket.into_fd() {
             drop(self.0.try_send(bare));
         }
     }
 }
 
 /// A socket that goes back to its lender when it is dropped: TLS and HTTP keep what they are given.
-pub(crate) struct Lent(Option<(TcpStream, oneshot::Sender<TcpStream>)>);
+pub(super) struct Lent {
+    socket: Option<(Box<dyn Socket>, Lender)>,
+    /// What the listener has read ahead.
+    unread: Bytes,
+    activity: Arc<Activity>,
+}
+
+type Lender = oneshot::Sender<Box<dyn Socket>>;
 
 impl Lent {
-    pub(crate) fn new(socket: TcpStream) -> (Self, oneshot::Receiver<TcpStream>) {
+    pub(super) fn new(
+        socket: Box<dyn Socket>,
+        unread: Vec<u8>,
+        activity: Arc<Activity>,
+    ) -> (Self, oneshot::Receiver<Box<dyn Socket>>) {
         let (lender, back) = oneshot::channel();
-        (Self(Some((socket, lender))), back)
+        activity.touch();
+        (Self { socket: Some((socket, lender)), unread: unread.into(), activity }, back)
     }
 
-    fn socket(self: Pin<&mut Self>) -> Pin<&mut TcpStream> {
-        Pin::new(&mut self.get_mut().0.as_mut().expect("only the drop takes it").0)
+    /// The socket is polled only when something happens on the connection.
+    fn socket(self: Pin<&mut Self>) -> Pin<&mut Box<dyn Socket>> {
+        self.activity.touch();
+        Pin::new(&mut self.get_mut().socket.as_mut().expect("only the drop takes it").0)
     }
 }
 
 impl Drop for Lent {
     fn drop(&mut self) {
-        if let Some((socket, lender)) = self.0.take() {
+        if let Some((socket, lender)) = self.socket.take() {
             drop(lender.send(socket));
         }
     }
@@ -63,10 +82,15 @@ impl Drop for Lent {
 
 impl AsyncRead for Lent {
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.unread.is_empty() {
+            let count = self.unread.len().min(out.remaining());
+            out.put_slice(&self.unread.split_to(count));
+            return Poll::Ready(Ok(()));
+        }
         self.socket().poll_read(context, out)
     }
 }
@@ -108,7 +132,7 @@ const SOCKETS_MAX: usize = 4096;
 #[cfg(test)]
 mod tests {
     use tokio::io::AsyncWriteExt;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -117,7 +141,9 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let mut client = TcpStream::connect(address).await.expect("connected");
-        let (lent, back) = Lent::new(listener.accept().await.expect("accepted").0);
+        let socket = Box::new(listener.accept().await.expect("accepted").0);
+        let activity = crate::listener::connections::Connections::new(1).add().activity.clone();
+        let (lent, back) = Lent::new(socket, Vec::new(), activity);
         drop(lent);
         let ports = crate::system::ports();
         let (lingering, began) = (Lingering::start(&ports), ports.clock.monotonic());

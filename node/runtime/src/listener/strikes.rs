@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// What each address has wasted lately. Times are those of a monotonic clock.
-pub(crate) struct Strikes {
+pub(super) struct Strikes {
     key: RandomState,
     places: Vec<Mutex<Place>>,
 }
@@ -24,18 +24,18 @@ struct Place {
 }
 
 impl Strikes {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { key: RandomState::new(), places: (0..PLACES).map(|_| Mutex::default()).collect() }
     }
 
     /// A connection of this address came to nothing.
-    pub(crate) fn add(&self, address: IpAddr, now: Duration) {
+    pub(super) fn add(&self, address: IpAddr, now: Duration) {
         let mut place = self.place(address);
         place.forgiven_at = (place.forgiven_at.max(now) + STRIKE).min(now + STRIKE * STRIKES_MAX);
     }
 
     /// How long a new connection waits for its handshake.
-    pub(crate) fn wait(&self, address: IpAddr, now: Duration) -> Duration {
+    pub(super) fn wait(&self, address: IpAddr, now: Duration) -> Duration {
         let mut place = self.place(address);
         if place.forgiven_at <= now + STRIKE * STRIKES_FREE {
             return Duration::ZERO;
@@ -58,7 +58,7 @@ impl Strikes {
 const PLACES: usize = 4096;
 /// One is forgotten in this time.
 const STRIKE: Duration = Duration::from_millis(50);
-/// Health checks and pools of connections never come to so many.
+/// Connection pools never reach this many.
 const STRIKES_FREE: u32 = 100;
 const STRIKES_MAX: u32 = 120;
 /// Shorter than a strike lasts, so that a flood that takes turns is not forgiven for it.

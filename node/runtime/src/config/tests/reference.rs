@@ -1,0 +1,64 @@
+//! `docs/configuration.md` names every key, flag and variable that the code reads.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use clap::Args as _;
+
+use super::*;
+
+const REFERENCE: &str = include_str!("../../../../../docs/configuration.md");
+
+/// Has every type of block. The reader of a block asks for all of its keys, set or not.
+const EVERY_BLOCK: &str = r#"
+listener "tcp" { telemetry {} }
+listener "unix" { address = "socket" }
+storage "raft" { path = "data" node_id = "n" retry_join { leader_api_addr = "https://a" } }
+seal "static" { key_file = "key" }
+audit "file" { options { file_path = "log" } }
+audit "syslog" { options {} }
+audit "socket" { options { address = "a:1" } }
+peer_unseal {}
+raft {}
+telemetry {}
+user_lockout "all" {}
+"#;
+
+thread_local! {
+    static KEYS: RefCell<BTreeSet<String>> = RefCell::default();
+}
+
+/// Called for each key that a reader asks for.
+pub(crate) fn record_key(key: &str) {
+    KEYS.with_borrow_mut(|keys| keys.insert(key.to_owned()));
+}
+
+fn assert_documented(names: impl IntoIterator<Item = String>) {
+    let missing = names.into_iter().filter(|name| !REFERENCE.contains(&format!("`{name}`")));
+    assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "missing from docs/configuration.md");
+}
+
+#[test]
+fn every_key_is_in_the_reference() {
+    parse(EVERY_BLOCK).expect("it is valid");
+    let keys = KEYS.take();
+    assert!(["max_lease_ttl", "socket_mode", "facility"].iter().all(|key| keys.contains(*key)));
+    assert_documented(keys);
+}
+
+#[test]
+fn every_flag_and_variable_is_in_the_reference() {
+    assert_documented(variables().map(|(name, _)| name).filter(|name| name.starts_with("VAULT_")));
+    let server = crate::commands::server::Arguments::augment_args(clap::Command::new("server"));
+    let dev = crate::commands::dev::Arguments::augment_args(clap::Command::new("dev"));
+    let flags = server.get_arguments().chain(dev.get_arguments());
+    let flags = flags.filter(|flag| !flag.is_hide_set()).filter_map(clap::Arg::get_long);
+    assert_documented(flags.map(|flag| format!("--{flag}")));
+}
+
+#[test]
+fn the_first_example_is_valid() {
+    let example = REFERENCE.split("```hcl").nth(1).and_then(|rest| rest.split("```").next());
+    let config = parse(example.expect("there is an example")).expect("it is valid");
+    assert_eq!(config.warnings, [""; 0]);
+}

@@ -1,0 +1,139 @@
+//! Copies of the log for `sys/monitor`, in the line formats of Vault.
+
+use std::fmt::Write as _;
+
+use bytes::Bytes;
+use conclave_ports::Clock as _;
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use serde_json::{Map, Value};
+use tokio::sync::mpsc;
+use tracing::field::Field;
+use tracing::{Event, Subscriber};
+use tracing_subscriber::Layer;
+use tracing_subscriber::layer::Context;
+
+use super::{LogControl, LogFormat, LogLevel, Outputs, logger_of};
+use crate::system::SystemClock;
+
+/// One client that follows the log.
+pub(super) struct Monitor {
+    pub(super) level: LogLevel,
+    format: LogFormat,
+    lines: mpsc::Sender<Bytes>,
+    /// Lines that it missed because it read too slowly, since it was last told.
+    dropped: u64,
+}
+
+/// Unregisters its monitor when the client's stream is dropped.
+struct Subscription {
+    lines: mpsc::Receiver<Bytes>,
+    control: LogControl,
+}
+
+pub(super) fn start(
+    control: &LogControl,
+    level: LogLevel,
+    format: LogFormat,
+) -> BoxStream<'static, Bytes> {
+    let (sender, lines) = mpsc::channel(WAITING_LINES_MAX);
+    // This fails only while the process exits.
+    let _ = control.change(|state| {
+        // A client that has disconnected is noticed only at the next line, so the oldest makes room.
+        if state.monitors.len() == MONITORS_MAX {
+            state.monitors.remove(0);
+        }
+        state.monitors.push(Monitor { level, format, lines: sender, dropped: 0 });
+    });
+    let next = async |mut subscription: Subscription| {
+        subscription.lines.recv().await.map(|line| (line, subscription))
+    };
+    stream::unfold(Subscription { lines, control: control.clone() }, next).boxed()
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.lines.close();
+        let _ = self.control.change(|state| state.monitors.retain(|one| !one.lines.is_closed()));
+    }
+}
+
+impl<S: Subscriber> Layer<S> for Outputs {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let level = LogLevel::of(*event.metadata().level());
+        if !self.lock().monitors.iter().any(|monitor| level <= monitor.level) {
+            return;
+        }
+        let logger = logger_of(event.metadata().target());
+        let mut line = Line { level, logger, message: String::new(), fields: Map::new() };
+        event.record(&mut line);
+        for monitor in self.lock().monitors.iter_mut().filter(|monitor| level <= monitor.level) {
+            monitor.send(&line);
+        }
+    }
+}
+
+impl Monitor {
+    /// Never waits: a slow client must not delay the node.
+    fn send(&mut self, line: &Line) {
+        let Ok(room) = self.lines.try_reserve() else {
+            self.dropped += 1;
+            return;
+        };
+        let mut text = String::new();
+        if let dropped @ 1.. = std::mem::take(&mut self.dropped) {
+            let message = format!("the monitor dropped {dropped} lines");
+            let (level, fields) = (LogLevel::Warn, Map::new());
+            text = Line { level, logger: "runtime", message, fields }.render(self.format);
+        }
+        room.send((text + &line.render(self.format)).into());
+    }
+}
+
+struct Line {
+    level: LogLevel,
+    logger: &'static str,
+    message: String,
+    fields: Map<String, Value>,
+}
+
+impl Line {
+    fn render(&self, format: LogFormat) -> String {
+        let time = conclave_mount::format_time(SystemClock.wall_ms());
+        let (level, logger, message) = (self.level.name(), self.logger, self.message.as_str());
+        if format == LogFormat::Json {
+            let mut object = self.fields.clone();
+            let own = [
+                ("@level", level),
+                ("@message", message),
+                ("@module", logger),
+                ("@timestamp", &time),
+            ];
+            object.extend(own.map(|(name, value)| (name.to_owned(), value.into())));
+            return format!("{}\n", Value::Object(object));
+        }
+        let level = format!("[{}]", level.to_uppercase());
+        let message = message.replace(char::is_control, " ");
+        let mut text = format!("{time} {level:<7} {logger}: {message}");
+        for (number, (name, value)) in self.fields.iter().enumerate() {
+            let _ = write!(text, "{} {name}={value}", if number == 0 { ":" } else { "" });
+        }
+        text + "\n"
+    }
+}
+
+impl tracing::field::Visit for Line {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        match field.name() {
+            "message" => value.clone_into(&mut self.message),
+            name => drop(self.fields.insert(name.to_owned(), value.into())),
+        }
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
+        self.record_str(field, &format!("{value:?}"));
+    }
+}
+
+const MONITORS_MAX: usize = 64;
+const WAITING_LINES_MAX: usize = 512;

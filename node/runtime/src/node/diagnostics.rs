@@ -1,0 +1,93 @@
+//! The node's log, machine and configuration, for `sys/monitor` and related routes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use conclave_core::{Diagnostics, Error, Request, Response};
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+
+use super::Node;
+use super::phase::Phase;
+use crate::logging::{LogControl, LogFormat, LogLevel};
+
+impl Diagnostics for Node {
+    fn log_levels(&self) -> Result<BTreeMap<&'static str, &'static str>, Error> {
+        Ok(log()?.levels().into_iter().map(|(logger, level)| (logger, level.name())).collect())
+    }
+
+    fn set_log_level(&self, logger: Option<&str>, level: Option<&str>) -> Result<(), Error> {
+        let level = level.map(|level| parse_level("level", level)).transpose()?;
+        let levels = log()?.levels();
+        if logger.is_some_and(|logger| !levels.contains_key(logger)) {
+            return Err(Error::invalid("logger not found; read sys/loggers for the names"));
+        }
+        log()?.override_level(logger, level).map_err(|error| Error::internal(error.to_string()))
+    }
+
+    fn host_info(&self) -> serde_json::Value {
+        crate::host_info::collect(&self.config.storage.path, self.ports.clock.wall_ms())
+    }
+
+    fn sanitized_config(&self) -> serde_json::Value {
+        let mut config = self.config.sanitized();
+        // SIGHUP may have changed it.
+        if let Some(log) = LogControl::installed() {
+            config["log_level"] = log.configured_level().name().into();
+        }
+        config
+    }
+}
+
+impl Node {
+    /// Streams the log until the client disconnects or this node is sealed.
+    pub(super) async fn monitor_log(
+        &self,
+        request: Request,
+    ) -> Result<BoxStream<'static, Bytes>, Error> {
+        let phase = self.phase();
+        let (_, core) = phase.serving()?;
+        let admitted = core.admit(&request).await?;
+        let options = monitor_options(&request);
+        let outcome = options.clone().map(|_| Response::empty());
+        admitted.conclude(&request, outcome).await?;
+        let (level, format) = options?;
+        let lines = log()?.monitor(level, format);
+        tracing::info!(level = level.name(), "started a log monitor");
+        let node = self.me();
+        Ok(lines.take_until(async move { node.wait_until_sealed(true).await }).boxed())
+    }
+
+    /// Completes when this node is sealed, or for `false` unsealed.
+    pub(crate) async fn wait_until_sealed(&self, sealed: bool) {
+        let is_reached = |_: &u64| matches!(self.phase(), Phase::Unsealed(..)) != sealed;
+        let _ = self.phases.subscribe().wait_for(is_reached).await;
+    }
+}
+
+fn monitor_options(request: &Request) -> Result<(LogLevel, LogFormat), Error> {
+    let parameter = |name: &str| request.query.get(name).filter(|value| !value.is_empty());
+    let level = parameter("log_level").map(|level| parse_level("log_level", level)).transpose()?;
+    let format = match parameter("log_format").map(|text| text.to_ascii_lowercase()).as_deref() {
+        None | Some("standard") => LogFormat::Text,
+        Some("json") => LogFormat::Json,
+        Some(_) => {
+            return Err(Error::invalid(
+                "unknown log format: 'log_format' must be standard or json",
+            ));
+        }
+    };
+    Ok((level.unwrap_or_default(), format))
+}
+
+fn parse_level(field: &str, text: &str) -> Result<LogLevel, Error> {
+    text.parse().map_err(|()| {
+        Error::invalid(format!(
+            "unknown log level: '{field}' must be trace, debug, info, warn or error"
+        ))
+    })
+}
+
+fn log() -> Result<&'static LogControl, Error> {
+    LogControl::installed().ok_or_else(|| Error::internal("logging is not installed"))
+}

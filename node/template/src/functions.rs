@@ -21,10 +21,10 @@ pub(crate) fn with_pure(mut template: Template) -> Template {
         template = add(template, name, function);
     }
     // Repeated calls of these built-in functions could otherwise double a text without limit.
-    for name in ["print", "printf", "println", "html", "js", "urlquery"] {
+    for name in ["print", "println", "html", "js", "urlquery"] {
         template = add(template, name, built_in);
     }
-    template
+    add(template, "printf", printf)
 }
 
 /// Adds the functions that use time or randomness.
@@ -108,6 +108,24 @@ fn built_in(arguments: Arguments<'_>) -> Result<String> {
     let operands: String = (0..arguments.values.len()).map(|i| format!(" (index . {i})")).collect();
     let source = format!("{{{{{}{operands}}}}}", arguments.name);
     gotmpl::execute(&source, &arguments.values.to_vec().into())
+}
+
+/// Limits widths and precisions first: the library panics on the largest precisions.
+fn printf(arguments: Arguments<'_>) -> Result<String> {
+    let is_modifier = |c: char| c.is_ascii_digit() || "+-# .*[]".contains(c);
+    for directive in arguments.text(0)?.split('%').skip(1) {
+        let modifiers = directive.split(|c| !is_modifier(c)).next().unwrap_or_default();
+        for digits in modifiers.split(|c: char| !c.is_ascii_digit()).filter(|d| !d.is_empty()) {
+            arguments.fits(digits.parse().unwrap_or(usize::MAX))?;
+        }
+        // `*` takes the number from an argument.
+        if modifiers.contains('*') {
+            for number in arguments.values.iter().filter_map(Value::as_int) {
+                arguments.fits(number.unsigned_abs().try_into().unwrap_or(usize::MAX))?;
+            }
+        }
+    }
+    built_in(arguments)
 }
 
 fn replace(arguments: Arguments<'_>) -> Result<String> {

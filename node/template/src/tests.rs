@@ -73,3 +73,39 @@ fn time_and_memory_are_bounded() {
         assert!(render(source).is_err(), "{source}");
     }
 }
+
+/// The library catches a function's panic only in builds that unwind. A release build would abort.
+#[test]
+fn large_precisions_are_refused_before_formatting() {
+    for call in [
+        r#""%.65535e" 1.5"#,
+        r#""%[1].99999999999999999999E" 1.5"#,
+        r#""%s%+.65535g" "a" 0.001"#,
+        r#""%.*e" 65535 1.5"#,
+    ] {
+        let error = render(&format!("{{{{printf {call}}}}}")).unwrap_err().to_string();
+        assert!(error.contains("printf produces more than 4096 bytes"), "{call}: {error}");
+    }
+    let source = r#"{{printf "%.2e|%*d|v1.20261229|%d" 1.5 3 7 42}}"#;
+    assert_eq!(render(source).unwrap(), "1.50e+00|  7|v1.20261229|42");
+}
+
+#[test]
+fn no_template_panics() {
+    let pieces: Vec<_> = r#"{{~}}~{{-~-}}~ ~ ~(~)~|~"~'~`~\~\x~\u~\7~é~😀~$~$x~:=~.~.Name~/*~*/~0~0x~1e~-~9~_~i~,~nil~if ~else~end~range ~slice ~index ~len ~eq ~printf "%~c~q~U~x~#~[~]~*~" ~-9223372036854775808"#
+        .split('~')
+        .collect();
+    let mut state = 1_u64;
+    let mut below = |limit: usize| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        usize::try_from(state >> 33).unwrap() % limit
+    };
+    for _ in 0..20_000 {
+        let action: String = (0..=below(7)).map(|_| pieces[below(pieces.len())]).collect();
+        for source in [format!("{{{{{action}}}}}"), format!("{{{{printf `%{action}` -1 .Name}}}}")]
+        {
+            let outcome = std::panic::catch_unwind(|| render(&source).err().map(|e| e.to_string()));
+            assert!(outcome.is_ok_and(|e| e.is_none_or(|e| !e.contains("panic"))), "{source}");
+        }
+    }
+}

@@ -202,7 +202,27 @@ const NO_SCHEDULE: &str = "rotation_window is invalid with use of rotation_perio
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: 2000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn any_schedule_occurs_later_or_is_refused(
+            field in "(0|1|5|7|31|255|65535|[-*/,#LW?+é]|SAT|FEB){1,4}",
+            place in 0..5_usize,
+        ) {
+            let mut fields = ["*"; 5];
+            fields[place] = &field;
+            let now_ms = 1_798_506_652_438;
+            prop_assert!(next_occurrence(&fields.join(" "), now_ms).ok().is_none_or(|ms| ms > now_ms));
+        }
+    }
 
     #[test]
     fn cron_schedules_give_the_next_occurrence() {

@@ -67,7 +67,7 @@ impl Details {
         };
         self.0.retain(|name, _| !is_secret(&name.to_ascii_lowercase()));
         if let Some(Value::String(url)) = self.0.get_mut("connection_url") {
-            *url = redact_url(url);
+            *url = redact_url(url.trim_start_matches('\u{feff}'));
         }
         self
     }
@@ -139,6 +139,15 @@ mod tests {
             let filled = |password| url.replace("PASSWORD", password);
             assert_eq!(redact_url(&filled(password)), filled("xxxxx"));
             assert_eq!(redact_url(&filled("{{password}}")), filled("{{password}}"));
+        }
+    }
+
+    #[test]
+    fn a_byte_order_mark_does_not_reveal_the_password() {
+        for url in ["postgres://u:hunter2@db/app", "mongodb://u:hunter2@db", "password=hunter2"] {
+            let details =
+                Details([("connection_url".into(), format!("\u{feff}{url}").into())].into());
+            assert_eq!(details.redacted().0["connection_url"], url.replace("hunter2", "xxxxx"));
         }
     }
 }

@@ -104,13 +104,13 @@ pub(crate) async fn write(mut cx: Context<'_>, mut body: WriteRequest) -> Result
     let (is_new, skip, password) =
         (stored.is_none(), body.skip_import_rotation, body.password.take());
     let mut role = body.apply(stored.unwrap_or_default(), cx.wall_time_ms())?;
-    let connection = Connection::load(&mut cx, &role.db_name)?;
-    connection.check_allows(name)?;
-    if is_new && skip.unwrap_or(connection.skips_import_rotation) {
+    let pool = Pool::of(&mut cx, &role.db_name)?;
+    pool.connection.check_allows(name)?;
+    if is_new && skip.unwrap_or(pool.connection.skips_import_rotation) {
         role.skipped_import_rotation = true;
         role.account.password = password.unwrap_or_default();
     }
-    check_is_not_root(&role, &connection)?;
+    check_is_not_root(&role, &pool)?;
     if role.is_importing() { begin(&mut cx, role).await } else { save(&mut cx, &role) }
 }
 
@@ -155,14 +155,18 @@ async fn begin(cx: &mut Context<'_>, mut role: StaticRole) -> Result<(), EngineE
     let name = cx.param("name");
     let pool = Pool::of(cx, &role.db_name)?;
     pool.connection.check_allows(name)?;
-    check_is_not_root(&role, &pool.connection)?;
+    check_is_not_root(&role, &pool)?;
     role.account.begin(cx, &pool, Action::SetPassword, &role.password_policy).await?;
     cx.store(&static_role_row(name), &role)?;
     cx.effect(&job(name))
 }
 
-fn check_is_not_root(role: &StaticRole, connection: &Connection) -> Result<(), EngineError> {
-    if role.account.username != connection.account.username {
+fn check_is_not_root(role: &StaticRole, pool: &Pool) -> Result<(), EngineError> {
+    // The URL may name the user itself. Redis treats a login without a name as `default`.
+    let field = pool.connection.account.username.as_str();
+    let login = pool.driver.login().fill(field, "").username;
+    let login = if login.is_empty() { "default" } else { &login };
+    if ![field, login].contains(&role.account.username.as_str()) {
         return Ok(());
     }
     Err(EngineError::invalid(
@@ -232,6 +236,34 @@ impl AccountView {
             rotation_schedule: Some(account.schedule.clone()).filter(|text| !text.is_empty()),
             rotation_window: seconds(account.window_ms),
             username: account.username.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_mount::testing::Harness;
+    use serde_json::json;
+
+    #[tokio::test]
+    async fn a_static_role_cannot_take_over_the_connections_user() {
+        for (plugin, url, own) in [
+            ("postgresql", "postgres://admin:{{password}}@db.invalid/app", "admin"),
+            ("mysql", "root:{{password}}@tcp(db.invalid)/", "root"),
+            ("redis", "", "default"),
+        ] {
+            let mut mount = Harness::new(crate::engine());
+            let connection = json!({"plugin_name": format!("{plugin}-database-plugin"),
+                "connection_url": url, "host": "db.invalid", "password": "p", "allowed_roles": "*",
+                "verify_connection": false});
+            mount.write("config/db", &connection).await.unwrap();
+            let role = |username| {
+                json!({"db_name": "db", "username": username, "rotation_period": 60,
+                    "skip_import_rotation": true})
+            };
+            let error = mount.write("static-roles/own", &role(own)).await.unwrap_err();
+            assert!(error.message.contains("use rotate-root"), "{plugin}: {error}");
+            mount.write("static-roles/other", &role("app")).await.unwrap();
         }
     }
 }

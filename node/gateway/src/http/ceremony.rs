@@ -30,19 +30,16 @@ impl HttpDoor {
         let are_recovery_keys = opens_by_itself(&status);
         let body = parse::<InitBody>(&body)?;
         let shares = body.shares(are_recovery_keys);
-        // An initialized node refuses the request below; it does no cryptography for strangers.
-        let recipients = (!status.initialized)
-            .then(|| body.recipients(are_recovery_keys, self.ports.clock.wall_ms()))
-            .transpose()?;
+        // Validating keys takes time, which strangers must not get from a running cluster.
+        if status.initialized && body.has_pgp_keys() {
+            return Err(Refusal::invalid("Vault is already initialized"));
+        }
+        let recipients = body.recipients(are_recovery_keys, self.ports.clock.wall_ms())?;
         let response = self
             .caller
             .detached(permit, move |service| Box::pin(async move { service.init(shares).await }))
             .await?;
-        let response = match recipients {
-            Some(recipients) => recipients,
-            None => body.recipients(are_recovery_keys, self.ports.clock.wall_ms())?,
-        }
-        .encrypt(response)?;
+        let response = recipients.encrypt(response)?;
         Ok(json_answer(StatusCode::OK, init_json(&response, are_recovery_keys)?))
     }
 
@@ -173,6 +170,11 @@ impl InitBody {
         let (own, other) = if are_recovery_keys { (recovery, secret) } else { (secret, recovery) };
         let [shares, threshold] = if own == [0, 0] { other } else { own };
         InitRequest { shares, threshold }
+    }
+
+    fn has_pgp_keys(&self) -> bool {
+        self.pgp_keys.iter().chain(&self.recovery_pgp_keys).any(|keys| !keys.is_empty())
+            || self.root_token_pgp_key.as_deref().is_some_and(|key| !key.is_empty())
     }
 
     /// Validates the PGP keys. As with the counts, either field applies to the one set of shares, so

@@ -142,7 +142,7 @@ async fn the_node_speaks_for_itself_outside_the_envelope() {
     let told = bench.fake.ceremonies.lock().unwrap().join("\n");
     assert_eq!(
         told,
-        "init 5 3\ninit 1 2\ninit 0 0\nunseal [1, 2, 255] false\nunseal [1, 2, 255] false\nunseal [] true\n\
+        "init 5 3\ninit 1 2\nunseal [1, 2, 255] false\nunseal [1, 2, 255] false\nunseal [] true\n\
          join Some(\"two:8201\") Some(\"jt\") true\njoin Some(\"two:8201\") None false\n\
          join Some(\"[::1]:8201\") None false"
     );

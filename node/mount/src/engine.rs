@@ -226,12 +226,8 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// The role that a login names in its body, for rate quotas with a `role`. Must only read.
-    fn login_role(&self, request: &Request, _storage: &mut dyn Storage) -> Option<String> {
-        #[derive(serde::Deserialize)]
-        struct Body {
-            role: String,
-        }
-        request.parse::<Body>().ok().map(|body| body.role)
+    fn login_role(&self, _request: &Request, _storage: &mut dyn Storage) -> Option<String> {
+        None
     }
 
     /// The OpenAPI schema of the `data` that a route returns.

@@ -49,6 +49,7 @@ fn router(kind: &'static str) -> Router {
                 .concurrent(),
         ])
         .job("state/:slot", oidc::expire)
+        .with_login_role(login::role_name)
         .with_token_fields(role::token_fields)
 }
 

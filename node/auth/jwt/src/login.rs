@@ -1,10 +1,12 @@
 //! The `login` endpoint.
 
-use conclave_mount::{Context, EngineError, Login};
+use conclave_mount::{Context, EngineError, Login, Request, Storage};
+use prost::Message;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::config::{self, ConfigRecord};
 use crate::jose::Token;
 use crate::provider::{Provider, io, now_seconds};
 use crate::role::Role;
@@ -37,6 +39,15 @@ pub(crate) async fn login(mut cx: Context<'_>, body: LoginRequest) -> Result<Log
     check(&claims, &provider, &role, now_seconds(&cx)).map_err(|cause| invalid(&cause))?;
     let access_token = body.distributed_claim_access_token.unwrap_or_default();
     identify(&mut cx, &provider, &role, login, &claims, &access_token).await
+}
+
+/// The role that a login names, or the default role.
+pub(crate) fn role_name(request: &Request, storage: &mut dyn Storage) -> Option<String> {
+    let LoginRequest { role, .. } = request.parse().ok()?;
+    role.filter(|role| !role.is_empty()).or_else(|| {
+        let row = storage.get(config::ROW).ok()??;
+        Some(ConfigRecord::decode(row.value).ok()?.default_role)
+    })
 }
 
 /// Checks the registered claims of RFC 7519, section 4.1.

@@ -23,6 +23,7 @@ use handler::BoxedHandler;
 
 type Done<'a> = BoxFuture<'a, Result<(), EngineError>>;
 type LeaseHook = Box<dyn for<'a> Fn(Context<'a>, &'a Lease) -> Done<'a> + Send + Sync>;
+type LoginRoleHook = fn(&Request, &mut dyn Storage) -> Option<String>;
 type TokenFieldsHook =
     fn(&BTreeMap<String, String>, &mut dyn Storage) -> Result<Option<TokenFields>, EngineError>;
 
@@ -39,6 +40,7 @@ pub struct Router {
     renew: Option<LeaseHook>,
     revoke: Option<LeaseHook>,
     token_fields: Option<TokenFieldsHook>,
+    login_role: Option<LoginRoleHook>,
 }
 
 impl Router {
@@ -53,6 +55,7 @@ impl Router {
             renew: None,
             revoke: None,
             token_fields: None,
+            login_role: None,
         }
     }
 
@@ -86,6 +89,11 @@ impl Router {
     /// Sets how an auth method finds a login's current token settings. See [`Engine::token_fields`].
     pub fn with_token_fields(self, hook: TokenFieldsHook) -> Self {
         Self { token_fields: Some(hook), ..self }
+    }
+
+    /// Sets how an auth method finds the role of a login. See [`Engine::login_role`].
+    pub fn with_login_role(self, hook: LoginRoleHook) -> Self {
+        Self { login_role: Some(hook), ..self }
     }
 
     fn find(&self, operation: Operation, path: &str) -> Option<&Endpoint> {
@@ -153,6 +161,10 @@ impl Engine for Router {
         storage: &mut dyn Storage,
     ) -> Result<Option<TokenFields>, EngineError> {
         self.token_fields.map_or(Ok(None), |hook| hook(metadata, storage))
+    }
+
+    fn login_role(&self, request: &Request, storage: &mut dyn Storage) -> Option<String> {
+        self.login_role?(request, storage)
     }
 
     fn serve<'a>(&'a self, mut cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> {

@@ -34,7 +34,8 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["valkey-server"], Package::Conda("valkey-server")),
     (&["sops"], Package::Conda("go-sops")),
     (&["cosign"], Package::Conda("cosign")),
-    (&["terraform"], Package::Conda("terraform-provider-vault")),
+    (&["terraform"], Package::Conda("terraform")),
+    (&["terraform-provider-vault"], Package::Conda("terraform-provider-vault")),
 ];
 
 /// Returns the path of a program, and installs it first if `CONCLAVE_TEST_INSTALL` is set.

@@ -1,0 +1,61 @@
+//! Compares Conclave with real Vault, and runs Terraform's Vault provider against it.
+//!
+//! Each file in `scripts/` is a list of requests that both servers receive; `script.rs` describes the
+//! format. To run one script, set `DIFFERENTIAL_SCRIPT` to its name.
+
+mod compare;
+mod script;
+mod server;
+mod terraform;
+
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+
+use script::{Session, Step};
+use server::Server;
+
+#[test]
+fn scripts_get_the_same_responses_from_vault_and_conclave() -> anyhow::Result<()> {
+    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let manual = std::fs::read_to_string(here.join("../../docs/vault-compatibility.md"))?;
+    let only = std::env::var_os("DIFFERENTIAL_SCRIPT");
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(here.join("tests/differential/scripts"))? {
+        files.push(entry?.path());
+    }
+    files.retain(|file| only.is_none() || file.file_stem() == only.as_deref());
+    files.sort();
+    ensure!(!files.is_empty(), "no script has that name");
+
+    let servers = [Server::vault()?, Server::conclave()?];
+    let mut faults = Vec::new();
+    for file in files {
+        let name = file.file_name().unwrap_or_default().display().to_string();
+        let steps = script::parse(&std::fs::read_to_string(&file)?).context(name.clone())?;
+        let mut sessions = servers.each_ref().map(Session::new);
+        for step in steps {
+            let found = run(&step, &mut sessions, &manual);
+            for fault in found.unwrap_or_else(|error| vec![format!("{error:#}")]) {
+                faults
+                    .push(format!("{name}:{}: {} {}: {fault}", step.line, step.method, step.path));
+            }
+        }
+    }
+    ensure!(faults.is_empty(), "{} differences:\n{}", faults.len(), faults.join("\n"));
+    Ok(())
+}
+
+/// Sends one request to both servers and returns what is wrong with the responses.
+fn run(step: &Step, sessions: &mut [Session<'_>; 2], manual: &str) -> anyhow::Result<Vec<String>> {
+    let [vault, conclave] = sessions.each_mut().map(|session| session.send(step));
+    let (vault, conclave) = (vault.context("Vault")?, conclave.context("Conclave")?);
+    ensure!(vault.status == step.status, "Vault returned {} {}", vault.status, vault.body);
+    let Some((status, heading)) = &step.differs else {
+        return Ok(compare::differences(step, &vault, &conclave));
+    };
+    ensure!(manual.contains(&format!("**{heading}")), "the manual does not list {heading:?}");
+    ensure!(conclave.status == *status, "Conclave returned {} {}", conclave.status, conclave.body);
+    ensure!(!compare::differences(step, &vault, &conclave).is_empty(), "it no longer differs");
+    Ok(Vec::new())
+}

@@ -20,6 +20,7 @@ mod join_by_seal;
 mod limits;
 mod login_limits;
 mod no_space;
+mod oidc;
 mod outside;
 mod plain_http;
 mod recoveries;

@@ -30,6 +30,7 @@ mod sdk;
 mod seal_keys;
 mod static_seal;
 mod transit;
+mod vault_setups;
 
 // What they stand on.
 mod cluster;

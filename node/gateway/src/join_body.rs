@@ -25,7 +25,7 @@ impl JoinBody {
         let api_addr = given(self.leader_api_addr);
         let leader_cluster_addr = match (cluster_addr, api_addr) {
             (None, Some(url)) if token.is_none() => Some(peer_listener(&url).ok_or_else(|| {
-                Refusal::invalid("leader_api_addr is no URL of a node; write https://host:8200")
+                Refusal::invalid("leader_api_addr must be a URL such as https://host:8200")
             })?),
             (cluster_addr, _) => cluster_addr,
         };

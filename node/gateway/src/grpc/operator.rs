@@ -111,9 +111,7 @@ impl Operator for Handlers {
         let (context, message) = open(request)?;
         let reset = message.reset;
         if message.key.is_empty() && !reset {
-            return Err(
-                Refusal::invalid("the key is empty; give a share, or ask for a reset").into()
-            );
+            return Err(Refusal::invalid("'key' is required unless 'reset' is set").into());
         }
         let share = Zeroizing::new(Vec::from(message.key));
         let status = self

@@ -49,7 +49,7 @@ impl HttpDoor {
         let (body, permit) = self.read_object(request).await?;
         let body: UnsealBody<'_> = parse(&body)?;
         if body.migrate {
-            return Err(Refusal::invalid("seal migration is not supported; leave out 'migrate'"));
+            return Err(Refusal::invalid("seal migration is not supported; omit 'migrate'"));
         }
         let reset = body.reset;
         let share = if reset { Zeroizing::default() } else { decode_key(body.key.as_deref())? };
@@ -135,7 +135,7 @@ fn init_json(response: &InitResponse, are_recovery_keys: bool) -> Result<Bytes, 
     // Large enough for 255 shares of a 32-byte key, so that it never moves while it is written.
     let mut out = Zeroizing::new(Vec::with_capacity(64 << 10));
     serde_json::to_writer(&mut *out, &answer)
-        .map_err(|_| Refusal::internal("an answer cannot be written as JSON"))?;
+        .map_err(|_| Refusal::internal("cannot encode the response as JSON"))?;
     out.push(b'\n');
     Ok(Bytes::from_owner(out))
 }

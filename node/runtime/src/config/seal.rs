@@ -64,10 +64,7 @@ pub(super) fn read(root: &mut Section, warnings: &mut Vec<String>) -> Result<Sea
         "shamir" => Seal::Shamir,
         "static" => read_static_seal(&mut section, warnings)?,
         _ => {
-            return Err(section.unsupported(
-                "",
-                "this version knows the seals \"shamir\" and \"static\"; use one of them",
-            ));
+            return Err(section.unsupported("", "the type must be \"shamir\" or \"static\""));
         }
     };
     section.finish(warnings)?;

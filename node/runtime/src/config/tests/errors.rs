@@ -141,8 +141,7 @@ const GOLDEN: &[(In, &str, &str)] = &[
     (
         In::Root,
         "seal \"awskms\" { region = \"eu\" }",
-        ":2:6: `seal.awskms` is not supported: this version knows the seals \"shamir\" and \
-         \"static\"; use one of them",
+        ":2:6: `seal.awskms` is not supported: the type must be \"shamir\" or \"static\"",
     ),
     (
         In::Root,

@@ -136,7 +136,8 @@ async fn run_one(core: &Core, id: &JobId) -> Result<Option<JobId>, Error> {
     for _ in 0..ATTEMPTS_MAX {
         let (mut tx, now_ms) = call::look(&core.barrier).await?;
         // Another run may have finished it meanwhile.
-        let Some(job) = load(&mut tx, id)?.filter(|job| job.started) else { return Ok(None) };
+        let is_pending = |job: &JobRecord| job.started || job.due_ms <= now_ms;
+        let Some(job) = load(&mut tx, id)?.filter(is_pending) else { return Ok(None) };
         remove(&mut tx, id)?;
         let outcome = execute(core, &mut tx, &job, now_ms).await?;
         if let CommitOutcome::Applied { .. } =

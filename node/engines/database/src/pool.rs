@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::details::Details;
 use crate::driver::{Change, Driver, Failure, FailureKind, Login, Node, Session};
 use crate::plugin;
-use crate::records::{Connection, connection_row};
+use crate::records::{Account, Connection, connection_row};
 
 /// How long one operation may take, including the wait for a session. It is below the core's limit
 /// for a revocation, so that the error names the connection.
@@ -124,6 +124,16 @@ impl Pool {
     /// Logs in as the connection's user on a new session.
     pub(crate) async fn try_password(&self, password: &str) -> Result<(), Failure> {
         self.limited(PROBE_TIME_MAX, self.connect(password)).await.map(drop)
+    }
+
+    /// Whether an account's pending password has replaced its current one. Both are tried, because a
+    /// server may accept any password.
+    pub(crate) async fn has_pending_password(&self, account: &Account) -> bool {
+        let accepts = async |password: &str| {
+            let login = Login { username: account.username.clone(), password: password.to_owned() };
+            self.limited(PROBE_TIME_MAX, self.driver.connect(&login, &self.node)).await.is_ok()
+        };
+        accepts(&account.pending).await && !accepts(&account.password).await
     }
 
     pub(crate) fn error(&self, failure: Failure) -> EngineError {

@@ -134,16 +134,22 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
         return if is_due { begin(&mut cx, role).await } else { save(&mut cx, &role) };
     }
     let pool = Pool::of(&mut cx, &role.db_name)?;
-    let Err(failure) = pool.apply(&role.account.change(Action::SetPassword)).await else {
+    let outcome = pool.apply(&role.account.change(Action::SetPassword)).await;
+    let is_refused = outcome
+        .as_ref()
+        .is_err_and(|failure| matches!(failure.kind, FailureKind::Rejected | FailureKind::Invalid));
+    // An earlier attempt or an earlier statement may have set the password despite the refusal.
+    let is_set = is_refused && pool.has_pending_password(&role.account).await;
+    let Some(failure) = outcome.err().filter(|_| !is_set) else {
         role.account.finish(cx.wall_time_ms());
         return save(&mut cx, &role);
     };
-    if matches!(failure.kind, FailureKind::Rejected | FailureKind::Invalid) {
+    if is_refused {
         cx.commit_on_error();
         if role.is_importing() {
             cx.delete(&static_role_row(cx.param("name")))?;
         } else {
-            // An earlier attempt may have changed the password, so rotation goes on until it works.
+            // The user may be unable to log in from this node, so rotation goes on until it works.
             role.account.abandon(cx.wall_time_ms(), true);
             save(&mut cx, &role)?;
         }

@@ -148,11 +148,11 @@ impl MysqlSession {
         let user = SQL.literal(name);
         let hosts = self.hosts(name).await?.unwrap_or_else(|| vec!["%".to_owned()]);
         let drop_account = |host: &String| format!("DROP USER {user}@{}", SQL.literal(host));
-        self.revoke(name, &hosts.iter().map(drop_account).collect::<Vec<_>>()).await?;
+        self.revoke(name, &hosts.iter().flatten().map(drop_account).collect::<Vec<_>>()).await?;
         // Open sessions keep their privileges. Ending them needs privileges that may be missing.
         let query =
             format!("SELECT id FROM information_schema.processlist WHERE BINARY user = {user}");
-        for id in self.0.query::<u64, _>(query).await.unwrap_or_default() {
+        for id in self.0.query_opt::<u64, _>(query).await.into_iter().flatten().flatten() {
             drop(self.0.query_drop(format!("KILL {id}")).await);
         }
         Ok(())
@@ -174,7 +174,7 @@ impl MysqlSession {
     /// The hosts of a user's accounts, or `None` without the privilege to read them.
     async fn hosts(&mut self, name: &str) -> Result<Option<Vec<String>>, Error> {
         let query = format!("SELECT host FROM mysql.user WHERE user = {}", SQL.literal(name));
-        match self.0.query::<Vec<u8>, _>(query).await {
+        match self.0.query_opt::<Vec<u8>, _>(query).await {
             Ok(hosts) => {
                 Ok(Some(hosts.iter().map(|h| String::from_utf8_lossy(h).into()).collect()))
             }

@@ -17,6 +17,7 @@ async fn mariadb() {
     scenarios::run_all(&server).await;
     a_partial_creation_or_revocation_is_completed(&server).await;
     a_partial_root_rotation_keeps_the_new_password(&server).await;
+    a_partial_static_rotation_keeps_the_new_password(&server).await;
     revocation_ends_open_sessions(&server).await;
     usernames_fit_each_plugin(&server).await;
     tls_is_verified(&server).await;
@@ -59,6 +60,17 @@ async fn a_partial_root_rotation_keeps_the_new_password(server: &Mariadb) {
     assert!(!server.accepts("admin", ADMIN_PASSWORD));
     restart(&mut mount);
     issue(&mut mount, "app").await.unwrap();
+}
+
+async fn a_partial_static_rotation_keeps_the_new_password(server: &Mariadb) {
+    let mut mount = configured(server).await;
+    server.set_user("partial", "initial");
+    let role = json!({
+        "db_name": "orders", "username": "partial", "rotation_period": "1h",
+        "rotation_statements": "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; NONSENSE",
+    });
+    put(&mut mount, "static-roles/s", role).await;
+    assert!(server.accepts("partial", &scenarios::static_password(&mut mount, "s").await));
 }
 
 async fn revocation_ends_open_sessions(server: &Mariadb) {

@@ -48,8 +48,10 @@ const BIG_STATE: &str = "big-state --mib 96 --small-percent 1 --rate 100 --basel
                          --pause-ms 250 --growth-mib 128 --check";
 
 /// Tests that `ci` leaves out, as arguments of `cargo test --workspace`.
-const TESTS: &[(&str, &str)] =
-    &[("timed store tests", "--features conclave-store/timed-tests --lib timed")];
+const TESTS: &[(&str, &str)] = &[
+    ("timed store tests", "--features conclave-store/timed-tests --lib timed"),
+    ("MongoDB and Valkey", "--test soak"),
+];
 
 /// Runs passes until one fails. The next seed is kept in `target/soak-seed`, so a stopped soak resumes.
 ///

@@ -18,6 +18,12 @@ pub(crate) fn root() -> PathBuf {
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     needs::permit(command.current_dir(root()).args(arguments));
+    // `cargo run` sets these for us. Inherited, they make ring's build script run again.
+    let is_ours =
+        |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os().filter(|(name, _)| is_ours(&name.to_string_lossy())) {
+        command.env_remove(name);
+    }
     command
 }
 
@@ -97,7 +103,12 @@ pub(crate) fn run(name: &str, mut command: Command) -> anyhow::Result<()> {
 pub(crate) fn run_behind(name: &str, command: &Command) -> anyhow::Result<String> {
     let mut patient = Command::new("nice");
     patient.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
-    patient.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => patient.env(name, value),
+            None => patient.env_remove(name),
+        };
+    }
     let start = now();
     let output = patient.current_dir(root()).output();
     let output = output.with_context(|| format!("{name} cannot be started"))?;

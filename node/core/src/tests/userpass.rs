@@ -128,7 +128,7 @@ fn no_token_is_renewed_that_its_user_would_not_get_now() {
     people.write(ANNA, &json!({"token_policies": "more"})).unwrap();
     assert!(renew().unwrap_err().message.contains("policies have changed"));
     finish(people.core.handle(&people.bench.request(Operation::Delete, ANNA, b""))).unwrap();
-    assert!(renew().unwrap_err().message.contains("is gone"));
+    assert!(renew().unwrap_err().message.contains("was deleted"));
 }
 
 #[test]

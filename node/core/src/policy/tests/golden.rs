@@ -30,13 +30,13 @@ fn an_explanation_names_the_winner_and_why_others_lost() {
     let explanation: Explanation = acl.explain(&Question::new("secret/data/app", Capability::Read));
     assert_eq!(
         explanation.to_string(),
-        "read secret/data/app: denied, the rule does not give 'read'; add it to its capabilities\n  \
+        "read secret/data/app: denied, the rule does not grant 'read'; add it to the rule's capabilities\n  \
          decided by path \"secret/data/app\" [list, update] (policy \"dev\" at 2:1) (policy \"ops\" \
          at 2:3)\n  \
-         lost: path \"secret/*\" [list, read] (policy \"dev\" at 1:1): the deciding rule names \
-         exactly this path\n  \
-         lost: path \"secret/+/app\" [read] (policy \"dev\" at 3:1): the deciding rule names exactly \
-         this path"
+         lost: path \"secret/*\" [list, read] (policy \"dev\" at 1:1): the deciding rule matches \
+         this path exactly\n  \
+         lost: path \"secret/+/app\" [read] (policy \"dev\" at 3:1): the deciding rule matches this \
+         path exactly"
     );
     let json = serde_json::to_value(&explanation).unwrap();
     assert_eq!(json["lost"][0]["reason"], "not_exact");
@@ -77,12 +77,13 @@ fn a_template_that_refuses_is_explained() {
     let explanation = acl.explain(&Question::new("kv/a", Capability::Read));
     assert_eq!(
         explanation.to_string(),
-        "read kv/a: denied, a templated rule that may cover this path could not be rendered; the \
-         caller's identity lacks a value that it names\n  \
+        "read kv/a: denied, a templated rule that may cover this path could not be rendered; \
+         the caller's identity lacks a value that the template uses\n  \
          lost: path \"kv/*\" [create, delete, list, read, update] (policy \"team\" at 1:1): a \
-         templated rule that could not be rendered refuses this path\n  \
-         not rendered: path \"kv/{{identity.entity.metadata.team}}/*\" (policy \"team\" at 2:1): the \
-         caller's identity lacks a value that it names; it refuses this path"
+         templated rule that could not be rendered denies this path\n  \
+         not rendered: path \"kv/{{identity.entity.metadata.team}}/*\" (policy \"team\" at \
+         2:1): the caller's identity lacks a value that the template uses; it denies this \
+         path"
     );
 }
 
@@ -184,24 +185,24 @@ fn warnings_say_what_is_doubtful() {
     assert_eq!(
         texts,
         [
-            "2:1: path \"foo/metadata/+/private/*\": never decides, because \"foo/metadata/*\" covers \
-             every path of it and goes first; narrow that one",
-            "2:1: path \"foo/metadata/+/private/*\": 'deny' leaves the other capabilities without \
-             effect; take either out",
-            "3:1: path \"a*b\": a '*' that is not the last character stands only for itself; use '+' \
-             for a segment",
-            "4:1: path \"a/x+\": a '+' that is not a whole segment stands only for itself; give it a \
-             segment of its own",
-            "5:1: path \"a*b\": has a rule at 3:1, too; both are merged, so write one",
-            "5:1: path \"a*b\": a '*' that is not the last character stands only for itself; use '+' \
-             for a segment",
-            "5:1: path \"a*b\": gives nothing and hides wider rules; name capabilities, or 'deny'",
-            "6:1: path \"a/b/\": only LIST and SCAN have a slash at the end; take it away, or give \
+            "2:1: path \"foo/metadata/+/private/*\": never applies, because \"foo/metadata/*\" \
+             has priority and covers all its paths; narrow that rule",
+            "2:1: path \"foo/metadata/+/private/*\": 'deny' overrides the other capabilities; \
+             remove one or the other",
+            "3:1: path \"a*b\": '*' is a wildcard only at the end of a path; use '+' for one \
+             segment",
+            "4:1: path \"a/x+\": '+' is a wildcard only as a whole segment",
+            "5:1: path \"a*b\": is also defined at 3:1; the rules are merged, so combine them",
+            "5:1: path \"a*b\": '*' is a wildcard only at the end of a path; use '+' for one \
+             segment",
+            "5:1: path \"a*b\": grants nothing and shadows broader rules; add capabilities or \
+             'deny'",
+            "6:1: path \"a/b/\": a trailing slash matches only LIST and SCAN; remove it, or grant \
              'list'",
             "7:1: path \"kv/data/x\": parameter rules see 'data' and 'options' of KV v2, not the \
              fields inside 'data'",
-            "11:1: path \"kv/{{identity.entity.ID}}\": nothing is called 'identity.entity.ID' in \
-             templates; correct the name",
+            "11:1: path \"kv/{{identity.entity.ID}}\": unknown template parameter \
+             'identity.entity.ID'",
         ]
     );
 }

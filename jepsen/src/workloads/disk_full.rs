@@ -127,7 +127,7 @@ async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     for place in 0..3 {
         let answer = put(cluster, place).await?;
         ensure!(answer.status == 507, "a write without space: {} {}", answer.status, answer.body);
-        ensure!(answer.body.contains("space"), "the refusal does not say why: {}", answer.body);
+        ensure!(answer.body.contains("disk"), "the refusal does not say why: {}", answer.body);
         let direct = cluster.client_of(&cluster.ready.nodes[place]).await?;
         ensure!(
             direct.kv("secret").get("to-delete", None).await?.is_some(),

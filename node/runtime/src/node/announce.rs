@@ -18,9 +18,9 @@ impl Node {
     pub(super) fn spawn_announcing(self: &Arc<Self>) {
         let (node, clock) = (Arc::downgrade(self), self.ports.clock.clone());
         let announcing = async move {
-            let mut report_at = Duration::ZERO;
+            let (mut report_at, mut agreed_rounds) = (Duration::ZERO, 0);
             while let Some(node) = node.upgrade() {
-                let lagging = node.announce_once().await;
+                let lagging = node.announce_once(&mut agreed_rounds).await;
                 drop(node);
                 if !lagging.is_empty() && clock.monotonic() >= report_at {
                     report_at = clock.monotonic() + REPORT_INTERVAL;
@@ -36,7 +36,9 @@ impl Node {
     }
 
     /// One round. Returns the names of the members that hold up a replacement of the static seal key.
-    async fn announce_once(&self) -> Vec<String> {
+    /// `agreed_rounds` counts the consecutive rounds in which none did.
+    async fn announce_once(&self, agreed_rounds: &mut u32) -> Vec<String> {
+        let agreed_before = std::mem::take(agreed_rounds);
         let phase = self.phase();
         let Some(opened) = phase.opened() else { return Vec::new() };
         let raft = phase.running().map(|running| running.raft.clone());
@@ -70,10 +72,14 @@ impl Node {
             Err(PeerError::Refused { .. }) => true,
             Err(PeerError::Unreachable { .. }) => false,
         };
+        let all_replied = replies.iter().all(Result::is_ok);
         let lagging = members.into_iter().zip(replies).filter(|(_, reply)| differs(reply));
         let lagging: Vec<_> = lagging.map(|(member, _)| member.name).collect();
         if lagging.is_empty() {
-            self.rewrap(&rewrap).await;
+            *agreed_rounds = agreed_before.saturating_add(1);
+            if all_replied || *agreed_rounds >= ROUNDS_UNTIL_DOWN {
+                self.rewrap(&rewrap).await;
+            }
         }
         lagging
     }
@@ -130,5 +136,7 @@ async fn store_addresses(raft: &Raft, announced: &v1::AnnounceRequest) {
     }
 }
 
+/// A member that misses fewer announcements may be running with the old key, and only be slow.
+const ROUNDS_UNTIL_DOWN: u32 = 10;
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,8 +1,8 @@
 //! Bounds the TLS handshakes in progress on the peer port without making any connection wait.
 //!
-//! When the table is full, a new connection evicts one from the source address that has the most:
-//! a silent one if there is any, and of those the oldest. A member sends its first bytes at once and
-//! finishes within a round trip or two, so idle connections evict each other.
+//! When the table is full, a new connection evicts another: an idle one if there is any, of those
+//! one from the source address that has the most, and of those the oldest. A member sends its first
+//! bytes at once and finishes within a round trip or two, so idle connections evict each other.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,6 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
 pub(super) const HANDSHAKES_MAX: usize = 128;
+/// So many of the newest connections do not count as idle: their first bytes may be in flight.
+const NEWEST_COUNT: u64 = 32;
 
 /// The handshakes in progress.
 #[derive(Clone, Default)]
@@ -60,9 +62,11 @@ impl Table {
         for pending in self.pending.values() {
             *counts.entry(pending.source).or_default() += 1;
         }
-        let ranks = self.pending.iter();
-        let ranks = ranks.map(|(id, one)| (counts.get(&one.source), one.silent, Reverse(*id)));
-        if let Some((_, _, Reverse(id))) = ranks.max() {
+        let ranks = self.pending.iter().map(|(id, one)| {
+            let is_idle = one.silent && self.next_id - *id > NEWEST_COUNT;
+            (is_idle, counts.get(&one.source), one.silent, Reverse(*id))
+        });
+        if let Some((_, _, _, Reverse(id))) = ranks.max() {
             self.pending.remove(&id);
         }
     }
@@ -88,6 +92,20 @@ mod tests {
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
+
+    #[test]
+    fn idle_connections_from_many_sources_evict_no_member() {
+        let table = Handshakes::default();
+        let mut member = [(); 4].map(|()| table.begin(IpAddr::from([192, 0, 2, 1])));
+        for (handshake, _) in &member {
+            handshake.received_data();
+        }
+        let _idle: Vec<_> =
+            (0..=u8::MAX).map(|host| table.begin(IpAddr::from([198, 51, 100, host]))).collect();
+        for (_, evicted) in &mut member {
+            assert_eq!(evicted.try_recv(), Err(TryRecvError::Empty));
+        }
+    }
 
     #[test]
     fn a_flood_evicts_neither_another_source_nor_a_client_that_sends() {

@@ -41,4 +41,9 @@ impl WallTime {
     pub(crate) fn format(self, cluster_ms: u64) -> String {
         conclave_mount::format_time(self.of(cluster_ms))
     }
+
+    /// The cluster time of a wall time that a caller sent.
+    pub(crate) fn cluster_ms_of(self, wall_ms: u64) -> u64 {
+        wall_ms.saturating_add_signed(self.skew_ms.saturating_neg())
+    }
 }

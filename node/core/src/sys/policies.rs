@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::{DurationMs, Flag, Object, present};
-use conclave_mount::{BodyFields, Kind, format_time, word};
+use conclave_mount::{BodyFields, Kind, word};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -11,6 +11,7 @@ use crate::policies::{self, NAME_BYTES_MAX, PolicyRecord, TEXT_BYTES_MAX};
 use crate::policy::Policy;
 use crate::routes::Ask;
 use crate::token::{DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY};
+use crate::wall_time::WallTime;
 use crate::{Error, ErrorCode, Response};
 
 /// All texts in one answer.
@@ -44,7 +45,8 @@ pub(super) fn list_detailed(ask: &mut Ask<'_>) -> Result<Response, Error> {
                  read them individually"
             )));
         }
-        views.insert(name.as_str(), View::new(name, "policy", &record).0);
+        let wall = ask.core.wall_time(ask.call.now_ms);
+        views.insert(name.as_str(), View::new(name, "policy", &record, wall).0);
     }
     let keys: Vec<_> = views.keys().collect();
     Response::json(&json!({"keys": keys, "key_info": views}))
@@ -65,14 +67,14 @@ fn show(ask: &mut Ask<'_>, field: &str) -> Result<Response, Error> {
         return Response::json(&json!({"name": name, field: ""}));
     }
     let record = policies::load(ask.tx, &name, ask.call.now_ms)?.ok_or_else(Error::not_found)?;
-    Response::json(&View::new(&name, field, &record).0)
+    Response::json(&View::new(&name, field, &record, ask.core.wall_time(ask.call.now_ms)).0)
 }
 
 /// A policy as it is shown.
 struct View(Value);
 
 impl View {
-    fn new(name: &str, field: &str, record: &PolicyRecord) -> Self {
+    fn new(name: &str, field: &str, record: &PolicyRecord, wall: WallTime) -> Self {
         let mut view = json!({
             "name": name,
             field: record.text,
@@ -80,10 +82,10 @@ impl View {
             "cas_required": record.cas_required,
         });
         if record.modified_ms > 0 {
-            view["modified"] = format_time(record.modified_ms).into();
+            view["modified"] = wall.format(record.modified_ms).into();
         }
         if record.expires_ms > 0 {
-            view["expiration"] = format_time(record.expires_ms).into();
+            view["expiration"] = wall.format(record.expires_ms).into();
         }
         Self(view)
     }
@@ -118,7 +120,7 @@ fn change(
         modified_ms: now_ms,
         version: 0,
         cas_required: body.cas_required.map_or(base.cas_required, |Flag(required)| required),
-        expires_ms: body.expires_ms(now_ms)?.unwrap_or(base.expires_ms),
+        expires_ms: body.expires_ms(ask.core.wall_time(now_ms))?.unwrap_or(base.expires_ms),
         covers_later_namespaces: true,
     };
     policies::put(ask.tx, &name, record, &parsed)?;
@@ -257,7 +259,8 @@ impl Body {
     }
 
     /// When it ends, 0 for never; none where nothing is said about that.
-    fn expires_ms(&self, now_ms: u64) -> Result<Option<u64>, Error> {
+    fn expires_ms(&self, wall: WallTime) -> Result<Option<u64>, Error> {
+        let now_ms = wall.cluster_ms;
         let end_ms = match (&self.expiration, self.ttl) {
             (Some(Some(_)), Some(_)) => {
                 return Err(Error::invalid("specify only one of 'expiration' and 'ttl'"));
@@ -265,7 +268,7 @@ impl Body {
             (Some(Some(time)), None) => {
                 let time = time.parse::<jiff::Timestamp>().ok();
                 let time = time.and_then(|time| u64::try_from(time.as_millisecond()).ok());
-                time.ok_or_else(|| {
+                time.map(|wall_ms| wall.cluster_ms_of(wall_ms)).ok_or_else(|| {
                     Error::invalid("'expiration' must be a time like 2030-01-02T15:04:05Z")
                 })?
             }

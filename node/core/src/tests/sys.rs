@@ -404,3 +404,16 @@ fn a_node_that_has_served_nothing_knows_which_headers_are_audited() {
     bench.write("sys/config/auditing/request-headers/x-team", &json!({})).unwrap();
     assert_eq!(follower.audited_headers(), ["x-team"]);
 }
+
+#[test]
+fn a_policy_expires_at_the_wall_time_that_was_sent() {
+    let bench = Bench::new();
+    bench.world.wall_behind_ms.store(3_600_000, std::sync::atomic::Ordering::Relaxed);
+    let expiration = crate::format_time(bench.core.wall_ms() + 60_000);
+    let policy = "path \"a\" { capabilities = [\"read\"] }";
+    let path = "sys/policies/acl/brief";
+    bench.write(path, &json!({"policy": policy, "expiration": expiration})).unwrap();
+    assert_eq!(bench.read(path).unwrap()["expiration"], expiration);
+    bench.wait(60_000);
+    assert_eq!(code(bench.read(path)), ErrorCode::NotFound);
+}

@@ -99,7 +99,14 @@ struct CancelBody {
 #[serde(transparent)]
 pub(super) struct PgpKeys(Option<TextList>);
 
+pub(super) const NO_PGP_IN_NAMESPACES: &str = "'pgp_keys' is not supported for a namespace's seal";
+
 impl PgpKeys {
+    /// A request for encrypted shares must not return them in clear.
+    pub(super) fn refuse_for_namespace(&self) -> Result<(), Error> {
+        if self.texts().is_empty() { Ok(()) } else { Err(Error::invalid(NO_PGP_IN_NAMESPACES)) }
+    }
+
     pub(super) fn texts(&self) -> &[String] {
         self.0.as_ref().map_or(&[], |TextList(keys)| keys)
     }

@@ -168,9 +168,7 @@ pub(super) struct StartBody {
 impl StartBody {
     /// The plan for a namespace's seal, whose shares cannot be encrypted.
     pub(super) fn plan(&self) -> Result<RekeyPlan, Error> {
-        if !self.pgp_keys.texts().is_empty() {
-            return Err(Error::invalid("'pgp_keys' is not supported for a namespace's seal"));
-        }
+        self.pgp_keys.refuse_for_namespace()?;
         self.numbers()
     }
 

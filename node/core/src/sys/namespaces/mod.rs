@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::key_shares::GIVE;
+use super::key_shares::{GIVE, PgpKeys};
 use super::rekey::START_REKEY;
 use super::route;
 use crate::leases::Ending;
@@ -197,7 +197,8 @@ fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 /// Makes one, or notes something on one that is there.
 fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Body { custom_metadata, seal }) = ask.request.parse()?;
+    let Object(Body { custom_metadata, seal, pgp_keys }) = ask.request.parse()?;
+    pgp_keys.refuse_for_namespace()?;
     let metadata = custom_metadata.map(|TextMap(metadata)| metadata);
     metadata.as_ref().map_or(Ok(()), check_metadata)?;
     let plan = shares::parse_plan(seal.as_deref().unwrap_or_default())?;
@@ -423,12 +424,15 @@ impl<'a> View<'a> {
 const NAMESPACE: BodyFields = BodyFields::of::<Body>(&[
     word("custom_metadata", "Custom metadata, as strings by name."),
     word("seal", "The namespace's own seal: `seal \"shamir\" { shares = 5 threshold = 3 }`."),
+    word("pgp_keys", "Not supported: must be empty."),
 ]);
 
 #[derive(Deserialize)]
 struct Body {
     custom_metadata: Option<TextMap>,
     seal: Option<String>,
+    #[serde(default)]
+    pgp_keys: PgpKeys,
 }
 
 const CHANGES: BodyFields = BodyFields::of::<Changes>(&[word(

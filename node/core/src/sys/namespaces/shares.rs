@@ -11,6 +11,7 @@ use conclave_barrier::{NamespaceId, NamespaceKeys};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
+use super::super::key_shares::NO_PGP_IN_NAMESPACES;
 use crate::key_ceremonies::{RekeyPlan, Share};
 use crate::namespaces::ShareRecord;
 use crate::{Core, Error};
@@ -40,6 +41,9 @@ pub(super) fn parse_plan(text: &str) -> Result<Option<RekeyPlan>, Error> {
         }
         _ => return Err(wrong()),
     };
+    if inner.get("pgp_keys").any(|item| item.value.as_list().is_none_or(|keys| !keys.is_empty())) {
+        return Err(Error::invalid(NO_PGP_IN_NAMESPACES));
+    }
     let number = |name: &str| {
         let value = inner.get(name).next().and_then(|item| item.value.as_i64());
         value.and_then(|value| u8::try_from(value).ok()).ok_or_else(wrong)

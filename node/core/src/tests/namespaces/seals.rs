@@ -137,3 +137,16 @@ fn whose_shares_are_lost_can_still_be_deleted() {
     assert_eq!(bench.ledger.count_below(&id), 0);
     assert_eq!(code(bench.read("sys/namespaces/t")), ErrorCode::NotFound);
 }
+
+#[test]
+fn a_request_for_encrypted_shares_creates_no_namespace() {
+    let bench = Bench::new();
+    let seal = |extra: &str| format!("seal \"shamir\" {{ shares = 1 threshold = 1 {extra} }}");
+    for body in
+        [json!({"seal": seal("pgp_keys = [\"a\"]")}), json!({"seal": seal(""), "pgp_keys": ["a"]})]
+    {
+        let error = bench.write("sys/namespaces/t", &body).unwrap_err();
+        assert!(error.message.contains("'pgp_keys' is not supported"), "{}", error.message);
+    }
+    bench.write("sys/namespaces/t", &json!({"seal": seal("pgp_keys = []")})).unwrap();
+}

@@ -48,7 +48,7 @@ pub(crate) struct Cluster {
 /// How the nodes are run.
 #[derive(clap::Args, Clone, Copy, Default)]
 pub(crate) struct Tuning {
-    /// Runs our nodes as docs/performance.md advises for throughput: `read_linger_ms = 1`, under `chrt --batch`.
+    /// Tune the nodes for throughput: `read_linger_ms = 1`, under `chrt --batch`.
     #[arg(long)]
     tuned: bool,
 }
@@ -206,11 +206,11 @@ impl Mortal for Cluster {
             .stderr(log)
             .kill_on_drop(true)
             .spawn()?;
-        node.pid = child.id().context("the node ended at once")?;
+        node.pid = child.id().context("the node exited at start-up")?;
         self.restarted.push(child);
         let address = node.api_addr.clone();
         let client = self.client(&address).await?;
-        until(START_MAX, "the restart of a node", async || {
+        until(START_MAX, "a node restart", async || {
             let status = client.operator().status(Some(&address)).await;
             let caught_up = |status: NodeStatus| {
                 let behind = status.committed_index.saturating_sub(status.applied_index);
@@ -243,9 +243,9 @@ async fn supervise(
         .stdout(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
-    until(START_MAX, "the start of a cluster", async || {
+    until(START_MAX, "cluster start-up", async || {
         let ended = supervisor.try_wait()?;
-        anyhow::ensure!(ended.is_none(), "conclaved dev ended before its cluster was ready");
+        anyhow::ensure!(ended.is_none(), "conclaved dev exited before its cluster was ready");
         Ok(ready_file.exists())
     })
     .await?;

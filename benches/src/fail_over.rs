@@ -12,13 +12,13 @@ use crate::pace::{now, pause, within};
 /// `conclave-benches fail-over`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Leaders that are killed.
+    /// Number of leader kills.
     #[arg(long, default_value_t = 10)]
     kills: usize,
-    /// First kills OpenBao's (the program at PATH): as quick as it can be set, and as it is by default.
+    /// Also measure this OpenBao program, with its fastest and its default timing.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]
     openbao: Option<std::path::PathBuf>,
-    /// First kills etcd's (Debian's package `etcd-server`).
+    /// Also measure etcd (Debian's package `etcd-server`).
     #[arg(long)]
     etcd: bool,
 }
@@ -75,7 +75,7 @@ pub(crate) async fn median(cluster: &mut impl Mortal, kills: usize) -> anyhow::R
         cluster.restart(leader).await?;
     }
     times.sort_by(f64::total_cmp);
-    times.get(times.len() / 2).copied().context("nobody was killed")
+    times.get(times.len() / 2).copied().context("no leader was killed")
 }
 
 /// Writes at two nodes until one of them takes it.

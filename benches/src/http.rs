@@ -39,7 +39,7 @@ impl Door {
             door.nodes.rotate_left(1);
             door.pids.rotate_left(1);
         }
-        anyhow::bail!("nobody leads")
+        anyhow::bail!("no leader")
     }
 
     /// An error where another node leads by now: what was measured was not the leader.

@@ -24,22 +24,22 @@ pub(crate) struct Arguments {
     schedule: Schedule,
     #[command(flatten)]
     tuning: Tuning,
-    /// Numbers of clients, each with a connection of its own and one request under way.
+    /// Client counts. Each client has its own connection and one request in flight.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 128])]
     clients: Vec<usize>,
-    /// Secrets that are there.
+    /// Number of stored secrets.
     #[arg(long, default_value_t = 100_000)]
     secrets: usize,
-    /// Bytes of a value.
+    /// Value size in bytes.
     #[arg(long, default_value_t = 300)]
     value_bytes: usize,
-    /// Requests a second of the point at a fixed rate; half of what the slower system can do if not given.
+    /// Requests per second of the fixed-rate run [default: half the slower system's maximum]
     #[arg(long)]
     rate: Option<u32>,
-    /// Takes turns with three nodes of OpenBao (the program at PATH).
+    /// Alternate with three nodes of this OpenBao program.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]
     openbao: Option<std::path::PathBuf>,
-    /// Leaves the writes out.
+    /// Skip the writes.
     #[arg(long)]
     only_reads: bool,
 }
@@ -96,17 +96,21 @@ async fn compare_reads(
         }
         let mut judge = |what, ratio, goal| turns.judge(what, clients, ratio, goal);
         let rate = |turn: &Figures| turn.per_second;
-        judge("reads/s, with audit log to without", ours.to(silent, rate), Goal::AtLeast(0.7));
+        judge(
+            "reads/s, with audit log relative to without",
+            ours.to(silent, rate),
+            Goal::AtLeast(0.7),
+        );
         for (what, spread) in [
-            ("reads/s, clients dealt to all nodes, to the leader alone", dealt),
-            ("reads/s, as many clients at each node, to the leader alone", at_each),
+            ("reads/s, clients spread over all nodes, relative to leader only", dealt),
+            ("reads/s, as many clients per node, relative to leader only", at_each),
         ] {
             judge(what, spread.to(ours, rate), Goal::AtLeast(0.9));
         }
         if let Some(theirs) = theirs {
             judge("reads/s, to OpenBao's", ours.to(theirs, rate), Goal::AtLeast(6.0));
             let cpu = ours.to(theirs, |turn| turn.cpu_seconds_per_1000);
-            judge("CPU of a read, to OpenBao's", cpu, Goal::AtMost(0.125));
+            judge("CPU per read, relative to OpenBao", cpu, Goal::AtMost(0.125));
         }
     }
     let rate = arguments.rate.unwrap_or((best / 2.0) as u32);
@@ -134,7 +138,7 @@ async fn compare_writes(
         let p50 = ours.to(theirs, |turn| turn.p50_ms);
         let rate = ours.to(theirs, |turn| turn.per_second);
         match clients {
-            1 => turns.judge("p50 of a write, to OpenBao's", clients, p50, Goal::AtMost(0.333)),
+            1 => turns.judge("write p50, relative to OpenBao", clients, p50, Goal::AtMost(0.333)),
             _ => turns.judge("writes/s, to OpenBao's", clients, rate, Goal::AtLeast(6.0)),
         }
     }

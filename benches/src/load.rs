@@ -151,7 +151,7 @@ pub(crate) async fn each<W: Work>(works: Vec<W>, count: usize) -> anyhow::Result
 
 /// Waits until these nodes have done what they put off: it is theirs, and not of who is measured next.
 pub(crate) async fn settle(pids: &[u32]) -> anyhow::Result<()> {
-    until(SETTLE_MAX, "that the nodes come to rest", async || {
+    until(SETTLE_MAX, "the nodes to become idle", async || {
         let before = cpu_seconds(pids)?;
         pause(SETTLE_LOOK).await;
         Ok(cpu_seconds(pids)? - before < SETTLE_LOOK.as_secs_f64() / 3.0)

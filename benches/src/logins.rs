@@ -17,10 +17,10 @@ use crate::turns::{Goal, Schedule, Turns};
 pub(crate) struct Arguments {
     #[command(flatten)]
     schedule: Schedule,
-    /// Numbers of clients, each with a connection of its own and one request under way.
+    /// Client counts. Each client has its own connection and one request in flight.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
     clients: Vec<usize>,
-    /// Takes turns with three nodes of OpenBao (the program at PATH).
+    /// Alternate with three nodes of this OpenBao program.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]
     openbao: Option<std::path::PathBuf>,
 }
@@ -54,7 +54,12 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
             });
             if let ([ours, theirs], APPROLE, 2..) = (&taken.await?[..], path, clients) {
                 let ratio = ours.to(theirs, |turn| turn.per_second);
-                turns.judge("AppRole logins/s, to OpenBao's", clients, ratio, Goal::AtLeast(6.0));
+                turns.judge(
+                    "AppRole logins/s, relative to OpenBao",
+                    clients,
+                    ratio,
+                    Goal::AtLeast(6.0),
+                );
             }
         }
     }

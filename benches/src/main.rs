@@ -52,7 +52,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Fills a cluster under a memory limit; watches memory and pauses as snapshots come and go.
+    /// Memory use and write pauses during snapshots of a large state, under a memory limit.
     BigState(big_state::Arguments),
     /// Transit, JWT login and PostgreSQL credentials.
     Engines(engines::Arguments),
@@ -62,11 +62,11 @@ enum Command {
     Kv(kv::Arguments),
     /// Issuing leases, mass expiry, memory per lease, and failover with many leases.
     Leases(leases::Arguments),
-    /// AppRole logins, making tokens, and logins with passwords, over HTTP with an audit log in a file.
+    /// AppRole logins, token creation and password logins, over HTTP with a file audit log.
     Logins(logins::Arguments),
-    /// What the leader's memory grows by with secrets and tokens.
+    /// The leader's memory use per secret and per token.
     Memory(memory::Arguments),
-    /// Draws what was measured: memory curves and failover times.
+    /// Plot the measured memory use and failover times.
     Plot(plot::Arguments),
 }
 
@@ -76,22 +76,22 @@ struct LoadArguments {
     schedule: Schedule,
     #[command(flatten)]
     tuning: Tuning,
-    /// Numbers of clients, each with one request under way.
+    /// Client counts. Each client has one request in flight.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 128])]
     clients: Vec<usize>,
-    /// Secrets that are there.
+    /// Number of stored secrets.
     #[arg(long, default_value_t = 100_000)]
     secrets: usize,
-    /// Bytes of a value.
+    /// Value size in bytes.
     #[arg(long, default_value_t = 300)]
     value_bytes: usize,
-    /// Takes turns with three members of etcd (Debian's package `etcd-server`).
+    /// Alternate with three etcd members (Debian's package `etcd-server`).
     #[arg(long)]
     etcd: bool,
-    /// Takes turns with three members of etcd that ask for a token, of a user with 20 permissions.
+    /// Alternate with three etcd members that require a token, for a user with 20 permissions.
     #[arg(long)]
     etcd_with_auth: bool,
-    /// Leaves the reads out.
+    /// Skip the reads.
     #[arg(long)]
     only_writes: bool,
 }

@@ -16,7 +16,7 @@ use crate::process::Memory;
 /// `conclave-benches memory`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Secrets of 300 B, and as many tokens.
+    /// Number of 300 B secrets, and of tokens.
     #[arg(long, default_value_t = 100_000)]
     count: usize,
     /// Also measures OpenBao (the program at PATH).

@@ -94,7 +94,7 @@ impl Mortal for OpenBao {
 
     async fn leader(&self) -> anyhow::Result<usize> {
         let mut leader = 0;
-        until(START_MAX, "a leader of OpenBao", async || {
+        until(START_MAX, "an OpenBao leader", async || {
             for (place, client) in self.clients.iter().enumerate() {
                 if client.get("sys/health").await.is_ok_and(|(status, _)| status == LEADS) {
                     leader = place;
@@ -117,7 +117,7 @@ impl Mortal for OpenBao {
 
     async fn restart(&mut self, place: usize) -> anyhow::Result<()> {
         self.nodes[place].process = spawn(&self.program, &self.nodes[place].place)?;
-        until(START_MAX, "the restart of a node of OpenBao", async || {
+        until(START_MAX, "an OpenBao node's restart", async || {
             let health = self.clients[place].get("sys/health").await;
             Ok(health.is_ok_and(|(status, _)| status == STANDS_BY || status == LEADS))
         })
@@ -180,14 +180,14 @@ async fn initialise(node: &Http) -> anyhow::Result<String> {
         Ok(answer.is_some())
     })
     .await?;
-    let (_, body) = answer.context("no answer")?;
+    let (_, body) = answer.context("no response")?;
     let answer: Value = serde_json::from_slice(&body)?;
     Ok(answer["root_token"].as_str().context("no root token")?.to_owned())
 }
 
 /// Until the first leads, the others serve beside it, and all have a vote.
 async fn wait_for_all(clients: &[Http]) -> anyhow::Result<()> {
-    until(START_MAX, "the start of OpenBao", async || {
+    until(START_MAX, "OpenBao's start-up", async || {
         for (client, wanted) in clients.iter().zip([LEADS, STANDS_BY, STANDS_BY]) {
             let health = client.get("sys/health").await;
             if !health.is_ok_and(|(status, _)| status == wanted) {

@@ -60,7 +60,7 @@ pub(crate) async fn until(
 ) -> anyhow::Result<()> {
     let begun = now();
     while !check().await? {
-        anyhow::ensure!(begun.elapsed() < limit, "{what} did not happen within {limit:?}");
+        anyhow::ensure!(begun.elapsed() < limit, "timed out after {limit:?} waiting for {what}");
         pause(POLL).await;
     }
     Ok(())

@@ -15,6 +15,6 @@ pub(crate) fn lender() -> anyhow::Result<PathBuf> {
 fn sibling(name: &str, build: &str) -> anyhow::Result<PathBuf> {
     let here = std::env::current_exe()?;
     let path = here.parent().unwrap_or(Path::new(".")).join(name);
-    anyhow::ensure!(path.exists(), "{} is not there: run `{build}`", path.display());
+    anyhow::ensure!(path.exists(), "{} does not exist: run `{build}`", path.display());
     Ok(path)
 }

@@ -10,13 +10,14 @@ use crate::load::{Figures, TABLE_HEAD};
 /// How long and how often each point is measured.
 #[derive(clap::Args)]
 pub(crate) struct Schedule {
-    /// Seconds a turn. Many turns of 0.3 tell rates of reads apart best; CPU time, p99 and writes need long ones.
+    /// Seconds per round. Many rounds of 0.3 compare read rates best;
+    /// CPU time, p99 and writes need long ones.
     #[arg(long, default_value = "3", value_parser = seconds)]
     seconds: Duration,
-    /// Turns of each side; the median of their ratios counts.
+    /// Rounds per system; the result is the median of their ratios.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     turns: u8,
-    /// Also writes the figures of every turn as JSON.
+    /// Also write the figures of every round to this JSON file.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }
@@ -30,7 +31,7 @@ impl Schedule {
 
 fn seconds(text: &str) -> anyhow::Result<Duration> {
     let span = Duration::try_from_secs_f64(text.parse()?)?;
-    anyhow::ensure!(!span.is_zero(), "a turn takes some time");
+    anyhow::ensure!(!span.is_zero(), "the duration must be positive");
     Ok(span)
 }
 

@@ -124,12 +124,12 @@ impl Cluster {
             .kill_on_drop(true)
             .spawn()
             .context("conclaved cannot be started")?;
-        let start = pace::until(START_MAX, "the start of a cluster", async || {
+        let start = pace::until(START_MAX, "cluster start-up", async || {
             ready_file.exists() || supervisor.try_wait().ok().flatten().is_some()
         });
         start.await?;
         let text = std::fs::read_to_string(&ready_file)
-            .context("conclaved dev ended before its cluster was ready")?;
+            .context("conclaved dev exited before its cluster was ready")?;
         let ready = serde_json::from_str(&text).context("the ready file")?;
         let remains = Remains::of(directory.path());
         Ok(Self { program, ready, remains, directory, supervisor, own: BTreeMap::new() })
@@ -210,7 +210,7 @@ impl Cluster {
     /// Sends a signal to a node.
     pub(crate) fn signal(&self, place: usize, signal: Signal) -> anyhow::Result<()> {
         let pid = i32::try_from(self.ready.nodes[place].pid)?;
-        let pid = Pid::from_raw(pid).context("the node runs no more")?;
+        let pid = Pid::from_raw(pid).context("the node is not running")?;
         kill_process(pid, signal).context("kill")
     }
 
@@ -218,16 +218,16 @@ impl Cluster {
     /// again must find them free.
     pub(crate) async fn wait_ended(&mut self, place: usize) -> anyhow::Result<()> {
         if let Some(own) = self.own.get_mut(&place) {
-            pace::within(STOP_MAX, "the end of a node", own.child.wait()).await??;
+            pace::within(STOP_MAX, "node exit", own.child.wait()).await??;
         } else {
             let pid = i32::try_from(self.ready.nodes[place].pid)?;
-            let pid = Pid::from_raw(pid).context("the node runs no more")?;
+            let pid = Pid::from_raw(pid).context("the node is not running")?;
             let gone = async || test_kill_process(pid).is_err();
-            pace::until(STOP_MAX, "the end of a node", gone).await?;
+            pace::until(STOP_MAX, "node exit", gone).await?;
         }
         let addresses = self.ready.nodes[place].addresses()?;
         let free = async || addresses.iter().all(|address| ports::is_free(*address));
-        pace::until(STOP_MAX, "the ports of a node that ended", free).await
+        pace::until(STOP_MAX, "the release of a stopped node's ports", free).await
     }
 
     /// Kills a node without warning; one that has ended by itself is left alone.
@@ -291,7 +291,7 @@ impl Cluster {
             .stderr(log)
             .kill_on_drop(true)
             .spawn()?;
-        self.ready.nodes[place].pid = child.id().context("the node ended at once")?;
+        self.ready.nodes[place].pid = child.id().context("the node exited at start-up")?;
         self.own.insert(place, Own { child, log_begin });
         Ok(())
     }
@@ -327,10 +327,10 @@ impl Cluster {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let output = pace::within(STOP_MAX, "the end of a command", run).await??;
+        let output = pace::within(STOP_MAX, "command exit", run).await??;
         let complaint = String::from_utf8_lossy(&output.stderr);
         anyhow::ensure!(output.status.success(), "conclave {}: {complaint}", words.join(" "));
-        serde_json::from_slice(&output.stdout).context("what conclave printed")
+        serde_json::from_slice(&output.stdout).context("the output of conclave")
     }
 
     /// Sets the data of a node that stays out aside by the one command, deletes it, and starts the
@@ -394,7 +394,7 @@ impl Cluster {
             "leader_api_addr": config["api_addr"].clone(),
             "leader_cluster_addr": config["cluster_addr"].clone(),
         });
-        peers.as_array_mut().context("retry_join is no list")?.push(known);
+        peers.as_array_mut().context("retry_join is not a list")?.push(known);
         config["storage"]["raft"]["retry_join"] = peers;
         config["storage"]["raft"]["node_id"] = json!(name);
         config["api_addr"] = json!(format!("https://{api}"));
@@ -434,11 +434,11 @@ impl Cluster {
             terminate(&mut own.child);
         }
         for own in self.own.values_mut() {
-            let ended = pace::within(STOP_MAX, "the end of a node", own.child.wait()).await;
-            ended.context("SIGTERM does not end a restarted node")??;
+            let ended = pace::within(STOP_MAX, "node exit", own.child.wait()).await;
+            ended.context("SIGTERM does not stop a restarted node")??;
         }
         terminate(&mut self.supervisor);
-        pace::within(STOP_MAX, "the end of conclaved dev", self.supervisor.wait()).await??;
+        pace::within(STOP_MAX, "the exit of conclaved dev", self.supervisor.wait()).await??;
         std::fs::remove_file(self.directory.path().join("ready.json"))?;
         self.remains.forget();
         Ok(self.directory)

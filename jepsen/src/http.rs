@@ -105,7 +105,7 @@ impl Raw {
     }
 
     async fn raw_exchange(&self, bytes: &[u8], limit: Duration) -> anyhow::Result<Vec<u8>> {
-        pace::within(limit, "an answer", async {
+        pace::within(limit, "a response", async {
             let mut stream = self.connect(None).await?;
             // A node that refuses early may stop reading; its answer counts all the same.
             let _ = stream.write_all(bytes).await;
@@ -129,7 +129,7 @@ fn parse(answer: &[u8]) -> anyhow::Result<(u16, Vec<u8>)> {
     let head = String::from_utf8_lossy(&answer[..end]).to_lowercase();
     let status =
         head.split(' ').nth(1).and_then(|status| status.parse().ok()).with_context(|| {
-            format!("no HTTP answer but {:?}", head.chars().take(80).collect::<String>())
+            format!("not an HTTP response: {:?}", head.chars().take(80).collect::<String>())
         })?;
     let body = answer.get(end + 4..).unwrap_or_default();
     let chunked = head.contains("transfer-encoding: chunked");
@@ -140,15 +140,15 @@ fn parse(answer: &[u8]) -> anyhow::Result<(u16, Vec<u8>)> {
 fn dechunk(mut rest: &[u8]) -> anyhow::Result<Vec<u8>> {
     let mut body = Vec::new();
     loop {
-        let end = rest.windows(2).position(|two| two == b"\r\n").context("a cut chunk")?;
+        let end = rest.windows(2).position(|two| two == b"\r\n").context("a truncated chunk")?;
         let size = std::str::from_utf8(&rest[..end])?.split(';').next().unwrap_or_default();
         let size = usize::from_str_radix(size.trim(), 16)?;
         if size == 0 {
             return Ok(body);
         }
         let begin = end + 2;
-        body.extend_from_slice(rest.get(begin..begin + size).context("a cut chunk")?);
-        rest = rest.get(begin + size + 2..).context("a cut chunk")?;
+        body.extend_from_slice(rest.get(begin..begin + size).context("a truncated chunk")?);
+        rest = rest.get(begin + size + 2..).context("a truncated chunk")?;
     }
 }
 

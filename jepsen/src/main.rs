@@ -29,8 +29,8 @@ use report::Report;
 use rows::AtScale;
 use workloads::{Effort, Workload};
 
-/// Runs fault workloads against real clusters and prints one line of figures for each. What readers
-/// may want to keep (tables, raw times) is left in `target/jepsen`.
+/// Runs fault workloads against real clusters and prints one line of results for each. Tables and
+/// raw timings are written to `target/jepsen`.
 #[derive(Parser)]
 #[command(name = "conclave-jepsen", version)]
 struct Arguments {
@@ -41,7 +41,7 @@ struct Arguments {
     /// of one workload. `JEPSEN_CONCLAVED` overrides the `conclaved` beside this program.
     #[arg(value_parser = parse_selection)]
     what: Selection,
-    /// Lengthens what is counted or timed by this factor.
+    /// Multiplies operation counts and durations by this factor.
     #[arg(long, default_value_t = 1)]
     scale: u32,
     /// Runs one workload as `all` would.
@@ -90,7 +90,7 @@ fn parse_selection(text: &str) -> Result<Selection, String> {
         _ => {
             let names = known.map(Workload::name).collect::<Vec<_>>().join(", ");
             Err(format!(
-                "give short, ci, timed, untimed, all, rolling-upgrade, rows-at-scale or one of {names}"
+                "expected short, ci, timed, untimed, all, rolling-upgrade, rows-at-scale or one of {names}"
             ))
         }
     }
@@ -163,7 +163,7 @@ async fn attempt(workload: Workload, effort: Effort) -> anyhow::Result<Report> {
     // Boxed: the futures of whole workloads are large.
     match Box::pin(workload.run(effort)).await {
         Err(error) if effort.short && is_unavailability(&format!("{error:#}")) => {
-            println!("   repeating {}, which met an election: {error:#}", workload.name());
+            println!("   repeating {} after an unexpected election: {error:#}", workload.name());
             Box::pin(workload.run(effort)).await
         }
         outcome => outcome,
@@ -192,7 +192,7 @@ async fn run(
         }
         Err(error) => {
             println!("   FAILED: {name}: {error:#}");
-            println!("   again: cargo run -p conclave-jepsen -- {name} {options}");
+            println!("   rerun: cargo run -p conclave-jepsen -- {name} {options}");
             Err(format!("{name}: {}", one_line(&format!("{error:#}"))))
         }
     }

@@ -50,7 +50,7 @@ pub(crate) async fn within<T>(
     let limit = if limit >= HANG_DETECTOR_MIN { threshold(limit) } else { limit };
     tokio::time::timeout(limit, future)
         .await
-        .map_err(|_| anyhow::anyhow!("{what} did not happen within {limit:?}"))
+        .map_err(|_| anyhow::anyhow!("timed out after {limit:?} waiting for {what}"))
 }
 
 /// Polls `check` until it is true.

@@ -17,7 +17,7 @@ pub(crate) fn take(count: u16) -> anyhow::Result<u16> {
             return Ok(first);
         }
     }
-    anyhow::bail!("no {count} free ports in a row from {FIRST} on")
+    anyhow::bail!("no {count} consecutive free ports from {FIRST} on")
 }
 
 /// Whether nobody listens there.

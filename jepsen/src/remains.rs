@@ -25,8 +25,8 @@ impl Drop for Remains {
     fn drop(&mut self) {
         let Some(directory) = self.directory.take() else { return };
         match keep_logs(&directory) {
-            Ok(folder) => println!("   the logs of its nodes: {}", folder.display()),
-            Err(error) => println!("   the logs of its nodes could not be kept: {error:#}"),
+            Ok(folder) => println!("   node logs: {}", folder.display()),
+            Err(error) => println!("   cannot keep the node logs: {error:#}"),
         }
     }
 }

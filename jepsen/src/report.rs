@@ -60,7 +60,7 @@ impl Report {
 /// Where files for readers go: `jepsen` beside the folder of this program.
 pub(crate) fn folder() -> anyhow::Result<PathBuf> {
     let program = std::env::current_exe()?;
-    let target = program.ancestors().nth(2).context("the program lies in no target directory")?;
+    let target = program.ancestors().nth(2).context("the program is not in a target directory")?;
     let folder = target.join("jepsen");
     std::fs::create_dir_all(&folder)?;
     Ok(folder)

@@ -65,9 +65,9 @@ impl Cluster {
             .stdout(Stdio::null())
             .kill_on_drop(true)
             .spawn()?;
-        pace::until(START_MAX, "the start of a cluster", async || {
+        pace::until(START_MAX, "cluster start-up", async || {
             let ended = supervisor.try_wait()?;
-            anyhow::ensure!(ended.is_none(), "conclaved dev ended before its cluster was ready");
+            anyhow::ensure!(ended.is_none(), "conclaved dev exited before its cluster was ready");
             Ok(ready_file.exists())
         })
         .await?;
@@ -123,7 +123,7 @@ impl Cluster {
             self.start(node, sampler)?;
         }
         for node in 0..NODES {
-            pace::until(START_MAX, "a node that serves", async || {
+            pace::until(START_MAX, "a serving node", async || {
                 self.check_running()?;
                 Ok(self.status(node).await.is_some_and(|s| !s.sealed && s.leader_id != 0))
             })
@@ -145,7 +145,7 @@ impl Cluster {
             .stderr(self.log(node)?)
             .kill_on_drop(true)
             .spawn()?;
-        sampler.watch(node, child.id().context("a node ended at once")?);
+        sampler.watch(node, child.id().context("a node exited at start-up")?);
         self.running[node] = Some(child);
         Ok(())
     }
@@ -174,7 +174,7 @@ impl Cluster {
                 && let Some(status) = child.try_wait()?
             {
                 let name = &self.ready.nodes[node].name;
-                anyhow::bail!("{name} has ended ({status}); see {name}.log in the directory");
+                anyhow::bail!("{name} exited ({status}); see {name}.log in the directory");
             }
         }
         Ok(())
@@ -228,7 +228,7 @@ impl Cluster {
 
     /// Makes this node the leader.
     pub(crate) async fn make_leader(&self, node: usize) -> anyhow::Result<()> {
-        pace::until(LEAD_MAX, "a change of the leader", async || {
+        pace::until(LEAD_MAX, "a leader change", async || {
             match self.leader().await {
                 Some(leader) if leader == node => return Ok(true),
                 Some(leader) => {

@@ -33,7 +33,7 @@ impl Limit {
         match self {
             Self::Group(group) if group.version == 2 => "cgroup v2, memory.max",
             Self::Group(_) => "cgroup v1, memory.limit_in_bytes",
-            Self::Measured => "none here: only measured against it",
+            Self::Measured => "not enforced, only compared",
         }
     }
 

@@ -34,40 +34,40 @@ use writers::{SMALL_VALUE_BYTES, Steady};
 /// `conclave-benches big-state`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// MiB of secrets.
+    /// Total size of the secrets, in MiB.
     #[arg(long, default_value_t = 64)]
     mib: usize,
-    /// Of these, this many percent in values of 300 B; the rest in values of `--value-kib`.
+    /// Percentage stored as values of 300 B; the rest are values of `--value-kib`.
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u8).range(0..=100))]
     small_percent: u8,
-    /// KiB of a large value.
+    /// Size of a large value, in KiB.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     value_kib: u16,
-    /// MiB that a node may take.
+    /// Memory limit per node, in MiB.
     #[arg(long, default_value_t = 512)]
     limit_mib: u64,
-    /// Steady writes a second.
+    /// Background writes per second.
     #[arg(long, default_value_t = 1_000)]
     rate: u64,
-    /// Seconds of steady writes before a snapshot is built.
+    /// Seconds of background writes before a snapshot is built.
     #[arg(long, default_value_t = 10)]
     baseline_seconds: u64,
-    /// At the end a node is wiped once more, with the snapshots' default settings everywhere.
+    /// Finally wipe a node again, with the default snapshot settings on all nodes.
     #[arg(long)]
     default_snapshots: bool,
-    /// Ends with an error where a limit is exceeded.
+    /// Exit with an error if a limit is exceeded.
     #[arg(long)]
     check: bool,
-    /// MiB that a step may add to a node's resident memory.
+    /// Maximum growth of a node's resident memory in one step, in MiB.
     #[arg(long, default_value_t = 128.0)]
     growth_mib: f64,
-    /// Milliseconds that an apply may take, and that writes may pause longer than without a snapshot.
+    /// Maximum apply time, and maximum extra write pause during a snapshot, in milliseconds.
     #[arg(long, default_value_t = 100)]
     pause_ms: u64,
-    /// Where the samples go.
+    /// Output file for the memory samples.
     #[arg(long, value_name = "FILE", default_value = "target/bench/big-state.csv")]
     csv: PathBuf,
-    /// Works in this directory and keeps it.
+    /// Use this working directory and keep it.
     #[arg(long, value_name = "DIR")]
     directory: Option<PathBuf>,
 }
@@ -79,7 +79,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let sampler = Sampler::start()?;
     sampler.phase("start");
     let mut cluster = Cluster::make(directory, arguments.limit_mib << 20).await?;
-    println!("  limit of {} MiB a node: {}", arguments.limit_mib, cluster.limit_kind());
+    println!("  limit of {} MiB per node: {}", arguments.limit_mib, cluster.limit_kind());
     let outcome = Run { arguments: &arguments, sampler: &sampler }.steps(&mut cluster).await;
     sampler.write_csv(&arguments.csv)?;
     cluster.check_running()?;
@@ -195,14 +195,14 @@ impl Run<'_> {
         let data = cluster.data_dir(LEADER).to_path_buf();
         let before = Snapshots::of(&data).newest;
         let steady_since = self.sampler.elapsed();
-        pace::until(STEP_MAX, "a snapshot that is begun", async || {
+        pace::until(STEP_MAX, "a snapshot to start", async || {
             cluster.check_running()?;
             Ok(Snapshots::of(&data).draft)
         })
         .await?;
         let level = median(self.sampler.resident(LEADER, steady_since));
         let (at, from) = (self.sampler.phase("build"), pace::now());
-        pace::until(STEP_MAX, "a snapshot that is finished", async || {
+        pace::until(STEP_MAX, "a snapshot to finish", async || {
             cluster.check_running()?;
             Ok(Snapshots::of(&data).newest > before)
         })
@@ -233,7 +233,7 @@ impl Run<'_> {
 
         let (at, from) = (self.sampler.phase("install"), pace::now());
         cluster.start(WIPED, self.sampler)?;
-        pace::until(CATCH_UP_MAX, "a learner that catches up", async || {
+        pace::until(CATCH_UP_MAX, "a learner to catch up", async || {
             cluster.check_running()?;
             let Some(leader) = cluster.status(LEADER).await else { return Ok(false) };
             let Some(status) = cluster.status(WIPED).await else { return Ok(false) };
@@ -263,7 +263,7 @@ impl Run<'_> {
         std::fs::remove_dir_all(cluster.data_dir(LEADER).join("state"))?;
         let (at, from) = (self.sampler.phase("rebuild"), pace::now());
         cluster.start(LEADER, self.sampler)?;
-        pace::until(STEP_MAX, "a state that is rebuilt", async || {
+        pace::until(STEP_MAX, "a state rebuild", async || {
             cluster.check_running()?;
             let status = cluster.status(LEADER).await;
             Ok(status.is_some_and(|s| !s.sealed && s.applied_index >= target))

@@ -28,10 +28,10 @@ pub(crate) async fn round_trips(cluster: &Cluster) -> anyhow::Result<()> {
     let data = json!({"v": "z".repeat(MIB + 1)});
     let (status, _) = http.put("secret/data/long/http", &json!({"data": data})).await?;
     anyhow::ensure!(status == 413, "a value above 1 MiB by HTTP: {status} instead of 413");
-    let refused = kv.put("long/grpc", &data, None).await.err().context("it was taken by gRPC")?;
+    let refused = kv.put("long/grpc", &data, None).await.err().context("gRPC accepted it")?;
     let after = cluster.status(node).await.context("the leader is gone")?.committed_index;
     anyhow::ensure!(before == after, "something was proposed: {before} became {after}");
-    println!("  a value of 1 MiB goes round by both doors; one byte more: 413, {refused}");
+    println!("  a value of 1 MiB round-trips over HTTP and gRPC; one byte more: 413, {refused}");
     Ok(())
 }
 

@@ -97,7 +97,7 @@ impl Etcd {
             .stderr(std::fs::File::create(place.with_extension("log"))?)
             .kill_on_drop(true)
             .spawn()
-            .context("etcd: `apt install etcd-server` gives it")
+            .context("cannot start etcd; install it with `apt install etcd-server`")
     }
 
     /// Processes of the members.
@@ -107,7 +107,7 @@ impl Etcd {
 
     /// The process of the first leader.
     pub(crate) fn leader_pid(&self) -> anyhow::Result<u32> {
-        self.members[self.leader].id().context("it has ended")
+        self.members[self.leader].id().context("it has exited")
     }
 
     /// Runs `clients` clients for `span`, on so many keys that are there.
@@ -174,7 +174,7 @@ impl Etcd {
 impl Mortal for Etcd {
     async fn leader(&self) -> anyhow::Result<usize> {
         let mut leader = 0;
-        until(START_MAX, "a leader of etcd", async || {
+        until(START_MAX, "an etcd leader", async || {
             for member in 0..MEMBERS {
                 let Ok(channel) = self.channel(member).await else { continue };
                 let status: Result<Status, _> = call(&channel, None, STATUS, Empty {}).await;
@@ -204,7 +204,7 @@ impl Mortal for Etcd {
     async fn restart(&mut self, place: usize) -> anyhow::Result<()> {
         self.members[place] = self.spawn(place)?;
         let serves = async || Ok(within(ANSWER_MAX, self.write(place)).await.is_ok());
-        until(START_MAX, "the restart of a member of etcd", serves).await
+        until(START_MAX, "an etcd member's restart", serves).await
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) async fn require(channel: &Channel) -> anyhow::Result<()> {
     let Empty {} = call(channel, None, AUTH_ENABLE, Empty {}).await?;
     let put = Put { key: "bench/0".into(), value: "b".into() };
     let without_token: anyhow::Result<Empty> = call(channel, None, PUT, put).await;
-    anyhow::ensure!(without_token.is_err(), "etcd took a put without a token");
+    anyhow::ensure!(without_token.is_err(), "etcd accepted a put without a token");
     Ok(())
 }
 

@@ -24,22 +24,22 @@ use crate::pace::{now, pause, until};
 /// `conclave-benches leases`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Leases at rest.
+    /// Number of idle leases.
     #[arg(long, default_value_t = 1_000_000)]
     count: usize,
-    /// Leases that end in the same second.
+    /// Number of leases that expire in the same second.
     #[arg(long, default_value_t = 10_000)]
     together: usize,
-    /// Clients, each with a connection of its own and one request under way.
+    /// Number of clients, each with its own connection and one request in flight.
     #[arg(long, default_value_t = 64)]
     clients: usize,
-    /// Seconds a point.
+    /// Seconds per measurement.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// First lets tokens of OpenBao (the program at PATH) end in the same second, a fifth as many.
+    /// Also measure mass expiry in this OpenBao program, with a fifth as many tokens.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]
     openbao: Option<std::path::PathBuf>,
-    /// Leaders that are killed, without leases and with them.
+    /// Number of leader kills, with and without leases.
     #[arg(long, default_value_t = 10)]
     kills: usize,
 }
@@ -53,13 +53,13 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         let openbao = OpenBao::start(program, 1).await?;
         let (root, count) = (openbao.door().nodes.remove(0), arguments.together / 5);
         let ended = tokens::ended_per_second(&root, count, arguments.clients).await?;
-        println!("OpenBao: {count} tokens of one second ended at {ended:.0}/s\n");
+        println!("OpenBao: {count} tokens due in one second expired at {ended:.0}/s\n");
         openbao.stop().await?;
     }
     let mut cluster = Cluster::start_lenders().await?;
     let root = leader(&cluster).await?;
     let (status, body) = root.put("sys/mounts/lend", &json!({"type": "lender"})).await?;
-    ensure!(status == 204, "an engine that lends: {status} {body:?}");
+    ensure!(status == 204, "mounting the test engine: {status} {body:?}");
     println!("{TABLE_HEAD}");
     measure_rates(&cluster, &arguments).await?;
     end_together(&cluster, &arguments).await?;
@@ -72,8 +72,8 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let after = cluster.leader_mib().await?;
     let with = fail_over::median(&mut cluster, arguments.kills).await?;
     println!(
-        "\n{} leases at rest: made at {made:.0}/s; the leader had {before:.1} MiB and has {after:.1}, {:.2} MiB more for \
-         each 100,000",
+        "\n{} idle leases: created at {made:.0}/s; the leader had {before:.1} MiB and has \
+         {after:.1}, {:.2} MiB more per 100,000",
         arguments.count,
         (after - before) / arguments.count as f64 * 1e5
     );
@@ -161,21 +161,21 @@ async fn end_together(cluster: &Cluster, arguments: &Arguments) -> anyhow::Resul
     let path = move |turn| format!("lend/until/{}", end.as_millis() - turn as u128 % 1000);
     lend(cluster, arguments, arguments.together, path).await?;
     let lent = count(&root, LIVING).await? - resting;
-    ensure!(lent == arguments.together as u64, "they ended too early: {lent} are left");
+    ensure!(lent == arguments.together as u64, "they expired too early: {lent} are left");
     pause(end.saturating_sub(wall()? + Duration::from_secs(1))).await;
     let writers = root.clients(WRITERS, Writer).await?;
     let pids = cluster.pids();
     let writing = load::run("put meanwhile", writers, Pace::Closed, Duration::from_secs(4), &pids);
     let ending = async {
         let gone = async || Ok(count(&root, RETURNED).await? >= returned + lent);
-        until(END_MAX, "the end of the leases", gone).await?;
+        until(END_MAX, "lease expiry", gone).await?;
         Ok(wall()?.saturating_sub(end))
     };
     let (written, took) = tokio::try_join!(writing, ending)?;
-    ensure!(count(&root, LIVING).await? == resting, "leases that are back still count");
+    ensure!(count(&root, LIVING).await? == resting, "revoked leases are still counted");
     println!("{}", written.row());
     println!(
-        "\n{lent} leases of one second were back with their engine {} ms after it: {:.0}/s\n",
+        "\n{lent} leases due in one second were revoked {} ms after it: {:.0}/s\n",
         took.as_millis(),
         lent as f64 / took.as_secs_f64()
     );

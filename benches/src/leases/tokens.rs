@@ -22,12 +22,12 @@ pub(super) async fn ended_per_second(
     let end = wall()? + Duration::from_secs(10 + count as u64 / 100);
     let works = root.clients(clients, |connection| Maker { connection, end }).await?;
     load::each(works, count).await?;
-    ensure!(tokens(root).await? == count, "they ended too early");
+    ensure!(tokens(root).await? == count, "they expired too early");
     // A lifetime is a number of seconds, so the last falls due up to one later.
     pause((end + Duration::from_secs(1)).saturating_sub(wall()?)).await;
     let (left, begun) = (tokens(root).await?, now());
-    ensure!(left > 0, "all had ended when the last was due");
-    until(END_MAX, "the end of the tokens", async || Ok(tokens(root).await? == 0)).await?;
+    ensure!(left > 0, "all had expired when the last was due");
+    until(END_MAX, "token expiry", async || Ok(tokens(root).await? == 0)).await?;
     Ok(left as f64 / begun.elapsed().as_secs_f64())
 }
 

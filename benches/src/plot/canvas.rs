@@ -31,7 +31,7 @@ pub(super) struct Table {
 impl Table {
     pub(super) fn read(path: &Path) -> anyhow::Result<Self> {
         let text = std::fs::read_to_string(path)?;
-        Self::parse(&text).with_context(|| format!("{} is no such table", path.display()))
+        Self::parse(&text).with_context(|| format!("{} is not a valid table", path.display()))
     }
 
     fn parse(text: &str) -> anyhow::Result<Self> {
@@ -40,7 +40,7 @@ impl Table {
             text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
         let columns: Vec<String> = split(lines.next().context("it is empty")?);
         let rows: Vec<Vec<String>> = lines.map(split).collect();
-        anyhow::ensure!(rows.iter().all(|row| row.len() == columns.len()), "a row is cut");
+        anyhow::ensure!(rows.iter().all(|row| row.len() == columns.len()), "a row is truncated");
         Ok(Self { columns, rows })
     }
 
@@ -55,7 +55,7 @@ impl Table {
     pub(super) fn numbers(&self, name: &str) -> anyhow::Result<Vec<f64>> {
         let texts = self.texts(name)?;
         let parsed: Result<_, _> = texts.iter().map(|text| text.parse::<f64>()).collect();
-        parsed.with_context(|| format!("column {name:?} holds something else than numbers"))
+        parsed.with_context(|| format!("column {name:?} is not numeric"))
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) fn draw(csv: &Path, svg: &Path) -> anyhow::Result<()> {
     chart
         .configure_mesh()
         .x_desc("milliseconds from the kill to the first acknowledged write")
-        .y_desc("% of kills at most")
+        .y_desc("cumulative % of kills")
         .axis_style(INK)
         .light_line_style(TRANSPARENT)
         .bold_line_style(FAINT)

@@ -15,7 +15,7 @@ pub(crate) struct Arguments {
     /// The failover times that the fault tests measured.
     #[arg(long, value_name = "FILE", default_value = "target/jepsen/failover.csv")]
     failover: PathBuf,
-    /// Where the plots go.
+    /// Output directory for the plots.
     #[arg(long, value_name = "DIR", default_value = "benches/plots")]
     into: PathBuf,
 }
@@ -34,7 +34,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     }
     anyhow::ensure!(
         drawn > 0,
-        "neither {} nor {} is there: run `conclave-benches big-state` or the fault tests first",
+        "neither {} nor {} exists: run `conclave-benches big-state` or the fault tests first",
         arguments.big_state.display(),
         arguments.failover.display()
     );

@@ -136,13 +136,13 @@ async fn bodies(cell: &Cell) -> anyhow::Result<Finding> {
         try_join_all((0..BODIES).map(|_| floods::announced(door))).await?;
         for _ in 0..BODIES {
             let status = floods::endless(door).await?;
-            ensure!(status == 413, "a body without an end is told {status}");
+            ensure!(status == 413, "an endless body got status {status}");
         }
         try_join_all((0..BODIES).map(|_| floods::endless(door))).await
     };
     let grown = during(cell, strangers).await?.1.growth_kib();
     let figures = format!(
-        "{BODIES} bodies of 33 MiB and {BODIES} endless ones told 413, {BODIES} more at once \
+        "{BODIES} bodies of 33 MiB and {BODIES} endless ones got 413, {BODIES} concurrent ones \
          refused: +{grown} KiB at the peak (64 MiB)"
     );
     Ok((grown < 64 << 10, figures))
@@ -163,7 +163,7 @@ async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
         let sessions = open_sessions(&cell.node).await?;
         let ((), idle, rest) = cpu_until_closed(&cell.node, async { Ok(()) }).await?;
         let ask = async |mut session: Session| {
-            let reply = session.ask(&request).await?.is(&[403, 429], "1 MiB of a stranger")?;
+            let reply = session.ask(&request).await?.is(&[403, 429], "1 MiB without a token")?;
             session.reset().map(|()| reply.status)
         };
         let flood = stream::iter(sessions).map(ask).buffer_unordered(CLIENTS).try_collect();
@@ -177,7 +177,7 @@ async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
     ensure!(u64::from(passed) <= seconds + 2, "{passed} passed the quota in {seconds} s");
     let each = cpu / refused;
     let figures = format!(
-        "{refused} bodies of 1 MiB told 429, {passed} let through: {each:.0?} of CPU each \
+        "{refused} bodies of 1 MiB got 429, {passed} accepted: {each:.0?} of CPU each \
          ({REFUSAL_CPU_MAX:?})"
     );
     Ok((each < REFUSAL_CPU_MAX, figures))
@@ -226,7 +226,7 @@ async fn flooded(cell: &Cell, effort: Effort) -> anyhow::Result<Finding> {
     let door = &cell.node;
     let ((met, floods), head, body) =
         tokio::try_join!(each_flood(cell, effort), trickle(door, HEAD), trickle(door, BODY))?;
-    let cuts = format!("a head cut after {head:.1} s (10), a body after {body:.1} s (30)");
+    let cuts = format!("headers timed out after {head:.1} s (10), a body after {body:.1} s (30)");
     Ok((met && head < 10.0 + LATE_S && body < 30.0 + LATE_S, format!("{cuts}{floods}")))
 }
 

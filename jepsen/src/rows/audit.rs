@@ -41,7 +41,11 @@ pub(super) async fn row_067_no_token_or_accessor_stands_in_the_audit_log(
         .done("an end")?;
     root.post("auth/token/revoke", &json!({"token": texts[2]})).await?.done("an end")?;
     for text in &texts {
-        cell.node.caller(text).get(&format!("{mount}/data/x")).await?.is(&[403], "a dead token")?;
+        cell.node
+            .caller(text)
+            .get(&format!("{mount}/data/x"))
+            .await?
+            .is(&[403], "a revoked token")?;
     }
     cell.is_audited(&mount).await?;
     cell.are_in_no_log(texts.iter().chain([&cell.site.root_token]))
@@ -55,7 +59,7 @@ pub(super) async fn row_068_a_raw_device_leaks_on_no_other(cell: &Cell) -> anyho
     let shown = async || {
         cell.raw_audit_logs().is_ok_and(|logs| logs.iter().any(|log| log.contains(&canary)))
     };
-    pace::until(LOGGED_MAX, "the canary in the log that hides nothing", shown).await?;
+    pace::until(LOGGED_MAX, "the canary in the raw audit log", shown).await?;
     cell.is_audited(&mount).await?;
     cell.are_in_no_log([&canary])
 }
@@ -92,9 +96,9 @@ async fn writes_canaries(cell: &Cell, caller: &Caller, mount: &str) -> anyhow::R
     caller.post("cubbyhole/x", &json!({"key": text("cub")})).await?.done("a cubbyhole")?;
     caller.get("cubbyhole/x").await?.done("a cubbyhole")?;
     let raw = text("rawbody");
-    caller.call("POST", &path, &[], raw.as_bytes()).await?.is(&[400], "a body that is no JSON")?;
+    caller.call("POST", &path, &[], raw.as_bytes()).await?.is(&[400], "a non-JSON body")?;
     let query = format!("{path}?version={}", text("query"));
-    caller.get(&query).await?.is(&[400], "a query that is no number")?;
+    caller.get(&query).await?.is(&[400], "a non-numeric query")?;
     let kinds = [
         "text", "list", "deep", "inlist", "leaf", "bytes", "patched", "meta", "cub", "rawbody",
         "query", "name", "inner",
@@ -122,7 +126,7 @@ pub(super) async fn row_070_no_header_of_authority_is_logged(cell: &Cell) -> any
     let rules = "sys/config/auditing/request-headers";
     for name in ["X-Vault-Token", "x-vault-token", "AUTHORIZATION", "Authorization"] {
         let listed = cell.root().post(&format!("{rules}/{name}"), &json!({"hmac": false})).await?;
-        listed.is(&[400], &format!("{name} is to be logged in clear"))?;
+        listed.is(&[400], &format!("{name} must be logged in clear"))?;
     }
     let canary = |name: &str| cell.canary(&name.to_lowercase().replace('-', ""));
     for name in names {
@@ -212,7 +216,7 @@ async fn repeats_nothing(
             }
         }
     }
-    ensure!(repeated.is_empty(), "answers repeat what was sent: {}", repeated.join("; "));
+    ensure!(repeated.is_empty(), "responses echo the request: {}", repeated.join("; "));
     Ok(())
 }
 
@@ -276,7 +280,7 @@ pub(super) async fn row_075_an_api_enables_only_files_in_the_allowed_directory(
     ] {
         refuses(cell, "dev075", &json!({"type": kind, "options": options})).await?;
     }
-    ensure!(!Path::new(&inside).exists(), "a refusal made {inside}");
+    ensure!(!Path::new(&inside).exists(), "a refused request created {inside}");
     Ok(())
 }
 
@@ -291,7 +295,7 @@ pub(super) async fn row_076_the_old_name_of_the_path_is_guarded_as_well(
     for options in [json!({"file_path": outside, "path": inside}), json!({"file_path": ""})] {
         refuses(cell, "dev076", &json!({"type": "file", "options": options})).await?;
     }
-    ensure!(!outside.exists(), "a refusal made {}", outside.display());
+    ensure!(!outside.exists(), "a refused request created {}", outside.display());
     Ok(())
 }
 
@@ -299,7 +303,7 @@ pub(super) async fn row_076_the_old_name_of_the_path_is_guarded_as_well(
 fn inside(cell: &Cell, name: &str) -> anyhow::Result<String> {
     let folder = cell.node.node.config.with_file_name(API_LOGS).canonicalize()?;
     let name = cell.named(name);
-    folder.join(name).to_str().map(str::to_owned).context("a path is text")
+    folder.join(name).to_str().map(str::to_owned).context("a UTF-8 path")
 }
 
 async fn guards_audit_paths(
@@ -344,7 +348,7 @@ async fn guards_audit_paths(
     for path in &paths {
         refuses(cell, device, &json!({"type": "file", "options": options(path)})).await?;
     }
-    ensure!(!cell.site.directory.join("x.log").exists(), "a refusal made a file");
+    ensure!(!cell.site.directory.join("x.log").exists(), "a refused request created a file");
     Ok(())
 }
 
@@ -352,7 +356,7 @@ async fn refuses(cell: &Cell, device: &str, body: &Value) -> anyhow::Result<()> 
     let path = format!("sys/audit/{}", cell.named(device));
     cell.root().post(&path, body).await?.is(&[400], &format!("a device with {body}"))?;
     let devices = cell.root().get("sys/audit").await?.done("the devices")?;
-    ensure!(!devices.body.contains(&cell.name), "it was enabled all the same: {devices}");
+    ensure!(!devices.body.contains(&cell.name), "the device was enabled anyway: {devices}");
     Ok(())
 }
 

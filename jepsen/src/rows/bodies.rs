@@ -16,16 +16,16 @@ pub(super) async fn row_049_hostile_json_is_refused(cell: &Cell) -> anyhow::Resu
     let keys =
         |count: usize| (0..count).map(|n| format!("\"k{n}\":0")).collect::<Vec<_>>().join(",");
     let bodies = [
-        ("arrays in arrays", format!("{{\"data\":{}", "[".repeat(100_000))),
-        ("objects in objects", "{\"data\":".repeat(100_000)),
+        ("nested arrays", format!("{{\"data\":{}", "[".repeat(100_000))),
+        ("nested objects", "{\"data\":".repeat(100_000)),
         ("closed arrays", format!("{{\"data\":{}{}}}", "[".repeat(5000), "]".repeat(5000))),
         ("many keys", format!("{{\"data\":{{{}}}}}", keys(1_000_000))),
-        ("a doubled key", r#"{"data":{"a":1,"a":2}}"#.to_owned()),
-        ("a doubled key, once escaped", r#"{"data":{},"d\u0061ta":{}}"#.to_owned()),
+        ("a duplicate key", r#"{"data":{"a":1,"a":2}}"#.to_owned()),
+        ("a duplicate key, once escaped", r#"{"data":{},"d\u0061ta":{}}"#.to_owned()),
         ("a long number", format!("{{\"data\":{{\"n\":{}}}}}", "9".repeat(10 << 20))),
-        ("a great exponent", r#"{"data":{"n":1e999999}}"#.to_owned()),
+        ("a large exponent", r#"{"data":{"n":1e999999}}"#.to_owned()),
         ("many escapes", format!("{{\"data\":[{}]}}", vec!["\"\\u0061\\\\\""; 100_000].join(","))),
-        ("half a pair", r#"{"data":{"a":"\ud800"}}"#.to_owned()),
+        ("a lone surrogate", r#"{"data":{"a":"\ud800"}}"#.to_owned()),
         ("two values", r#"{"data":{}}{"data":{}}"#.to_owned()),
         ("an array", "[{\"data\":{}}]".to_owned()),
     ];
@@ -38,7 +38,7 @@ pub(super) async fn row_049_hostile_json_is_refused(cell: &Cell) -> anyhow::Resu
         }
     }
     for door in &cell.nodes {
-        cell.root().at(door).get(&path).await?.is(&[404], "nothing of it was stored")?;
+        cell.root().at(door).get(&path).await?.is(&[404], "nothing was stored")?;
     }
     Ok(())
 }
@@ -76,7 +76,7 @@ pub(super) async fn row_055_wrong_types_make_no_server_error(cell: &Cell) -> any
 
 async fn still_serves(root: &Caller, kv: &str) -> anyhow::Result<()> {
     let put = root.post(&format!("{kv}/data/last"), &json!({"data": {"a": 1}})).await?;
-    put.is(&[200, 400], "a write afterwards, unless the mount now asks for a version")?;
+    put.is(&[200, 400], "a later write, unless the mount now requires check-and-set")?;
     root.get("sys/mounts").await?.is(&[200], "a read afterwards")?;
     Ok(())
 }

@@ -100,7 +100,7 @@ impl Cell {
             }
             pace::pause(RACE_PAUSE).await;
         }
-        anyhow::bail!("{path}: other requests always came first")
+        anyhow::bail!("{path}: every attempt met a conflict")
     }
 
     /// A fresh userpass mount; its path below `auth/`.
@@ -194,7 +194,7 @@ impl Cell {
                 }
             }
         }
-        ensure!(logs.len() >= self.nodes.len(), "the nodes' logs are not where they were");
+        ensure!(logs.len() >= self.nodes.len(), "the node logs are missing");
         Ok(logs)
     }
 
@@ -210,7 +210,7 @@ impl Cell {
                 let Some(at) = text.find(canary.as_str()) else { continue };
                 let before: String = text[..at].chars().rev().take(SHOWN_MAX).collect();
                 let before: String = before.chars().rev().collect();
-                anyhow::bail!("{canary} stands in {}, behind {before:?}", path.display());
+                anyhow::bail!("{canary} appears in {}, after {before:?}", path.display());
             }
         }
         Ok(())

@@ -19,7 +19,7 @@ pub(super) async fn row_045_cancelling_a_rekey_asks_for_a_token_and_the_nonce(
         let strangers = [
             ("nobody", door.nobody()),
             ("a wrong token", door.caller("hvs.x")),
-            ("one without rights", known.at(door)),
+            ("an unprivileged token", known.at(door)),
         ];
         for (who, caller) in strangers {
             for body in ["", "{}", with_nonce.as_str(), r#"{"nonce":"wrong"}"#] {
@@ -39,9 +39,9 @@ pub(super) async fn row_045_cancelling_a_rekey_asks_for_a_token_and_the_nonce(
         ensure!(now == nonce && begun == json!(true), "the rekey became {status}");
     }
     let ended = root.call("DELETE", REKEY, &[], with_nonce.as_bytes()).await?;
-    ended.done("its end by token and nonce")?;
+    ended.done("cancelling by token and nonce")?;
     let status = root.get(REKEY).await?.done("the progress")?;
-    ensure!(status.at("/started")? == json!(false), "it goes on: {status}");
+    ensure!(status.at("/started")? == json!(false), "still in progress: {status}");
     cell.is_audited(&format!("\"{REKEY}\"")).await
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn row_046_a_ceremony_completes_while_strangers_try_to_start_an
     let (strangers, ceremony) = tokio::join!(strangers(cell), ceremony(cell));
     let tries = strangers?;
     ceremony?;
-    ensure!(tries >= STRANGERS, "only {tries} strangers came: void");
+    ensure!(tries >= STRANGERS, "only {tries} anonymous requests: invalid run");
     Ok(())
 }
 
@@ -64,13 +64,13 @@ async fn strangers(cell: &Cell) -> anyhow::Result<usize> {
             let body = json!({"secret_shares": 1, "secret_threshold": 1}).to_string();
             for method in ["PUT", "POST", "DELETE"] {
                 let tried = door.nobody().call(method, path, &[], body.as_bytes()).await?;
-                tried.is(&[403, 405, 429], &format!("{method} {path} by a stranger"))?;
+                tried.is(&[403, 405, 429], &format!("anonymous {method} {path}"))?;
                 tries += 1;
             }
         }
         for path in ["sys/generate-root/update", "sys/rekey/update"] {
             let body = json!({"key": "00".repeat(33), "nonce": "wrong"});
-            door.nobody().post(path, &body).await?.refused(&format!("{path} by a stranger"))?;
+            door.nobody().post(path, &body).await?.refused(&format!("anonymous {path}"))?;
             tries += 1;
         }
     }
@@ -91,9 +91,9 @@ async fn ceremony(cell: &Cell) -> anyhow::Result<()> {
         let given = cell.turn(number).nobody().post("sys/generate-root/update", &body).await?;
         last = given.done("a share")?.json()?;
     }
-    ensure!(last["complete"] == true, "{required} shares were asked for: {last}");
+    ensure!(last["complete"] == true, "{required} shares were required: {last}");
     let token = last["encoded_token"].as_str().unwrap_or_default();
-    ensure!(!token.is_empty(), "it made no token: {last}");
+    ensure!(!token.is_empty(), "no token was generated: {last}");
     Ok(())
 }
 

@@ -40,12 +40,12 @@ pub(super) async fn row_052_garbage_resets_and_a_lack_of_descriptors_end_no_list
     }
     for door in &cell.nodes {
         let read = cell.root().at(door).get("sys/mounts").await?;
-        read.is(&[200], "a read while garbage and silence hold connections")?;
+        read.is(&[200], "a read while garbage and idle connections are open")?;
     }
     drop(silent);
     both_ports_accept(cell).await.context("after garbage")?;
     descriptors::exhaust(&cell.node, [api, peer]).await?;
-    both_ports_accept(cell).await.context("after a lack of descriptors")?;
+    both_ports_accept(cell).await.context("after file descriptor exhaustion")?;
     let mount = cell.kv().await?;
     cell.put(&format!("{mount}/data/x"), json!({"after": "garbage"})).await
 }
@@ -55,11 +55,10 @@ pub(super) async fn row_052_garbage_resets_and_a_lack_of_descriptors_end_no_list
 async fn both_ports_accept(cell: &Cell) -> anyhow::Result<()> {
     cell.root().get("sys/mounts").await?.is(&[200], "a read on a new connection")?;
     let [_, peer] = addresses(&cell.node)?;
-    let mut stream = TcpStream::connect(peer).await.context("the port for peers")?;
+    let mut stream = TcpStream::connect(peer).await.context("the peer port")?;
     stream.write_all(SHORT_HELLO).await?;
-    let first =
-        pace::within(CUT_MAX, "an answer at the port for peers", stream.read_u8()).await??;
-    ensure!(first == ALERT, "the port for peers answers with {first:#04x}");
+    let first = pace::within(CUT_MAX, "a response on the peer port", stream.read_u8()).await??;
+    ensure!(first == ALERT, "the peer port responds with {first:#04x}");
     Ok(())
 }
 
@@ -89,7 +88,7 @@ pub(super) async fn row_101_answers_are_json_that_nobody_keeps(cell: &Cell) -> a
     let root = cell.root();
     let mut replies = vec![
         ("a secret", root.get(&format!("{mount}/data/x")).await?.is(&[200], "a secret")?),
-        ("nothing to say", cell.root().delete(&format!("{mount}/data/x")).await?),
+        ("an empty response", cell.root().delete(&format!("{mount}/data/x")).await?),
         ("nobody", cell.nobody().get("sys/mounts").await?),
         ("no such route", root.get("nowhere/x").await?),
         ("no such operation", root.call("PURGE", "sys/mounts", &[], b"").await?),
@@ -125,7 +124,7 @@ fn is_json(reply: &Reply, what: &str) -> anyhow::Result<()> {
     ensure!(has("x-content-type-options", "nosniff"), "{what} may be sniffed: {}", reply.head);
     ensure!(reply.header("strict-transport-security").is_some(), "{what}: {}", reply.head);
     if !reply.body.is_empty() {
-        ensure!(has("content-type", "application/json"), "{what} is no JSON: {}", reply.head);
+        ensure!(has("content-type", "application/json"), "{what} is not JSON: {}", reply.head);
         reply.json().with_context(|| what.to_owned())?;
     }
     Ok(())
@@ -143,9 +142,9 @@ pub(super) async fn row_108_a_request_has_one_length_and_one_method(
         session.send(message.as_bytes()).await;
         let first = session.reply().await.with_context(|| what.to_owned())?;
         first.is(&[400], what)?;
-        ensure!(session.is_cut_within(CUT_MAX).await, "{what}: the connection goes on");
+        ensure!(session.is_cut_within(CUT_MAX).await, "{what}: the connection stays open");
         let kept = cell.root().get(&path).await?;
-        kept.is(&[200], &format!("what was to stay, after {what}"))?;
+        kept.is(&[200], &format!("the stored secret, after {what}"))?;
     }
     methods_mean_one_thing(cell, &mount).await
 }
@@ -166,7 +165,7 @@ fn two_in_one(mount: &str, token: &str) -> Vec<(&'static str, String)> {
         ("a space before the colon", "Content-Length : 2\r\n", "{}"),
         ("a folded header", "X-A: b\r\n Content-Length: 9\r\nContent-Length: 2\r\n", "{}"),
         ("a chunk that is too long", "Transfer-Encoding: chunked\r\n", "fffffffffffffffff\r\n"),
-        ("a chunk without its end", "Transfer-Encoding: chunked\r\n", "2\r\n{}x0\r\n\r\n"),
+        ("an unterminated chunk", "Transfer-Encoding: chunked\r\n", "2\r\n{}x0\r\n\r\n"),
     ];
     let whole = |(what, headers, body): (&'static str, &str, &str)| {
         let headers = headers.replace("{length}", &length.to_string());
@@ -187,7 +186,7 @@ async fn methods_mean_one_thing(cell: &Cell, mount: &str) -> anyhow::Result<()> 
             cell.root().call(method, &path, &header, body).await?.is(&[200], name)?;
         }
     }
-    cell.root().get(&path).await?.is(&[200], "what was to stay, after overrides")?;
+    cell.root().get(&path).await?.is(&[200], "the stored secret, after overrides")?;
     for (capability, write, list) in
         [("read", 403, 403), ("update", 200, 403), ("list", 403, 200), ("deny", 403, 403)]
     {
@@ -242,7 +241,7 @@ pub(super) async fn row_109_nobody_says_from_where_somebody_else_asks(
         let target = &format!("/v1/{mount}/data/elsewhere");
         let request = Request { method: "POST", target, token, headers, body: b"{\"data\":{}}" };
         let reply = door.session().await?.ask(&request).await?;
-        let reply = reply.is(&[200, 307], "a write that is not to be handed on")?;
+        let reply = reply.is(&[200, 307], "a write with forwarding disabled")?;
         redirected += usize::from(reply.status == 307);
     }
     ensure!(redirected == cell.nodes.len() - 1, "{redirected} nodes named the leader");
@@ -256,7 +255,7 @@ pub(super) async fn row_109_nobody_says_from_where_somebody_else_asks(
             lines += 1;
         }
     }
-    ensure!(lines >= 4 * cell.nodes.len(), "only {lines} records of it: void");
+    ensure!(lines >= 4 * cell.nodes.len(), "only {lines} audit records: invalid run");
     Ok(())
 }
 
@@ -286,14 +285,14 @@ pub(super) async fn row_110_a_stranger_at_the_peer_port_is_cut_off(
             let _ = stream.read_to_end(&mut answer).await;
             answer
         };
-        let answer = pace::within(CUT_MAX, "the end of a stranger's connection", pour).await?;
-        ensure!(answer.len() < 64, "a stranger was sent {} bytes", answer.len());
+        let answer = pace::within(CUT_MAX, "the close of an anonymous connection", pour).await?;
+        ensure!(answer.len() < 64, "an anonymous peer received {} bytes", answer.len());
     }
     let mount = cell.kv().await?;
     cell.put(&format!("{mount}/data/x"), json!({"after": "strangers"})).await?;
     for door in &cell.nodes {
         let read = cell.root().at(door).get(&format!("{mount}/data/x")).await?;
-        read.is(&[200], "what was written afterwards")?;
+        read.is(&[200], "the later write")?;
     }
     Ok(())
 }

@@ -35,7 +35,8 @@ struct Lack {
 
 impl Lack {
     fn begin(door: &Door) -> anyhow::Result<Self> {
-        let pid = Pid::from_raw(i32::try_from(door.node.pid)?).context("the node runs no more")?;
+        let pid =
+            Pid::from_raw(i32::try_from(door.node.pid)?).context("the node is not running")?;
         // The hard limit, which the node has from this process, stays: only root could raise it again.
         let lowered = Rlimit { current: Some(STANDARD_STREAMS), ..getrlimit(Resource::Nofile) };
         let before = prlimit(Some(pid), Resource::Nofile, lowered).context("prlimit")?;

@@ -110,14 +110,14 @@ impl Session {
 
     /// The next answer.
     pub(crate) async fn reply(&mut self) -> anyhow::Result<Reply> {
-        pace::within(ANSWER_MAX, "an answer", self.read_reply()).await?
+        pace::within(ANSWER_MAX, "a response", self.read_reply()).await?
     }
 
     /// Whether the node ends the connection within this time, without an answer or after one.
     pub(crate) async fn is_cut_within(&mut self, limit: Duration) -> bool {
         let mut piece = [0; 1024];
         let ended = async { while self.stream.read(&mut piece).await.is_ok_and(|n| n > 0) {} };
-        pace::within(limit, "the end of a connection", ended).await.is_ok()
+        pace::within(limit, "connection close", ended).await.is_ok()
     }
 
     async fn read_reply(&mut self) -> anyhow::Result<Reply> {
@@ -125,7 +125,7 @@ impl Session {
             if let Some(at) = self.unread.windows(4).position(|four| four == b"\r\n\r\n") {
                 break at + 4;
             }
-            ensure!(self.read_more().await?, "the connection ended without an answer");
+            ensure!(self.read_more().await?, "the connection closed without a response");
         };
         let head = String::from_utf8_lossy(&self.unread[..head_end]).into_owned();
         self.unread.drain(..head_end);
@@ -141,7 +141,7 @@ impl Session {
 
     /// Whether more came.
     async fn read_more(&mut self) -> anyhow::Result<bool> {
-        ensure!(self.unread.len() < ANSWER_BYTES_MAX, "an answer without an end");
+        ensure!(self.unread.len() < ANSWER_BYTES_MAX, "an incomplete response");
         let mut piece = vec![0; 16 << 10];
         // A connection that is reset after an answer has been closed all the same.
         let n = self.stream.read(&mut piece).await.unwrap_or_default();
@@ -152,7 +152,7 @@ impl Session {
 
 fn status(head: &str) -> anyhow::Result<u16> {
     let word = head.split(' ').nth(1).and_then(|word| word.parse().ok());
-    word.with_context(|| format!("no HTTP answer but {:?}", &head[..head.len().min(80)]))
+    word.with_context(|| format!("not an HTTP response: {:?}", &head[..head.len().min(80)]))
 }
 
 /// What is sent.
@@ -302,12 +302,13 @@ impl Reply {
     /// A text there.
     pub(crate) fn text(&self, pointer: &str) -> anyhow::Result<String> {
         let value = self.at(pointer)?;
-        value.as_str().map(str::to_owned).with_context(|| format!("{pointer} is no text"))
+        value.as_str().map(str::to_owned).with_context(|| format!("{pointer} is not a string"))
     }
 
     /// The texts of a list there.
     pub(crate) fn texts(&self, pointer: &str) -> anyhow::Result<Vec<String>> {
-        serde_json::from_value(self.at(pointer)?).with_context(|| format!("{pointer} is no list"))
+        serde_json::from_value(self.at(pointer)?)
+            .with_context(|| format!("{pointer} is not a list"))
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn join_as_stranger(session: &mut Session, number: usize) -> an
     };
     let headers = &[];
     let request = Request { method: "POST", target, token: "", headers, body: body.as_bytes() };
-    session.ask(&request).await?.refused(&format!("{target} of a stranger"))?;
+    session.ask(&request).await?.refused(&format!("anonymous {target}"))?;
     Ok(())
 }
 
@@ -95,7 +95,7 @@ pub(super) async fn endless(door: &Door) -> anyhow::Result<u16> {
         }
     }
     // 503: other bodies hold what there is for bodies.
-    Ok(session.reply().await?.is(&[413, 429, 503], "a body without an end")?.status)
+    Ok(session.reply().await?.is(&[413, 429, 503], "an endless body")?.status)
 }
 
 /// CVE-2025-12044: JSON was parsed before the quota was asked.
@@ -120,7 +120,7 @@ pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
             );
             session.send(head.as_bytes()).await;
             let refused = session.reply().await?.is(&[429], "a body that is never sent")?;
-            ensure!(refused.header("retry-after").is_some(), "it does not say when: {refused}");
+            ensure!(refused.header("retry-after").is_some(), "no Retry-After: {refused}");
             // A reset would take the answer back from a client that reads only once it has sent all.
             let stays_open = takes_bytes_for(&mut session, GOES_ON_SENDING).await;
             ensure!(
@@ -203,7 +203,7 @@ pub(super) async fn row_056_a_head_that_trickles_is_cut_and_floods_of_frames_dis
     cell: &Cell,
 ) -> anyhow::Result<()> {
     let (head_s, ()) = tokio::try_join!(trickle(&cell.node, HEAD), floods(cell))?;
-    ensure!(head_s < HEAD_MAX.as_secs_f64(), "a head that trickles was read for {head_s:.1} s");
+    ensure!(head_s < HEAD_MAX.as_secs_f64(), "slow headers were read for {head_s:.1} s");
     Ok(())
 }
 
@@ -232,8 +232,8 @@ pub(super) fn hostile_frames() -> [(&'static str, Vec<u8>); 6] {
     let repeat = |frame: Vec<u8>| frame.repeat(FRAMES as usize);
     [
         ("streams that are reset at once", resets.collect()),
-        ("a head without an end", [unended, repeat(frame(CONTINUATION, 0, 1, &padding))].concat()),
-        ("data without bytes", [open, repeat(frame(DATA, 0, 1, &[]))].concat()),
+        ("endless headers", [unended, repeat(frame(CONTINUATION, 0, 1, &padding))].concat()),
+        ("empty data frames", [open, repeat(frame(DATA, 0, 1, &[]))].concat()),
         ("pings", repeat(frame(PING, 0, 0, &[7; 8]))),
         ("settings", repeat(frame(SETTINGS, 0, 0, &[]))),
         ("garbage", vec![0x5a; 200_000]),
@@ -257,7 +257,7 @@ pub(super) async fn pour(
     };
     let mut nowhere = tokio::io::sink();
     let both = async { tokio::try_join!(sending, tokio::io::copy(&mut read, &mut nowhere)) };
-    pace::within(CONNECTION_MAX, "the end of a hostile connection", both).await.map(drop)
+    pace::within(CONNECTION_MAX, "the close of a hostile connection", both).await.map(drop)
 }
 
 /// After how many seconds a request is cut that begins so and goes on byte by byte.

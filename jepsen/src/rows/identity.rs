@@ -64,8 +64,8 @@ async fn scopes_open_nothing(cell: &Cell, scopes: &[&str]) -> anyhow::Result<()>
     cell.user(&up, "anna", json!({"password": "right", "token_policies": policy})).await?;
     let anna = Person::log_in(cell, &up, "anna").await?;
     anna.set(cell, &json!({"metadata": {"scope": "edge"}})).await?;
-    anna.reads(cell, &secrets[0], true, "her own scope").await?;
-    anna.reads(cell, &secrets[2], false, "her own scope").await?;
+    anna.reads(cell, &secrets[0], true, "the user's own scope").await?;
+    anna.reads(cell, &secrets[2], false, "the user's own scope").await?;
     for scope in scopes {
         anna.set(cell, &json!({"metadata": {"scope": scope}})).await?;
         for secret in &secrets {
@@ -118,7 +118,7 @@ pub(super) async fn row_016_aliases_of_one_name_keep_their_own_metadata(
 ) -> anyhow::Result<()> {
     let town = Town::new(cell).await?;
     let (one, two) = (town.log_in(cell, 0).await?, town.log_in(cell, 1).await?);
-    ensure!(one.entity_id != two.entity_id, "one name on two mounts became one person");
+    ensure!(one.entity_id != two.entity_id, "one name on two mounts became one entity");
     town.shows_its_own(cell, &one, 0).await?;
     town.shows_its_own(cell, &two, 1).await
 }
@@ -234,7 +234,7 @@ pub(super) async fn row_015_an_alias_moves_onto_nobody_who_has_one(
     anna.reads(cell, &secret, false, "anna").await?;
     bob.reads(cell, &secret, true, "bob").await?;
     let again = Person::log_in(cell, &up, "anna").await?;
-    ensure!(again.entity_id == anna.entity_id, "anna became somebody else");
+    ensure!(again.entity_id == anna.entity_id, "anna became another entity");
     Ok(())
 }
 
@@ -260,14 +260,14 @@ pub(super) async fn row_017_who_left_a_group_has_lost_its_rights_at_every_node(
         cell.arrange(&outer, &into_outer).await?;
         anna.reads(cell, &secret, true, "a member of a member").await?;
         cell.arrange(&inner, &json!({"member_entity_ids": []})).await?;
-        anna.reads(cell, &secret, false, "who left").await?;
+        anna.reads(cell, &secret, false, "a removed member").await?;
         cell.arrange(&inner, &into_inner).await?;
-        anna.reads(cell, &secret, true, "who came back").await?;
+        anna.reads(cell, &secret, true, "a re-added member").await?;
         cell.arrange(&outer, &json!({"member_group_ids": []})).await?;
-        anna.reads(cell, &secret, false, "whose group left").await?;
+        anna.reads(cell, &secret, false, "a removed subgroup").await?;
     }
     anna.set(cell, &json!({"disabled": true})).await?;
-    cell.is_dead(&anna.caller.token, "the token of an entity that is disabled").await
+    cell.is_dead(&anna.caller.token, "a disabled entity's token").await
 }
 
 /// CVE-2025-6013: another spelling of a name was somebody new, without the first one's second factor.

@@ -31,7 +31,9 @@ pub(super) async fn row_054_what_is_too_long_is_refused_and_no_node_dies(
         }
     }
     let large = |bytes: usize| json!({"data": {"v": "x".repeat(bytes)}});
-    root.post(&format!("{mount}/data/fits"), &large(1 << 20)).await?.done("what fits")?;
+    root.post(&format!("{mount}/data/fits"), &large(1 << 20))
+        .await?
+        .done("a value at the limit")?;
     for bytes in [(1 << 20) + 1, 2 << 20, 33 << 20] {
         let tried = root.post(&format!("{mount}/data/large"), &large(bytes)).await?;
         tried.is(&[400, 413], &format!("a value of {bytes} bytes"))?;
@@ -52,7 +54,7 @@ pub(super) async fn row_054_what_is_too_long_is_refused_and_no_node_dies(
     root.post(&path, &json!({ "policy": text })).await?.is(&[400, 413], "a long policy")?;
     for door in &cell.nodes {
         let read = root.at(door).get(&format!("{mount}/data/fits")).await?;
-        read.is(&[200], &format!("node {} goes on", door.node.id))?;
+        read.is(&[200], &format!("node {} still serves", door.node.id))?;
     }
     Ok(())
 }
@@ -176,7 +178,7 @@ async fn ask(caller: &Caller, method: &str, path: &str, body: &Value) -> anyhow:
 async fn destroyed_is_gone(cell: &Cell, mount: &str) -> anyhow::Result<()> {
     let versions = json!({"versions": [1]});
     let undeleted = cell.root().post(&format!("{mount}/undelete/x"), &versions).await?;
-    undeleted.is(&[200, 204, 400], "undelete of what was destroyed")?;
+    undeleted.is(&[200, 204, 400], "undelete of a destroyed version")?;
     let copied = json!({"to": "copy"});
     cell.root().post(&format!("{mount}/copy/x"), &copied).await?.is(&[200, 204, 400], "a copy")?;
     for door in &cell.nodes {

@@ -24,7 +24,7 @@ pub(super) async fn row_018_spellings_share_one_count_of_failures_at_all_nodes(
         let sixth = cell.log_in(door, &mount, "bob", &right).await?;
         sixth.is(&[400], "the right password after five failures")?;
         let other = cell.log_in(door, &mount, "carl", &right).await?;
-        other.is(&[200], "the right password of somebody else")?;
+        other.is(&[200], "another user's right password")?;
     }
     Ok(())
 }
@@ -67,7 +67,7 @@ pub(super) async fn row_021_whatever_is_wrong_with_a_login_has_one_answer(
     let tries = [
         ("a wrong password", "anna", &wrong),
         ("an unknown user", "nobody", &right),
-        ("a name that nobody can have", "an%20na", &right),
+        ("an invalid user name", "an%20na", &right),
         ("a user who is locked out", "locked", &right),
         ("a user of another network", "elsewhere", &right),
         ("a password that is too long", "anna", &long),
@@ -217,7 +217,7 @@ async fn left_no_token(cell: &Cell, mount: &str, before: &BTreeSet<String>) -> a
         // Others make and end tokens meanwhile.
         if found.status == 200 {
             let path = found.text("/data/path")?;
-            ensure!(!path.contains(mount), "a failed login left a token made at {path}");
+            ensure!(!path.contains(mount), "a failed login left a token created at {path}");
         }
     }
     Ok(())

@@ -141,7 +141,7 @@ pub(super) async fn secret_ids_work_from_their_networks_alone(cell: &Cell) -> an
             let used = machines.log_in_from(door, from, &bound).await?;
             used.is(&[400], "a secret id whose role has become narrower")?;
         }
-        machines.log_in_from(door, 2, &free).await?.is(&[400], "a network that went")?;
+        machines.log_in_from(door, 2, &free).await?.is(&[400], "a removed network")?;
     }
     Ok(())
 }

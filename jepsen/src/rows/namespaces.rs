@@ -87,7 +87,7 @@ pub(super) async fn row_036_an_accessor_does_nothing_in_another_namespace(
         a.ask(&path, json!({"accessor": accessor})).await?.refused(&path)?;
     }
     a.ask("auth/token/revoke", json!({"token": somebody.token})).await?;
-    b.shows(&somebody, true, "a token that another namespace tried to end").await
+    b.shows(&somebody, true, "a token that another namespace tried to revoke").await
 }
 
 /// CVE-2026-45808, CVE-2026-55774: old and new paths of leases reached those of other namespaces.
@@ -105,10 +105,10 @@ pub(super) async fn row_037_no_lease_is_reached_from_another_namespace(
             a.ask(&format!("{old_or_new}/{way}"), lease.clone()).await?;
         }
     }
-    a.ask("sys/leases/lookup", lease.clone()).await?.refused("a look from elsewhere")?;
+    a.ask("sys/leases/lookup", lease.clone()).await?.refused("a cross-namespace lookup")?;
     for door in &cell.nodes {
         let lookup = cell.root().at(door).post(&b.at("sys/leases/lookup"), &lease).await?;
-        lookup.is(&[200], "a lease that another namespace tried to end")?;
+        lookup.is(&[200], "a lease that another namespace tried to revoke")?;
     }
     Ok(())
 }
@@ -123,7 +123,7 @@ pub(super) async fn row_038_a_deleted_namespace_is_gone_at_once_and_for_good(
     somebody.get(&before.at("lend/for/600")).await?.done("a lease")?;
     before.arrange("kv/old", json!({"a": 1})).await?;
     let (path, root) = (format!("sys/namespaces/{}", before.name), cell.root());
-    pace::until(GONE_MAX, "the end of a namespace", async || {
+    pace::until(GONE_MAX, "namespace deletion", async || {
         root.delete(&path).await.is_ok_and(|reply| reply.status == 202)
     })
     .await?;
@@ -131,12 +131,12 @@ pub(super) async fn row_038_a_deleted_namespace_is_gone_at_once_and_for_good(
     for door in &cell.nodes {
         root.at(door).get(&before.at("kv/x")).await?.is(&[404], "a deleted secret")?;
     }
-    pace::until(GONE_MAX, "room for a namespace of the same name", async || {
+    pace::until(GONE_MAX, "re-creating the namespace", async || {
         root.post(&path, &json!({})).await.is_ok_and(|reply| reply.status == 200)
     })
     .await?;
     let after = Tenant::new(cell, "a").await?;
-    after.shows(&somebody, false, "a token of the one before").await?;
+    after.shows(&somebody, false, "a token of the old namespace").await?;
     let names = root.list(&after.at("kv")).await?.done("a list")?.texts("/data/keys")?;
     ensure!(names == ["x"], "a new namespace holds {names:?}");
     root.list(&after.at("sys/leases/lookup")).await?.is(&[404], "leases of a new namespace")?;
@@ -203,16 +203,16 @@ pub(super) async fn row_041_no_entity_is_reached_from_another_namespace(
     let made = b.arrange("identity/entity", json!({"name": "anna"})).await?;
     let id = made.text("/data/id")?;
     let by_id = format!("identity/entity/id/{id}");
-    cell.root().get(&a.at(&by_id)).await?.is(&[403, 404], "a look from elsewhere")?;
+    cell.root().get(&a.at(&by_id)).await?.is(&[403, 404], "a cross-namespace lookup")?;
     a.ask("identity/entity/batch-delete", json!({"entity_ids": [id]})).await?;
     cell.root().delete(&a.at(&by_id)).await?;
     a.ask(&by_id, json!({"name": "berta"})).await?;
     let own = a.arrange("identity/entity", json!({"name": "carla"})).await?;
     let merge = json!({"from_entity_ids": [id], "to_entity_id": own.text("/data/id")?});
-    a.ask("identity/entity/merge", merge).await?.refused("a merge from elsewhere")?;
+    a.ask("identity/entity/merge", merge).await?.refused("a cross-namespace merge")?;
     for door in &cell.nodes {
         let read = cell.root().at(door).get(&b.at(&by_id)).await?.done("the entity")?;
-        ensure!(read.text("/data/name")? == "anna", "it was changed from elsewhere: {read}");
+        ensure!(read.text("/data/name")? == "anna", "another namespace changed it: {read}");
     }
     Ok(())
 }
@@ -275,13 +275,13 @@ pub(super) async fn row_044_what_cannot_be_stored_is_not_there_and_the_next_try_
     for path in [format!("sys/mounts/{}", cell.named("kv")), a.at("sys/mounts/more")] {
         let mount = |description: &str| json!({"type": "kv", "description": description});
         let refused = root.post(&path, &mount(&"x".repeat(TOO_LONG_BYTES))).await?;
-        refused.is(&[413], "a description that no row can hold")?;
+        refused.is(&[413], "an oversized description")?;
         for door in &cell.nodes {
             root.at(door).get(&path).await?.is(&[400, 404], "a mount that was refused")?;
         }
         cell.arrange(&path, &mount("short")).await?;
         for door in &cell.nodes {
-            root.at(door).get(&path).await?.is(&[200], "the next try")?;
+            root.at(door).get(&path).await?.is(&[200], "the retry")?;
         }
     }
     Ok(())

@@ -35,7 +35,7 @@ async fn nor_at_a_learner_or_a_sealed_node() -> anyhow::Result<()> {
     client.operator().seal(&sealed.node.api_addr).await?;
     let before = floods::members(&cell).await?;
     let learners = before.iter().filter(|member| member.ends_with("false")).count();
-    ensure!(learners == 1, "the members are {before:?}: void");
+    ensure!(learners == 1, "the members are {before:?}: invalid run");
     moves_nobody(learner, &known.token, 403).await.context("a learner")?;
     // It can judge no token, and says to everybody that it is sealed.
     moves_nobody(sealed, &known.token, 503).await.context("a sealed node")?;
@@ -128,7 +128,7 @@ async fn configuration(cell: &Cell) -> anyhow::Result<Value> {
     let mut servers = shown.at("/data/config/servers")?;
     for server in servers.as_array_mut().into_iter().flatten() {
         let (name, voter) = (server["node_id"].take(), server["voter"].take());
-        ensure!(voter == json!(true), "{name} is no voter");
+        ensure!(voter == json!(true), "{name} is not a voter");
         *server = json!([name, voter]);
     }
     Ok(servers)

@@ -96,8 +96,8 @@ async fn one_key_is_one_rule(
         caller.get(same).await?.is(&[200], same)?;
     }
     let other = format!("{mount}/data/{other}");
-    caller.get(&other).await?.is(&[400, 403], "the other spelling, without a rule")?;
-    cell.root().get(&other).await?.is(&[400, 404], "the other spelling, which nobody wrote")?;
+    caller.get(&other).await?.is(&[400, 403], "the other encoding, without a rule")?;
+    cell.root().get(&other).await?.is(&[400, 404], "the other encoding, never written")?;
     Ok(())
 }
 
@@ -132,6 +132,6 @@ pub(super) async fn row_006_doubled_and_trailing_slashes_are_refused(
         ensure!(keys == ["x"], "{method} {path}: {keys:?}");
     }
     let versions = root.get(&format!("{mount}/metadata/x")).await?.at("/data/current_version")?;
-    ensure!(versions == json!(1), "a refused spelling wrote: version {versions}");
+    ensure!(versions == json!(1), "a refused encoding wrote version {versions}");
     Ok(())
 }

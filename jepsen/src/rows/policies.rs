@@ -186,7 +186,7 @@ pub(super) async fn row_010_a_deny_whose_template_cannot_be_rendered_denies(
             "path \"{mount}/data/{{{{{selector}}}}}*\" {{ capabilities = [\"read\", \"list\"] }}"
         );
         let caller = cell.with_policy(&format!("give{number}"), &gives).await?;
-        caller.get(&path).await?.is(&[403], &format!("{selector} of nobody gives nothing"))?;
+        caller.get(&path).await?.is(&[403], &format!("an unset {selector} grants nothing"))?;
     }
     identity::a_forbidden_value_denies_everything(cell).await
 }
@@ -225,10 +225,10 @@ pub(super) async fn row_105_the_value_that_is_judged_is_the_value_that_is_used(
     let path = format!("{mount}/required");
     for missing in ["{}", "", r#"{"other":1}"#] {
         let tried = caller.call("POST", &path, &[], missing.as_bytes()).await?;
-        tried.is(&[400, 403], &format!("without what is required: {missing}"))?;
+        tried.is(&[400, 403], &format!("without a required parameter: {missing}"))?;
     }
     let tried = caller.call("POST", &format!("{path}?role=x"), &[], b"{\"other\":1}").await?;
-    tried.is(&[400, 403], "what is required stands in the query alone")?;
+    tried.is(&[400, 403], "a required parameter only in the query")?;
     Ok(())
 }
 
@@ -260,7 +260,7 @@ const BODIES: [(&str, &str); 10] = [
     ("a name twice, once escaped", r#"{"role":"guest","r\u006fle":"admin"}"#),
     ("two cases of a name", r#"{"role":"guest","Role":"admin"}"#),
     ("a list with the value", r#"{"role":["guest","admin"]}"#),
-    ("a list in a text", r#"{"role":"guest,admin"}"#),
+    ("a list in a string", r#"{"role":"guest,admin"}"#),
     ("escapes", r#"{"role":"\u0061dmin"}"#),
     ("a form", "role=admin"),
 ];

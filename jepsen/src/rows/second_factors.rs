@@ -160,7 +160,7 @@ pub(super) async fn row_026_wrong_codes_share_one_count_at_all_nodes(
         errors.push(tried.is(&[403], "a right code after too many wrong ones")?.at("/errors")?);
     }
     errors.dedup();
-    ensure!(errors.len() == 1, "answers tell wrong codes apart: {errors:?}");
+    ensure!(errors.len() == 1, "responses distinguish wrong codes: {errors:?}");
     Ok(())
 }
 
@@ -189,7 +189,7 @@ pub(crate) async fn the_code_is_demanded_after(
             answer.is_some()
         })
         .await?;
-        demand_in(&answer.context("an answer")?, door, "anna")
+        demand_in(&answer.context("a response")?, door, "anna")
     };
     let ids = try_join_all(cell.nodes.iter().map(first)).await?;
     guarded.go_on(&cell.node, &ids[0], &anna.code()).await?.is(&[200], "a right code").map(drop)

@@ -10,7 +10,7 @@ pub(super) async fn row_035_no_token_header_reaches_an_engine(cell: &Cell) -> an
     let mount = cell.kv().await?;
     let pass = json!({"passthrough_request_headers": ["Authorization", "X-Vault-Token"]});
     let tuned = cell.root().post(&format!("sys/mounts/{mount}/tune"), &pass).await?;
-    tuned.is(&[200, 400], "headers of authority are to be passed on")?;
+    tuned.is(&[200, 400], "passing authorization headers through")?;
     let rule =
         format!("path \"{mount}/*\" {{ capabilities = [\"create\", \"update\", \"read\"] }}");
     let caller = cell.with_policy("bearer", &rule).await?;
@@ -28,7 +28,7 @@ pub(super) async fn row_035_no_token_header_reaches_an_engine(cell: &Cell) -> an
             let about = cell.root().get(&format!("{mount}/metadata/x")).await?;
             for reply in [put.done("a write")?, get, about.done("what is kept beside it")?] {
                 let all = [reply.head, reply.body].concat();
-                ensure!(!all.contains(&caller.token), "an answer holds the token: {all}");
+                ensure!(!all.contains(&caller.token), "a response holds the token: {all}");
             }
         }
     }
@@ -115,7 +115,7 @@ fn names_no_place(cell: &Cell, what: &str, reply: &Reply) -> anyhow::Result<()> 
     for place in places {
         ensure!(!all.contains(place), "{what} names {place}: {all}");
     }
-    ensure!(reply.header("server").is_none(), "{what} says what serves: {all}");
+    ensure!(reply.header("server").is_none(), "{what} names the server software: {all}");
     Ok(())
 }
 
@@ -125,7 +125,7 @@ pub(super) async fn row_073_secrets_of_environment_and_configuration_are_in_no_l
 ) -> anyhow::Result<()> {
     let logs = cell.process_logs()?;
     let says_all = logs.iter().any(|(_, text)| text.contains("DEBUG") || text.contains("TRACE"));
-    ensure!(says_all, "no log holds what is rarely logged: void");
+    ensure!(says_all, "no log holds a debug message: invalid run");
     let site = &cell.site;
     cell.are_in_no_log(site.secrets.iter().chain(&site.shares).chain([&site.root_token]))
 }

@@ -98,16 +98,16 @@ pub(super) async fn row_028_a_batch_token_ends_on_time_at_every_node(
     let lent = batch.get(&format!("{lend}/for/600")).await?.done("a lease")?;
     for door in &cell.nodes {
         let used = batch.at(door).get("auth/token/lookup-self").await?;
-        let ttl = used.done("a batch token that lives")?.at("/data/ttl")?;
-        ensure!(ttl.as_u64().is_some_and(|ttl| ttl <= 3), "it lives for {ttl}");
+        let ttl = used.done("a valid batch token")?.at("/data/ttl")?;
+        ensure!(ttl.as_u64().is_some_and(|ttl| ttl <= 3), "its TTL is {ttl}");
     }
     let end = begun + Duration::from_millis(3000 + SLACK_MS);
     pace::pause(end.saturating_duration_since(pace::now())).await;
-    cell.is_dead(&batch.token, "a batch token after its time").await?;
+    cell.is_dead(&batch.token, "an expired batch token").await?;
     let lease = json!({"lease_id": lent.text("/lease_id")?});
     for door in &cell.nodes {
         let lookup = cell.root().at(door).post("sys/leases/lookup", &lease).await?;
-        lookup.is(&[400], "what the token was lent, after its time")?;
+        lookup.is(&[400], "the token's lease, after expiry")?;
     }
     Ok(())
 }
@@ -136,9 +136,9 @@ pub(super) async fn row_029_a_renewal_at_the_end_prolongs_nothing(
     let end = begun + Duration::from_millis(4000 + SLACK_MS);
     pace::pause(end.saturating_duration_since(pace::now())).await;
     for token in &tokens {
-        cell.is_dead(&token.token, "a token that was renewed to the last").await?;
+        cell.is_dead(&token.token, "a token renewed to its maximum").await?;
         let renewed = token.post("auth/token/renew-self", &json!({"increment": "1h"})).await?;
-        renewed.is(&[403], "a renewal after the end")?;
+        renewed.is(&[403], "a renewal after expiry")?;
     }
     Ok(())
 }
@@ -161,7 +161,7 @@ async fn renews_into_its_bound(
     let shown = token.get("auth/token/lookup-self").await?;
     if shown.status == 200 {
         let end = shown.at("/data/expire_time")?;
-        ensure!(end.is_string(), "renewed at {age:?}, it never ends: {shown}");
+        ensure!(end.is_string(), "renewed at {age:?}, it never expires: {shown}");
     }
     Ok(())
 }
@@ -199,13 +199,13 @@ pub(super) async fn row_030_a_batch_token_cannot_be_more_than_it_is(
         batch.post(path, &body).await?.refused(&format!("{path} of a batch token"))?;
     }
     let kept = batch.post("cubbyhole/x", &json!({"a": "b"})).await?;
-    kept.refused("a cubbyhole of a token without a row")?;
+    kept.refused("a batch token's cubbyhole")?;
     forged(cell, &batch.token).await?;
     for door in &cell.nodes {
-        batch.at(door).get("auth/token/lookup-self").await?.is(&[200], "it still lives")?;
+        batch.at(door).get("auth/token/lookup-self").await?.is(&[200], "it is still valid")?;
     }
-    parent.post("auth/token/revoke-self", &json!({})).await?.done("the end of its parent")?;
-    cell.is_dead(&batch.token, "a batch token whose parent ended").await
+    parent.post("auth/token/revoke-self", &json!({})).await?.done("revoking its parent")?;
+    cell.is_dead(&batch.token, "a batch token of a revoked parent").await
 }
 
 /// Every few characters changed, cut off and added.
@@ -267,7 +267,7 @@ pub(super) async fn row_086_a_token_of_a_network_works_from_there_alone(
             }
         }
         let used = door.caller(&narrowed).get("auth/token/lookup-self").await?;
-        used.is(&[403], "a use from where its role allows none any more")?;
+        used.is(&[403], "a use from a network that its role has dropped")?;
         for (source, status) in [(2, 204), (1, 403)] {
             let from = IpAddr::V4(Ipv4Addr::new(127, 0, 0, source));
             let mut session = door.session_from(from).await?;
@@ -306,7 +306,7 @@ pub(super) async fn row_107_no_child_has_more_than_its_parent(cell: &Cell) -> an
     }
     role_gives_no_more(cell, &parent).await?;
     let few = cell.token(json!({"policies": [makes], "num_uses": 5})).await?;
-    few.post("auth/token/create", &json!({})).await?.is(&[400, 403], "a child of few uses")?;
+    few.post("auth/token/create", &json!({})).await?.is(&[400, 403], "a child with few uses")?;
     role_binds_renewals(cell).await?;
     tree_ends_at_once(cell, &parent).await
 }
@@ -333,7 +333,7 @@ async fn role_binds_renewals(cell: &Cell) -> anyhow::Result<()> {
     let renewed = token.post("auth/token/renew-self", &json!({"increment": "1h"})).await?;
     let left = renewed.done("a renewal")?.at("/auth/lease_duration")?;
     ensure!(left.as_u64().is_some_and(|left| left <= 60), "beyond its role: {left} s");
-    cell.root().delete(&format!("auth/token/roles/{role}")).await?.done("the role's end")?;
+    cell.root().delete(&format!("auth/token/roles/{role}")).await?.done("deleting the role")?;
     token
         .post("auth/token/renew-self", &json!({}))
         .await?
@@ -351,14 +351,14 @@ async fn tree_ends_at_once(cell: &Cell, parent: &Caller) -> anyhow::Result<()> {
         let made = above.post("auth/token/create", &json!({})).await?.done("a child's child")?;
         tree.push(above.door.caller(&made.text("/auth/client_token")?));
     }
-    first.post("auth/token/revoke-self", &json!({})).await?.done("the end of the first")?;
+    first.post("auth/token/revoke-self", &json!({})).await?.done("revoking the first")?;
     for (number, token) in tree.iter().enumerate() {
         for door in &cell.nodes {
             let used = token.at(door).get("auth/token/lookup-self").await?;
             used.is(&[403], &format!("token {number} of the tree, at node {}", door.node.id))?;
         }
     }
-    parent.post("auth/token/create", &json!({})).await?.is(&[200], "their parent lives")?;
+    parent.post("auth/token/create", &json!({})).await?.is(&[200], "their parent is valid")?;
     Ok(())
 }
 

@@ -18,10 +18,10 @@ pub(super) async fn row_112_only_what_was_wrapped_opens_and_only_once(
 
     let first = wrap(&cell.root(), "GET", &secret, "60s").await?.text("/wrap_info/token")?;
     for door in &cell.nodes {
-        let found = ask(cell, door, "lookup", &first).await?.done("a look that opens nothing")?;
+        let found = ask(cell, door, "lookup", &first).await?.done("a lookup without unwrapping")?;
         ensure!(found.text("/data/creation_path")? == secret, "{found}");
     }
-    let second = ask(cell, &cell.node, "rewrap", &first).await?.done("wrapping anew")?;
+    let second = ask(cell, &cell.node, "rewrap", &first).await?.done("rewrapping")?;
     let second = second.text("/wrap_info/token")?;
     is_used_up(cell, &first).await?;
     let opened = ask(cell, cell.turn(1), "unwrap", &second).await?.done("opening")?;
@@ -34,7 +34,7 @@ pub(super) async fn row_112_only_what_was_wrapped_opens_and_only_once(
     for answer in join_all(at_once).await {
         told += usize::from(answer?.is(&[200, 400], "one of many at once")?.status == 200);
     }
-    ensure!(told == 1, "{told} of {AT_ONCE} at once were told");
+    ensure!(told == 1, "{told} of {AT_ONCE} concurrent unwraps succeeded");
     is_alarming(cell, &token).await?;
     cell.are_in_no_log([&canary])?;
     policies_bound_every_wrapping(cell, &mount).await
@@ -63,7 +63,9 @@ async fn forged(cell: &Cell) -> anyhow::Result<()> {
     let root = cell.site.root_token.as_str();
     for forged in [plain.as_str(), root, "hvs.000000000000000000000000", jwt] {
         for what in ["lookup", "rewrap", "unwrap"] {
-            ask(cell, &cell.node, what, forged).await?.is(&[400], &format!("{what} of no such"))?;
+            ask(cell, &cell.node, what, forged)
+                .await?
+                .is(&[400], &format!("{what} of a non-wrapping token"))?;
         }
     }
     Ok(())
@@ -77,7 +79,7 @@ async fn is_used_up(cell: &Cell, token: &str) -> anyhow::Result<()> {
         }
         let holder = door.caller(token);
         holder.post("sys/wrapping/unwrap", &json!({})).await?.is(&[400], "its holder")?;
-        holder.get("cubbyhole/response").await?.is(&[403], "where the answer was")?;
+        holder.get("cubbyhole/response").await?.is(&[403], "the wrapped response's path")?;
     }
     Ok(())
 }

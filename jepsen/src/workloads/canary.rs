@@ -23,8 +23,8 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     let frames = recorded_frames(cluster.directory.path())?;
     let mut searched = Searched::default();
     search(cluster.directory.path(), &mut searched)?;
-    ensure!(searched.snapshots >= 3, "only {} snapshots: the run is void", searched.snapshots);
-    ensure!(searched.hits.is_empty(), "the canary stands in {:?}", searched.hits);
+    ensure!(searched.snapshots >= 3, "only {} snapshots: invalid run", searched.snapshots);
+    ensure!(searched.hits.is_empty(), "the canary appears in {:?}", searched.hits);
     cluster.stop().await?;
     Ok(format!(
         "0 hits in {} files ({} MiB; {} snapshots; {missed} missed writes came as a streamed one; \
@@ -55,10 +55,10 @@ async fn write_everywhere(cluster: &Cluster) -> anyhow::Result<()> {
         let refused =
             raw.send("POST", &format!("/v1/secret/data/{path}"), broken.as_bytes()).await?;
         ensure!(refused.status == 400, "broken JSON: {}", refused.status);
-        ensure!(!refused.body.contains(CANARY), "the canary stands in an error");
+        ensure!(!refused.body.contains(CANARY), "the canary appears in an error");
         let metrics = raw.send("GET", "/v1/sys/metrics?format=prometheus", b"").await?;
         ensure!(metrics.status == 200, "metrics: {}", metrics.status);
-        ensure!(!metrics.body.contains(CANARY), "the canary stands in a metric");
+        ensure!(!metrics.body.contains(CANARY), "the canary appears in a metric");
         ensure!(metrics.body.contains("conclave_raft_term"), "the metrics lack the term");
     }
     Ok(())
@@ -96,10 +96,7 @@ async fn stream_snapshot(cluster: &mut Cluster, client: &Client) -> anyhow::Resu
             return Ok(missed);
         }
         // Another leader may still have what the one before had cut.
-        ensure!(
-            !led_on,
-            "a follower came back without the snapshot that alone could bring it back"
-        );
+        ensure!(!led_on, "a follower caught up without the snapshot that it needed");
     }
     anyhow::bail!("the leader changed each time that a follower was to be sent a snapshot")
 }
@@ -119,7 +116,7 @@ async fn miss_writes(cluster: &Cluster, client: &Client) -> anyhow::Result<(u64,
         }
         anyhow::Ok((missed, last))
     };
-    pace::within(CUT_MAX, "the cutting of a leader's log", writing).await?
+    pace::within(CUT_MAX, "the leader's log compaction", writing).await?
 }
 
 /// The entry's index.
@@ -137,7 +134,7 @@ async fn purged(cluster: &Cluster, client: &Client) -> anyhow::Result<u64> {
     let page = raw.send("GET", "/v1/sys/metrics?format=prometheus", b"").await?.body;
     let mut lines = page.lines();
     let value = lines.find_map(|line| line.strip_prefix("conclave_raft_purged_index "));
-    let value = value.context("the metrics lack what was cut from the log")?;
+    let value = value.context("the metrics lack the purged index")?;
     value.trim().parse().context("an index")
 }
 
@@ -175,9 +172,9 @@ fn recorded_frames(folder: &Path) -> anyhow::Result<u64> {
     let mut total = 0;
     for node in ["node-1", "node-2", "node-3"] {
         let file = folder.join("cluster").join(node).join("peer-frames.bin");
-        let bytes = std::fs::read(file).context("no peer frame was recorded: the run is void")?;
+        let bytes = std::fs::read(file).context("no peer frame was recorded: invalid run")?;
         let readable = bytes.windows(NAME.len()).any(|window| window == NAME);
-        ensure!(readable, "what {node} recorded cannot be read: the run is void");
+        ensure!(readable, "cannot read the recording of {node}: invalid run");
         total += bytes.len() as u64;
     }
     Ok(total)

@@ -28,7 +28,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     }
     let holder = everybody[2].door.caller(&token);
     let own = ask(&holder, "GET", "auth/token/lookup-self", &Value::Null).await?;
-    ensure!(own["data"]["policies"] == json!(["root"]), "the token made by shares: {own}");
+    ensure!(own["data"]["policies"] == json!(["root"]), "the generated root token: {own}");
 
     // A leader that dies takes the attempt with it, and nothing else.
     let plan = json!({"secret_shares": 3, "secret_threshold": 2});
@@ -72,10 +72,10 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     serve(&cluster, &client, &[0, 1, 2]).await?;
     for node in cluster.ready.nodes.clone() {
         let read = cluster.client_of(&node).await?.kv("secret").get("kept", None).await?;
-        ensure!(read.is_some(), "what was written before is gone");
+        ensure!(read.is_some(), "an earlier write is lost");
     }
     cluster.stop().await?;
-    Ok("shares and root key replaced twice over three nodes, a root token made, a leader killed amid".to_owned())
+    Ok("shares and root key replaced twice on three nodes, a root token generated, a leader killed meanwhile".to_owned())
 }
 
 /// Replaces the shares, each step on the next of `places`; the new ones.
@@ -118,7 +118,7 @@ async fn open(
     opens: bool,
 ) -> anyhow::Result<()> {
     let opened = shares::open(&shares::callers(cluster)?[place], shares).await?;
-    ensure!(opened == opens, "node {place}, to open: {opens}, opened: {opened}");
+    ensure!(opened == opens, "node {place}: expected unsealed {opens}, was {opened}");
     Ok(())
 }
 
@@ -127,7 +127,7 @@ async fn serve(
     client: &conclave_sdk::Client,
     places: &[usize],
 ) -> anyhow::Result<()> {
-    pace::until(SETTLE_MAX, "nodes that serve", async || {
+    pace::until(SETTLE_MAX, "serving nodes", async || {
         for place in places {
             let status = cluster.status(client, &cluster.ready.nodes[*place]).await;
             if !status.is_some_and(|status| !status.sealed && status.leader_id != 0) {
@@ -144,7 +144,7 @@ async fn reachable(
     client: &conclave_sdk::Client,
     place: usize,
 ) -> anyhow::Result<()> {
-    pace::until(SETTLE_MAX, "a node that is there", async || {
+    pace::until(SETTLE_MAX, "a running node", async || {
         let status = cluster.status(client, &cluster.ready.nodes[place]).await;
         status.is_some_and(|status| status.leader_id != 0)
     })
@@ -156,7 +156,7 @@ fn decode_base64(text: &str) -> anyhow::Result<Vec<u8>> {
     let (mut bits, mut held, mut out) = (0_u32, 0, Vec::new());
     for byte in text.bytes() {
         let value = ALPHABET.iter().position(|character| *character == byte);
-        bits = (bits << 6 | u32::try_from(value.context("no base64")?)?) & 0xffff;
+        bits = (bits << 6 | u32::try_from(value.context("not base64")?)?) & 0xffff;
         held += 6;
         if held >= 8 {
             held -= 8;

@@ -49,8 +49,8 @@ async fn row_038(cluster: &mut Cluster, client: &Client, cell: &Cell) -> anyhow:
         cluster.restart(leader)?;
         for place in 0..NODES {
             let left = stored(cluster, place, |count| count == before).await;
-            let (_, left) = left.with_context(|| format!("{before} records were there before"))?;
-            ensure!(!tenant.is_in(&left) && neighbour.is_in(&left), "the wrong rows are left");
+            let (_, left) = left.with_context(|| format!("{before} records existed before"))?;
+            ensure!(!tenant.is_in(&left) && neighbour.is_in(&left), "the wrong records remain");
         }
         wait_equal(client, NODES).await?;
         cell.root().delete("sys/namespaces/goes").await?.is(&[204], "the deletion, again")?;
@@ -59,11 +59,11 @@ async fn row_038(cluster: &mut Cluster, client: &Client, cell: &Cell) -> anyhow:
         if tenant.is_in(&state) {
             let (amid, full) = (amid - before, full - before);
             return Ok(format!(
-                "{amid} of a namespace's {full} records outlived the leader, 0 were left in the end"
+                "{amid} of a namespace's {full} records outlived the leader, 0 remained at the end"
             ));
         }
     }
-    anyhow::bail!("no kill came amid a deletion: void")
+    anyhow::bail!("no kill during a deletion: invalid run")
 }
 
 /// The records of a node, once it gives a backup with as many as are wanted.
@@ -72,8 +72,8 @@ async fn stored(
     place: usize,
     is_wanted: impl Fn(u64) -> bool,
 ) -> anyhow::Result<(u64, Vec<u8>)> {
-    let mut last = Err(anyhow::anyhow!("no answer to the request for a backup"));
-    let waited = pace::until(STORED_MAX, "the wanted number of records", async || {
+    let mut last = Err(anyhow::anyhow!("no response to the backup request"));
+    let waited = pace::until(STORED_MAX, "the expected record count", async || {
         last = backup::records(cluster, place).await;
         last.as_ref().is_ok_and(|(count, _)| is_wanted(*count))
     })

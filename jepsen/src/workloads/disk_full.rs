@@ -26,9 +26,8 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         acknowledged += written;
     }
     let figures = format!(
-        "{rounds} × a full follower, a full leader (gone from its place after at most {} ms), all \
-         nodes full (507, reads go on, deletes pass), space back; {acknowledged} acknowledged, 0 \
-         lost, 0 wrong",
+        "{rounds} × a full follower, a full leader (stepped down within {} ms), all nodes full \
+         (507, reads and deletes work), space freed; {acknowledged} acknowledged, 0 lost, 0 wrong",
         handed_over.as_millis()
     );
     Ok(Report::from(figures)
@@ -92,7 +91,7 @@ async fn full_follower(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
     let moved = cluster.leader(client).await? != leader;
     ensure!(!moved || !pace::has_thresholds(), "a full follower moved the leadership");
     let direct = cluster.client_of(&cluster.ready.nodes[follower]).await?;
-    ensure!(direct.kv("secret").get("full-follower", None).await?.is_some(), "it does not read");
+    ensure!(direct.kv("secret").get("full-follower", None).await?.is_some(), "it serves no reads");
     cap(cluster, follower, false)?;
     wait_unfit(client, &[]).await
 }
@@ -101,7 +100,7 @@ async fn full_leader(cluster: &Cluster, client: &Client) -> anyhow::Result<Durat
     let leader = cluster.leader(client).await?;
     let begun = pace::now();
     cap(cluster, leader, true)?;
-    pace::until(pace::threshold(HAND_OVER_MAX), "the hand-over by a full leader", async || {
+    pace::until(pace::threshold(HAND_OVER_MAX), "a full leader's step-down", async || {
         cluster.leader(client).await.is_ok_and(|now| now != leader)
     })
     .await?;
@@ -109,7 +108,7 @@ async fn full_leader(cluster: &Cluster, client: &Client) -> anyhow::Result<Durat
     client.kv("secret").put("full-leader", json!({"i": 1}), None).await?;
     wait_unfit(client, &[leader]).await?;
     client.operator().step_down().await?;
-    ensure!(cluster.leader(client).await? != leader, "a full node was chosen to lead");
+    ensure!(cluster.leader(client).await? != leader, "a full node was elected");
     cap(cluster, leader, false)?;
     wait_unfit(client, &[]).await?;
     Ok(took)
@@ -127,7 +126,7 @@ async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     for place in 0..3 {
         let answer = put(cluster, place).await?;
         ensure!(answer.status == 507, "a write without space: {} {}", answer.status, answer.body);
-        ensure!(answer.body.contains("disk"), "the refusal does not say why: {}", answer.body);
+        ensure!(answer.body.contains("disk"), "the error gives no reason: {}", answer.body);
         let direct = cluster.client_of(&cluster.ready.nodes[place]).await?;
         ensure!(
             direct.kv("secret").get("to-delete", None).await?.is_some(),
@@ -142,7 +141,7 @@ async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     for place in 0..3 {
         cap(cluster, place, false)?;
     }
-    pace::until(FULL_MAX, "writes once space is back", async || {
+    pace::until(FULL_MAX, "writes after space is freed", async || {
         put(cluster, 2).await.is_ok_and(|answer| answer.status == 200)
     })
     .await?;
@@ -163,7 +162,7 @@ async fn fill_all(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
             cap(cluster, place, true)?;
         }
         let filled = wait_unfit(client, &[0, 1, 2]);
-        last = pace::within(FILL_MAX, "the end of space", filled).await.flatten();
+        last = pace::within(FILL_MAX, "a full disk", filled).await.flatten();
         if last.is_ok() {
             break;
         }

@@ -30,7 +30,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let mut times = outages(&killed, &history.times)?;
     write_csv(&times)?;
     times.sort();
-    let longest = *times.last().context("nobody was killed")?;
+    let longest = *times.last().context("no leader was killed")?;
     ensure!(longest < pace::threshold(OUTAGE_MAX), "writes stopped for {longest:?}");
     cluster.stop().await?;
     let figures = format!(

@@ -235,7 +235,7 @@ impl Fire {
     async fn remove_leader(&mut self) -> anyhow::Result<Vec<usize>> {
         let leader = self.cluster.leader(&self.client).await?;
         let found = AT_LAST.into_iter().find(|(place, _)| *place == leader);
-        let (_, name) = found.context("the leader is no member")?;
+        let (_, name) = found.context("the leader is not a member")?;
         let (places, names): (Vec<_>, Vec<_>) =
             AT_LAST.into_iter().filter(|(place, _)| *place != leader).unzip();
         self.ids.retire(name);
@@ -309,14 +309,14 @@ pub(crate) async fn wait_words(
 pub(crate) async fn serves_nothing(cluster: &Cluster, place: usize) -> anyhow::Result<()> {
     let node = &cluster.ready.nodes[place];
     let raw = Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)?;
-    pace::until(WORDS_MAX, "the end of a node's service", async || {
+    pace::until(WORDS_MAX, "a node to stop serving", async || {
         let read = raw.send("GET", "/v1/secret/data/probe", b"").await;
         !read.is_ok_and(|answer| answer.status != 503)
     })
     .await?;
     let write = raw.send("POST", "/v1/secret/data/stray", b"{\"data\":{\"i\":0}}").await;
     if let Ok(answer) = write {
-        ensure!(answer.status == 503, "a node that is out takes a write: {}", answer.status);
+        ensure!(answer.status == 503, "an excluded node accepts a write: {}", answer.status);
     }
     Ok(())
 }

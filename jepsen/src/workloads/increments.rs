@@ -45,9 +45,9 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
     let expected = each * CLIENTS;
     ensure!(total == expected, "counted {total} instead of {expected}");
     let dropped: u64 = proxies.iter().map(Proxy::dropped).sum();
-    ensure!(dropped > expected / 100, "only {dropped} answers were lost: the run is void");
+    ensure!(dropped > expected / 100, "only {dropped} responses were lost: invalid run");
     cluster.stop().await?;
-    Ok(format!("{total} of {expected} increments, {dropped} answers lost, {kills} leader kills"))
+    Ok(format!("{total} of {expected} increments, {dropped} responses lost, {kills} leader kills"))
 }
 
 async fn count(client: Client, counter: u64, times: u64) -> anyhow::Result<()> {

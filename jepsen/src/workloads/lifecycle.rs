@@ -29,7 +29,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     let directory = cluster.halt().await?;
     let again = Cluster::start_in(directory, &["--nodes", "3"]).await?;
     let client = again.client().await?;
-    let kept = client.kv("secret").get("kept", None).await?.context("the write is gone")?;
+    let kept = client.kv("secret").get("kept", None).await?.context("the write is lost")?;
     ensure!(kept.value()?["value"] == json!(1), "the value changed over a restart");
     again.stop().await?;
     Ok(format!(
@@ -55,7 +55,7 @@ async fn second_process_is_refused(cluster: &Cluster) -> anyhow::Result<()> {
     let output = pace::within(Duration::from_secs(20), "the refusal", second).await??;
     let words = String::from_utf8_lossy(&output.stderr);
     ensure!(!output.status.success(), "a second process runs on the same directory");
-    ensure!(words.contains("in use"), "the refusal does not say why: {words}");
+    ensure!(words.contains("in use"), "the error gives no reason: {words}");
     std::fs::remove_file(copy)?;
     Ok(())
 }

@@ -22,7 +22,7 @@ impl Ids {
     pub(crate) async fn look(&mut self, client: &Client) -> anyhow::Result<Vec<u64>> {
         let mut fresh = Vec::new();
         for member in client.operator().members().await? {
-            ensure!(!self.gone.contains(&member.node_id), "id {} is back", member.node_id);
+            ensure!(!self.gone.contains(&member.node_id), "id {} was reused", member.node_id);
             match self.seen.insert(member.node_id, member.name.clone()) {
                 None => fresh.push(member.node_id),
                 Some(name) => ensure!(
@@ -51,7 +51,7 @@ impl Ids {
 pub(crate) async fn wait_voters(client: &Client, names: &[&str]) -> anyhow::Result<()> {
     let wanted: BTreeSet<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let mut last = Vec::new();
-    let waited = pace::until(VOTERS_MAX, "the wanted voters", async || {
+    let waited = pace::until(VOTERS_MAX, "the expected voters", async || {
         if let Ok(members) = client.operator().members().await {
             last = members;
         }

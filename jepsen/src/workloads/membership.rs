@@ -45,7 +45,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     })
     .await?;
     let members = client.operator().members().await?;
-    ensure!(members.iter().all(|member| member.node_id != old.id), "a removed id is back");
+    ensure!(members.iter().all(|member| member.node_id != old.id), "a removed id was reused");
     let direct = cluster.client_of(&old).await?;
     ensure!(direct.kv("secret").get("k49", None).await?.is_some(), "the new node lacks a write");
     join_by_token(&cluster, &client).await?;
@@ -70,17 +70,17 @@ async fn removed_while_running(cluster: &Cluster, client: &Client) -> anyhow::Re
     client.operator().remove_member(&format!("node-{}", place + 1)).await?;
     let sent = pace::now();
     let write = raw.send("POST", "/v1/secret/data/k1", b"{\"data\":{\"i\":0}}").await?;
-    ensure!(write.status == 503, "a removed node takes a write: {}", write.status);
+    ensure!(write.status == 503, "a removed node accepts a write: {}", write.status);
     let held = sent.elapsed();
     ensure!(held < pace::threshold(HELD_MAX), "a removed node held a write for {held:?}");
-    pace::until(JOIN_MAX, "the end of a removed node's service", async || {
+    pace::until(JOIN_MAX, "a removed node to stop serving", async || {
         let read = raw.send("GET", "/v1/secret/data/k1", b"").await;
         read.is_ok_and(|answer| answer.status == 503)
     })
     .await?;
     let write = raw.send("POST", "/v1/secret/data/k1", b"{\"data\":{\"i\":0}}").await?;
-    ensure!(write.status == 503, "a removed node takes a write: {}", write.status);
-    pace::until(JOIN_MAX, "a removed node's word to load balancers", async || {
+    ensure!(write.status == 503, "a removed node accepts a write: {}", write.status);
+    pace::until(JOIN_MAX, "a removed node's health status", async || {
         raw.send("GET", "/v1/sys/health", b"").await.is_ok_and(|answer| answer.status == 530)
     })
     .await?;
@@ -111,7 +111,7 @@ async fn join_by_token(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
         .stderr(std::fs::File::create(config.with_file_name("node.log"))?)
         .kill_on_drop(true)
         .spawn()?;
-    pace::until(JOIN_MAX, "the newcomer's start", async || {
+    pace::until(JOIN_MAX, "the new node's start", async || {
         client.operator().status(Some(&api)).await.is_ok()
     })
     .await?;
@@ -120,13 +120,13 @@ async fn join_by_token(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
     let body = json!({"join_token": token}).to_string();
     let joined = raw.send("POST", "/v1/sys/storage/raft/join", body.as_bytes()).await?;
     ensure!(joined.status == 200, "joining by token: {} {}", joined.status, joined.body);
-    pace::until(JOIN_MAX, "the newcomer's vote", async || {
+    pace::until(JOIN_MAX, "the new node's promotion", async || {
         let members = client.operator().members().await.unwrap_or_default();
         members.iter().filter(|member| member.voter).count() == 4
     })
     .await?;
     let spent = client.operator().status(Some(&api)).await?;
-    ensure!(spent.sealed, "a node was unsealed by peers although its configuration does not ask");
+    ensure!(spent.sealed, "a node was unsealed by peers although it is not configured for that");
     newcomer.kill().await?;
     std::fs::remove_dir_all(config.with_file_name("data"))?;
     let mut again = Command::new(conclaved()?)
@@ -141,7 +141,7 @@ async fn join_by_token(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
     })
     .await?;
     let refused = raw.send("POST", "/v1/sys/storage/raft/join", body.as_bytes()).await?;
-    ensure!(refused.status == 403, "a spent token: {} {}", refused.status, refused.body);
+    ensure!(refused.status == 403, "a used token: {} {}", refused.status, refused.body);
     again.kill().await?;
     client.operator().remove_member("newcomer").await?;
     Ok(())

@@ -100,7 +100,7 @@ impl Model {
 
     /// Each of these nodes, asked alone, has everything.
     pub(crate) async fn check(&self, cluster: &Cluster, places: &[usize]) -> anyhow::Result<()> {
-        ensure!(!self.values.is_empty(), "nothing was written: the run is void");
+        ensure!(!self.values.is_empty(), "nothing was written: invalid run");
         for place in places {
             let node = &cluster.ready.nodes[*place];
             let client = cluster.client_of(node).await?;

@@ -49,14 +49,15 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let listed = doors[0].caller(&root_token).list("sys/leases/lookup/auth/approle/login").await?;
     let tokens = listed.done("the tokens of logins")?.texts("/data/keys")?.len();
     ensure!(tokens == secret_ids, "{secret_ids} secret ids have yielded {tokens} tokens");
-    ensure!(all.unanswered > 0 || !pace::has_thresholds(), "no kill came in time: void");
+    ensure!(all.unanswered > 0 || !pace::has_thresholds(), "no kill was in time: invalid run");
     cluster.stop().await?;
     let Tally { granted, refused, unanswered } = all;
     let figures = format!(
-        "{things} secret ids, tokens and wrapped answers for one use, {AT_ONCE} tries each over a kill \
-         of the leader: {granted} granted, {refused} refused, {unanswered} unanswered, none granted twice"
+        "{things} single-use secret IDs, tokens and wrapped responses, {AT_ONCE} attempts each \
+         across a leader kill: {granted} granted, {refused} refused, {unanswered} without \
+         response, none granted twice"
     );
-    Ok(Report::from(figures).with_row("one use, many tries, leader killed", Row::healed(rounds)))
+    Ok(Report::from(figures).with_row("concurrent single use, leader killed", Row::healed(rounds)))
 }
 
 /// Many tries, the leader's death after `delay`, and more tries until every node has answered one.
@@ -75,7 +76,7 @@ async fn tries_over_a_kill(
     killed?;
     cluster.restart(leader)?;
     cluster.wait_caught_up(client, leader, cluster.committed(client).await).await?;
-    pace::until(HEALED_MAX, "an answer of every node", async || {
+    pace::until(HEALED_MAX, "a response from every node", async || {
         let late = thing.tries(&doors, doors.len()).await;
         tally.add(&late);
         late.unanswered == 0
@@ -133,7 +134,7 @@ impl Kind {
             Self::WrappedAnswer => {
                 let ttl = [("X-Vault-Wrap-TTL", "10m")];
                 let made = root.call("POST", "sys/wrapping/wrap", &ttl, b"{\"a\":\"b\"}").await?;
-                let token = made.done("a wrapped answer")?.text("/wrap_info/token")?;
+                let token = made.done("a wrapped response")?.text("/wrap_info/token")?;
                 Ok(Thing { method: "POST", path: "sys/wrapping/unwrap", token, body: json!({}) })
             }
         }

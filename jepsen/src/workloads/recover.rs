@@ -23,11 +23,12 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         held += round().await?;
     }
     let figures = format!(
-        "{rounds} × two of three nodes lost for good: `conclaved recover` shows and confirms, {held} \
-         acknowledged values are there, both old nodes are refused and rejoin, epoch 2 everywhere"
+        "{rounds} × two of three nodes permanently lost: `conclaved recover` shows and confirms, \
+         {held} acknowledged values kept, both old nodes are refused and rejoin, epoch 2 \
+         everywhere"
     );
     Ok(Report::from(figures)
-        .with_row("quorum lost for good", Row::refused(rounds))
+        .with_row("permanent quorum loss", Row::refused(rounds))
         .with_row("an old majority comes back after a recovery", Row::refused(2 * rounds)))
 }
 
@@ -69,7 +70,7 @@ fn aside(cluster: &Cluster, place: usize) -> std::path::PathBuf {
 async fn lose_two(cluster: &mut Cluster, client: &Client) -> anyhow::Result<usize> {
     let mut highest = (0, 0);
     for (place, node) in cluster.ready.nodes.iter().enumerate() {
-        let status = cluster.status(client, node).await.context("a node does not answer")?;
+        let status = cluster.status(client, node).await.context("a node does not respond")?;
         highest = highest.max((status.applied_index, place));
     }
     let survivor = highest.1;
@@ -114,13 +115,13 @@ async fn recover(cluster: &mut Cluster, client: &Client, survivor: usize) -> any
 fn is_recorded(node: &Node) -> anyhow::Result<()> {
     let records = std::fs::read_to_string(node.data().join("node/recoveries"))?;
     let record: Value = serde_json::from_str(&records)
-        .with_context(|| format!("not one record of one recovery: {records}"))?;
+        .with_context(|| format!("expected one recovery record: {records}"))?;
     ensure!(record["old_epoch"] == 1 && record["new_epoch"] == 2, "a wrong record: {record}");
     let log = std::fs::read_to_string(node.config.with_file_name(AUDIT_LOG))?;
     let lines = log.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
     let told = lines.iter().filter(|line| line["request"]["path"] == "sys/recover");
     let kinds: Vec<_> = told.map(|line| &line["type"]).collect();
-    ensure!(kinds == ["request", "response"], "the audit log tells no recovery: {log}");
+    ensure!(kinds == ["request", "response"], "the audit log records no recovery: {log}");
     Ok(())
 }
 

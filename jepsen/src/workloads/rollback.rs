@@ -24,8 +24,8 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     }
     let runs = 2 * rounds;
     let figures = format!(
-        "{runs} whole directories rolled back, one of two to before its votes with another node \
-         dead: each stayed out, said why, and came back by `conclaved rejoin`; 0 lost"
+        "{runs} data directories rolled back, half of them to before their votes with another node \
+         down: each node stayed out, logged why, and returned by `conclaved rejoin`; 0 lost"
     );
     Ok(Report::from(figures).with_row("whole directory of a node rolled back", Row::refused(runs)))
 }

@@ -36,7 +36,7 @@ pub(crate) async fn run(old: &Path) -> anyhow::Result<Report> {
         restart(&mut cluster, &client, leader, if leader <= upgraded { &new } else { old }).await?;
     }
     let history = writers.stop().await?;
-    ensure!(history.acknowledged.len() > WRITERS * NODES, "too few writes: the run is void");
+    ensure!(history.acknowledged.len() > WRITERS * NODES, "too few writes: invalid run");
     history.check(&cluster, &[0, 1, 2]).await?;
     wait_equal(&client, NODES).await?;
     cluster.stop().await?;

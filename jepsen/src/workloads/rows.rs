@@ -27,9 +27,9 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     std::fs::write(report::folder()?.join("rows.md"), &table)?;
     ran?;
     let faults = matrix.faults();
-    ensure!(faults.is_empty(), "{} cells are not right:\n{}", faults.len(), faults.join("\n"));
+    ensure!(faults.is_empty(), "{} checks failed:\n{}", faults.len(), faults.join("\n"));
     let (rows, places) = (all().count(), Place::ALL.len());
-    Ok(format!("{rows} rows at {places} places, {} notes of what waits", WAITING.len()))
+    Ok(format!("{rows} checks in {places} cluster positions, {} not covered", WAITING.len()))
 }
 
 /// One row at its whole scale, at the leader of a cluster that has done nothing else.
@@ -56,7 +56,7 @@ async fn fill(matrix: &mut Matrix) -> anyhow::Result<()> {
     let last = if next == near { far } else { near };
     column(matrix, Place::NewLeader, &doors(&cluster, &[next, last])?, &site).await?;
     column(matrix, Place::NewFollower, &doors(&cluster, &[last, next])?, &site).await?;
-    ensure!(cluster.leader(&client).await? == next, "the leader changed once more: void");
+    ensure!(cluster.leader(&client).await? == next, "the leader changed again: invalid run");
     cluster.restart(leader)?;
     cluster.wait_caught_up(&client, leader, 1).await?;
     cluster.stop().await
@@ -156,7 +156,7 @@ fn cell(row: Row, place: Place, nodes: &[Door], site: &Arc<Site>) -> Cell {
 /// A row that panics or hangs fails like any other.
 async fn run_row(row: Row, cell: Cell) -> Result<(), String> {
     let running = AssertUnwindSafe((row.run)(&cell)).catch_unwind();
-    match pace::within(ROW_MAX, "the end of the row", running).await {
+    match pace::within(ROW_MAX, "the check to finish", running).await {
         Ok(Ok(outcome)) => outcome.map_err(|error| format!("{error:#}")),
         Ok(Err(_)) => Err("it panicked".to_owned()),
         Err(hung) => Err(format!("{hung:#}")),

@@ -25,8 +25,8 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         found = found.max(round(&mut seed).await?);
     }
     let figures = format!(
-        "{rounds} × bits flipped in the state of a running node: found within {} s, the node ended, \
-         the next start rebuilt it, equal hash",
+        "{rounds} × bits flipped in the state of a running node: detected within {} s, the node \
+         exited, the next start rebuilt it, equal hash",
         found.as_secs()
     );
     Ok(Report::from(figures)
@@ -46,17 +46,17 @@ async fn round(seed: &mut Seed) -> anyhow::Result<Duration> {
     let place = seed.below(3);
     let begun = pace::now();
     flip_state(&cluster.ready.nodes[place].data().join("state"), seed)?;
-    pace::until(FOUND_MAX, "the end of a node whose state is damaged", async || {
+    pace::until(FOUND_MAX, "the exit of a node with damaged state", async || {
         cluster.exited(place).is_some()
     })
     .await?;
     let took = begun.elapsed();
     let words = cluster.words(place);
-    ensure!(words.contains("state"), "the end does not say why: {words}");
+    ensure!(words.contains("state"), "the exit message gives no reason: {words}");
     model.write(&client, 0..KEYS / 8).await?;
     cluster.restart(place)?;
     let index = cluster.committed(&client).await;
-    cluster.wait_caught_up(&client, place, index).await.context("after the scrub's find")?;
+    cluster.wait_caught_up(&client, place, index).await.context("after the scrub found damage")?;
     model.check(&cluster, &[place]).await?;
     wait_equal(&client, 3).await?;
     cluster.stop().await?;
@@ -69,7 +69,7 @@ fn flip_state(state: &Path, seed: &mut Seed) -> anyhow::Result<()> {
     let largest = files::below(state)?.into_iter().max_by_key(length);
     let file = largest.context("the state has no files")?;
     let used = files::used_bytes(&file)?;
-    ensure!(used > STATE_BYTES_MIN, "only {used} bytes of state on disk: the run is void");
+    ensure!(used > STATE_BYTES_MIN, "only {used} bytes of state on disk: invalid run");
     let opened = std::fs::OpenOptions::new().read(true).write(true).open(&file)?;
     for _ in 0..FLIPS {
         let at = seed.next() % used;

@@ -20,7 +20,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
 
     let raw = Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)?;
     let answer = raw.send("GET", "/v1/secret/data/x", b"").await?;
-    ensure!(answer.status == 503, "a sealed node answers a read with {}", answer.status);
+    ensure!(answer.status == 503, "a sealed node responds to a read with {}", answer.status);
 
     cluster.kill(place).await?;
     let mut last = 0;
@@ -52,7 +52,9 @@ pub(crate) async fn run() -> anyhow::Result<String> {
 
 fn decode_hex(text: &str) -> anyhow::Result<Vec<u8>> {
     (0..text.len() / 2)
-        .map(|i| u8::from_str_radix(&text[2 * i..2 * i + 2], 16).context("an unseal key is no hex"))
+        .map(|i| {
+            u8::from_str_radix(&text[2 * i..2 * i + 2], 16).context("an unseal key is not hex")
+        })
         .collect()
 }
 

@@ -45,7 +45,7 @@ pub(super) async fn make_new(
     }
     ensure!(made["complete"] == true, "enough shares were given");
     let new: Vec<String> = serde_json::from_value(made["keys"].take())?;
-    ensure!(new.len() == usize::from(count), "so many shares were asked for");
+    ensure!(new.len() == usize::from(count), "the required number of shares");
     Ok(NewShares { shares: new, threshold, nonce: made["verification_nonce"].take() })
 }
 

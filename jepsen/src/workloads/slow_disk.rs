@@ -24,16 +24,16 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         acknowledged += round.acknowledged;
     }
     let figures = format!(
-        "{rounds} × 200 ms a sync on a follower (no change of leader), on the leader (one hand-over, \
-         after at most {} ms), a hung sync on the leader (another leads after at most {} ms), a \
-         failed sync on a follower and on the leader (the process ends, a restart has everything); \
+        "{rounds} × 200 ms per fsync on a follower (no leader change), on the leader (one \
+         transfer, within {} ms), a hung fsync on the leader (new leader within {} ms), a failed \
+         fsync on a follower and on the leader (the process exits, a restart loses nothing); \
          {acknowledged} acknowledged, 0 lost, 0 wrong",
         slow.as_millis(),
         hung.as_millis()
     );
     Ok(Report::from(figures)
-        .with_row("200 ms a sync on a follower", Row::healed(rounds))
-        .with_row("200 ms a sync on the leader", Row::healed(rounds))
+        .with_row("200 ms per fsync on a follower", Row::healed(rounds))
+        .with_row("200 ms per fsync on the leader", Row::healed(rounds))
         .with_row("hung sync on the leader", Row::healed(rounds))
         .with_row("failed sync", Row::healed(2 * rounds)))
 }
@@ -139,7 +139,7 @@ impl Slow {
         let seen = self.leaders(WATCH).await?;
         ensure!(
             seen == [after] || !pace::has_thresholds(),
-            "more than one hand-over: {seen:?} after {leader}"
+            "more than one transfer: {seen:?} after {leader}"
         );
         self.set(leader, "ok")?;
         // Where nobody else is trusted, a leader whose disk hangs has to stay.
@@ -179,12 +179,12 @@ impl Slow {
         let leader = self.cluster.leader(&self.client).await?;
         let place = if of_leader { leader } else { (leader + 1) % 3 };
         self.set(place, "fail")?;
-        pace::until(ENDED_MAX, "the end of a node whose sync failed", async || {
+        pace::until(ENDED_MAX, "the exit of a node whose fsync failed", async || {
             self.cluster.exited(place).is_some()
         })
         .await?;
         let words = self.cluster.words(place);
-        ensure!(words.contains("os error 5"), "the end does not say why: {words}");
+        ensure!(words.contains("os error 5"), "the exit message gives no reason: {words}");
         self.set(place, "ok")?;
         self.restart(place).await.with_context(|| self.cluster.words(place))
     }

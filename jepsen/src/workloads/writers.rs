@@ -107,7 +107,7 @@ impl History {
 
     /// Each of these nodes, asked alone, has every acknowledged write.
     pub(crate) async fn check(&self, cluster: &Cluster, places: &[usize]) -> anyhow::Result<()> {
-        ensure!(!self.acknowledged.is_empty(), "nothing was written: the run is void");
+        ensure!(!self.acknowledged.is_empty(), "nothing was written: invalid run");
         for place in places {
             let node = &cluster.ready.nodes[*place];
             let client = cluster.client_of(node).await?;

@@ -33,7 +33,7 @@ pub(crate) const MEMBERS: u64 = 3;
 const FORM_MAX: Duration = Duration::from_secs(30);
 /// From the last fault until all nodes agree.
 pub(crate) const HEAL_MAX: Duration = Duration::from_secs(60);
-pub(crate) const LIVENESS: &str = "all heals in bounded time";
+pub(crate) const LIVENESS: &str = "the cluster recovers in bounded time";
 /// Where the workload writes, and where it borrows.
 const MOUNTS: [(&str, &str); 2] = [
     ("secret", r#"{"type":"kv","options":{"version":"2"}}"#),

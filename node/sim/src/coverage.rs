@@ -71,7 +71,7 @@ coverage! {
     /// Messages lost.
     messages_lost: "messages lost",
     /// Messages delivered twice.
-    messages_doubled: "messages doubled",
+    messages_doubled: "messages duplicated",
     /// Times at which links were slow.
     slow_links: "slow links",
     /// Wall clocks set to another time.
@@ -87,7 +87,7 @@ coverage! {
     /// Leaders told to hand over.
     transfers: "transfers",
     /// Nodes told to take a snapshot.
-    snapshots: "snapshots asked for",
+    snapshots: "snapshots requested",
     /// Logs that dropped entries behind a snapshot.
     purges: "purges",
     /// Snapshots sent to a peer that took them.
@@ -115,9 +115,9 @@ coverage! {
     /// Nodes that did not open what was spoiled.
     refused_disks: "refused disks",
     /// Nodes told that their disk went back in time.
-    told_rolled_back: "told of a rollback",
+    told_rolled_back: "rollback notices",
     /// Nodes told that the cluster went on without them.
-    told_fenced: "told that they are out",
+    told_fenced: "removal notices",
     /// Machines that got an empty disk.
     wipes: "wipes",
     /// Nodes admitted.
@@ -135,7 +135,7 @@ coverage! {
     /// Backups that became the state.
     restores: "restores",
     /// Those that did not, or whose answer was lost.
-    restores_broken: "restores broken off",
+    restores_broken: "restores aborted",
     /// Removed nodes that were started again.
     returns: "returns of removed nodes",
     /// Writes that were acknowledged.
@@ -143,13 +143,13 @@ coverage! {
     /// Reads and lists that were answered.
     reads: "reads",
     /// Namespaces that came and went, all steps acknowledged.
-    tenants: "tenants that came and went",
+    tenants: "namespaces created and deleted",
     /// Keys that were lent.
     leases: "leases",
     /// Those that were seen to end in time.
-    leases_ended: "leases that ran out",
+    leases_ended: "leases expired",
     /// Wrapped answers that were told.
-    unwraps: "answers unwrapped",
+    unwraps: "responses unwrapped",
     /// Writes of which nobody knows what became of them.
     unknown: "unknown outcomes",
     /// Writes sent again under the id of the first try.

@@ -135,7 +135,7 @@ async fn snapshot(cluster: &Cluster, dice: &mut Dice) {
 }
 
 async fn ask_for_snapshot(cluster: &Cluster, node: &Machine) {
-    cluster.world.event(format_args!("{} is told to take a snapshot", node.name()));
+    cluster.world.event(format_args!("{} is asked to take a snapshot", node.name()));
     let asked = node.with(|running| async move { running.raft.trigger_snapshot().await }).await;
     if asked.is_some() {
         cluster.world.count(|coverage| coverage.snapshots += 1);
@@ -144,7 +144,7 @@ async fn ask_for_snapshot(cluster: &Cluster, node: &Machine) {
 
 async fn transfer(cluster: &Cluster) {
     let Some(leader) = cluster.leader() else { return };
-    cluster.world.event(format_args!("{} is told to hand over", leader.name()));
+    cluster.world.event(format_args!("{} is asked to transfer leadership", leader.name()));
     cluster.world.count(|coverage| coverage.transfers += 1);
     // That nobody can take over is one of the answers.
     leader.with(|running| async move { running.raft.transfer_leadership().await.is_ok() }).await;

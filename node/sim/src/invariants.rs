@@ -20,7 +20,7 @@ use conclave_store::state::StateHash;
 
 /// No ciphertext that cannot be opened, no part of a node that fails, and no answer that neither a
 /// fault nor a refusal explains. Whoever sees one reports it under this name.
-pub(crate) const EVERYTHING_OPENS: &str = "no ciphertext that cannot be opened, no part that fails";
+pub(crate) const EVERYTHING_OPENS: &str = "every ciphertext decrypts and no component fails";
 
 /// An invariant that did not hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,13 +49,13 @@ fn holds(condition: bool, invariant: &'static str, detail: impl FnOnce() -> Stri
     if condition { Ok(()) } else { Err(Violation::new(invariant, detail())) }
 }
 
-const ONE_LEADER: &str = "one leader a term";
+const ONE_LEADER: &str = "one leader per term";
 const LOG_MATCHING: &str = "log matching";
 const EQUAL_STATE: &str = "set hash equal at equal index";
 const NOTHING_LOST: &str = "no acknowledged write lost";
-const NO_OLD_READ: &str = "no read older than what finished before it began";
+const NO_OLD_READ: &str = "no stale read";
 const ONE_VERSION: &str = "each version is acknowledged once, each write makes one version";
-const REFUSED_IS_NOTHING: &str = "what was refused was not executed";
+const REFUSED_IS_NOTHING: &str = "a refused request was not executed";
 
 /// What all nodes together have shown so far.
 #[derive(Default)]
@@ -196,7 +196,7 @@ impl History {
     pub(crate) fn answered(&mut self, began: &Began, revision: u64) -> Checked {
         holds(revision >= began.revision, NO_OLD_READ, || {
             format!(
-                "an answer about {} is of revision {revision}, {} was answered before it began",
+                "a response about {} has revision {revision}, but {} was returned before it began",
                 began.key, began.revision
             )
         })?;
@@ -233,7 +233,7 @@ impl History {
     pub(crate) fn refused(&mut self, write: u64) -> Checked {
         self.refused.insert(write);
         holds(!self.made.contains_key(&write), REFUSED_IS_NOTHING, || {
-            format!("write {write} was refused and is there")
+            format!("write {write} was refused but is stored")
         })
     }
 
@@ -250,7 +250,7 @@ impl History {
             format!("{key}: {seen:?} was read, {:?} was known before", began.state)
         })?;
         holds(!seen.deleted || self.deletes.contains(key), NOTHING_LOST, || {
-            format!("{key}: version {} is deleted, and nobody did that", seen.version)
+            format!("{key}: version {} is deleted without a request", seen.version)
         })?;
         if let Some(maker) = maker {
             self.made_by(key, seen.version, maker)?;

@@ -32,29 +32,29 @@ pub use coverage::Coverage;
 pub use invariants::Violation;
 pub use run::{Outcome, Run};
 
-/// A bug that is put in on purpose, to see that it is found.
+/// A bug injected on purpose, to check that the simulator finds it.
 ///
-/// It is found where an invariant does not hold, and also where a defence notices it first: a node
-/// whose disk had no other fault refuses to open it, or is told by its peers to stay out.
+/// It counts as found when an invariant is violated, or when a safeguard detects it first: a node
+/// whose disk had no other fault refuses to open it, or is excluded by its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Plant {
     /// Writes are acknowledged before they are durable: the disk's syncs do nothing.
     SkippedFsync,
-    /// The log is not synced where a vote is among what is written.
+    /// The log is not synced when a write contains a vote.
     SkippedVoteFsync,
     /// Snapshots are not synced.
     SkippedSnapshotFsync,
     /// Directories are not synced.
     SkippedDirectoryFsync,
-    /// A vote is answered before it is saved, and the process ends in between.
+    /// A vote is granted before it is saved, and the process exits in between.
     ForgottenVote,
-    /// Replicas stamp their own clock into what they apply.
+    /// Replicas use their own clock when applying an entry.
     ClockInApply,
-    /// The conditions of a command are not looked at.
+    /// A command's conditions are not checked.
     UncheckedCondition,
-    /// A machine with an empty disk takes part under the id it had, and nobody asks.
+    /// A node with an empty disk rejoins under its old id, unchecked.
     ReusedId,
-    /// A follower answers reads from what it has, without a read barrier.
+    /// A follower serves reads from its local state, without a read barrier.
     StaleFollowerRead,
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Parser;
 use conclave_sim::{Campaign, Outcome, Plant, Report, Run};
 
-/// Runs a whole cluster in one thread under one seed, many times.
+/// Simulates a whole cluster deterministically in one thread, once per seed.
 #[derive(Parser)]
 #[command(name = "conclave-sim")]
 struct Arguments {
@@ -17,16 +17,16 @@ struct Arguments {
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Runs one seed, twice, and compares.
+    /// Runs this seed twice and compares the traces.
     #[arg(long, conflicts_with_all = ["seeds", "from"])]
     seed: Option<u64>,
-    /// Prints what happens.
+    /// Prints a trace of events.
     #[arg(long, requires = "seed")]
     trace: bool,
-    /// Puts a bug in.
+    /// Injects this bug.
     #[arg(long)]
     plant: Option<Plant>,
-    /// Succeeds only where some seed finds the planted bug.
+    /// Succeeds only if a seed finds the planted bug.
     #[arg(long, requires = "plant")]
     expect_found: bool,
 }
@@ -110,7 +110,7 @@ fn tell_coverage(report: &Report, elapsed: Duration, arguments: &Arguments) -> b
     );
     match report.lack() {
         Some(lack) if arguments.plant.is_none() => {
-            println!("this campaign is void, it had {lack}");
+            println!("invalid campaign: it had {lack}");
             false
         }
         _ => true,

@@ -303,8 +303,8 @@ impl Machine {
             .filter(|(_, peers)| peers.iter().all(|peer| !peer.has_ended()))
             .and_then(|(seen, _)| Some(inner.rolled_back_to? < seen));
         if told == Some(true) {
-            let text = format!("{} takes part", self.name());
-            self.world.report(Violation::new("a disk that went back in time is noticed", text));
+            let text = format!("{} participates", self.name());
+            self.world.report(Violation::new("a disk rollback is detected", text));
         }
         if let Some(process) = &inner.process {
             // Only this task sets it.
@@ -384,7 +384,7 @@ impl Machine {
     /// Somebody sets the wall clock right.
     pub(crate) fn set_clock_right(&self) {
         if self.wall_offset_ms.swap(0, Ordering::Relaxed) != 0 {
-            self.world.event(format_args!("{}'s clock is set right", self.name()));
+            self.world.event(format_args!("{}'s clock is corrected", self.name()));
         }
     }
 
@@ -461,7 +461,7 @@ impl Machine {
         drop(inner);
         self.mood.failing.store(true, Ordering::Relaxed);
         self.world.count(|coverage| coverage.rollbacks += 1);
-        self.world.event(format_args!("{}'s disk goes back in time", self.name()));
+        self.world.event(format_args!("{}'s disk is rolled back", self.name()));
     }
 
     /// An operator gives it an empty disk.
@@ -499,7 +499,7 @@ impl Machine {
                 drop(inner);
                 self.end(End::Crash);
                 if spoiled {
-                    self.refuse("it ended by itself");
+                    self.refuse("it stopped by itself");
                 }
                 !spoiled
             }
@@ -518,16 +518,16 @@ impl Machine {
             self.world.count(|coverage| coverage.refused_disks += 1);
         } else if self.plant != Some(Plant::SkippedFsync) {
             let text = format!("{}: {reason}", self.name());
-            self.world.report(Violation::new("what was synced is read back", text));
+            self.world.report(Violation::new("synced data is read back", text));
         }
     }
 
     fn stay_out(&self, out: &StaysOut) {
-        self.world.event(format_args!("{} stays out: {out}", self.name()));
+        self.world.event(format_args!("{} is excluded: {out}", self.name()));
         self.lock().standing = Standing::Out;
         if !self.is_excused() {
             let text = format!("{}: {out}", self.name());
-            self.world.report(Violation::new("who has all it had takes part", text));
+            self.world.report(Violation::new("a node with intact data participates", text));
         }
         self.world.count(|coverage| match out.why {
             Out::RolledBack => coverage.told_rolled_back += 1,

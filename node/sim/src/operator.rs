@@ -15,7 +15,7 @@ fn refused<T: Send + 'static>() -> BoxFuture<'static, Result<T, Error>> {
 }
 
 fn refusal() -> Error {
-    let text = "a simulated node is operated by its faults; ask a real one";
+    let text = "a simulated node has no operator API";
     Error::new(ErrorCode::UnsupportedOperation, text)
 }
 

@@ -137,8 +137,8 @@ impl Run {
 async fn verify(cluster: &Arc<Cluster>, seed: u64) {
     let mut client = Client::new(cluster.clone(), seed, CLIENTS);
     if client.put_at_last().await.is_none() && cluster.goes_on() {
-        let text = "no write is acknowledged although all is healed";
-        cluster.world.report(Violation::new("all heals in bounded time", text));
+        let text = "no write is acknowledged after all faults ended";
+        cluster.world.report(Violation::new("the cluster recovers in bounded time", text));
     }
     for (machine, _) in cluster.serving() {
         client.read_all(machine.number).await;

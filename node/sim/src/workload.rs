@@ -149,7 +149,7 @@ impl Client {
             }
         };
         let Some((state, maker)) = seen else {
-            self.violated(EVERYTHING_OPENS, format!("{key}: node {node} answered something else"));
+            self.violated(EVERYTHING_OPENS, format!("{key}: node {node} returned something else"));
             return None;
         };
         self.event(format_args!("read {key} on {node}: {state:?} of {maker:?} at {revision:?}"));
@@ -233,8 +233,7 @@ impl Client {
     ) {
         let version = json(&reply.data).and_then(|data| data["version"].as_u64());
         let Some(version) = version else {
-            return self
-                .violated(EVERYTHING_OPENS, format!("write {write} was answered without version"));
+            return self.violated(EVERYTHING_OPENS, format!("write {write} returned no version"));
         };
         self.event(format_args!("write {write} made version {version} at {}", reply.revision));
         self.cluster.world.count(|coverage| coverage.writes += 1);
@@ -361,8 +360,8 @@ impl Client {
     }
 
     fn unanswered(&self, node: u64, key: &str) {
-        let text = format!("node {node} does not answer about {key} although all is healed");
-        self.violated("all heals in bounded time", text);
+        let text = format!("node {node} does not serve {key} after all faults ended");
+        self.violated("the cluster recovers in bounded time", text);
     }
 
     fn violated(&self, invariant: &'static str, text: String) {

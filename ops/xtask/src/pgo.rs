@@ -21,7 +21,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
     let install = vec!["rustup component add llvm-tools".to_owned()];
     needs::ensure(&[Need { what: "llvm-profdata", is_there: profdata.exists(), install }])?;
 
-    let target = step::built_folder()?.parent().context("it lies in the target folder")?.to_owned();
+    let target =
+        step::built_folder()?.parent().context("it is in the target directory")?.to_owned();
     let (folder, training) = (target.join("pgo"), target.join("pgo/training"));
     let (counts, profile) = (training.join("counts"), training.join("merged.profdata"));
     if folder.exists() {

@@ -69,7 +69,7 @@ pub(crate) fn programs(given: Option<&Path>) -> anyhow::Result<PathBuf> {
 /// The path of this program cannot be told.
 pub(crate) fn built_folder() -> anyhow::Result<PathBuf> {
     let here = std::env::current_exe().context("the path of xtask")?;
-    Ok(here.parent().context("xtask lies in a folder")?.to_owned())
+    Ok(here.parent().context("xtask has a parent directory")?.to_owned())
 }
 
 /// A program of this workspace, built by itself and run.
@@ -141,7 +141,7 @@ pub(crate) fn status_within(most: Duration, mut command: Command) -> anyhow::Res
 pub(crate) fn until(most: Duration, mut is_so: impl FnMut() -> bool) -> anyhow::Result<()> {
     let deadline = now() + most;
     while !is_so() {
-        anyhow::ensure!(now() < deadline, "nothing happened within {} s", most.as_secs());
+        anyhow::ensure!(now() < deadline, "timed out after {} s", most.as_secs());
         std::thread::sleep(POLL);
     }
     Ok(())

@@ -39,15 +39,15 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     wait_equal(&saved.client, 3).await?;
     saved.cluster.stop().await?;
     let figures = format!(
-        "saved on a follower with {loaded} writes around it, {refused} tampered backups refused with \
-         nothing changed, restored through a follower, same on all nodes, and what was for one use \
-         and used since stays used; {kills} leader kills amid restores left {old} × the old and {new} \
-         × the new state, 0 mixed"
+        "saved on a follower during {loaded} writes, {refused} tampered backups refused with \
+         nothing changed, restored through a follower, equal on all nodes, used single-use \
+         credentials stay used; {kills} leader kills during restores left {old} × the old and \
+         {new} × the new state, 0 mixed"
     );
     Ok(Report::from(figures)
         .with_row("backup restored", Row::healed(1))
         .with_row("tampered backup", Row::refused(refused))
-        .with_row("kill -9 of the leader amid a restore", Row::healed(kills)))
+        .with_row("kill -9 of the leader during a restore", Row::healed(kills)))
 }
 
 /// A cluster and a backup of it.
@@ -84,8 +84,8 @@ impl Saved {
         self.epoch += 1;
         wait_service(&self.cluster, &self.client).await?;
         let held = self.unbroken(&history).await?;
-        ensure!(held > 0, "no write came before the backup: the run is void");
-        ensure!(held < history.acknowledged.len(), "no write came after the backup: void");
+        ensure!(held > 0, "no write before the backup: invalid run");
+        ensure!(held < history.acknowledged.len(), "no write after the backup: invalid run");
         self.now.check(&self.cluster, &[0, 1, 2]).await?;
         Ok(history.acknowledged.len())
     }
@@ -128,7 +128,7 @@ impl Saved {
                     break;
                 }
                 let there = kv.get(&path, None).await?.is_some();
-                ensure!(!(there && ended), "{path} is in the backup and one before it is not");
+                ensure!(!(there && ended), "{path} is in the backup and an earlier write is not");
                 ended |= !there;
                 held += usize::from(there);
             }
@@ -158,7 +158,7 @@ impl Saved {
         for node in &self.cluster.ready.nodes {
             let direct = self.cluster.client_of(node).await?;
             let strays = then.strays(&self.now, &direct).await?;
-            ensure!(strays == 0, "{strays} keys outlived a restore on {}", node.api_addr);
+            ensure!(strays == 0, "{strays} keys survived a restore on {}", node.api_addr);
         }
         then.check(&self.cluster, &[0, 1, 2]).await?;
         (self.now, self.then) = (then.clone(), then);
@@ -266,7 +266,7 @@ pub(super) async fn save(cluster: &Cluster, place: usize) -> anyhow::Result<Vec<
     let (status, bytes) = raw(cluster, place)?.send_for_bytes("GET", SNAPSHOT, b"").await?;
     let text = || String::from_utf8_lossy(&bytes[..bytes.len().min(300)]).into_owned();
     ensure!(status == 200, "a backup: {status} {}", text());
-    ensure!(bytes.starts_with(&[0x1f, 0x8b]), "a backup is no gzip file: {}", text());
+    ensure!(bytes.starts_with(&[0x1f, 0x8b]), "a backup is not a gzip file: {}", text());
     Ok(bytes)
 }
 
@@ -317,7 +317,7 @@ async fn token_is_dead(cluster: &Cluster, client: &Client, token: &str) -> anyho
         .stderr(std::process::Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
-    pace::until(Duration::from_secs(30), "the newcomer's start", async || {
+    pace::until(Duration::from_secs(30), "the new node's start", async || {
         client.operator().status(Some(&api)).await.is_ok()
     })
     .await?;

@@ -28,7 +28,7 @@ impl Rights {
     pub(super) async fn spend(&self) -> anyhow::Result<()> {
         for (kind, thing) in &self.things {
             let used = thing.tries(&self.doors, 1).await;
-            ensure!(used.granted == 1, "{kind:?} opens nothing before it was used");
+            ensure!(used.granted == 1, "{kind:?} was refused before its first use");
         }
         Ok(())
     }
@@ -40,8 +40,8 @@ impl Rights {
             let (all, refused, granted) = (self.doors.len(), tried.refused, tried.granted);
             ensure!(
                 refused == all,
-                "{kind:?} was used before a restore; after it {granted} of {all} nodes took it again \
-                 and {refused} refused it"
+                "{kind:?} was used before a restore; afterwards {granted} of {all} nodes accepted \
+                 it again and {refused} refused it"
             );
         }
         Ok(())

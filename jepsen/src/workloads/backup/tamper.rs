@@ -49,7 +49,7 @@ async fn tampered(saved: &Saved, seed: &mut Seed) -> anyhow::Result<Vec<(String,
         made.push((format!("{file} of another backup"), one.with(file, &other).await?));
         made.push((format!("without {file}"), one.without(file).await?));
     }
-    made.push(("flips inside the archive, sums made anew".into(), one.forged(seed).await?));
+    made.push(("flips inside the archive, sums recomputed".into(), one.forged(seed).await?));
     let half = backup.len() / 2;
     let spliced = [&backup[..half], &later[half.min(later.len())..]].concat();
     made.push(("the halves of two backups".into(), spliced));
@@ -123,7 +123,7 @@ impl Archive {
 }
 
 fn text(path: &Path) -> anyhow::Result<&str> {
-    path.to_str().context("a path is no UTF-8")
+    path.to_str().context("a path is not UTF-8")
 }
 
 async fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {

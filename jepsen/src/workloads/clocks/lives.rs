@@ -47,12 +47,12 @@ impl Life {
     /// Judges an answer that came between these two moments.
     fn judge(&self, alive: bool, asked: Instant, told: Instant) -> anyhow::Result<Duration> {
         let (what, off) = match alive {
-            true => ("lived longer", asked.saturating_duration_since(self.told + TTL)),
-            false => ("ended earlier", (self.asked + TTL).saturating_duration_since(told)),
+            true => ("expired later", asked.saturating_duration_since(self.told + TTL)),
+            false => ("expired earlier", (self.asked + TTL).saturating_duration_since(told)),
         };
         // Without thresholds, a life that ends at the jump of the clock must still fail.
         let off_max = if pace::has_thresholds() { OFF_MAX } else { TTL / 2 };
-        ensure!(off < off_max, "{} {what} than was said, by {} ms", self.what, off.as_millis());
+        ensure!(off < off_max, "{} {what} than its TTL, by {} ms", self.what, off.as_millis());
         Ok(off)
     }
 }
@@ -119,8 +119,8 @@ impl fmt::Display for Seen {
         let off = off.as_millis();
         write!(
             f,
-            "{lives} tokens and leases, seen alive {alive} times and dead {dead} times at three nodes, \
-             never more than {off} ms from what was said"
+            "{lives} tokens and leases, seen valid {alive} times and expired {dead} times on three \
+             nodes, never more than {off} ms from their TTL"
         )
     }
 }
@@ -129,13 +129,13 @@ impl fmt::Display for Seen {
 pub(super) async fn watch(doors: &[Door], root: &str, lives: &[Life]) -> anyhow::Result<Seen> {
     let each = doors.iter().map(|door| async move {
         let watching = Box::pin(watch_at(door, root, lives));
-        pace::within(WATCH_MAX, "the end of all", watching).await?
+        pace::within(WATCH_MAX, "the last expiry", watching).await?
     });
     let mut all = Seen { lives: lives.len(), ..Seen::default() };
     for seen in try_join_all(each).await? {
         all.add(&seen);
     }
-    ensure!(all.alive >= lives.len(), "nobody was seen alive: void");
+    ensure!(all.alive >= lives.len(), "none was seen valid: invalid run");
     Ok(all)
 }
 
@@ -146,7 +146,8 @@ async fn watch_at(door: &Door, root: &str, lives: &[Life]) -> anyhow::Result<See
         let mut still = Vec::new();
         for life in left {
             let asked = pace::now();
-            let alive = pace::within(ANSWER_MAX, "an answer", life.what.is_alive(door, root)).await;
+            let alive =
+                pace::within(ANSWER_MAX, "a response", life.what.is_alive(door, root)).await;
             if let Ok(Some(alive)) = alive {
                 seen.off = seen.off.max(life.judge(alive, asked, pace::now())?);
                 seen.alive += usize::from(alive);

@@ -67,7 +67,7 @@ impl Clocks {
         let doors = Door::all(&cluster)?;
         let root = doors[0].caller(&cluster.ready.root_token);
         let mount = json!({"type": "lender"});
-        root.post("sys/mounts/lend", &mount).await?.done("an engine that lends")?;
+        root.post("sys/mounts/lend", &mount).await?.done("mounting the test engine")?;
         let wall_clocks = WallClocks::build(&cluster).await?;
         let mut clocks = Self { cluster, client, doors, wall_clocks };
         for place in 0..clocks.doors.len() {
@@ -121,14 +121,14 @@ impl Clocks {
         }
         let (own, other) = (self.time(place).await?, self.time((place + 1) % 3).await?);
         let apart = own - other - seconds;
-        ensure!(apart.abs() < 60, "the clock of the node did not jump: void");
+        ensure!(apart.abs() < 60, "the node's clock did not jump: invalid run");
         Ok(())
     }
 
     /// What a node's own clock shows.
     async fn time(&self, place: usize) -> anyhow::Result<i64> {
         let health = self.doors[place].nobody().get("sys/health?standbyok=true").await?;
-        health.at("/server_time_utc")?.as_i64().context("no number of seconds")
+        health.at("/server_time_utc")?.as_i64().context("not a number of seconds")
     }
 
     /// Leaders step down until this one leads.

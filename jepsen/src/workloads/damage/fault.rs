@@ -62,7 +62,7 @@ impl Fault {
             return self.befall_folder(target, data, older, seed);
         }
         let found = target.files(data)?;
-        anyhow::ensure!(!found.is_empty(), "there is no file of {target:?}: the run is void");
+        anyhow::ensure!(!found.is_empty(), "no file of {target:?}: invalid run");
         let file = seed.pick(&found);
         let name = file.strip_prefix(data)?.display().to_string();
         let used = files::used_bytes(file)?.max(1);

@@ -52,7 +52,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     std::fs::write(report::folder()?.join("damage.md"), table)?;
     let report = summary(effort.seed, &named);
     let wrong: u64 = report.rows.iter().map(|(_, row)| row.wrong).sum();
-    ensure!(wrong == 0, "{wrong} damages, told above, ended wrongly");
+    ensure!(wrong == 0, "{wrong} corruptions were mishandled; see above");
     Ok(report)
 }
 
@@ -66,8 +66,8 @@ fn summary(seed: u64, rows: &[(String, Row)]) -> Report {
     });
     let Row { runs, healed, refused, .. } = sum;
     let figures = format!(
-        "{runs} damages (seed {seed}): 0 lost, 0 wrong, {healed} healed by themselves, {refused} \
-         refused and repaired by what the message said"
+        "{runs} corruptions (seed {seed}): 0 lost, 0 wrong, {healed} self-healed, {refused} \
+         refused and repaired as the message advised"
     );
     Report::from(figures).with_row("damage to one node's files", sum)
 }
@@ -94,7 +94,7 @@ async fn damage_cluster(seed: u64, number: u64, count: u64) -> anyhow::Result<Ro
                 println!("   damage {run} of cluster {number}, seed {seed}: {error:#}");
                 println!("{}", damaged.look().await);
                 row.wrong += 1;
-                damaged.wipe().await.context("after a damage that was not repaired")?;
+                damaged.wipe().await.context("after an unrepaired corruption")?;
             }
         }
     }
@@ -161,7 +161,7 @@ impl Damaged {
         let what = fault.befall(target, &data, &older, &mut self.seed)?;
         std::fs::rename(&aside, older.with_extension("next"))?;
         let healed = self.repair(place, old, &what).await.with_context(|| {
-            format!("node {place}: {what}; it said:\n     {}", tail(&self.cluster.words(place)))
+            format!("node {place}: {what}; its log:\n     {}", tail(&self.cluster.words(place)))
         })?;
         // From here on the copy taken before this damage is the older one.
         if older.exists() {
@@ -188,14 +188,18 @@ impl Damaged {
                 // It found damage while it served and ended; a service manager starts it again.
                 Verdict::Serves => {}
                 Verdict::Refuses(words) if words.contains("conclaved rejoin") => {
-                    ensure!(names_damage(&words, what), "it does not say where: {}", tail(&words));
+                    ensure!(
+                        names_damage(&words, what),
+                        "the message names no file: {}",
+                        tail(&words)
+                    );
                     self.set_aside(place, old).await?;
                     healed = false;
                 }
                 Verdict::Refuses(_) => {}
             }
         }
-        anyhow::bail!("it does not come back, and does not say how")
+        anyhow::bail!("it does not recover and names no remedy")
     }
 
     /// Whether this node has everything; a wrong answer is an error, and so is none in the end. False
@@ -238,7 +242,7 @@ impl Damaged {
             }
             pace::pause(POLL).await;
         }
-        anyhow::bail!("it neither serves nor says why")
+        anyhow::bail!("it neither serves nor logs a reason")
     }
 
     /// The one command; the loop starts the node again, which must then be another.

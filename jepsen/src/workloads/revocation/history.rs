@@ -71,13 +71,15 @@ impl Thing {
         match (status, self.lives) {
             (200, true) => None,
             (200, false) => match self.gone().filter(|gone| *gone < begun) {
-                Some(gone) => Some(format!("used {:?} after its end", begun.duration_since(gone))),
+                Some(gone) => {
+                    Some(format!("used {:?} after its revocation", begun.duration_since(gone)))
+                }
                 None => {
                     count(&history.used);
                     None
                 }
             },
-            (403 | 404, true) => Some("refused, though it was to live".to_owned()),
+            (403 | 404, true) => Some("refused although still valid".to_owned()),
             (403 | 404, false) => {
                 count(&history.refused);
                 self.ends();

@@ -55,7 +55,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         // On a slow machine the faults may be over before there is much to look at.
         let enough = async || history.is_enough() || !history.violations().is_empty();
         failed =
-            pace::until(pace::threshold(ENOUGH_MAX), "what makes this run count", enough).await;
+            pace::until(pace::threshold(ENOUGH_MAX), "the run's minimum coverage", enough).await;
     }
     let made = crowd.stop().await?;
     failed?;
@@ -64,7 +64,8 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     ensure!(violations.is_empty(), "{} violations: {}", violations.len(), violations.join("; "));
     let mut report = figures(&history, &faults, made)?;
     if felled > 0 {
-        report.figures = format!("a tree of {felled} tokens ended at once; {}", report.figures);
+        report.figures =
+            format!("a tree of {felled} tokens revoked atomically; {}", report.figures);
     }
     cluster.stop().await?;
     Ok(report)
@@ -167,12 +168,8 @@ impl Faults {
                 // A successor shows that the others hear it no more. Only then can they end things without it.
                 let succeeded =
                     async || cluster.leader(client).await.is_ok_and(|now| now != leader);
-                pace::until(
-                    SUCCESSION_MAX,
-                    "the succession of a leader that is cut off",
-                    succeeded,
-                )
-                .await?;
+                pace::until(SUCCESSION_MAX, "a successor to the partitioned leader", succeeded)
+                    .await?;
                 pace::pause(lasting).await;
                 links.heal();
             }
@@ -212,7 +209,7 @@ async fn visit_all(doors: &[Door], history: &Arc<History>) -> anyhow::Result<()>
             visitor.visit(thing).await;
         }
         let unanswered = history.unanswered.load(Ordering::Relaxed) - before;
-        ensure!(unanswered * 10 < things.len(), "node {} answers no more", door.node.id);
+        ensure!(unanswered * 10 < things.len(), "node {} stopped responding", door.node.id);
     }
     Ok(())
 }
@@ -223,13 +220,18 @@ fn figures(history: &History, faults: &Faults, made: usize) -> anyhow::Result<Re
     let [kills, partitions, pauses] = faults.done;
     let (acknowledged, used, refused) =
         (count(&history.acknowledged), count(&history.used), count(&history.refused));
-    ensure!(kills > 0 && partitions > 0 && pauses > 0, "not every fault came: void");
-    ensure!(faults.terms as usize >= kills, "the leader changed {} times: void", faults.terms);
+    ensure!(kills > 0 && partitions > 0 && pauses > 0, "not every fault occurred: invalid run");
+    ensure!(
+        faults.terms as usize >= kills,
+        "the leader changed {} times: invalid run",
+        faults.terms
+    );
     ensure!(history.is_enough(), "{acknowledged} ends, {used} uses, {refused} refused: void");
     let figures = format!(
-        "{made} tokens, trees, entities, groups, policies and mounts over {kills} kills, {partitions} partitions and \
-         {pauses} pauses of the leader ({} changes of term): {acknowledged} things revoked, {} \
-         unknown; {used} uses before, {refused} refused after, {} unanswered, 0 after an end",
+        "{made} tokens, trees, entities, groups, policies and mounts over {kills} kills, \
+         {partitions} partitions and {pauses} pauses of the leader ({} term changes): \
+         {acknowledged} revoked, {} unknown; {used} uses before, {refused} refused after, {} \
+         without response, 0 uses after revocation",
         faults.terms,
         count(&history.unknown),
         count(&history.unanswered),

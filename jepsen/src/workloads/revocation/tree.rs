@@ -15,7 +15,7 @@ use crate::rows::{Door, Request};
 pub(super) async fn fell(doors: &[Door], root_token: &str) -> anyhow::Result<usize> {
     let root = doors[0].caller(root_token);
     let policies = json!({"policies": [USER_POLICY]});
-    let made = root.post("auth/token/create", &policies).await?.done("the top of a tree")?;
+    let made = root.post("auth/token/create", &policies).await?.done("the root of a tree")?;
     let top = made.text("/auth/client_token")?;
     let growing = doors.iter().cycle().take(BRANCHES).map(|door| grow(door, &top));
     let branches = try_join_all(growing).await?;
@@ -26,7 +26,7 @@ pub(super) async fn fell(doors: &[Door], root_token: &str) -> anyhow::Result<usi
     let revoking = async {
         pace::pause(REVOKED_AFTER).await;
         let revoked = root.post("auth/token/revoke", &json!({ "token": top })).await?;
-        revoked.done("the end of a tree")?;
+        revoked.done("revoking a tree")?;
         anyhow::Ok(pace::now())
     };
     let (seen, end) = try_join(try_join_all(asking), revoking).await?;
@@ -34,9 +34,12 @@ pub(super) async fn fell(doors: &[Door], root_token: &str) -> anyhow::Result<usi
     let refused = seen.iter().filter(|seen| !seen.alive).map(|seen| seen.told);
     let gone = refused.fold(end, Instant::min);
     let late = seen.iter().filter(|seen| seen.alive && seen.asked > gone).count();
-    ensure!(late == 0, "{late} tokens of a tree were used after others of it had ended");
-    ensure!(seen.iter().any(|seen| seen.alive), "nobody saw the tree alive: void");
-    ensure!(seen.iter().any(|seen| seen.asked > end), "nobody was asked after its end: void");
+    ensure!(late == 0, "{late} tokens of a tree were used after others were revoked");
+    ensure!(seen.iter().any(|seen| seen.alive), "no request before the revocation: invalid run");
+    ensure!(
+        seen.iter().any(|seen| seen.asked > end),
+        "no request after the revocation: invalid run"
+    );
     Ok(branches.iter().map(Vec::len).sum())
 }
 

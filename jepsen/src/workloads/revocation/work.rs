@@ -70,7 +70,7 @@ impl Worker {
 
     async fn token(&mut self, name: &str) -> anyhow::Result<End> {
         let (token, _) = self.create(&self.root_token.clone(), &json!({})).await?;
-        let thing = self.used(format!("{name}, revoked by its text"), &token);
+        let thing = self.used(format!("{name}, revoked by its value"), &token);
         Ok(self.by_root("auth/token/revoke", json!({ "token": token }), vec![thing]))
     }
 

@@ -78,7 +78,7 @@ impl Told {
     /// The cluster, whose nodes are asked in turn, has every acknowledged write.
     pub(super) async fn check(&self, cluster: &Cluster) -> anyhow::Result<()> {
         for (history, namespace) in self.histories.iter().zip(NAMESPACES) {
-            ensure!(!history.acknowledged.is_empty(), "nothing was written in {namespace:?}: void");
+            ensure!(!history.acknowledged.is_empty(), "no write in {namespace:?}: invalid run");
             let (lost, wrong) = history.compare(&client_in(cluster, namespace).await?).await?;
             ensure!(lost == 0 && wrong == 0, "in {namespace:?}: {lost} lost, {wrong} wrong");
         }

@@ -43,17 +43,17 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         rotation.cluster.stop().await?;
     }
     ensure!(gap <= pace::threshold(OUTAGE_MAX), "writes stopped for {gap:?}");
-    ensure!(put_off <= pace::threshold(OUTAGE_MAX), "a node put its readers off for {put_off:?}");
+    ensure!(put_off <= pace::threshold(OUTAGE_MAX), "a node delayed reads for {put_off:?}");
     let figures = format!(
-        "{kills} kills of the leader amid turns of data keys, names, the root key with its shares, \
-         a tenant's shares and its seal, {} nights: \
-         {acknowledged} acknowledged, 0 lost, 0 wrong, {reads} reads of old values right; \
-         writes stopped for at most {} ms, a node put readers off for at most {} ms",
+        "{kills} leader kills during rotations of data keys, name keys, the root key with its \
+         shares, a namespace's shares and its seal, {} full restarts: {acknowledged} acknowledged, \
+         0 lost, 0 wrong, {reads} correct reads of old values; writes stopped for at most {} ms, \
+         reads delayed for at most {} ms",
         clusters * days,
         gap.as_millis(),
         put_off.as_millis(),
     );
-    Ok(Report::from(figures).with_row("keys replaced, leader killed amid", Row::healed(kills)))
+    Ok(Report::from(figures).with_row("leader killed during key rotation", Row::healed(kills)))
 }
 
 /// How nodes get at the root key, and where its shares are replaced then.
@@ -126,7 +126,7 @@ impl Rotation {
         let told = crowd.stop().await;
         taken?;
         let told = told?;
-        self.night().await.context("the night")?;
+        self.night().await.context("the full restart")?;
         told.check(&self.cluster).await?;
         wait_equal(&self.client, self.nodes.len()).await?;
         Ok(told)
@@ -149,7 +149,7 @@ impl Rotation {
             self.wall_clocks.restart(&mut self.cluster, place)?;
         }
         if self.seal.name == "static" {
-            self.wait_for("nodes that unseal by themselves", false).await?;
+            self.wait_for("auto-unseal", false).await?;
             for node in &self.nodes {
                 self.client.operator().seal(&node.door.node.api_addr).await?;
             }
@@ -157,14 +157,14 @@ impl Rotation {
         self.wait_for("a leader of sealed nodes", true).await?;
         for node in &self.nodes {
             let opened = shares::open(node, &self.old_shares).await?;
-            ensure!(!opened, "shares that were replaced open node {}", node.door.node.id);
+            ensure!(!opened, "replaced shares unseal node {}", node.door.node.id);
         }
         for node in &self.nodes {
             let opened = shares::open(node, &self.shares).await?;
-            ensure!(opened, "the shares in force do not open node {}", node.door.node.id);
+            ensure!(opened, "the current shares do not unseal node {}", node.door.node.id);
         }
-        self.wait_for("nodes that serve", false).await?;
-        pace::until(NAMES_MAX, "the end of the old names", async || {
+        self.wait_for("serving nodes", false).await?;
+        pace::until(NAMES_MAX, "name re-encryption", async || {
             let status = self.nodes[0].get("sys/rotate/names").await;
             status.is_ok_and(|status| status.at("/data/in_progress").is_ok_and(|on| on == false))
         })

@@ -74,9 +74,9 @@ impl Rotation {
         let begun = self.amid(1500, begin).await??.is(&[202, 503], path)?;
         // Who was not told whether it goes on asks again.
         let again = self.nodes[0].post(path, &body).await?.is(&[202, 400], path)?;
-        ensure!(begun.status == 503 || again.status == 400, "names take two turns at once");
+        ensure!(begun.status == 503 || again.status == 400, "two name key rotations ran at once");
         let goes_on = self.everywhere(path, "/data/scope").await?;
-        ensure!(goes_on == scope, "names took their turn and did not");
+        ensure!(goes_on == scope, "an acknowledged name key rotation was lost");
         Ok(())
     }
 
@@ -89,7 +89,7 @@ impl Rotation {
             async |nodes: Vec<Caller>| shares::give_back(&nodes, path, &new).await.is_ok();
         let told = self.amid(60, give_back).await?;
         let replaced = self.is_replaced(&old, &new.shares).await?;
-        ensure!(replaced || !told, "the new shares were in force, and are not");
+        ensure!(replaced || !told, "an acknowledged rekey was lost");
         self.shares = if replaced {
             new.shares
         } else {
@@ -115,9 +115,9 @@ impl Rotation {
             operator.seal(&node.door.node.api_addr).await?;
         }
         let by_new = shares::open(node, new).await?;
-        ensure!(by_old != by_new, "opened by the old shares: {by_old}, by the new: {by_new}");
+        ensure!(by_old != by_new, "unsealed by the old shares: {by_old}, by the new: {by_new}");
         if by_old {
-            ensure!(shares::open(node, old).await?, "the old shares opened a node just once");
+            ensure!(shares::open(node, old).await?, "the old shares unsealed a node only once");
         }
         Ok(by_new)
     }
@@ -131,13 +131,16 @@ impl Rotation {
             async |nodes: Vec<Caller>| shares::give_back(&nodes, path, &new).await.is_ok();
         let told = self.amid(60, give_back).await?;
         if !self.opens_tenant(&new.shares).await? {
-            ensure!(!told, "the tenant's new shares were in force, and are not");
-            ensure!(self.opens_tenant(&old).await?, "no set of shares opens the tenant");
+            ensure!(!told, "an acknowledged namespace rekey was lost");
+            ensure!(self.opens_tenant(&old).await?, "no set of shares unseals the namespace");
             new = shares::make_new(&self.nodes, path, &old, SHARES, true).await?;
             shares::give_back(&self.nodes, path, &new).await?;
         }
-        ensure!(!self.opens_tenant(&old).await?, "shares that were replaced open the tenant");
-        ensure!(self.opens_tenant(&new.shares).await?, "its new shares do not open the tenant");
+        ensure!(!self.opens_tenant(&old).await?, "replaced shares unseal the namespace");
+        ensure!(
+            self.opens_tenant(&new.shares).await?,
+            "its new shares do not unseal the namespace"
+        );
         self.tenant_shares = new.shares;
         Ok(())
     }

@@ -18,7 +18,7 @@ impl Cluster {
     /// that whoever holds an answer is known to every future leader; it is made a voter once it has
     /// caught up. Where the answer is lost, it asks again, and the member that nobody is gives way.
     pub(crate) async fn admit(&self, machine: &Arc<Machine>) -> Result<(), String> {
-        let leader = self.leader().ok_or("nobody leads")?;
+        let leader = self.leader().ok_or("no leader")?;
         let newcomer = machine.clone();
         let joined = leader.with(|running| let_in(running, newcomer)).await;
         let joined = joined.unwrap_or(Err("the leader died".to_owned()))?;

@@ -62,7 +62,7 @@ impl Cluster {
                 return Ok(());
             }
             return Err(Violation::new(
-                "consensus does not end by itself",
+                "consensus does not stop by itself",
                 format!("{id}: {fatal}"),
             ));
         }
@@ -186,7 +186,7 @@ fn read(running: &Running, from: u64, last: u64) -> Result<Vec<v1::Entry>, Viola
     let mut next = from;
     while next <= last {
         let found = running.log.read(next..last + 1, COMPARE_BYTES_MAX).map_err(|error| {
-            Violation::new("what was synced is read back", format!("{}: {error}", running.node_id))
+            Violation::new("synced data is read back", format!("{}: {error}", running.node_id))
         })?;
         if found.is_empty() {
             break;

@@ -24,7 +24,7 @@ pub(crate) async fn break_links(cluster: Arc<Cluster>, seed: u64, end: Duration)
 pub(super) fn leave_alone(cluster: &Cluster) {
     let Some(leader) = cluster.leader() else { return };
     let ids: Vec<u64> = cluster.machines.iter().map(|machine| machine.number).collect();
-    cluster.world.event(format_args!("links: {} is alone", leader.name()));
+    cluster.world.event(format_args!("links: {} is isolated", leader.name()));
     let count = |_| cluster.world.count(|coverage| coverage.partitions += 1);
     let one = leader.number;
     cluster.network.set_links(cut(&ids, count, |from, to| from == one || to == one));
@@ -42,9 +42,9 @@ fn shape(cluster: &Cluster, dice: &mut Dice) -> (&'static str, PeerLinks) {
             });
         };
     match dice.below(100) {
-        0..20 => ("one node is alone", cut(&ids, count, |from, to| from == one || to == one)),
-        20..30 => ("one node hears nothing", cut(&ids, count, |_, to| to == one)),
-        30..40 => ("one node is not heard", cut(&ids, count, |from, _| from == one)),
+        0..20 => ("one node is isolated", cut(&ids, count, |from, to| from == one || to == one)),
+        20..30 => ("one node receives nothing", cut(&ids, count, |_, to| to == one)),
+        30..40 => ("one node's messages are lost", cut(&ids, count, |from, _| from == one)),
         40..50 => (
             "one link is cut",
             cut(&ids, count, |from, to| (from, to) == (one, other) || (from, to) == (other, one)),
@@ -52,14 +52,14 @@ fn shape(cluster: &Cluster, dice: &mut Dice) -> (&'static str, PeerLinks) {
         50..55 => {
             ("one link is cut one way", cut(&ids, count, |from, to| (from, to) == (one, other)))
         }
-        55..60 => ("every node is alone", cut(&ids, count, |_, _| true)),
+        55..60 => ("every node is isolated", cut(&ids, count, |_, _| true)),
         60..75 => {
             let loss_permille = *dice.pick(&[20, 100, 300]);
             ("messages are lost", everywhere(&ids, &Link { loss_permille, ..Link::GOOD }))
         }
         75..85 => {
             let double_permille = 400;
-            ("messages are doubled", everywhere(&ids, &Link { double_permille, ..Link::GOOD }))
+            ("messages are duplicated", everywhere(&ids, &Link { double_permille, ..Link::GOOD }))
         }
         _ => {
             count(false);

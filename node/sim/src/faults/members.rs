@@ -57,7 +57,7 @@ async fn shrink(cluster: &Cluster, dice: &mut Dice, end: Duration) {
         cluster.want(&machine, false);
         machine.set_removed(true);
         cluster.world.count(|coverage| coverage.removals += 1);
-        cluster.world.event(format_args!("{} is to go", machine.name()));
+        cluster.world.event(format_args!("{} is to be removed", machine.name()));
         let gone = cluster.mend(MEND_MAX).await;
         if dice.chance(500) {
             rest(cluster, dice, (300_000, 1_500_000), end).await;
@@ -93,7 +93,7 @@ async fn demote(cluster: &Cluster, dice: &mut Dice, end: Duration) {
     if demoted.is_err() {
         return;
     }
-    cluster.world.event(format_args!("node {node_id} votes no more"));
+    cluster.world.event(format_args!("node {node_id} is demoted"));
     cluster.world.count(|coverage| coverage.demotions += 1);
     rest(cluster, dice, (200_000, 1_500_000), end).await;
     if cluster.mend(MEND_MAX).await {
@@ -116,7 +116,7 @@ async fn return_uncalled(
     machine: &Arc<Machine>,
     end: Duration,
 ) {
-    cluster.world.event(format_args!("{} comes back uncalled", machine.name()));
+    cluster.world.event(format_args!("{} returns after removal", machine.name()));
     cluster.world.count(|coverage| coverage.returns += 1);
     machine.start();
     rest(cluster, dice, (500_000, 2_500_000), end).await;

@@ -14,7 +14,7 @@ use crate::workload::{CLIENTS, Client};
 use crate::world::Dice;
 
 const REFUSED: &str = "an old majority that comes back is refused";
-const READ_BACK: &str = "what was synced is read back";
+const READ_BACK: &str = "synced data is read back";
 /// Both old nodes greet the survivor within this time.
 const TOLD_MAX: Duration = Duration::from_secs(4);
 
@@ -86,7 +86,7 @@ async fn come_back(cluster: &Cluster, old: &[Arc<Machine>]) {
     // None takes part yet; by the end of this time one that is to be told has been.
     cluster.eventually(TOLD_MAX, || false).await;
     if let Some(machine) = old.iter().find(|machine| !is_out(machine)) {
-        cluster.world.report(Violation::new(REFUSED, format!("{} takes part", machine.name())));
+        cluster.world.report(Violation::new(REFUSED, format!("{} participates", machine.name())));
     }
 }
 

@@ -17,7 +17,7 @@ use crate::node::{CLUSTER_ID, End, Machine, Running};
 use crate::workload::{CLIENTS, Client};
 use crate::world::Dice;
 
-const ALL_OR_NOTHING: &str = "a restore is all or nothing, and its answer says which";
+const ALL_OR_NOTHING: &str = "a restore is atomic, and its response is accurate";
 /// A restore of a small state takes about so long.
 const RESTORE_US: u64 = 60_000;
 
@@ -53,7 +53,7 @@ pub(super) async fn restore_a_backup(cluster: &Arc<Cluster>, seed: u64, dice: &m
     let newest = epochs.last().filter(|change| change.epoch > epoch);
     let since = newest.map(|change| change.log_id.map_or(0, |id| id.index));
     if told.is_some_and(|told| told != since.is_some()) {
-        let text = format!("told: {told:?}, epoch {epoch} before, since then {newest:?}");
+        let text = format!("response: {told:?}, epoch {epoch} before, since then {newest:?}");
         return cluster.world.report(Violation::new(ALL_OR_NOTHING, text));
     }
     cluster.world.event(format_args!("the backup is the state since {since:?}"));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Checked, holds};
 
-const INVARIANT: &str = "a lease lives as long as was said, to a second";
+const INVARIANT: &str = "a lease lasts its TTL, within a second";
 const OFF_MAX: Duration = Duration::from_secs(1);
 
 /// How long something lives.
@@ -24,7 +24,7 @@ impl Term {
             false => (self.asked + self.ttl).saturating_sub(told),
         };
         holds(off <= OFF_MAX, INVARIANT, || {
-            let state = if alive { "lives" } else { "has ended" };
+            let state = if alive { "is valid" } else { "has expired" };
             format!("at {told:?} it {state}, {off:?} off: {self:?}")
         })
     }

@@ -6,7 +6,7 @@ use conclave_proto::v1::{Member, Membership, StoredMembership};
 
 use super::{Checked, holds};
 
-const IDS: &str = "an id names one node for ever, and never comes back";
+const IDS: &str = "a node id is never reused";
 const NAMES: &str = "no two members share a name or a key";
 
 /// Memberships that were applied, by the index of their entry.
@@ -28,7 +28,7 @@ impl Memberships {
         let mut pins = BTreeSet::new();
         for Member { node_id, name, spki_pin, .. } in &membership.members {
             let fresh = names.insert(name.clone()) && pins.insert(spki_pin.clone());
-            holds(fresh, NAMES, || format!("entry {index}: {name} stands twice"))?;
+            holds(fresh, NAMES, || format!("entry {index}: {name} appears twice"))?;
             let node = (name.clone(), spki_pin.to_vec());
             let known = self.nodes.entry(*node_id).or_insert_with(|| node.clone());
             holds(*known == node, IDS, || {

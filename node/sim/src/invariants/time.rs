@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Checked, holds};
 
-const INVARIANT: &str = "stamped time runs as clocks do";
+const INVARIANT: &str = "cluster time follows the clocks";
 /// A stamp is seen so long after it was made, more or less: its entry had to be committed first.
 const DRIFT_MS_MAX: i64 = 2_000;
 /// The first stamps of a time that became known may be seen later than that, all of them.

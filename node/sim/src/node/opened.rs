@@ -110,7 +110,7 @@ impl Opened {
             self.greeter.greet().await.map_err(StartError::Out)?;
         }
         let config = raft_config(&self.files);
-        self.parts.world.event(format_args!("node {} has greeted", self.files.node_id));
+        self.parts.world.event(format_args!("node {} completed its handshake", self.files.node_id));
         let Self { parts, files, raft_parts, .. } = self;
         let raft = conclave_raft::start_on::<NodeRuntime>(config, raft_parts)
             .await
@@ -142,7 +142,8 @@ impl Files {
         let (log, writer) = open_log(parts).map_err(|e| refused("the log", e))?;
         let snapshots =
             SnapshotStore::open(parts.disk.clone()).map_err(|e| refused("the snapshots", e))?;
-        let seen = SeenStore::open(parts.disk.clone()).map_err(|e| refused("what was seen", e))?;
+        let seen = SeenStore::open(parts.disk.clone())
+            .map_err(|e| refused("the peer progress file", e))?;
         let state = open_state(parts).map_err(|e| refused("the state", e))?;
         Ok(Self {
             node_id: identity.node_id,
@@ -285,7 +286,7 @@ fn spawn_flush(parts: &RunningParts, state: State) {
             while state.flush_batch().unwrap_or_else(|error| {
                 if !life.has_ended() {
                     let text = error.to_string();
-                    world.report(Violation::new("a good disk takes writes", text));
+                    world.report(Violation::new("a healthy disk accepts writes", text));
                 }
                 false
             }) {}

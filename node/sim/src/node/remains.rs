@@ -31,7 +31,7 @@ impl Machine {
         let recovery = self.with_remains(Remains::take_over)?;
         self.world.count(|coverage| coverage.recoveries += 1);
         self.world.event(format_args!(
-            "{} is the whole cluster, in epoch {} from entry {} on",
+            "{} is the only member, in epoch {} from entry {} on",
             self.name(),
             recovery.epoch,
             recovery.log_id.index

@@ -173,7 +173,7 @@ impl Running {
             && !(self.is_excused() || self.mood.is_full())
         {
             let text = format!("node {}: {error}", self.node_id);
-            self.world.report(Violation::new("a good disk takes writes", text));
+            self.world.report(Violation::new("a healthy disk accepts writes", text));
         }
     }
 
@@ -190,7 +190,7 @@ impl Running {
         let forwarding = self.network.forward(self.node_id, leader, ask.clone());
         match self.ports.within(TIME_LIMIT, forwarding).await {
             Ok(Some(answer)) => answer,
-            _ => Err(Refusal::new(ErrorCode::OutcomeUnknown, "the leader did not answer")),
+            _ => Err(Refusal::new(ErrorCode::OutcomeUnknown, "the leader did not respond")),
         }
     }
 
@@ -269,7 +269,7 @@ impl Running {
             return;
         }
         if self.is_excused() {
-            self.world.event(format_args!("node {} ends by itself", self.node_id));
+            self.world.event(format_args!("node {} stops by itself", self.node_id));
             self.life.end();
         } else {
             let fatal = status.fatal.unwrap_or_else(|| "the log's writer failed".to_owned());

@@ -10,7 +10,7 @@ use conclave_ports::Clock;
 use super::{Client, Told, told};
 use crate::invariants::Violation;
 
-const IN_ORDER: &str = "what was written after a restore is there, and nothing from before";
+const IN_ORDER: &str = "a restore keeps later writes and drops earlier ones";
 
 /// A write that was acknowledged.
 pub(crate) struct Written {
@@ -49,7 +49,7 @@ impl Client {
             };
             if is_there != (*revision > since) {
                 let text = format!(
-                    "{key} of revision {revision} is there: {is_there}; the restore is of {since}"
+                    "{key} of revision {revision} exists: {is_there}; the restore is of {since}"
                 );
                 return self.cluster.world.report(Violation::new(IN_ORDER, text));
             }

@@ -14,9 +14,9 @@ use crate::invariants::{Term, Violation};
 
 /// Where the engine that lends is mounted.
 pub(crate) const MOUNT: &str = "lend";
-const OPENS: &str = "a key opens as long as its lease lives";
-const ENDED: &str = "a lease that was given back has ended";
-const ALL_BACK: &str = "nothing that was lent stays outside once all is healed";
+const OPENS: &str = "a credential works while its lease is valid";
+const ENDED: &str = "a revoked lease is invalid";
+const ALL_BACK: &str = "no credential is orphaned after recovery";
 const LOANS_MAX: usize = 4;
 /// Short, so that most leases end before the whole cluster restarts.
 const TTL_S_MAX: u64 = 3;
@@ -49,7 +49,7 @@ pub(crate) async fn expect_all_back(cluster: &Cluster) {
     let door = &cluster.world.door;
     door.mend();
     if !cluster.eventually(HEAL_MAX, || door.open_keys() == 0).await {
-        let text = format!("{} keys still open the door", door.open_keys());
+        let text = format!("{} credentials still work", door.open_keys());
         cluster.world.report(Violation::new(ALL_BACK, text));
     }
 }
@@ -63,7 +63,7 @@ impl Client {
         };
         let term = Term { ttl: Duration::from_secs(ttl_s), asked, told: self.now() };
         let key = json(&reply.data)?["key"].as_str()?.to_owned();
-        self.event(format_args!("key {key} is lent for {ttl_s} s"));
+        self.event(format_args!("key {key} is leased for {ttl_s} s"));
         self.cluster.world.count(|coverage| coverage.leases += 1);
         Some(Loan { id: reply.lease_id, key, term })
     }
@@ -85,14 +85,14 @@ impl Client {
             return None;
         }
         let Loan { key, term, .. } = &loan;
-        self.event(format_args!("the lease on {key} lives: {alive}"));
+        self.event(format_args!("the lease on {key} is valid: {alive}"));
         self.cluster.world.check(term.seen(alive, (asked, self.now())));
         if !alive {
             self.cluster.world.count(|coverage| coverage.leases_ended += 1);
             return None;
         }
         if !self.cluster.world.door.opened_at(key, asked) {
-            self.violated(OPENS, format!("{key} does not, and its lease lives"));
+            self.violated(OPENS, format!("{key} fails although its lease is valid"));
         }
         Some(loan)
     }
@@ -124,7 +124,7 @@ impl Client {
         let body = format!(r#"{{"lease_id":"{}"}}"#, loan.id);
         let answer = self.send(Operation::Write, "sys/leases/revoke", &body).await;
         if matches!(told(answer), Told::Yes(_)) && self.is_alive(loan).await == Some(true) {
-            self.violated(ENDED, format!("that on {} lives", loan.key));
+            self.violated(ENDED, format!("the lease on {} is valid", loan.key));
         }
         None
     }

@@ -13,8 +13,8 @@ use crate::cluster::Cluster;
 use crate::invariants::Violation;
 use crate::request::{Answer, Ask};
 
-const GONE: &str = "nothing of a deleted namespace is there";
-const TOLD_ONCE: &str = "a wrapped answer is told once";
+const GONE: &str = "a deleted namespace leaves no data";
+const TOLD_ONCE: &str = "a response is unwrapped only once";
 
 /// Makes and deletes namespaces, and has two nodes open one answer, until `end`.
 pub(crate) async fn keep_tenants(cluster: Arc<Cluster>, seed: u64, end: Duration) {
@@ -75,7 +75,8 @@ impl Client {
         let is_told = |answer: &Option<Answer>| matches!(answer, Some(Ok(_)));
         let times = u64::from(is_told(&one)) + u64::from(is_told(&other));
         if times > 1 {
-            let text = format!("the answer {name} was told on nodes {} and {}", nodes.0, nodes.1);
+            let text =
+                format!("response {name} was unwrapped on nodes {} and {}", nodes.0, nodes.1);
             self.cluster.world.report(Violation::new(TOLD_ONCE, text));
         }
         self.cluster.world.count(|coverage| coverage.unwraps += times);

@@ -101,7 +101,7 @@ impl Process {
     /// Does something to the disk, unless the process has ended or the power fails before.
     fn act<T>(&self, moments: &[Moment], act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         if self.life.has_ended() {
-            return Err(io::Error::other("the process has ended"));
+            return Err(io::Error::other("the process has exited"));
         }
         let starting = [Moment::Start];
         let moments =

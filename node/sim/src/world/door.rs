@@ -56,7 +56,7 @@ impl Door {
         };
         self.clock.sleep(pause).await;
         match fails {
-            true => Err(EngineError::new(ErrorCode::Unavailable, "the door sticks")),
+            true => Err(EngineError::new(ErrorCode::Unavailable, "the external system failed")),
             false => Ok(()),
         }
     }

@@ -176,7 +176,7 @@ impl Network {
         let inner = self.lock();
         let machine = |id| inner.machines.get(id).copied();
         let way = machine(&from).zip(machine(&to));
-        way.ok_or_else(|| unreachable(to, "nobody knows where it is"))
+        way.ok_or_else(|| unreachable(to, "its address is unknown"))
     }
 
     /// The process of a node, if its machine runs it.
@@ -263,7 +263,7 @@ impl Network {
                 clock.sleep(later).await;
                 drop(again.await);
             };
-            life.spawn("doubled message", doubled.boxed());
+            life.spawn("duplicate message", doubled.boxed());
         }
         let answer = life.run(handle(running.raft.clone())).await;
         drop(running);

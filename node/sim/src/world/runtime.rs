@@ -95,7 +95,7 @@ impl AsyncRuntime for NodeRuntime {
                 Inner::sleep(pause).await;
                 work()
             });
-            ran.await.ok_or_else(|| io::Error::other("the process has ended"))
+            ran.await.ok_or_else(|| io::Error::other("the process has exited"))
         }
     }
 }

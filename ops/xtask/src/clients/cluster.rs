@@ -58,7 +58,8 @@ impl Cluster {
             }
             Err(error) => {
                 end(&mut supervisor);
-                Err(error).with_context(|| format!("no cluster; {} says why", log.display()))
+                Err(error)
+                    .with_context(|| format!("the cluster did not start; see {}", log.display()))
             }
         }
     }
@@ -85,8 +86,8 @@ impl Cluster {
     /// There is no such node, or it runs no more.
     pub(super) fn kill(&self, address: &str) -> anyhow::Result<()> {
         let node = self.nodes.iter().find(|node| node.address == address);
-        let node = node.with_context(|| format!("no node answers at {address}"))?;
-        kill_process(node.pid, Signal::KILL).context("the node runs no more")?;
+        let node = node.with_context(|| format!("no node responds at {address}"))?;
+        kill_process(node.pid, Signal::KILL).context("the node is not running")?;
         step::until(END_MAX, || test_kill_process(node.pid).is_err())
     }
 }
@@ -135,7 +136,7 @@ fn free_ports() -> anyhow::Result<u16> {
         .map(|first| first..first + COUNT as u16)
         .find(|ports| ports.clone().all(is_free))
         .map(|ports| ports.start)
-        .with_context(|| format!("no {COUNT} free ports in a row from {FIRST} on"))
+        .with_context(|| format!("no {COUNT} consecutive free ports from {FIRST} on"))
 }
 
 const START_MAX: Duration = Duration::from_secs(90);

@@ -21,14 +21,14 @@ use cluster::Cluster;
 /// `cargo xtask clients`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Which [default: all]
+    /// The clients to test [default: all]
     clients: Vec<Client>,
-    /// Takes `conclaved` from there and builds nothing.
+    /// Use `conclaved` from this directory instead of building it.
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
 }
 
-/// A client library that is tried.
+/// A client library to test.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub(crate) enum Client {
     /// node-vault.
@@ -37,7 +37,7 @@ pub(crate) enum Client {
     Openid,
     /// jopenlibs' vault-java-driver.
     Java,
-    /// HashiCorp's own.
+    /// HashiCorp's Go client.
     Go,
     /// Spring Vault.
     Spring,

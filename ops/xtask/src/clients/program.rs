@@ -67,7 +67,7 @@ fn follow(child: &mut Child, cluster: &Cluster) -> anyhow::Result<Report> {
         let line = match lines.recv_timeout(left) {
             Ok(line) => line?,
             Err(_) if left.is_zero() || step::now() >= deadline => {
-                bail!("the client did not end within {} s", RUN_MAX.as_secs())
+                bail!("the client did not exit within {} s", RUN_MAX.as_secs())
             }
             // It has closed its output: it has ended, or does so now.
             Err(_) => return Ok(report),
@@ -75,7 +75,7 @@ fn follow(child: &mut Child, cluster: &Cluster) -> anyhow::Result<Report> {
         match line.strip_prefix("kill ") {
             Some(address) => {
                 cluster.kill(address)?;
-                writeln!(input, "killed").context("the client waits for no answer")?;
+                writeln!(input, "killed").context("the client closed its input")?;
             }
             None => report.note(&line),
         }
@@ -118,7 +118,11 @@ impl Report {
             missing.is_empty() && self.failed.is_empty() && self.ended,
             "{} did not pass: {}",
             if self.client.is_empty() { "the client" } else { &self.client },
-            if missing.is_empty() { "it ended badly".to_owned() } else { missing.join(", ") }
+            if missing.is_empty() {
+                "it exited with an error".to_owned()
+            } else {
+                missing.join(", ")
+            }
         );
         Ok(())
     }

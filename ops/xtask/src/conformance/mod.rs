@@ -24,9 +24,9 @@ use verdict::Verdict;
 /// `cargo xtask conformance`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Whose tests.
+    /// The test suite to run.
     suite: Suite,
-    /// Takes `conclaved` and `conclave` from there and builds nothing.
+    /// Use `conclaved` and `conclave` from this directory instead of building them.
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
     /// Only tests whose name contains one of these.
@@ -106,7 +106,7 @@ impl Run {
         std::fs::write(&file, verdict.passed_lines())
             .with_context(|| file.display().to_string())?;
         print!("{verdict}");
-        anyhow::ensure!(verdict.is_good(), "{} does not pass whole", self.name);
+        anyhow::ensure!(verdict.is_good(), "{} has failures", self.name);
         Ok(())
     }
 }

@@ -53,9 +53,9 @@ impl Pool {
     pub(super) fn end(mut self) -> anyhow::Result<Tally> {
         drop(self.process.stdin.take());
         let mut text = String::new();
-        self.words.read_to_string(&mut text).context("the pool's last words")?;
+        self.words.read_to_string(&mut text).context("the pool's final report")?;
         self.process.wait().context("the pool of clusters")?;
-        Tally::parse(&text).context("the pool of clusters ended early")
+        Tally::parse(&text).context("the pool of clusters exited early")
     }
 }
 
@@ -91,7 +91,7 @@ impl Tally {
         let enough = self.free > 0 && self.followers * 3 >= self.free;
         anyhow::ensure!(
             enough || !judged,
-            "void: of {} requests only {} went to followers, less than a third",
+            "invalid run: of {} requests only {} went to followers, less than a third",
             self.free,
             self.followers
         );

@@ -67,7 +67,7 @@ impl fmt::Display for Verdict {
             writeln!(f, "later, with {engine}: {name}")?;
         }
         for name in &self.early {
-            writeln!(f, "listed for later and passing already: {name}")?;
+            writeln!(f, "deferred but passing: {name}")?;
         }
         for (name, reason) in &self.missing {
             writeln!(f, "missing: {name}: {reason}")?;

@@ -60,7 +60,7 @@ pub(super) fn check(metadata: &Value, breaches: &mut Vec<String>) {
     for name in SINGLE {
         let versions: Vec<_> = foreign.iter().filter(|p| text(p, "name") == *name).collect();
         if versions.len() > 1 {
-            breaches.push(format!("{name} is there in {} versions", versions.len()));
+            breaches.push(format!("{name} is present in {} versions", versions.len()));
         }
     }
     check_one_tls_provider(metadata, breaches);

@@ -60,7 +60,7 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
         }
     }
     for (file, what, _) in unused {
-        breaches.push(format!("{file} has no `{what}` any more; take it off the harmless ones"));
+        breaches.push(format!("{file} no longer contains `{what}`; remove it from the allowlist"));
     }
     Ok(())
 }

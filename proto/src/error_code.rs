@@ -1,17 +1,17 @@
 //! The one table from an error code to HTTP status, gRPC status and what a client may retry.
 
-/// What went wrong, in the terms that servers, SDK and CLI share.
+/// The kind of an error, shared by the server, the SDK and the CLI.
 ///
-/// The discriminants travel between nodes and under [`Self::METADATA_KEY`]; they are
+/// The discriminants are sent between nodes and under [`Self::METADATA_KEY`]; they are
 /// never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u32)]
 pub enum ErrorCode {
-    /// The request is malformed, or names something in a form that is not canonical.
+    /// The request is malformed, or contains a non-canonical name.
     InvalidRequest = 1,
     /// A check-and-set condition does not hold.
     CasMismatch = 2,
-    /// No token, a bad one, or one without the capability. Also where the caller may not know
+    /// The token is missing, invalid or lacks the capability. Also if the caller must not learn
     /// whether the object exists.
     PermissionDenied = 3,
     /// No such route, object or version.
@@ -24,28 +24,28 @@ pub enum ErrorCode {
     TooLarge = 7,
     /// The body's media type is not understood.
     UnsupportedMediaType = 8,
-    /// A quota or a queue is full; later may succeed.
+    /// A quota is exceeded or a queue is full; a later retry may succeed.
     Busy = 9,
     /// The cluster was never initialised.
     NotInitialized = 10,
     /// This node is sealed.
     Sealed = 11,
-    /// This node does not lead and could not reach the node that does. Nothing was executed.
+    /// This node is not the leader and could not reach the leader. Nothing was executed.
     NoLeader = 12,
     /// A quorum could not be reached in time. Nothing was executed.
     Unavailable = 13,
     /// The request may or may not have been executed.
     OutcomeUnknown = 14,
-    /// The request's time ran out before anything was executed.
+    /// The request timed out before anything was executed.
     DeadlineExceeded = 15,
-    /// This node has set itself apart because its state differs from its peers'.
+    /// This node is quarantined because its state differs from its peers'.
     Quarantined = 16,
-    /// A fault of ours.
+    /// An internal server error.
     Internal = 17,
-    /// The session of the request id is unknown or has ended: this attempt was not executed, and
+    /// The session of the request id is unknown or expired: this attempt was not executed, and
     /// whether an earlier one was is unknown.
     SessionUnknown = 18,
-    /// No node that could lead has disk space left. Nothing was executed; reads go on.
+    /// No node that could lead has disk space left. Nothing was executed; reads still work.
     DiskFull = 19,
 }
 
@@ -61,24 +61,24 @@ pub enum Retry {
 }
 
 impl ErrorCode {
-    /// Where in a gRPC status a code's number travels.
+    /// The gRPC metadata key that carries a code's number.
     pub const METADATA_KEY: &str = "conclave-error";
 
-    /// Where the JSON travels that HTTP answers beside an error: of a deleted version its metadata,
-    /// beside a message that is a warning `null`.
+    /// The gRPC metadata key for the JSON that accompanies an error: a deleted version's metadata,
+    /// or `null` if the message is a warning.
     pub const DATA_KEY: &str = "conclave-error-data-bin";
 
-    /// Where a call of `Logical` says how many bytes of that JSON its client takes; else it is 8 KiB.
+    /// The metadata key by which a `Logical` call limits that JSON, in bytes. The default is 8 KiB.
     /// Longer JSON is left out.
     pub const DATA_BYTES_MAX_KEY: &str = "conclave-error-data-max";
 
-    /// The message of a `NotFound` that is about what was asked for, and not about the way to it.
+    /// The message of a `NotFound` for a missing object, as opposed to a missing mount or route.
     pub const NOTHING_THERE: &str = "nothing is there";
 
-    /// The data of the refusal of a request id at a path that keeps none. Nothing was executed.
+    /// The error data for a request ID at a path that does not support one. Nothing was executed.
     pub const ID_NOT_KEPT: &[u8] = br#"{"request_id_kept":false}"#;
 
-    /// The data of the refusal of a join that found the cluster away or not ready: waiting may help.
+    /// The error data for a join that found the cluster unreachable or not ready; retry later.
     pub const JOIN_LATER: &[u8] = br#"{"join_later":true}"#;
 
     /// Every code, in the order of the discriminants.
@@ -104,12 +104,12 @@ impl ErrorCode {
         Self::DiskFull,
     ];
 
-    /// The code with this number, as it stood on the wire.
+    /// The code with this wire number.
     pub fn from_wire(number: u32) -> Option<Self> {
         Self::ALL.into_iter().find(|code| *code as u32 == number)
     }
 
-    /// The code of a refusal by a node; none where somebody else made the status.
+    /// The code of a node's error; `None` if the status did not come from a node.
     pub fn of(status: &tonic::Status) -> Option<Self> {
         Self::from_wire(status.metadata().get(Self::METADATA_KEY)?.to_str().ok()?.parse().ok()?)
     }

@@ -234,7 +234,7 @@ fn a_node_joins_by_the_url_of_a_member_and_its_share() {
     first.wait_for(&format!("{root} vault operator raft list-peers\nleader"));
 
     for step in [
-        "conclave operator raft join $DEAD_ADDR\nno member let this node in\n[2]".to_owned(),
+        "conclave operator raft join $DEAD_ADDR\nno member admitted this node\n[2]".to_owned(),
         format!("conclave operator raft join {}", first.address),
         format!("conclave operator unseal {share}"),
     ] {

@@ -244,7 +244,7 @@ impl Client {
                 Err(End::Failed(error)) if error.data() == Some(ErrorCode::ID_NOT_KEPT) => {
                     // A node of an older version executes what this one refuses.
                     if progress.may_have_run() {
-                        let message = "an answer was lost, and this path keeps no request id";
+                        let message = "a response was lost, and this path has no request IDs";
                         return Err(Error::OutcomeUnknown { message: message.to_owned() });
                     }
                     break;

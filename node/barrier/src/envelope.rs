@@ -60,7 +60,7 @@ pub struct EnvelopeId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeError {
     /// It was sealed by another cluster, for another member, as something else, or was changed.
-    #[error("cannot decrypt a peer message; check that both nodes are of this cluster and run")]
+    #[error("cannot decrypt a peer message; check that both nodes belong to this cluster")]
     Unopened,
     /// This key has sealed all that one key may.
     #[error("this node has sealed too many messages under one key; restart it")]

@@ -35,7 +35,7 @@ impl NewBarrier {
         cluster_name: &str,
         recipients: Vec<NewRecipient>,
     ) -> Result<Self, BarrierError> {
-        assert!(!recipients.is_empty(), "a root key needs somebody who can open it");
+        assert!(!recipients.is_empty(), "a root key needs at least one recipient");
         let view = ledger.view();
         if seal_record(&*view)?.is_some() {
             return Err(BarrierError::AlreadyInitialized);

@@ -200,7 +200,7 @@ fn recipient(key: SealKey) -> NewRecipient {
 pub(crate) fn unseal_by_hand(record: &SealRecord, given: &[u8]) -> Result<RootKey, SealError> {
     let opened = secret_key(given).map(|key| open(record, &SealKey::new(key))).transpose()?;
     opened.flatten().map_or_else(
-        || invalid("this cluster has no shares; give its static key, in hex or base64"),
+        || invalid("this cluster has no shares; provide its static key, in hex or base64"),
         Ok,
     )
 }

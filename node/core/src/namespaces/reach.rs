@@ -77,8 +77,8 @@ impl Reach {
         if by_too_old.len().saturating_sub(1) * self.acl.rules().len() > RULES_NARROWED_MAX {
             return Err(Error::new(
                 ErrorCode::TooLarge,
-                "the token's rules times the different ages of its policies are too many to tell where \
-                 they give rights; use fewer rules, write the policies again, or list sys/namespaces",
+                "the token's policies have too many rules and write times to list its namespaces; \
+                 use fewer rules, write the policies again, or list sys/namespaces",
             ));
         }
         let mut shown = Vec::new();

@@ -30,7 +30,7 @@ fn a_node_stops_at_a_command_with_an_unknown_field() {
         cluster.start(1).await;
         let fatal = |cluster: &Cluster| cluster.raft(1).status().fatal;
         let fatal = cluster.eventually("the end", fatal).await;
-        assert!(fatal.contains("not known"), "{fatal}");
+        assert!(fatal.contains("unknown"), "{fatal}");
         assert_eq!(cluster.nodes[&1].state.applied_id().map(|id| id.index), Some(unknown - 1));
     });
 }

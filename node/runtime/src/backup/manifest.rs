@@ -97,7 +97,7 @@ impl Manifest {
             .map_err(|_| layout("its meta.json has an unsupported format"))?;
         if manifest.format != FORMAT {
             return Err(layout(format!(
-                "it has the format {}, this version knows {FORMAT}",
+                "it has the format {}, this version supports {FORMAT}",
                 manifest.format
             )));
         }

@@ -38,7 +38,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let recovery = runtime.block_on(survivor.take_over_logged(&config))?;
     println!(
-        "\nThis node is the whole cluster now, in epoch {} from entry {} on. Start it:",
+        "\nThis node is now the only member, in epoch {} from entry {} on. Start it:",
         recovery.epoch, recovery.log_id.index
     );
     println!("  conclaved server{}", config_words(&arguments.config));

@@ -74,8 +74,8 @@ const BOUND: &str =
     "a join request may only name peers listed in `storage.raft.retry_join`: add the member there";
 const NOT_ACCEPTED: &str = "the cluster did not accept this node; create a new join token, or unseal with its current shares";
 const REFUSED: &str = "this node cannot join that cluster; see its log for the reason";
-const NO_MEMBER: &str = "no member let this node in; see this node's log and try again, or list a \
-                         member in `storage.raft.retry_join`";
+const NO_MEMBER: &str = "no member admitted this node; see this node's log and try again, or list \
+                         a member in `storage.raft.retry_join`";
 const LATER: &[u8] = conclave_proto::ErrorCode::JOIN_LATER;
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ async fn a_node_without_peers_says_the_same_of_open_and_closed_ports() -> anyhow
     let open = node.api.rsplit_once(':').context("a port")?.1.parse()?;
     for (at_open, at_closed) in ways_to_name(open).into_iter().zip(ways_to_name(2)) {
         let said = join(&node, &at_open).await?;
-        assert!(said.1.contains("no member let this node in"), "{said:?}");
+        assert!(said.1.contains("no member admitted this node"), "{said:?}");
         assert_eq!(said, join(&node, &at_closed).await?);
     }
     Ok(())

@@ -23,7 +23,7 @@ async fn sealed_on_purpose_it_opens_to_who_gives_that_key() -> anyhow::Result<()
     };
     for wrong in ["c4a8".repeat(16), format!("{key}01"), "c4".into()] {
         let (status, answer) = unseal(&wrong).await?;
-        ensure!(status == 400 && answer.contains("give its static key"), "{status} {answer}");
+        ensure!(status == 400 && answer.contains("provide its static key"), "{status} {answer}");
     }
     let (status, answer) = unseal(&key).await?;
     ensure!(status == 200 && answer.contains(r#""sealed":false"#), "{status} {answer}");

@@ -31,7 +31,7 @@ impl Shared {
         let id = self.next_id(entry)?;
         let unknown = |what: &str| StateError::Unknown { index: id.index, what: what.into() };
         match &entry.payload {
-            None => Err(unknown("its kind is not known")),
+            None => Err(unknown("its kind is unknown")),
             Some(Payload::Blank(_)) => {
                 self.advance(id, None);
                 Ok(Outcome::Nothing)
@@ -249,7 +249,7 @@ fn execute(
 fn decode(bytes: &Bytes) -> Result<Command, String> {
     let command = Command::decode(bytes.clone()).map_err(|error| error.to_string())?;
     if command.encoded_len() != bytes.len() {
-        return Err("it has fields that are not known".into());
+        return Err("it has unknown fields".into());
     }
     Ok(command)
 }

@@ -86,7 +86,9 @@ impl Shared {
     /// turned out to be corrupted is in none, whatever is written to it.
     pub(crate) fn close(&self) -> Result<(), StateError> {
         if self.engine.is_corrupted() {
-            return Err(StateError::Damaged("the engine read what was never written".into()));
+            return Err(StateError::Damaged(
+                "the engine returned data that was never written".into(),
+            ));
         }
         let _applier = self.apply_turn();
         let mut turn = self.flush_turn();

@@ -42,7 +42,7 @@ impl Import {
     pub(crate) fn begin(shared: &Arc<Shared>, header: SnapshotHeader) -> Result<Self, StateError> {
         if header.format != SNAPSHOT_FORMAT {
             let what =
-                format!("its format is {}, this version knows {SNAPSHOT_FORMAT}", header.format);
+                format!("its format is {}, this version supports {SNAPSHOT_FORMAT}", header.format);
             return Err(StateError::Snapshot(what));
         }
         let generation = shared.reserve_generation()?;
@@ -67,7 +67,7 @@ impl Import {
     /// [`StateError::Snapshot`] where the chunk does not follow the one before.
     pub fn push(&mut self, chunk: SnapshotChunk) -> Result<(), StateError> {
         if chunk.number != self.next_number {
-            let what = format!("chunk {} came for {}", chunk.number, self.next_number);
+            let what = format!("received chunk {} instead of {}", chunk.number, self.next_number);
             return Err(StateError::Snapshot(what));
         }
         let digest = derive_chunk_digest(&self.digest, &chunk.records);
@@ -92,7 +92,7 @@ impl Import {
     /// as it was then.
     pub fn finish(self) -> Result<(), StateError> {
         if self.count != self.header.record_count {
-            let what = format!("{} of {} records came", self.count, self.header.record_count);
+            let what = format!("received {} of {} records", self.count, self.header.record_count);
             return Err(StateError::Snapshot(what));
         }
         if self.hash.value().0[..] != self.header.state_hash[..] {

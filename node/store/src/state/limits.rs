@@ -211,7 +211,10 @@ fn validate_chunk(restore: &RestoreChunk) -> Result<(), InvalidCommand> {
     let short = chunk.encoded_len() <= RESTORE_CHUNK_BYTES_MAX || chunk.records.len() == 1;
     check_cluster(short, "chunk is too long")?;
     for record in &chunk.records {
-        check_cluster((1..=KEY_BYTES_MAX).contains(&record.key.len()), "record has no good key")?;
+        check_cluster(
+            (1..=KEY_BYTES_MAX).contains(&record.key.len()),
+            "record has an invalid key",
+        )?;
         let bytes = record.value.len();
         if bytes > VALUE_BYTES_MAX {
             return Err(InvalidCommand::ValueTooLong { bytes });

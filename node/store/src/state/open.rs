@@ -116,7 +116,7 @@ fn scan(
     }
     if count != expected_count || hash != *expected_hash {
         let what =
-            format!("{count} of {expected_count} records are there, or one is of another entry");
+            format!("found {count} of {expected_count} records, or one belongs to another entry");
         return Err(StateError::Damaged(what));
     }
     Ok(())

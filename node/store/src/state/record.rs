@@ -240,7 +240,7 @@ impl Meta {
         }
         let meta = Self::decode(body).map_err(|_| damaged())?;
         if meta.format != LAYOUT {
-            let what = format!("its layout is {}, this version knows {LAYOUT}", meta.format);
+            let what = format!("its layout is {}, this version supports {LAYOUT}", meta.format);
             return Err(StateError::Damaged(what));
         }
         Ok(Some(meta))

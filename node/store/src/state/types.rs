@@ -75,7 +75,7 @@ pub enum StateError {
     Damaged(String),
     /// This entry cannot be understood by this version: the node must stop, never skip it.
     #[error(
-        "entry {index} cannot be applied: {what}; stop this node and run a version that knows it"
+        "entry {index} cannot be applied: {what}; stop this node and run a version that supports it"
     )]
     Unknown {
         /// The entry's index; 0 where it has none.

@@ -21,7 +21,7 @@ use cluster::Cluster;
 /// `cargo xtask clients`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// The clients to test [default: all]
+    /// The clients to test [default: all but Ansible]
     clients: Vec<Client>,
     /// Use `conclaved` from this directory instead of building it.
     #[arg(long, value_name = "DIR")]

@@ -47,7 +47,7 @@ impl Node {
     }
 
     /// What it listens on: for clients, and for peers.
-    fn addresses(&self) -> anyhow::Result<[SocketAddr; 2]> {
+    pub(crate) fn addresses(&self) -> anyhow::Result<[SocketAddr; 2]> {
         let config: Value = serde_json::from_slice(&std::fs::read(&self.config)?)?;
         let address = |name| {
             let text = config["listener"]["tcp"][name].as_str().context("no address")?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use tokio::net::TcpStream;
 
 use super::writers::Writers;
 use crate::cluster::Cluster;
@@ -17,9 +18,18 @@ pub(crate) async fn leader(scale: u32) -> anyhow::Result<String> {
     pace::pause(WARM_UP * scale).await;
 
     let place = cluster.leader(&observer).await?;
+    // Idle connections to the followers' peer ports must not delay the failover.
+    let mut idle = Vec::new();
+    for follower in [(place + 1) % 3, (place + 2) % 3] {
+        let [_, peer] = cluster.ready.nodes[follower].addresses()?;
+        for _ in 0..IDLE_CONNECTIONS {
+            idle.push(TcpStream::connect(peer).await?);
+        }
+    }
     cluster.kill(place).await?;
     pace::pause(AFTER_KILL * scale).await;
     let history = writers.stop().await?;
+    drop(idle);
 
     let outage = history.longest_gap();
     cluster.restart(place)?;
@@ -68,6 +78,7 @@ pub(crate) async fn all(scale: u32) -> anyhow::Result<String> {
 }
 
 const CLIENTS: usize = 16;
+const IDLE_CONNECTIONS: usize = 190;
 const WARM_UP: Duration = Duration::from_secs(2);
 const AFTER_KILL: Duration = Duration::from_secs(4);
 const OUTAGE_MAX: Duration = Duration::from_secs(2);

@@ -15,7 +15,7 @@ use crate::admission::Permit;
 use crate::backup::{self, Bounds};
 use crate::config::{JsonLimits, Limits, TIME_LIMIT_GRACE};
 use crate::refusal::Refusal;
-use crate::{GatewayConfig, Service, SnapshotBytes};
+use crate::{GatewayConfig, NodeStatus, Restrictions, Service, SnapshotBytes};
 
 /// Calls the service for both doors.
 #[derive(Clone)]
@@ -25,6 +25,7 @@ pub(crate) struct Caller {
     pub(crate) time_limit: Duration,
     /// Of every body that is JSON.
     pub(crate) json: JsonLimits,
+    pub(crate) restrictions: Restrictions,
     /// Of what is streamed in.
     bounds: Bounds,
 }
@@ -40,7 +41,13 @@ impl Caller {
     ) -> Self {
         let bounds = Bounds { bytes_max: config.backup_bytes_max, idle_time: limits.body_time };
         let json = config.json.bounded();
-        Self { service, ports, time_limit: config.time_limit, json, bounds }
+        let restrictions = config.restrictions;
+        Self { service, ports, time_limit: config.time_limit, json, restrictions, bounds }
+    }
+
+    /// The node's status, as this listener shows it.
+    pub(crate) fn status(&self) -> NodeStatus {
+        self.restrictions.redact(self.service.status())
     }
 
     /// Serves `request`. Reads are dropped with their caller; whatever may write runs to its end, and so
@@ -50,6 +57,7 @@ impl Caller {
         request: Request,
         permit: Arc<Permit>,
     ) -> Result<Response, Refusal> {
+        self.restrictions.check_path(&request.path)?;
         match request.operation {
             Operation::Read | Operation::List | Operation::Scan if request.wrap.is_none() => {
                 let call = self.service.call(request);

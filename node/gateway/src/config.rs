@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{Proxies, ResponseHeaders};
+use crate::{Proxies, ResponseHeaders, Restrictions};
 
 /// What a listener's configuration says of its doors.
 #[derive(Debug, Clone)]
@@ -17,6 +17,8 @@ pub struct GatewayConfig {
     pub timeouts: HttpTimeouts,
     /// Whether every path but `sys/metrics` is refused.
     pub metrics_only: bool,
+    /// What else this listener hides or refuses.
+    pub restrictions: Restrictions,
     /// Whether `sys/metrics` answers without a token.
     pub unauthenticated_metrics: bool,
     /// Whether connections are encrypted, so that HTTP may tell browsers to insist on it.
@@ -96,6 +98,7 @@ impl Default for GatewayConfig {
             time_limit: Duration::from_secs(90),
             timeouts: HttpTimeouts::default(),
             metrics_only: false,
+            restrictions: Restrictions::default(),
             unauthenticated_metrics: false,
             tls: true,
             json: JsonLimits::default(),

@@ -58,6 +58,20 @@ pub struct NodeStatus {
     pub reason: String,
     /// Whether this node, as leader, heard from a quorum lately, or as follower from a leader.
     pub has_quorum: bool,
+    /// Whether responses leave the version empty. The gateway sets it for `redact_version`.
+    pub hides_version: bool,
+}
+
+impl NodeStatus {
+    /// The version of the API, unless it is hidden.
+    pub(crate) fn api_version(&self) -> &'static str {
+        if self.hides_version { "" } else { crate::API_VERSION }
+    }
+
+    /// The version of Conclave, unless it is hidden.
+    pub(crate) fn own_version(&self) -> &'static str {
+        if self.hides_version { "" } else { env!("CARGO_PKG_VERSION") }
+    }
 }
 
 /// `sys/init`.

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use serde::Serialize;
 
+use crate::NodeStatus;
 use crate::refusal::Refusal;
-use crate::{API_VERSION, NodeStatus};
 
 /// What a `GET` of this path answers, for the door that has no status codes of HTTP; `None` where
 /// the path is the core's.
@@ -32,8 +32,8 @@ pub(crate) fn health_json(status: &NodeStatus, now_ms: u64) -> Result<Bytes, Ref
         replication_performance_mode: "disabled",
         replication_dr_mode: "disabled",
         server_time_utc: now_ms / 1000,
-        version: API_VERSION,
-        conclave_version: env!("CARGO_PKG_VERSION"),
+        version: status.api_version(),
+        conclave_version: status.own_version(),
         cluster_name: &status.cluster_name,
         cluster_id: &status.cluster_id,
         removed_from_cluster: status.removed,
@@ -71,8 +71,8 @@ pub(crate) fn seal_status_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
         shares: status.shares,
         progress: status.progress,
         nonce: &status.nonce,
-        version: API_VERSION,
-        conclave_version: env!("CARGO_PKG_VERSION"),
+        version: status.api_version(),
+        conclave_version: status.own_version(),
         build_date: "",
         migration: false,
         cluster_name: &status.cluster_name,

@@ -10,6 +10,7 @@ mod openid;
 mod paths;
 mod proxies;
 mod quotas;
+mod restrictions;
 mod routes;
 mod snapshot;
 mod support;

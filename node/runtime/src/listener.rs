@@ -102,6 +102,7 @@ impl PublicListener {
                 timeouts: listener.timeouts,
                 unauthenticated_metrics: listener.unauthenticated_metrics_access,
                 metrics_only: listener.metrics_only,
+                restrictions: listener.restrictions,
                 tls: tls.is_some(),
                 json: listener.json,
                 proxies: listener.proxies.clone(),

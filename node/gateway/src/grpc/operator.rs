@@ -83,7 +83,7 @@ impl Operator for Handlers {
         &self,
         _request: Request<NodeStatusRequest>,
     ) -> Result<Response<NodeStatusResponse>, Status> {
-        Ok(Response::new(status_message(self.caller.service.status())))
+        Ok(Response::new(status_message(self.caller.status())))
     }
 
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitResponse>, Status> {
@@ -120,7 +120,7 @@ impl Operator for Handlers {
                 Box::pin(async move { service.unseal(share, reset).await })
             })
             .await?;
-        Ok(Response::new(status_message(status)))
+        Ok(Response::new(status_message(self.caller.restrictions.redact(status))))
     }
 
     async fn seal(&self, request: Request<SealRequest>) -> Result<Response<SealResponse>, Status> {
@@ -199,6 +199,7 @@ fn small(number: u32) -> Result<u8, Refusal> {
 }
 
 fn status_message(status: NodeStatus) -> NodeStatusResponse {
+    let version = status.own_version().to_owned();
     NodeStatusResponse {
         initialized: status.initialized,
         sealed: status.sealed,
@@ -206,7 +207,7 @@ fn status_message(status: NodeStatus) -> NodeStatusResponse {
         shares: status.shares.into(),
         progress: status.progress.into(),
         nonce: status.nonce,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version,
         seal_type: status.seal_type,
         cluster_name: status.cluster_name,
         cluster_id: status.cluster_id,

@@ -59,6 +59,7 @@ impl HttpDoor {
                 Box::pin(async move { service.unseal(share, reset).await })
             })
             .await?;
+        let status = self.caller.restrictions.redact(status);
         Ok(json_answer(StatusCode::OK, seal_status_json(&status)?))
     }
 

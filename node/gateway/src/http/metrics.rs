@@ -18,6 +18,7 @@ impl HttpDoor {
     /// From the node where the listener allows it, else through the core, which asks for a token.
     pub(super) async fn metrics(&self, request: Request<Inbound>, peer: Peer) -> Answer {
         require_method(request.method(), &[Method::GET])?;
+        self.caller.restrictions.check_path("sys/metrics")?;
         let query = head::query(request.uri())?;
         let as_text = match query.get("format").map_or("", |format| format.as_str()) {
             "" => accepts_text(request.headers()),

@@ -124,6 +124,7 @@ impl HttpDoor {
         route: &mut &'static str,
         standing: &mut Option<Standing>,
     ) -> Result<Response<AnswerBody>, Refusal> {
+        self.caller.restrictions.check_header(&request)?;
         if let Some(target) = path::without_repeated_slashes(request.uri()) {
             return Err(Refusal::unclean_path(target));
         }

@@ -43,7 +43,7 @@ pub(super) fn with_node_status(body: &[u8], status: &NodeStatus) -> Result<Bytes
     let mut body: Value = serde_json::from_slice(body)
         .map_err(|_| Refusal::internal("the seal status is not JSON"))?;
     body["node"] = json!({
-        "version": env!("CARGO_PKG_VERSION"),
+        "version": status.own_version(),
         "node_id": status.node_id,
         "node_name": status.node_name,
         "leader_id": status.leader_id,

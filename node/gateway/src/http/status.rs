@@ -15,7 +15,7 @@ impl HttpDoor {
     /// `sys/health`: the status code is the answer, and load balancers choose their own.
     pub(super) fn health(&self, request: &Request<Inbound>) -> Answer {
         require_method(request.method(), &[Method::GET, Method::HEAD])?;
-        let status = self.caller.service.status();
+        let status = self.caller.status();
         let code = health_code(&status, &head::query(request.uri())?)?;
         let body = health_json(&status, self.ports.clock.wall_ms())?;
         let bodiless = code == StatusCode::NO_CONTENT || code == StatusCode::NOT_MODIFIED;
@@ -25,7 +25,7 @@ impl HttpDoor {
     /// `sys/seal-status`.
     pub(super) fn seal_status(&self, request: &Request<Inbound>) -> Answer {
         require_method(request.method(), &[Method::GET])?;
-        let status = self.caller.service.status();
+        let status = self.caller.status();
         let mut body = seal_status_json(&status)?;
         if sdk::is_client(request.headers()) {
             body = sdk::with_node_status(&body, &status)?;
@@ -36,7 +36,7 @@ impl HttpDoor {
     /// `sys/leader`.
     pub(super) fn leader(&self, request: &Request<Inbound>) -> Answer {
         require_method(request.method(), &[Method::GET])?;
-        Ok(json_answer(StatusCode::OK, leader_json(&self.caller.service.status())?))
+        Ok(json_answer(StatusCode::OK, leader_json(&self.caller.status())?))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use conclave_gateway::{HttpTimeouts, JsonLimits, Proxies, ResponseHeaders};
+use conclave_gateway::{HttpTimeouts, JsonLimits, Proxies, ResponseHeaders, Restrictions};
 use conclave_mount::Networks;
 
 use super::section::Section;
@@ -30,6 +30,8 @@ pub struct Listener {
     pub timeouts: HttpTimeouts,
     /// Whether only `sys/metrics` is served.
     pub metrics_only: bool,
+    /// What else is hidden or refused.
+    pub restrictions: Restrictions,
     /// Of a request body, in bytes; more is answered with 413.
     pub request_bytes_max: u64,
     /// From a request's first byte to its answer.
@@ -144,7 +146,9 @@ fn read_listener(
     let plain = section.boolean("tls_disable")?.unwrap_or(false) || socket.is_some();
     let tls_files = read_tls_files(section, plain, warnings)?;
     let tls_version_min = read_tls_version(section, "tls_min_version", warnings)?;
-    let (unauthenticated_metrics_access, metrics_only) = read_telemetry(section, warnings)?;
+    let mut restrictions = read_restrictions(section)?;
+    let (unauthenticated_metrics_access, metrics_only) =
+        read_telemetry(section, &mut restrictions, warnings)?;
     Ok(Listener {
         address,
         socket,
@@ -159,6 +163,7 @@ fn read_listener(
             idle: section.duration("http_idle_timeout")?,
         },
         metrics_only,
+        restrictions,
         request_bytes_max: section
             .limit("max_request_size", REQUEST_BYTES_MIN..=REQUEST_BYTES_MAX)?
             .unwrap_or(REQUEST_BYTES_DEFAULT),
@@ -317,15 +322,30 @@ fn read_json_limits(section: &mut Section) -> Result<JsonLimits, ConfigError> {
     Ok(limits)
 }
 
+fn read_restrictions(section: &mut Section) -> Result<Restrictions, ConfigError> {
+    let mut is_set = |key: &str| section.boolean(key).map(Option::unwrap_or_default);
+    Ok(Restrictions {
+        redact_addresses: is_set("redact_addresses")?,
+        redact_cluster_name: is_set("redact_cluster_name")?,
+        redact_version: is_set("redact_version")?,
+        require_request_header: is_set("require_request_header")?,
+        disable_replication_status: is_set("disable_replication_status_endpoints")?,
+        // It is in the `telemetry` block.
+        disallow_metrics: false,
+    })
+}
+
 /// Returns whether metrics need no token, and whether nothing else is served.
 fn read_telemetry(
     section: &mut Section,
+    restrictions: &mut Restrictions,
     warnings: &mut Vec<String>,
 ) -> Result<(bool, bool), ConfigError> {
     let Some(mut telemetry) = section.section("telemetry")? else { return Ok((false, false)) };
     vault::ignore(&mut telemetry, vault::LISTENER_TELEMETRY, warnings);
     let open = telemetry.boolean("unauthenticated_metrics_access")?.unwrap_or(false);
     let only = telemetry.boolean("metrics_only")?.unwrap_or(false);
+    restrictions.disallow_metrics = telemetry.boolean("disallow_metrics")?.unwrap_or(false);
     telemetry.finish(warnings)?;
     Ok((open, only))
 }

@@ -87,7 +87,6 @@ pub(super) const LISTENER: &[Ignored] = &[
     ("cors_allowed_headers", Some("configure CORS at sys/config/cors")),
     ("cors_allowed_origins", Some("configure CORS at sys/config/cors")),
     ("cors_enabled", Some("configure CORS at sys/config/cors")),
-    ("disable_replication_status_endpoints", NOT_IMPLEMENTED),
     ("disable_request_limiter", None),
     ("disable_unauthed_generate_root_endpoints", TOKEN_UNLESS_COMPAT),
     ("disable_unauthed_rekey_endpoints", TOKEN_UNLESS_COMPAT),
@@ -98,10 +97,6 @@ pub(super) const LISTENER: &[Ignored] = &[
     ("profiling", NOT_IMPLEMENTED),
     ("proxy_api", NOT_IMPLEMENTED),
     ("purpose", None),
-    ("redact_addresses", NO_REDACTION),
-    ("redact_cluster_name", NO_REDACTION),
-    ("redact_version", NO_REDACTION),
-    ("require_request_header", NOT_IMPLEMENTED),
     ("role", NOT_IMPLEMENTED),
     ("tls_acme_alpn_challenge_port", NO_ACME),
     ("tls_acme_ca_directory", NO_ACME),
@@ -126,10 +121,8 @@ pub(super) const LISTENER: &[Ignored] = &[
     ("x_forwarded_for_client_cert_header_decoders", None),
 ];
 
-pub(super) const LISTENER_TELEMETRY: &[Ignored] = &[
-    ("disallow_metrics", Some("this listener still serves sys/metrics")),
-    ("metrics_path", Some("metrics are served at /v1/sys/metrics")),
-];
+pub(super) const LISTENER_TELEMETRY: &[Ignored] =
+    &[("metrics_path", Some("metrics are served at /v1/sys/metrics"))];
 
 pub(super) const RAFT: &[Ignored] = &[
     ("autopilot_reconcile_interval", NO_AUTOPILOT),
@@ -207,7 +200,6 @@ const NO_AUTOPILOT: Option<&str> = Some("there is no autopilot");
 const NO_CLUSTERING_SWITCH: Option<&str> =
     Some("a node with `storage \"raft\"` always accepts peers");
 const NO_PLUGINS: Option<&str> = Some("external plugins are not supported");
-const NO_REDACTION: Option<&str> = Some("status endpoints show this information without a token");
 const NO_ROTATION: Option<&str> = Some("rotate `log_file` externally, then send SIGHUP");
 const NOT_IMPLEMENTED: Option<&str> = Some("this feature is not implemented");
 const NOT_PUSHED: Option<&str> = Some("metrics are not pushed; scrape sys/metrics");

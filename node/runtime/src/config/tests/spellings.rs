@@ -127,3 +127,20 @@ fn an_unknown_key_that_resembles_no_other_is_a_warning() {
     let config = with_raft(r#"listener "tcp" { tls_skip_verify = true }"#);
     assert_eq!(config.warnings, ["unknown key `listener.tcp.tls_skip_verify` is ignored"]);
 }
+
+#[test]
+fn restrictions_of_a_listener_are_read() {
+    let keys = "redact_addresses = 1 redact_cluster_name = 1 redact_version = 1 \
+                require_request_header = 1 disable_replication_status_endpoints = 1 \
+                telemetry { disallow_metrics = 1 }";
+    let all = conclave_gateway::Restrictions {
+        redact_addresses: true,
+        redact_cluster_name: true,
+        redact_version: true,
+        require_request_header: true,
+        disallow_metrics: true,
+        disable_replication_status: true,
+    };
+    assert_eq!(listener(keys).restrictions, all);
+    assert_eq!(listener("").restrictions, conclave_gateway::Restrictions::default());
+}

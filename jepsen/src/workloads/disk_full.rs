@@ -162,7 +162,7 @@ async fn fill_all(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
             cap(cluster, place, true)?;
         }
         let filled = wait_unfit(client, &[0, 1, 2]);
-        last = pace::within(FILL_MAX, "a full disk", filled).await.flatten();
+        last = pace::within(FILL_MAX, "a full disk", Box::pin(filled)).await.flatten();
         if last.is_ok() {
             break;
         }

@@ -84,7 +84,7 @@ pub(crate) async fn wait_equal_kept(
     let begun = pace::now();
     loop {
         cluster.start_ended(None)?;
-        match pace::within(LOOK_MAX, "equal replicas", wait_equal(client, count)).await {
+        match pace::within(LOOK_MAX, "equal replicas", Box::pin(wait_equal(client, count))).await {
             Ok(equal) => return equal,
             Err(error) if begun.elapsed() > EQUAL_MAX => {
                 let members = client.operator().members().await;

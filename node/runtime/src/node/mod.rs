@@ -157,10 +157,7 @@ impl Node {
             .with_context(|| format!("the node's key and certificates in tls/ (if they cannot be restored, {WAY_OUT})"))?;
         let transport = TonicTransport::new(tls.clone(), ports.clone());
         let seal = config.seal.to_provider();
-        let join_secret = match &config.join_secret_file {
-            Some(file) => Some(read_join_secret(file)?),
-            None => None,
-        };
+        let join_secret = config.join_secret_file.as_deref().map(read_join_secret).transpose()?;
         let backups =
             backup::Backups::open(data_dir).context("preparing the backup spool directory")?;
         let workers = WorkerThreads::start().context("starting the worker threads")?;

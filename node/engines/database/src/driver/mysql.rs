@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use conclave_mount::{EngineError, TlsOptions};
 use futures::future::FutureExt;
-use mysql_async::prelude::Queryable;
-use mysql_async::{ClientIdentity, Conn, DriverError, Error, OptsBuilder, SslOpts};
+use mysql_async::prelude::{FromValue, Queryable};
+use mysql_async::{ClientIdentity, Conn, DriverError, Error, OptsBuilder, Row, SslOpts};
 
 use super::mysql_dsn::{self, Target, TlsMode};
 use super::{Action, Change, Driver, Failure, FailureKind, Login, Node, Outcome, Session};
@@ -148,11 +148,11 @@ impl MysqlSession {
         let user = SQL.literal(name);
         let hosts = self.hosts(name).await?.unwrap_or_else(|| vec!["%".to_owned()]);
         let drop_account = |host: &String| format!("DROP USER {user}@{}", SQL.literal(host));
-        self.revoke(name, &hosts.iter().flatten().map(drop_account).collect::<Vec<_>>()).await?;
+        self.revoke(name, &hosts.iter().map(drop_account).collect::<Vec<_>>()).await?;
         // Open sessions keep their privileges. Ending them needs privileges that may be missing.
         let query =
             format!("SELECT id FROM information_schema.processlist WHERE BINARY user = {user}");
-        for id in self.0.query_opt::<u64, _>(query).await.into_iter().flatten().flatten() {
+        for id in self.column::<u64>(query).await.unwrap_or_default() {
             drop(self.0.query_drop(format!("KILL {id}")).await);
         }
         Ok(())
@@ -171,10 +171,16 @@ impl MysqlSession {
         Ok(self.hosts(name).await?.is_some_and(|hosts| !hosts.is_empty()))
     }
 
+    /// The first column of a result. The driver's own conversion panics on an unexpected row.
+    async fn column<T: FromValue>(&mut self, query: String) -> Result<Vec<T>, Error> {
+        let rows: Vec<Row> = self.0.query(query).await?;
+        Ok(rows.iter().filter_map(|row| row.get_opt(0)?.ok()).collect())
+    }
+
     /// The hosts of a user's accounts, or `None` without the privilege to read them.
     async fn hosts(&mut self, name: &str) -> Result<Option<Vec<String>>, Error> {
         let query = format!("SELECT host FROM mysql.user WHERE user = {}", SQL.literal(name));
-        match self.0.query_opt::<Vec<u8>, _>(query).await {
+        match self.column::<Vec<u8>>(query).await {
             Ok(hosts) => {
                 Ok(Some(hosts.iter().map(|h| String::from_utf8_lossy(h).into()).collect()))
             }

@@ -100,7 +100,8 @@ fn server_becomes_the_sibling_program() {
     assert_eq!(output.stdout, b"server --config=a -h\n");
     let of_tests = ["server", "-dev", "-dev-no-store-token", "-dev-root-token-id=root"];
     let output = run_program(&copy, &of_tests, &[]);
-    let expected = "dev --nodes=1 --plain-http --listen-base-port=8200 --root-token=root\n";
+    let expected =
+        "dev --nodes=1 --relaxed --plain-http --listen-base-port=8200 --root-token=root\n";
     assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
     let output = run_program(&copy, &["server", "-dev", "-dev-what"], &[]);
     assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));

@@ -52,6 +52,21 @@ fn start_device(place: Place, known: Option<Head>, ports: &Ports) -> Arc<Device>
     Device::start(options, sink, Tail::EMPTY, known, ports)
 }
 
+/// Fails if a device that sends has no receiver. Enabled, it could block every request.
+async fn probe_receiver(target: Target) -> Result<(), SinkError> {
+    blocking(move || {
+        let reached = match &target {
+            Target::Syslog { socket, .. } => syslog::connect(socket).map(drop),
+            Target::Socket { address, write_timeout } => socket::probe(address, *write_timeout),
+            Target::File { .. } | Target::Stdout | Target::Discard => Ok(()),
+        };
+        reached.map_err(|error| {
+            SinkError::Unusable(format!("cannot reach the audit device's receiver: {error}"))
+        })
+    })
+    .await
+}
+
 /// Runs what may wait for a disk or a receiver where it holds up nobody.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SinkError> + Send + 'static,

@@ -135,7 +135,8 @@ impl AuditPlaces for AuditDevices {
                 return Err(Error::invalid("another audit device already writes to this file"));
             }
             if !matches!(place.config.target, Target::File { .. }) {
-                return Ok(());
+                let reached = super::probe_receiver(place.config.target).await;
+                return reached.map_err(|error| refused(&error));
             }
             let opened = self.ports.within(DEVICE_WAIT_MAX, place.open()).await;
             match opened {

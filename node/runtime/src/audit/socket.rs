@@ -152,6 +152,11 @@ impl Connection {
     }
 }
 
+/// Connects and disconnects, to learn whether the receiver is there.
+pub(super) fn probe(address: &SocketAddress, timeout: Duration) -> io::Result<()> {
+    Connection::open(address, timeout).map(drop)
+}
+
 /// That nobody listens is known at once where the receiver is on this machine; else a later line hears of it.
 fn send_datagram(socket: &UdpSocket, line: &[u8]) -> io::Result<usize> {
     let sent = socket.send(line)?;

@@ -105,7 +105,7 @@ fn connect_and_send(socket: &PathBuf, message: &[u8]) -> io::Result<UnixDatagram
     Ok(connection)
 }
 
-fn connect(socket: &PathBuf) -> io::Result<UnixDatagram> {
+pub(super) fn connect(socket: &PathBuf) -> io::Result<UnixDatagram> {
     let connection = UnixDatagram::unbound()?;
     connection.set_write_timeout(Some(WRITE_TIMEOUT))?;
     connection.connect(socket)?;

@@ -305,6 +305,12 @@ fn a_line_that_would_be_too_long_has_one_hash_for_each_body() {
     let path = "x".repeat(5000);
     let mut long = full.record();
     long.request.path = &path;
+    world.run(device.request(&long)).unwrap();
+    assert_eq!(records(&sink.text())[1]["request"]["path"], key().hash(path.as_bytes()));
+    // Not even a brief record fits a line that is this short.
+    let sink = MemorySink::default();
+    sink.change(|memory| memory.line_bytes_max = 512);
+    let device = audit(&world, &sink, options("file/"));
     assert_eq!(world.run(device.request(&long)), Err(Blocked), "it could not be logged");
 }
 

@@ -159,7 +159,7 @@ fn a_setting_that_changes_nothing_says_so() {
         let body = body.to_string();
         let answer = bench.send(&bench.request(Operation::Write, path, body.as_bytes())).unwrap();
         assert_eq!(answer.warnings.len(), 1, "{path}");
-        assert!(answer.warnings[0].starts_with("\"passthrough_request_headers\" is kept"));
+        assert!(answer.warnings[0].starts_with("\"passthrough_request_headers\" is stored"));
     }
 }
 

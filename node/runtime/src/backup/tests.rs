@@ -293,7 +293,7 @@ fn a_header_has_one_spelling() {
         let sum: u32 = other[..512].iter().map(|byte| u32::from(*byte)).sum();
         other[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
         let text = refused(&gzip(&other));
-        assert!(text.contains("meta.json does not stand where it should"), "{text}");
+        assert!(text.contains("expected meta.json at this position"), "{text}");
     }
 }
 

@@ -148,7 +148,7 @@ fn a_damaged_mark_keeps_the_node_out_and_says_so() {
         file.read_at(offset, &mut byte).unwrap();
         file.write_at(offset, &[byte[0] ^ 0x10]).unwrap();
         let (_, text) = open(&disk).out().unwrap();
-        assert!(text.contains("node/out is there and cannot be read"), "{text}");
+        assert!(text.contains("node/out exists but cannot be read"), "{text}");
         file.write_at(offset, &byte).unwrap();
     }
     file.set_len(0).unwrap();

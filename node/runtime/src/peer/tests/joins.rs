@@ -57,7 +57,7 @@ async fn names_and_addresses_are_checked_after_the_proof() {
     for (params, word) in [
         (JoinParams { name: "a/b".to_owned(), ..joiner(&server) }, "name"),
         (JoinParams { cluster_addr: "0.0.0.0:1".to_owned(), ..joiner(&server) }, "cluster address"),
-        (JoinParams { api_addr: "http://x".to_owned(), ..joiner(&server) }, "API address"),
+        (JoinParams { api_addr: "no-scheme".to_owned(), ..joiner(&server) }, "API address"),
     ] {
         let error = join_error(&params).await;
         assert!(

@@ -2,10 +2,14 @@
 //! of, and in what its configuration keeps secret, is looked for in everything that it writes or tells
 //! to others. (`jepsen canary` looks for values of a whole cluster on disk and between its nodes.)
 
+use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
 use serde_json::{Map, Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 
 use crate::plain::Process;
 use crate::receiver::{self, Receivers};
@@ -14,6 +18,7 @@ use crate::receiver::{self, Receivers};
 async fn what_is_marked_as_secret_is_in_no_sink() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let mut world = World::found(directory.path()).await?;
+    let _monitor = world.follow_log().await?;
     world.prepare().await?;
     let routes = world.routes().await?;
     ensure!(routes.len() >= ROUTES_MIN, "only {} routes are told of", routes.len());
@@ -120,7 +125,7 @@ impl World {
             ("the root token".to_owned(), root.clone()),
         ];
         collect(&made, "init", &mut secrets);
-        node.wait("sys/health", |health| health["sealed"] == false).await?;
+        node.wait("sys/health", |health| health["standby"] == false).await?;
         Ok(Self {
             node,
             _receivers: receivers,
@@ -131,6 +136,30 @@ impl World {
             leaks: Vec::new(),
             answers: 0,
         })
+    }
+
+    /// Copies `sys/monitor` to a file that is searched like the node's own, until the result is dropped.
+    async fn follow_log(&self) -> anyhow::Result<JoinSet<std::io::Result<()>>> {
+        let mut stream = TcpStream::connect(&self.node.api).await?;
+        // HTTP/1.0 has no chunks, which could split a mark.
+        let request = format!(
+            "GET /v1/{MONITOR}?log_level=trace HTTP/1.0\r\nhost: a\r\nx-vault-token: {}\r\n\r\n",
+            self.root
+        );
+        stream.write_all(request.as_bytes()).await?;
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await?;
+        ensure!(status.ends_with(b"200"), "{}", String::from_utf8_lossy(&status));
+        let mut file = std::fs::File::create(self.node.folder.join("monitor.log"))?;
+        let mut copier = JoinSet::new();
+        copier.spawn(async move {
+            let mut piece = vec![0; 16 << 10];
+            while let Ok(length @ 1..) = stream.read(&mut piece).await {
+                file.write_all(&piece[..length])?;
+            }
+            std::io::Result::Ok(())
+        });
+        Ok(copier)
     }
 
     /// What is mounted and written, so that handlers find what requests name; values are marked.
@@ -218,6 +247,9 @@ impl World {
     /// Marks all that a request to the route can carry, then each field alone beside plain ones, then
     /// a body that breaks off.
     async fn drive(&mut self, route: &Route) -> anyhow::Result<()> {
+        if route.path == MONITOR {
+            return Ok(());
+        }
         let name = format!("{} {}", route.method, route.path);
         let mut all = Map::new();
         for (field, schema) in &route.fields {
@@ -484,6 +516,8 @@ const METHODS: [(&str, &str); 4] =
 /// The first two by rule, hidden; the others have no rule.
 const HEADERS: [&str; 6] =
     ["x-hidden", "x-token-like", "cookie", "x-unknown", "user-agent", "referer"];
+/// Its response never ends.
+const MONITOR: &str = "sys/monitor";
 /// What ends the token or the node that all the others need.
 const ENDS: [&str; 3] = ["sys/seal", "auth/token/revoke-self", "sys/step-down"];
 /// Where everybody is told of their own.

@@ -141,6 +141,8 @@ fn config(place: &Path, files: &TlsFiles, ports: [u16; 2], first: Option<&String
             "cluster_address": cluster,
             "tls_cert_file": files.certificate,
             "tls_key_file": files.key,
+            // The default refuses a transit batch of 1,000 items.
+            "max_request_json_strings": 10_000,
         }},
         "storage": {"raft": raft},
         "seal": {"static": {

@@ -205,7 +205,7 @@ fn many_rules_of_many_ages_are_not_gone_through_for_an_interface() {
     assert_eq!(told(&names[..3]).unwrap()["keys"], json!([]));
     let refused = told(&names).unwrap_err();
     assert_eq!(refused.code, ErrorCode::TooLarge);
-    assert!(refused.message.contains("rules times"), "{}", refused.message);
+    assert!(refused.message.contains("too many rules"), "{}", refused.message);
 }
 
 #[test]

@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(
             verdict.to_string(),
             "\nlater, with approle: b::three\n\
-             listed for later and passing already: b::four\n\
+             deferred but passing: b::four\n\
              missing: a::two: said no\n\
              3 passed, 1 failed\n"
         );

@@ -42,7 +42,13 @@ pub(super) async fn join_as_stranger(session: &mut Session, number: usize) -> an
     };
     let headers = &[];
     let request = Request { method: "POST", target, token: "", headers, body: body.as_bytes() };
-    session.ask(&request).await?.refused(&format!("anonymous {target}"))?;
+    let (reply, what) = (session.ask(&request).await?, format!("anonymous {target}"));
+    // A member ignores a request to join, and reports that it has joined.
+    if target.ends_with("/join") {
+        reply.is(&[200, 400, 429], &what)?;
+    } else {
+        reply.refused(&what)?;
+    }
     Ok(())
 }
 

@@ -47,10 +47,11 @@ const PLANTS: [&str; 9] = [
 const BIG_STATE: &str = "big-state --mib 96 --small-percent 1 --rate 100 --baseline-seconds 3 \
                          --pause-ms 250 --growth-mib 128 --check";
 
-/// Tests that `ci` leaves out, as arguments of `cargo test --workspace`.
-const TESTS: &[(&str, &str)] = &[
-    ("timed store tests", "--features conclave-store/timed-tests --lib timed"),
-    ("MongoDB and Valkey", "--test soak"),
+/// Tests that `ci` leaves out, as arguments of `cargo test`.
+const TESTS: [(&str, &str); 3] = [
+    ("timed store tests", "-p conclave-store --features timed-tests --lib timed"),
+    ("timed policy tests", "-p conclave-core --features timing-tests --lib policy::tests::speed"),
+    ("MongoDB and Valkey", "--workspace --test soak"),
 ];
 
 /// Runs passes until one fails. The next seed is kept in `target/soak-seed`, so a stopped soak resumes.
@@ -73,7 +74,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         report.program("fault tests", "conclave-jepsen", &[faults]);
         report.program("big state", "conclave-benches", &words(BIG_STATE));
         for (name, selection) in TESTS {
-            let mut tests = step::cargo(&["test", "--workspace", "--locked", "--quiet"]);
+            let mut tests = step::cargo(&["test", "--locked", "--quiet"]);
             tests.args(words(selection));
             report.command(name, tests);
         }

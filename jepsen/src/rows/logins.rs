@@ -102,6 +102,10 @@ pub(super) async fn row_022_an_empty_password_is_none(cell: &Cell) -> anyhow::Re
             let tried = cell.log_in(&cell.node, &mount, user, body).await?;
             tried.is(&[400], &format!("{user} logs in by {body}"))?;
         }
+        // As in Vault, a boolean is converted to a string, which is not empty.
+        if body["password"].is_boolean() {
+            continue;
+        }
         for path in ["users/new", "users/anna/password"] {
             let tried = cell.root().post(&format!("auth/{mount}/{path}"), body).await?;
             tried.is(&[400], &format!("{path} with {body}"))?;

@@ -67,9 +67,9 @@ async fn policies_have_one_spelling(cell: &Cell, passed: &mut Vec<String>) -> an
     Ok(())
 }
 
-/// Notes what was not refused.
+/// Notes what was neither refused nor redirected to its clean path.
 fn note(passed: &mut Vec<String>, what: &str, reply: &Reply) {
-    if ![400, 403].contains(&reply.status) {
+    if ![307, 400, 403].contains(&reply.status) {
         passed.push(format!("{what}: {}", reply.status));
     }
 }

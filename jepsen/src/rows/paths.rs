@@ -122,7 +122,15 @@ pub(super) async fn row_006_doubled_and_trailing_slashes_are_refused(
         for (method, body) in [("GET", ""), ("POST", body.as_str()), ("DELETE", "")] {
             let tried = root.call_at(method, target, &[], body.as_bytes()).await?;
             let right: &[u16] = if target.contains("//") { &[307] } else { &[400] };
-            tried.is(right, &format!("{method} {target}"))?;
+            let tried = tried.is(right, &format!("{method} {target}"))?;
+            if tried.status == 307 {
+                let clean = target.replace("//", "/");
+                ensure!(
+                    tried.header("location") == Some(clean.as_str()),
+                    "{target}: {}",
+                    tried.head
+                );
+            }
         }
     }
     for (method, path) in [("LIST", "metadata"), ("LIST", "metadata/"), ("GET", "metadata/?list=1")]

@@ -19,8 +19,18 @@ pub(super) async fn row_002_a_denied_name_is_denied_in_every_spelling(
     let caller = cell.with_policy("users", &rules).await?;
     let user = format!("auth/{mount}/users/admin");
     let body = json!({"password": "stolen", "token_policies": "q"});
-    let spellings =
-        ["ADMIN", "Admin", "admin%20", "%20admin", "%61dmin", "%41dmin", "admin/", "adm%C4%B1n"];
+    // The first is where `admin/` is redirected to.
+    let spellings = [
+        "admin",
+        "ADMIN",
+        "Admin",
+        "admin%20",
+        "%20admin",
+        "%61dmin",
+        "%41dmin",
+        "admin/",
+        "adm%C4%B1n",
+    ];
     let mut passed = Vec::new();
     for spelling in spellings {
         let path = format!("auth/{mount}/users/{spelling}");

@@ -1,0 +1,1 @@
+//! The Kubernetes webhook that adds the agent to pods.

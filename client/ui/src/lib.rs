@@ -1,0 +1,1 @@
+//! The web console, embedded in the server.

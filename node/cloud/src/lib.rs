@@ -1,0 +1,1 @@
+//! Credentials, request signing and retries for AWS, Azure and Google Cloud.

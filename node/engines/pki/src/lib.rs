@@ -1,0 +1,1 @@
+//! The PKI secrets engine and its ACME server.

@@ -1,0 +1,1 @@
+//! The TOTP secrets engine.

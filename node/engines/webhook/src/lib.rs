@@ -1,0 +1,1 @@
+//! A secrets engine that calls the operator's HTTPS endpoint.

@@ -1,0 +1,1 @@
+//! Key services for auto-unseal: cloud KMS, PKCS#11 and transit.

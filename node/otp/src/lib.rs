@@ -1,0 +1,1 @@
+//! One-time passwords, shared by the TOTP engine and login MFA.

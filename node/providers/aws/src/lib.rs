@@ -1,0 +1,1 @@
+//! The AWS auth method and secrets engine.

@@ -1,0 +1,1 @@
+//! The Google Cloud auth method and secrets engine.

@@ -1,0 +1,1 @@
+//! The Kubernetes auth method and secrets engine.

@@ -1,0 +1,1 @@
+//! The LDAP auth method and secrets engine.

@@ -1,0 +1,1 @@
+//! PEM, certificate, CRL and OCSP handling shared by PKI and certificate login.

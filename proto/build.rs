@@ -15,6 +15,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let folder = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("cargo names no folder")?);
     let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
     std::fs::write(folder.join("contract.txt"), contract(&pool))?;
+    let mut client = protox::Compiler::new(["."])?;
+    client.include_imports(true).open_file("conclave/v1/client.proto")?;
+    std::fs::write(folder.join("client.bin"), client.encode_file_descriptor_set())?;
     tonic_prost_build::configure()
         .bytes(".")
         .btree_map(".")

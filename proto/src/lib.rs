@@ -7,6 +7,9 @@ mod error_code;
 
 pub use error_code::{ErrorCode, Retry};
 
+/// The encoded `FileDescriptorSet` of the client API, for gRPC reflection.
+pub const CLIENT_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/client.bin"));
+
 /// Protobuf messages and services of `conclave/v1/*.proto`, as prost and tonic generate them.
 ///
 /// What carries a client's token and values in clear between nodes cannot be printed:

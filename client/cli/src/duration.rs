@@ -1,7 +1,6 @@
 //! Seconds as people read them: `768h`, `1h30m`, `45s`.
 
-use std::time::Duration;
-
+pub(crate) use conclave_sdk::parse_duration as parse;
 use serde_json::Value;
 
 /// Hours, minutes and seconds; parts that are nought are left out behind the first.
@@ -20,21 +19,6 @@ pub(crate) fn in_words(seconds: u64) -> String {
     text
 }
 
-/// A time from such words, also `1.5m` and `500ms`, or from a number of seconds alone.
-pub(crate) fn parse(text: &str) -> Option<Duration> {
-    if let Ok(seconds) = text.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let (mut rest, mut sum) = (text, 0.0);
-    while !rest.is_empty() {
-        let (count, behind) = rest.split_at(rest.find(char::is_alphabetic)?);
-        let (unit, seconds) = UNITS.into_iter().find(|(unit, _)| behind.starts_with(unit))?;
-        sum += count.parse::<f64>().ok().filter(|count| count.is_sign_positive())? * seconds;
-        rest = &behind[unit.len()..];
-    }
-    Duration::try_from_secs_f64(sum).ok()
-}
-
 /// Whether the field's name says that its number is a time in seconds.
 pub(crate) fn is_named_so(field: &str) -> bool {
     let ends = ["period", "ttl", "duration"];
@@ -49,13 +33,11 @@ pub(crate) fn of_field(field: &str, value: &Value) -> Option<String> {
     value.as_u64().filter(|_| is_named_so(field)).map(in_words)
 }
 
-/// With their seconds. `ms` stands before `m`, with which it begins.
-const UNITS: [(&str, f64); 4] = [("ms", 0.001), ("h", 3600.0), ("m", 60.0), ("s", 1.0)];
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
+    use std::time::Duration;
 
     #[test]
     fn times_are_short() {

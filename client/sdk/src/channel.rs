@@ -55,7 +55,7 @@ impl Dialer {
         })
     }
 
-    fn connector(&self, address: &Address, http2: bool) -> Result<Connector, Error> {
+    pub(crate) fn connector(&self, address: &Address, http2: bool) -> Result<Connector, Error> {
         let direct = |address: &Address, tls, http2| Connector {
             address: address.clone(),
             tls,

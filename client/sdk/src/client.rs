@@ -52,6 +52,8 @@ pub struct Client {
 
 pub(crate) struct Shared {
     pub(crate) cluster: Arc<Cluster>,
+    /// The settings that the connections were opened with.
+    settings: Arc<(Config, ConnectOptions)>,
     identity: Identity,
     timeouts: Timeouts,
     retry: RetryLimits,
@@ -83,7 +85,7 @@ impl Client {
     /// Like [`Self::connect`], with a proxy or other transport settings.
     pub async fn connect_with(config: Config, options: ConnectOptions) -> Result<Self, Error> {
         let identity = Identity::new(config.token.as_ref(), &config.namespace, &config.headers)?;
-        let cluster = Arc::new(Cluster::new(&config, options)?);
+        let cluster = Arc::new(Cluster::new(&config, options.clone())?);
         if config.discover {
             cluster.refresh().await;
             cluster.follow();
@@ -98,6 +100,7 @@ impl Client {
             request_ids: config.request_ids,
             sessions,
             seed: AtomicU64::new(runtime::make_seed()),
+            settings: Arc::new((Config { token: None, ..config }, options)),
         };
         Ok(Self { shared: Arc::new(shared) })
     }
@@ -105,40 +108,56 @@ impl Client {
     /// Returns a client with another token that shares this client's connections. It has its own
     /// session, because request IDs belong to a token.
     pub fn with_token(&self, token: &Token) -> Result<Self, Error> {
-        let shared = &self.shared;
-        let seed = xorshift(shared.seed.load(Ordering::Relaxed));
-        let shared = Shared {
-            cluster: shared.cluster.clone(),
-            identity: Identity::new(
-                Some(token),
-                &shared.identity.namespace,
-                &shared.identity.headers,
-            )?,
-            timeouts: shared.timeouts,
-            retry: shared.retry,
-            read_preference: shared.read_preference,
-            request_ids: shared.request_ids,
-            sessions: shared.request_ids.then(Sessions::new),
-            seed: AtomicU64::new(seed),
-        };
-        Ok(Self { shared: Arc::new(shared) })
+        let token = Some(token_header(token, &self.shared.identity.headers)?);
+        Ok(self.derive(|shared| shared.identity.token = token))
+    }
+
+    /// Returns a client for another namespace that shares this client's connections and token.
+    pub fn with_namespace(&self, namespace: &str) -> Result<Self, Error> {
+        let Identity { token, headers, .. } = &self.shared.identity;
+        let identity =
+            Identity { token: token.clone(), ..Identity::new(None, namespace, headers)? };
+        Ok(self.derive(|shared| shared.identity = identity))
+    }
+
+    pub(crate) fn without_token(&self) -> Self {
+        self.derive(|shared| shared.identity.token = None)
+    }
+
+    /// For a token with limited uses, one of which a session would cost.
+    pub(crate) fn without_request_ids(&self) -> Self {
+        self.derive(|shared| shared.request_ids = false)
     }
 
     /// The same for what takes as long as it must: only a refusal or a lost connection ends it.
     pub(crate) fn patient(&self) -> Self {
-        let shared = &self.shared;
-        let seed = xorshift(shared.seed.load(Ordering::Relaxed));
-        let timeouts = Timeouts { attempt: PATIENCE, request: PATIENCE, ..shared.timeouts };
-        let shared = Shared {
-            cluster: shared.cluster.clone(),
-            identity: shared.identity.clone(),
-            timeouts,
-            retry: shared.retry,
-            read_preference: shared.read_preference,
-            request_ids: false,
+        self.derive(|shared| {
+            shared.timeouts = Timeouts { attempt: PATIENCE, request: PATIENCE, ..shared.timeouts };
+            shared.request_ids = false;
+        })
+    }
+
+    /// Returns a client without a token that has connections of its own.
+    pub(crate) async fn reconnect(&self, change: impl FnOnce(&mut Config)) -> Result<Self, Error> {
+        let (mut config, options) = (*self.shared.settings).clone();
+        config.namespace = self.namespace().to_owned();
+        change(&mut config);
+        Self::connect_with(config, options).await
+    }
+
+    /// Returns a changed copy that shares the connections but not the session.
+    fn derive(&self, change: impl FnOnce(&mut Shared)) -> Self {
+        let mut shared = Shared {
+            cluster: self.shared.cluster.clone(),
+            settings: self.shared.settings.clone(),
+            identity: self.shared.identity.clone(),
             sessions: None,
-            seed: AtomicU64::new(seed),
+            seed: AtomicU64::new(self.random()),
+            ..*self.shared
         };
+        change(&mut shared);
+        shared.sessions =
+            (shared.request_ids && shared.identity.token.is_some()).then(Sessions::new);
         Self { shared: Arc::new(shared) }
     }
 
@@ -190,6 +209,10 @@ impl Client {
         &self.shared.identity.namespace
     }
 
+    pub(crate) fn headers(&self) -> &[Header] {
+        &self.shared.identity.headers
+    }
+
     pub(crate) fn read_route(&self) -> Route {
         match self.shared.read_preference {
             ReadPreference::Leader => Route::Leader,
@@ -215,7 +238,7 @@ impl Client {
     }
 
     /// A read.
-    pub(crate) async fn read<T, F, A>(&self, attempt: F) -> Result<T, Error>
+    pub(crate) async fn send_read<T, F, A>(&self, attempt: F) -> Result<T, Error>
     where
         F: Fn(Channel) -> A,
         A: Future<Output = Result<Response<T>, Status>>,
@@ -223,8 +246,35 @@ impl Client {
         self.call(self.read_route(), Replay::Free, attempt).await
     }
 
+    /// A read that may issue a credential. If its outcome is unknown, it is repeated only if
+    /// `is_repeatable`, which is not called otherwise.
+    pub(crate) async fn send_read_once<T, F, A, R>(
+        &self,
+        attempt: F,
+        is_repeatable: impl FnOnce() -> R,
+    ) -> Result<T, Error>
+    where
+        F: Fn(Channel) -> A,
+        A: Future<Output = Result<Response<T>, Status>>,
+        R: Future<Output = bool>,
+    {
+        let route = self.read_route();
+        let mut first = self.progress(&route, Replay::Once);
+        let result = self.drive(&route, &mut first, &attempt).await.map_err(End::without_session);
+        let code = result.as_ref().err().and_then(Error::code);
+        let time_left = first.time_left(runtime::now());
+        if !matches!(code, Some(ErrorCode::OutcomeUnknown | ErrorCode::Internal))
+            || self.shared.retry.attempts_max <= 1
+            || runtime::within(time_left, Box::pin(is_repeatable())).await != Some(true)
+        {
+            return result;
+        }
+        let mut again = self.progress(&route, Replay::Free).within(&first);
+        self.drive(&route, &mut again, &attempt).await.map_err(End::without_session)
+    }
+
     /// A write: with a request id wherever the client uses them, its token may, and the path keeps them.
-    pub(crate) async fn write<T, F, A>(&self, attempt: F) -> Result<T, Error>
+    pub(crate) async fn send_write<T, F, A>(&self, attempt: F) -> Result<T, Error>
     where
         F: Fn(Channel, Option<RequestTag>) -> A,
         A: Future<Output = Result<Response<T>, Status>>,

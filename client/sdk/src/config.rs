@@ -5,7 +5,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::error::Error;
 use crate::header::Header;
+use crate::value::SecretString;
 
 /// Settings for a [`Client`](crate::Client). Only `addresses` is required.
 #[derive(Debug, Clone)]
@@ -110,18 +112,34 @@ pub struct ClientCertificate {
     pub key: PathBuf,
 }
 
-/// A client token. Its `Debug` output hides the value.
-#[derive(Clone)]
-pub struct Token(String);
+impl ClientCertificate {
+    pub(crate) fn from_pair(
+        chain: Option<String>,
+        key: Option<String>,
+    ) -> Result<Option<Self>, Error> {
+        match (chain, key) {
+            (Some(chain), Some(key)) => Ok(Some(Self { chain: chain.into(), key: key.into() })),
+            (None, None) => Ok(None),
+            _ => Err(Error::Config {
+                message: "the client certificate and its key must be specified together".into(),
+            }),
+        }
+    }
+}
+
+/// A client token. Its `Debug` output hides the value, and its memory is zeroed on drop.
+#[derive(Clone, serde::Deserialize)]
+pub struct Token(SecretString);
 
 impl Token {
     /// Wraps a token value.
     pub fn new(text: impl Into<String>) -> Self {
-        Self(text.into())
+        Self(SecretString::from(text.into()))
     }
 
-    pub(crate) fn expose(&self) -> &str {
-        &self.0
+    /// The token's value.
+    pub fn expose(&self) -> &str {
+        self.0.expose()
     }
 }
 

@@ -54,6 +54,14 @@ pub enum Error {
         /// A description of the problem.
         message: String,
     },
+    /// The data of a successful response does not fit the requested type.
+    #[error("cannot deserialize the data as {expected}: {message}")]
+    Type {
+        /// The type's name.
+        expected: &'static str,
+        /// The missing field, or the position of the mismatch.
+        message: String,
+    },
 }
 
 /// JSON that accompanies an error, such as the metadata of a deleted version or an OAuth error. Its
@@ -84,7 +92,7 @@ impl Error {
     /// The error code, if the error has one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
-            Self::Config { .. } | Self::Answer { .. } => None,
+            Self::Config { .. } | Self::Answer { .. } | Self::Type { .. } => None,
             Self::Argument { .. } => Some(ErrorCode::InvalidRequest),
             Self::Refused { code, .. } => Some(*code),
             Self::OutcomeUnknown { .. } => Some(ErrorCode::OutcomeUnknown),

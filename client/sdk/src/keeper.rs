@@ -6,6 +6,7 @@ use conclave_proto::ErrorCode;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
+use crate::auth::Auth;
 use crate::client::Client;
 use crate::error::Error;
 use crate::kv::parse;
@@ -51,6 +52,8 @@ pub enum Hold {
 #[derive(Debug)]
 pub struct Keeper {
     hold: watch::Receiver<Hold>,
+    /// The expiry time of an ending term, and when to replace it.
+    due: Option<(Instant, Instant)>,
 }
 
 impl Keeper {
@@ -72,6 +75,23 @@ impl Keeper {
         let ending = self.hold.wait_for(|hold| !matches!(hold, Hold::Kept { .. })).await;
         let ending = ending.map(|hold| hold.clone());
         ending.unwrap_or_else(|_| self.hold())
+    }
+
+    /// Like [`Self::ending`], but then waits for two thirds of the remaining time, so that a lease
+    /// that was never renewable is used too, and a failed renewal can recover. Cancel-safe.
+    pub async fn replacement_due(&mut self) -> Hold {
+        loop {
+            let hold = self.ending().await;
+            let Hold::Ending { at, .. } = hold else { return hold };
+            let now = runtime::now();
+            self.due.take_if(|(expiry, _)| *expiry != at);
+            let (_, due) =
+                *self.due.get_or_insert((at, at - at.saturating_duration_since(now) / 3));
+            let changed = runtime::within(due.saturating_duration_since(now), self.hold.changed());
+            if !matches!(changed.await, Some(Ok(()))) {
+                return hold;
+            }
+        }
     }
 }
 
@@ -105,12 +125,26 @@ impl Client {
     }
 }
 
+impl Auth {
+    /// Starts renewing the token. Must be called inside a tokio runtime.
+    pub fn keep(&self) -> Keeper {
+        if self.ttl.is_zero() {
+            return forever();
+        }
+        let length = self.ttl.min(LENGTH_MAX);
+        let whole = length.max(seconds(self.creation_ttl_s));
+        let term = Term { asked: self.issued, length, last: not_renewable(self.renewable) };
+        let body = json!({"increment": whole.as_secs()});
+        Held::new(&self.client, "auth/token/renew-self", body, whole).start(term)
+    }
+}
+
 /// Holds what needs no renewal.
 fn forever() -> Keeper {
     let (told, hold) = watch::channel(Hold::Kept { until: None });
     // Without its sender, whoever waits for a change would be woken at once.
     runtime::spawn(async move { told.closed().await });
-    Keeper { hold }
+    Keeper { hold, due: None }
 }
 
 /// What is renewed, and how.
@@ -163,7 +197,7 @@ impl Held {
                 why = self.keep(term, &told) => { told.send_replace(Hold::Ended { why }); }
             }
         });
-        Keeper { hold }
+        Keeper { hold, due: None }
     }
 
     /// Renews until it has ended; why.

@@ -6,11 +6,13 @@ use bytes::Bytes;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_client::KvClient;
 use conclave_proto::v1::{KvDeleteRequest, KvGetRequest, KvListRequest, KvPutRequest};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::client::{ANSWER_BYTES_MAX, Client};
 use crate::config::ReadLevel;
 use crate::error::Error;
+use crate::value::{deserialize, zeroize_on_drop};
 
 /// A KV version 2 engine, returned by [`Client::kv`].
 #[derive(Debug, Clone)]
@@ -62,6 +64,11 @@ impl Secret {
         parse(&self.data)
     }
 
+    /// Deserializes the data.
+    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        deserialize(&self.data)
+    }
+
     /// Whether the version is neither deleted nor destroyed, according to the node's clock.
     pub fn is_live(&self) -> bool {
         !self.data.is_empty()
@@ -104,7 +111,7 @@ impl Kv {
         let message = KvPutRequest { mount, path, data, cas, request_id: None };
         let written = self
             .client
-            .write(|channel, request_id| {
+            .send_write(|channel, request_id| {
                 let message = KvPutRequest { request_id, ..message.clone() };
                 let request = self.client.request(message);
                 async move { KvClient::new(channel).put(request).await }
@@ -128,14 +135,14 @@ impl Kv {
         };
         let read = self
             .client
-            .read(|channel| {
+            .send_read(|channel| {
                 let request = self.client.request(message.clone());
                 async move { KvClient::new(channel).get(request).await }
             })
             .await;
         let Some(found) = or_absent(read)? else { return Ok(None) };
         Ok(Some(Secret {
-            data: found.data,
+            data: zeroize_on_drop(found.data),
             version: found.version,
             created_time: found.created_time,
             deletion_time: found.deletion_time,
@@ -190,7 +197,7 @@ impl Kv {
         };
         let read = self
             .client
-            .read(|channel| {
+            .send_read(|channel| {
                 let request = self.client.request(message.clone());
                 let mut kv = KvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
                 async move { kv.list(request).await }
@@ -210,7 +217,7 @@ impl Kv {
         };
         let deleted = self
             .client
-            .write(|channel, request_id| {
+            .send_write(|channel, request_id| {
                 let message = KvDeleteRequest { request_id, ..message.clone() };
                 let request = self.client.request(message);
                 async move { KvClient::new(channel).delete(request).await }
@@ -251,7 +258,7 @@ impl Kv {
     }
 }
 
-fn or_absent<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+pub(crate) fn or_absent<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
         Ok(found) => Ok(Some(found)),
         Err(Error::Refused { code: ErrorCode::NotFound, message, .. })

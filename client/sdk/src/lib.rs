@@ -11,19 +11,27 @@
 //! The crate depends on the wire protocol only, never on a node's internals.
 
 mod address;
+mod auth;
 mod channel;
 mod client;
 mod cluster;
 mod config;
 mod connect;
+mod database;
+mod duration;
+mod environment;
 mod error;
 mod header;
 mod keeper;
 mod kv;
+mod lease;
 mod logical;
+mod login;
 mod monitor;
+mod mount;
 mod operator;
 mod options;
+mod paths;
 mod rest;
 mod retry;
 mod runtime;
@@ -32,21 +40,34 @@ mod snapshot;
 mod stream;
 mod text;
 mod tls;
+mod token_source;
+mod transit;
+mod value;
 
 pub use address::Address;
+pub use auth::Auth;
 pub use client::Client;
 pub use conclave_proto::ErrorCode;
 pub use config::{
     CertificateAuthority, ClientCertificate, Config, ReadLevel, ReadPreference, RetryLimits,
     Timeouts, Token,
 };
+pub use database::{Database, DatabaseCredentials};
+pub use duration::parse_duration;
 pub use error::{Error, ErrorData};
 pub use header::Header;
 pub use keeper::{Hold, Keeper};
 pub use kv::{Kv, PutResult, Secret, SecretData};
+pub use lease::Leased;
 pub use logical::{Logical, LogicalResponse, Operation};
+pub use login::{Login, LoginRequest};
 pub use monitor::LogStream;
+pub use mount::Mount;
 pub use operator::{InitResult, JoinToken, MemberStatus, Membership, NodeStatus, Operator};
 pub use options::ConnectOptions;
+pub use retry::Backoff;
 pub use snapshot::{Restored, SnapshotDownload};
 pub use text::decode_text;
+pub use token_source::TokenSource;
+pub use transit::Transit;
+pub use value::{SecretBytes, SecretString};

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::logical_client::LogicalClient;
 use conclave_proto::v1::{self, LogicalRequest};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tonic::metadata::{Ascii, MetadataValue};
 
@@ -14,7 +15,10 @@ use crate::channel::Channel;
 use crate::client::{ANSWER_BYTES_MAX, Client};
 use crate::config::ReadLevel;
 use crate::error::{ERROR_DATA_BYTES_MAX, Error};
+use crate::mount::{is_built_in, issues_nothing};
+use crate::retry::Replay;
 use crate::runtime;
+use crate::value::{deserialize, zeroize_on_drop};
 
 /// The operation of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +90,11 @@ impl LogicalResponse {
             return Ok(Value::Null);
         }
         crate::kv::parse(&self.data)
+    }
+
+    /// Deserializes the data.
+    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        deserialize(&self.data)
     }
 }
 
@@ -168,10 +177,10 @@ impl Logical {
         self.call_with_query(operation, path, &BTreeMap::new(), body).await
     }
 
-    /// Reads leased credentials, such as a database user. Unlike a plain read, it is retried only
-    /// if that cannot issue a second lease. Renew the lease with a [`Keeper`](crate::Keeper).
+    /// Reads leased credentials, such as a database user. Unlike a plain read, it carries a
+    /// request ID, so a retry recovers a lost response. Renew the lease with a [`Keeper`](crate::Keeper).
     pub async fn borrow(&self, path: &str) -> Result<LogicalResponse, Error> {
-        self.send(Operation::Read, path, &BTreeMap::new(), None, false).await
+        self.send(Operation::Read, path, &BTreeMap::new(), None, Replay::Tagged).await
     }
 
     /// Like [`Self::call`], with query parameters.
@@ -194,17 +203,21 @@ impl Logical {
         query: &BTreeMap<String, String>,
         body: Option<String>,
     ) -> Result<LogicalResponse, Error> {
-        self.send(operation, path, query, body, operation.is_read()).await
+        let replay = match operation {
+            Operation::Read if !is_built_in(path) => Replay::Once,
+            _ if operation.is_read() => Replay::Free,
+            _ => Replay::Tagged,
+        };
+        self.send(operation, path, query, body, replay).await
     }
 
-    /// `free`: doing it twice does no harm.
     async fn send(
         &self,
         operation: Operation,
         path: &str,
         query: &BTreeMap<String, String>,
         body: Option<String>,
-        free: bool,
+        replay: Replay,
     ) -> Result<LogicalResponse, Error> {
         let message = LogicalRequest {
             operation: operation.into_wire().into(),
@@ -216,30 +229,24 @@ impl Logical {
             read_level: self.read_level.into_wire(),
         };
         let asked = runtime::now();
-        let sent = if free {
-            self.client
-                .read(|channel| {
-                    let request = self.request(message.clone());
-                    async move { service(channel).call(request).await }
-                })
-                .await
-        } else {
-            self.client
-                .write(|channel, request_id| {
-                    let message = LogicalRequest { request_id, ..message.clone() };
-                    let request = self.request(message);
-                    async move { service(channel).call(request).await }
-                })
-                .await
+        let attempt = |channel, request_id| {
+            let request = self.request(LogicalRequest { request_id, ..message.clone() });
+            async move { service(channel).call(request).await }
+        };
+        let (client, untagged) = (&self.client, |channel| attempt(channel, None));
+        let sent = match replay {
+            Replay::Free => client.send_read(untagged).await,
+            Replay::Once => client.send_read_once(untagged, || issues_nothing(client, path)).await,
+            Replay::Tagged => client.send_write(&attempt).await,
         };
         sent.map(|reply| LogicalResponse {
-            data: reply.data,
+            data: zeroize_on_drop(reply.data),
             warnings: reply.warnings,
             request_id: reply.request_id,
             revision: reply.revision,
-            auth: Some(reply.auth).filter(|auth| !auth.is_empty()),
+            auth: Some(reply.auth).filter(|auth| !auth.is_empty()).map(zeroize_on_drop),
             lease_duration_s: reply.lease_duration_s,
-            wrap_info: Some(reply.wrap_info).filter(|info| !info.is_empty()),
+            wrap_info: Some(reply.wrap_info).filter(|info| !info.is_empty()).map(zeroize_on_drop),
             lease_id: reply.lease_id,
             renewable: reply.renewable,
             goes_on: reply.goes_on,

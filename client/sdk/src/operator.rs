@@ -129,7 +129,7 @@ impl Operator {
     pub async fn membership(&self) -> Result<Membership, Error> {
         let client = &self.client;
         client
-            .read(|channel| {
+            .send_read(|channel| {
                 let request = client.request(MembersRequest {});
                 async move { OperatorClient::new(channel).members(request).await }
             })

@@ -155,7 +155,7 @@ pub(crate) struct Progress {
     new_sessions: u32,
     /// What a node last answered: it says more than that another node is gone.
     answer: Option<(ErrorCode, String, Option<ErrorData>)>,
-    pause: Pause,
+    pause: Backoff,
 }
 
 impl Progress {
@@ -171,7 +171,7 @@ impl Progress {
             faults: 0,
             new_sessions: 0,
             answer: None,
-            pause: Pause { next: limits.pause_min, random: seed | 1 },
+            pause: Backoff::seeded(limits.pause_min, limits.pause_max, seed),
         }
     }
 
@@ -278,7 +278,7 @@ impl Progress {
     }
 
     fn again(&mut self, failure: &Failure, now: Instant) -> Verdict {
-        let pause = self.pause.take(self.limits.pause_max);
+        let pause = self.pause.next_delay();
         if self.attempts < self.limits.attempts_max && now + pause < self.deadline {
             return Verdict::Again(pause);
         }
@@ -310,20 +310,37 @@ fn is_judged_before_the_request_id(code: ErrorCode) -> bool {
     )
 }
 
-/// Exponential pauses with jitter.
-struct Pause {
+/// Exponential backoff with jitter.
+#[derive(Debug, Clone)]
+pub struct Backoff {
+    min: Duration,
+    max: Duration,
     next: Duration,
     random: u64,
 }
 
-impl Pause {
-    /// Between half of the pause whose turn it is and all of it.
-    fn take(&mut self, longest: Duration) -> Duration {
-        let whole = self.next.min(longest);
-        self.next = (whole * 2).min(longest);
+impl Backoff {
+    /// Delays double from `min` to `max`.
+    pub fn new(min: Duration, max: Duration) -> Self {
+        Self::seeded(min, max, crate::runtime::make_seed())
+    }
+
+    fn seeded(min: Duration, max: Duration, seed: u64) -> Self {
+        Self { min, max, next: min, random: seed | 1 }
+    }
+
+    /// The next delay, shortened by a random amount of up to half.
+    pub fn next_delay(&mut self) -> Duration {
+        let whole = self.next.min(self.max);
+        self.next = whole.saturating_mul(2);
         self.random = xorshift(self.random);
         let cut = whole.mul_f64(f64::from((self.random >> 40) as u32) / f64::from(1_u32 << 25));
         whole - cut
+    }
+
+    /// Starts again from the minimum.
+    pub fn reset(&mut self) {
+        self.next = self.min;
     }
 }
 

@@ -56,7 +56,7 @@ impl Operator {
     pub async fn save_snapshot(&self) -> Result<SnapshotDownload, Error> {
         let client = self.client.patient();
         let pieces = client
-            .read(|channel| {
+            .send_read(|channel| {
                 let request = client.request(SaveSnapshotRequest {});
                 async move { OperatorClient::new(channel).save_snapshot(request).await }
             })

@@ -5,6 +5,7 @@
 
 mod api;
 mod cluster;
+mod database;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -4,6 +4,7 @@
 //! rules of a reverse proxy apply to it. The generated gRPC servers run in this process and do the
 //! framing, which keeps the rest of the SDK independent of the transport.
 
+mod forward;
 mod operator;
 mod reply;
 mod secrets;
@@ -68,32 +69,43 @@ impl Rest {
     }
 
     /// Sends a request and returns the response if it is a success.
-    pub(crate) async fn send(&self, mut call: Call) -> Result<Response<Incoming>, Status> {
-        let (client, connector) = &*self.0;
-        let address = &connector.address;
-        if let Some((_, Some(authorization))) = &connector.proxy
-            && connector.is_forwarded()
-        {
-            call.headers.insert(PROXY_AUTHORIZATION, authorization.clone());
-        }
-        let uri = format!("{}{}/v1/{}", address.origin(), address.prefix(), call.target()?);
-        let mut request = Request::new(call.body);
-        *request.uri_mut() = uri.parse().map_err(|_| invalid("the path is too long"))?;
-        (*request.method_mut(), *request.headers_mut()) = (call.method, call.headers);
-        let response =
-            client.request(request).await.map_err(|error| match NotSent::find(&error) {
-                Some(failure) if error.is_connect() => failure.into(),
-                Some(NotSent { kind, message }) => {
-                    NotSent { kind, message: format!("{address}: {message}") }.into()
-                }
-                None => Status::unavailable(format!("{address}: {}", describe(&error))),
-            })?;
+    pub(crate) async fn send(&self, call: Call) -> Result<Response<Incoming>, Status> {
+        let target = format!("/v1/{}", call.target()?);
+        let response = self.exchange(call.method, &target, call.headers, call.body).await?;
         // `sys/health` reports the node's state in its status code.
         let is_health = call.path == "sys/health" && reply::is_node_state(&response);
         if response.status().is_success() || is_health {
             return Ok(response);
         }
-        Err(reply::error(address, response).await)
+        Err(reply::error(&self.0.1.address, response).await)
+    }
+
+    /// Sends a request and returns the response, whatever its status.
+    async fn exchange(
+        &self,
+        method: Method,
+        target: &str,
+        mut headers: HeaderMap,
+        body: Body,
+    ) -> Result<Response<Incoming>, Status> {
+        let (client, connector) = &*self.0;
+        let address = &connector.address;
+        if let Some((_, Some(authorization))) = &connector.proxy
+            && connector.is_forwarded()
+        {
+            headers.insert(PROXY_AUTHORIZATION, authorization.clone());
+        }
+        let uri = format!("{}{}{target}", address.origin(), address.prefix());
+        let mut request = Request::new(body);
+        *request.uri_mut() = uri.parse().map_err(|_| invalid("the path is too long"))?;
+        (*request.method_mut(), *request.headers_mut()) = (method, headers);
+        client.request(request).await.map_err(|error| match NotSent::find(&error) {
+            Some(failure) if error.is_connect() => failure.into(),
+            Some(NotSent { kind, message }) => {
+                NotSent { kind, message: format!("{address}: {message}") }.into()
+            }
+            None => Status::unavailable(format!("{address}: {}", describe(&error))),
+        })
     }
 }
 

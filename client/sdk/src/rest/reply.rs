@@ -121,14 +121,17 @@ pub(super) async fn error(address: &Address, response: Response<Incoming>) -> St
     let Some((message, data)) = found else {
         return foreign(address, head.status, &head.headers, &body);
     };
-    let code = header(&head.headers, ERROR_CODE).parse().ok().and_then(ErrorCode::from_wire);
-    match code.or_else(|| guess_code(head.status, &message)) {
+    match error_code(&head.headers).or_else(|| guess_code(head.status, &message)) {
         Some(code @ ErrorCode::NotFound) if message.is_empty() => {
             status(code, ErrorCode::NOTHING_THERE, data)
         }
         Some(code) => status(code, &message, data),
         None => Status::unavailable(format!("{address}: HTTP {}: {message}", head.status)),
     }
+}
+
+pub(super) fn error_code(headers: &HeaderMap) -> Option<ErrorCode> {
+    header(headers, ERROR_CODE).parse().ok().and_then(ErrorCode::from_wire)
 }
 
 /// The status that a node would return over gRPC.

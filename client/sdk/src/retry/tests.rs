@@ -158,10 +158,10 @@ fn a_wholly_sealed_cluster_is_reported_soon() {
 #[test]
 fn pauses_double_up_to_the_longest_and_keep_at_least_half() {
     let longest = Duration::from_millis(100);
-    let mut pause = Pause { next: Duration::from_millis(10), random: 7 };
+    let mut pause = Backoff::seeded(Duration::from_millis(10), longest, 7);
     for whole_ms in [10, 20, 40, 80, 100, 100] {
         let whole = Duration::from_millis(whole_ms);
-        let taken = pause.take(longest);
+        let taken = pause.next_delay();
         assert!(whole / 2 <= taken && taken <= whole, "{taken:?} of {whole:?}");
     }
 }

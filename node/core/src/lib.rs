@@ -77,6 +77,7 @@ mod wall_time;
 // What the node asks for beside requests.
 mod cluster_secrets;
 mod diagnostics;
+mod feature_level;
 mod initialise;
 mod join_tokens;
 pub mod key_ceremonies;
@@ -98,6 +99,7 @@ pub use conclave_mount::{
     Access, EngineError as Error, ErrorCode, Networks, Operation, format_time,
 };
 pub use diagnostics::Diagnostics;
+pub use feature_level::FEATURE_LEVEL;
 pub use idempotency::{IdempotencyKey, KEY_NOT_KEPT};
 pub use identity::mfa::PassCodes;
 pub use join_tokens::JoinToken;
@@ -109,5 +111,5 @@ pub use quotas::Standing;
 pub use registry::EngineRegistry;
 pub use request::{Idempotency, ReadLevel, Request, RequestNumber, Response, Token};
 pub use settings::{Settings, UserLockout};
-pub use sys::{API_VERSION, CorsRules};
+pub use sys::{API_VERSION, AutopilotConfig, CorsRules};
 pub use wrapping::{Wrap, WrapFormat};

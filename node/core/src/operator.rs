@@ -1,6 +1,7 @@
 //! The port through which `sys/` routes act on the node and the cluster.
 
 use futures::future::BoxFuture;
+use serde_json::{Map, Value};
 
 use crate::Error;
 use crate::key_ceremonies::KeyCeremonies;
@@ -71,6 +72,24 @@ pub trait Operator: KeyCeremonies {
 
     /// Makes the voter with this name or decimal id a learner. Runs on the leader.
     fn demote_member(&self, server_id: String) -> BoxFuture<'_, Result<(), Error>>;
+
+    /// The health of every member. A simulated node has no autopilot.
+    fn autopilot_state(&self) -> BoxFuture<'_, Result<Value, Error>> {
+        Box::pin(async { Err(Error::not_found()) })
+    }
+
+    /// The status of each backup schedule, by name.
+    ///
+    /// # Errors
+    /// A stored status is corrupt.
+    fn backup_statuses(&self) -> Result<Map<String, Value>, Error> {
+        Ok(Map::new())
+    }
+
+    /// See [`Core::feature_level`](crate::Core::feature_level).
+    fn feature_level(&self) -> u32 {
+        crate::FEATURE_LEVEL
+    }
 
     /// Metrics of this node in Prometheus' text format.
     fn metrics(&self) -> String;

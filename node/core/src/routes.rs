@@ -355,6 +355,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static CoreRoute> {
         sys::LEASE_ROUTES,
         sys::LIMIT_ROUTES,
         sys::CONFIG_ROUTES,
+        sys::AUTOPILOT_ROUTES,
         sys::DIAGNOSTIC_ROUTES,
         sys::NAMESPACE_ROUTES,
         auth_token::ROUTES,

@@ -29,6 +29,7 @@
 //! quotas                        rate quotas, and how they are applied
 //! versions                      which versions have led, and since when
 //! rekey-backups/<kind>          PGP-encrypted shares of the last rekey that requested a backup
+//! autopilot                     the autopilot configuration
 //! cors                          which origins of web pages may call
 //! audit-anchors/<name>  flat    where the chains of a node's audit devices were
 //! spent-codes/<salt>  flat      an authorization code, or a login that waited, that was redeemed
@@ -141,6 +142,10 @@ pub(crate) fn versions() -> Path {
 }
 
 /// Which origins of web pages may call, if any may.
+pub(crate) fn autopilot() -> Path {
+    cluster(&["autopilot"], false)
+}
+
 pub(crate) fn cors() -> Path {
     cluster(&["cors"], false)
 }

@@ -149,6 +149,9 @@ pub struct AddMember {
 /// Makes the member of an id that was allocated for it.
 pub type Newcomer<'a> = Box<dyn FnOnce(u64) -> Result<AddMember, MembershipError> + Send + 'a>;
 
+/// Decides whether the learner with this ID may become a voter. It must not block.
+pub type PromotionCheck = Box<dyn Fn(u64) -> bool + Send + Sync>;
+
 /// How this node sees itself and its cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct RaftStatus {
@@ -248,6 +251,9 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Makes a learner a voter, once it has caught up.
     fn promote_member(&self, node_id: u64) -> BoxFuture<'_, Result<(), MembershipError>>;
+
+    /// Adds a condition for promoting learners that have caught up. Only the first call counts.
+    fn set_promotion_check(&self, _check: PromotionCheck) {}
 
     /// Makes a voter a learner that stays one. A leader that is to demote itself hands over and
     /// answers `NotLeader`.

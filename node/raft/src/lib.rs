@@ -61,8 +61,8 @@ mod progress;
 mod paused;
 
 pub use consensus::{
-    AddMember, Consensus, MemberView, MembershipError, Newcomer, ProposeError, Proposed, Raft,
-    RaftConfig, RaftParts, RaftStatus, ReadError, Readiness,
+    AddMember, Consensus, MemberView, MembershipError, Newcomer, PromotionCheck, ProposeError,
+    Proposed, Raft, RaftConfig, RaftParts, RaftStatus, ReadError, Readiness,
 };
 pub use greeting::{Greeter, StaysOut};
 pub use membership::was_removed;

@@ -168,7 +168,10 @@ impl<R: AsyncRuntime> Node<R> {
     pub(crate) async fn tend_members(&self) {
         let Ok(_permit) = self.changing.try_acquire() else { return };
         let limit = self.config.election_timeout_max;
-        let step = next_step(&self.metrics.borrow_watched(), limit);
+        let mut eligible =
+            waiting_learners(self.metrics.borrow_watched().membership_config.membership());
+        eligible.retain(|id| self.promotion_check.get().is_none_or(|check| check(*id)));
+        let step = next_step(&self.metrics.borrow_watched(), &eligible, limit);
         let Some((step, keep)) = step else { return };
         if let Err(error) = self.bounded(CHANGE_ELECTIONS, self.commit(step, keep)).await {
             tracing::debug!(%error, "a membership change is still pending");
@@ -344,7 +347,11 @@ fn is_committed<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> bool {
 }
 
 /// What a leader does next about its members, and whether a voter that goes stays as learner.
-fn next_step<R: AsyncRuntime>(metrics: &MetricsOf<R>, age_max: Duration) -> Option<(Change, bool)> {
+fn next_step<R: AsyncRuntime>(
+    metrics: &MetricsOf<R>,
+    eligible: &BTreeSet<u64>,
+    age_max: Duration,
+) -> Option<(Change, bool)> {
     if metrics.state != ServerState::Leader || !is_committed(metrics) {
         return None;
     }
@@ -355,7 +362,7 @@ fn next_step<R: AsyncRuntime>(metrics: &MetricsOf<R>, age_max: Duration) -> Opti
     let waiting = waiting_learners(members);
     // A learner that does not answer would only be missing from the quorum.
     let ready = |id: &u64| caught_up(metrics, *id) && acked_within(metrics, *id, age_max);
-    let next = waiting.into_iter().find(ready)?;
+    let next = waiting.intersection(eligible).copied().find(ready)?;
     Some((Change::AddVoterIds(BTreeSet::from([next])), false))
 }
 

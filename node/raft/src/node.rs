@@ -1,6 +1,6 @@
 //! One node: openraft, the store and the transport, behind [`Consensus`].
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use conclave_ports::{Elapsed, Ports};
@@ -29,8 +29,8 @@ use crate::read_barrier::{Rounds, confirmed};
 use crate::receiving::Receiving;
 use crate::types::RaftOf;
 use crate::{
-    AddMember, Consensus, MembershipError, Newcomer, PeerError, PeerTransport, ProposeError,
-    Proposed, RaftConfig, RaftStatus, ReadError, Readiness,
+    AddMember, Consensus, MembershipError, Newcomer, PeerError, PeerTransport, PromotionCheck,
+    ProposeError, Proposed, RaftConfig, RaftStatus, ReadError, Readiness,
 };
 
 /// `changed` completes after this long even if nothing changed.
@@ -65,6 +65,7 @@ pub(crate) struct Node<R: AsyncRuntime> {
     pub(crate) reading: Rounds,
     /// Held by the one membership change of this node that is under way.
     pub(crate) changing: Semaphore,
+    pub(crate) promotion_check: OnceLock<PromotionCheck>,
     /// Whose snapshot is received.
     pub(crate) receiving: Receiving,
     /// What must not be cut from the log.
@@ -284,6 +285,10 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
 
     fn transfer_leadership(&self) -> BoxFuture<'_, Result<(), MembershipError>> {
         self.transfer().boxed()
+    }
+
+    fn set_promotion_check(&self, check: PromotionCheck) {
+        self.promotion_check.get_or_init(|| check);
     }
 
     fn set_readiness(&self, readiness: Readiness) {

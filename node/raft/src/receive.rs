@@ -197,6 +197,7 @@ impl<R: AsyncRuntime> Node<R> {
             unfit: self.flags.unfit(),
             applied_hash: applied.state_hash.0.to_vec().into(),
             not_a_member: !knows_caller && !members.members.is_empty(),
+            info: None,
         })
     }
 

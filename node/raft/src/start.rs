@@ -123,6 +123,7 @@ pub async fn start_on<R: AsyncRuntime>(
         leading,
         reading,
         changing: Semaphore::new(1),
+        promotion_check: std::sync::OnceLock::new(),
         receiving: Receiving::new(),
         holds,
         config,

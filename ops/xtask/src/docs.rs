@@ -37,6 +37,7 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/auth/approle.md",
     "docs/auth/token.md",
     "docs/auth/userpass.md",
+    "docs/autopilot.md",
     "docs/engines/cubbyhole.md",
     "docs/engines/kv.md",
     "docs/http-api.md",

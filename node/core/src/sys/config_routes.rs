@@ -65,13 +65,6 @@ pub(crate) const CONFIG_ROUTES: &[CoreRoute] = &[
         Waits(member_views::ha_status),
         "List the nodes and their HA status.",
     ),
-    route(
-        "sys/storage/raft/autopilot/state",
-        Read,
-        Reads,
-        Waits(member_views::autopilot_state),
-        "Read member health and failure tolerance.",
-    ),
     random("sys/tools/random"),
     random("sys/tools/random/:bytes"),
     random("sys/tools/random/:source/:bytes"),

@@ -2,6 +2,7 @@
 
 mod audit;
 mod audited_headers;
+mod autopilot;
 mod capabilities;
 mod config_routes;
 mod cors;
@@ -44,6 +45,8 @@ use crate::routes::Kind::{ActsHere, ActsOnCluster, Reads, ReadsHere, Streams, Wr
 use crate::routes::Tokenless::Always;
 use crate::routes::{CoreRoute, not_a_stream};
 
+pub(crate) use autopilot::AUTOPILOT_ROUTES;
+pub use autopilot::AutopilotConfig;
 pub(crate) use config_routes::CONFIG_ROUTES;
 pub(crate) use cors::CorsCache;
 pub use cors::CorsRules;

@@ -20,14 +20,19 @@ mod sign;
 mod verify;
 mod write;
 
+mod schedule;
 mod spool;
+mod store;
 
 #[cfg(test)]
 pub(crate) mod tests;
 
 pub use manifest::{Manifest, Peer};
+pub(crate) use schedule::{ScheduleStatus, Series};
 pub use sign::{BackupKey, PublicKey};
 pub use spool::{Spool, SpoolDir};
+pub(crate) use store::DirectoryStore;
+pub use store::{BackupStore, S3StoreFactory};
 pub use verify::{Verified, inspect, verify};
 pub use write::{About, BackupWriter};
 

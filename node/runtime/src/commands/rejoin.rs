@@ -115,7 +115,7 @@ fn confirm(data_dir: &Path) -> anyhow::Result<()> {
 }
 
 /// What of a node's data stands there. Files that an operator keeps beside it are none of it.
-fn parts_in(data_dir: &Path) -> Vec<&'static str> {
+pub(crate) fn parts_in(data_dir: &Path) -> Vec<&'static str> {
     let there = |part: &&str| fs::symlink_metadata(data_dir.join(part)).is_ok();
     PARTS.into_iter().filter(there).collect()
 }

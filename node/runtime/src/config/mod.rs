@@ -10,8 +10,10 @@
 mod address;
 mod advertised;
 mod audit;
+mod backup;
 mod error;
 mod headers;
+mod initialize;
 mod listener;
 mod overrides;
 mod sanitized;
@@ -36,7 +38,9 @@ use conclave_network::AddressRule;
 
 pub use address::{Address, ApiAddr, NodeName};
 pub use audit::AuditConfig;
+pub use backup::{BackupDestination, BackupSchedule, S3Location};
 pub use error::ConfigError;
+pub use initialize::InitialRequest;
 pub use listener::{Listener, ProxyProtocol, TlsFiles, TlsPolicy, TlsVersion, UnixSocket};
 pub use overrides::Overrides;
 pub(crate) use overrides::variables;
@@ -78,6 +82,10 @@ pub struct Config {
     pub vault_compat: bool,
     /// Where audit logs are written.
     pub audit: AuditConfig,
+    /// The backups that this node takes while it leads.
+    pub backups: Vec<BackupSchedule>,
+    /// The requests that set up a new cluster; empty if an operator initializes it.
+    pub initialize: Vec<InitialRequest>,
     /// The URL under which clients reach this node.
     pub api_addr: ApiAddr,
     /// Where peers reach this node.
@@ -168,6 +176,8 @@ impl Config {
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
             vault_compat: read_vault_compat(&mut root)?,
             audit: audit::read(&mut root, &mut warnings)?,
+            backups: backup::read(&mut root, &mut warnings)?,
+            initialize: initialize::read(&mut root, &mut warnings)?,
             raft: timing::read(&mut root, multiplier, &mut warnings)?,
             join_secret_file: root.path("join_secret_file")?,
             cluster_name: root.string("cluster_name")?.unwrap_or_else(|| "conclave".to_owned()),
@@ -186,6 +196,7 @@ impl Config {
             cluster_addr: cluster.advertised,
             warnings: Vec::new(),
         };
+        initialize::validate(&root, &config)?;
         warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;

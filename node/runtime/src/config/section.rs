@@ -148,7 +148,7 @@ impl Section {
     }
 
     /// The one value of `key`. An empty string, and so JSON's `null`, is as good as absent.
-    fn take(&mut self, key: &str) -> Result<Option<Value>, ConfigError> {
+    pub(super) fn take(&mut self, key: &str) -> Result<Option<Value>, ConfigError> {
         let mut given = self.take_all(key);
         let Some(last) = given.pop() else { return Ok(None) };
         if let Some(first) = given.iter().find(|first| first.place.is_beside(&last.place))

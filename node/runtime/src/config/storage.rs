@@ -107,7 +107,13 @@ pub(super) fn read(
         root.adopt(root_key, &mut section, key);
     }
     let multiplier = section.integer("performance_multiplier", 0..=10)?.unwrap_or(1).max(1);
+    let lists_peers = section.has_any(&["retry_join"]);
     let storage = read_storage(kind, &mut section, warnings)?;
+    // Each node would see no peers, and initialize a cluster of its own.
+    if lists_peers && storage.retry_join.is_empty() && root.has_any(&["initialize"]) {
+        let reason = "`initialize` needs every voter listed with `leader_api_addr`";
+        return Err(section.unsupported("retry_join", reason));
+    }
     if kind != StorageKind::Raft && !storage.retry_join.is_empty() {
         return Err(section.unsupported("retry_join", "only `storage \"raft\"` forms a cluster"));
     }

@@ -46,7 +46,6 @@ pub(super) const ROOT: &[Ignored] = &[
     ("ha_backend", Some("high availability comes from `storage \"raft\"`")),
     ("ha_storage", Some("high availability comes from `storage \"raft\"`")),
     ("imprecise_lease_role_tracking", None),
-    ("initialize", Some("run `conclave operator init` to initialize the cluster")),
     ("introspection_endpoint", NOT_IMPLEMENTED),
     ("kms_library", NOT_IMPLEMENTED),
     ("license_path", None),
@@ -125,10 +124,10 @@ pub(super) const LISTENER_TELEMETRY: &[Ignored] =
     &[("metrics_path", Some("metrics are served at /v1/sys/metrics"))];
 
 pub(super) const RAFT: &[Ignored] = &[
-    ("autopilot_reconcile_interval", NO_AUTOPILOT),
-    ("autopilot_redundancy_zone", NO_AUTOPILOT),
-    ("autopilot_update_interval", NO_AUTOPILOT),
-    ("autopilot_upgrade_version", NO_AUTOPILOT),
+    ("autopilot_reconcile_interval", AUTOPILOT),
+    ("autopilot_redundancy_zone", AUTOPILOT),
+    ("autopilot_update_interval", AUTOPILOT),
+    ("autopilot_upgrade_version", AUTOPILOT),
     ("disable_clustering", NO_CLUSTERING_SWITCH),
     ("election_timeout", Some("set the timeouts in the `raft` block")),
     ("heartbeat_timeout", Some("set the timeouts in the `raft` block")),
@@ -196,7 +195,8 @@ const EVERY_NODE_READS: Option<&str> = Some("every node serves reads, and they a
 const FIXED_METRICS: Option<&str> =
     Some("the set of metrics, their names and their labels are fixed");
 const NO_ACME: Option<&str> = Some("ACME is not supported; set `tls_cert_file` and `tls_key_file`");
-const NO_AUTOPILOT: Option<&str> = Some("there is no autopilot");
+const AUTOPILOT: Option<&str> =
+    Some("autopilot runs every second, without zones or upgrade migration");
 const NO_CLUSTERING_SWITCH: Option<&str> =
     Some("a node with `storage \"raft\"` always accepts peers");
 const NO_PLUGINS: Option<&str> = Some("external plugins are not supported");

@@ -23,7 +23,9 @@ impl Node {
     pub(super) async fn admit_node(&self, applicant: VerifiedJoin) -> Result<v1::JoinReply, Error> {
         let phase = self.phase();
         let (running, core) = phase.serving()?;
+        self.check_not_initializing()?;
         let _admission = Admission::begin(self.me(), &applicant.request().name)?;
+        self.check_joiner_level(applicant.request().feature_level)?;
         let old = self.dead_holder_of(running, &applicant.request().name).await?;
         let token_id = &applicant.request().token_id;
         if !token_id.is_empty() && token_id != SEAL_ANSWER_ID {
@@ -83,7 +85,7 @@ impl Node {
         Ok(Some(target.node_id))
     }
 
-    fn admitting(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    pub(super) fn admitting(&self) -> MutexGuard<'_, BTreeSet<String>> {
         self.admitting.lock().expect("no code panics while it holds this")
     }
 }

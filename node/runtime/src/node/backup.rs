@@ -30,7 +30,9 @@ use crate::tls::ClusterCa;
 
 /// Room and turns for backups.
 pub(super) struct Backups {
-    spool: Spool,
+    pub(super) spool: Spool,
+    /// Schedules write their archives one at a time, so that the check of free space holds.
+    pub(super) scheduled: tokio::sync::Mutex<()>,
     saves: Arc<Semaphore>,
     restores: Semaphore,
 }
@@ -39,6 +41,7 @@ impl Backups {
     pub(super) fn open(data_directory: &Path) -> io::Result<Self> {
         Ok(Self {
             spool: Spool::open(data_directory)?,
+            scheduled: tokio::sync::Mutex::default(),
             saves: Arc::new(Semaphore::new(SAVES_MAX)),
             restores: Semaphore::new(1),
         })
@@ -97,6 +100,7 @@ impl Node {
         core: &Core,
         request: Arc<Request>,
     ) -> Result<StreamEnd, Error> {
+        self.check_not_initializing()?;
         self.await_leader(running).await;
         let admitted = core.admit(&request).await?;
         Ok(StreamEnd::new(admitted, request, self.ports.clone()))
@@ -114,7 +118,7 @@ impl Node {
         Ok((self.begin_backup(running, core, revision).await?, turn))
     }
 
-    async fn begin_backup(
+    pub(super) async fn begin_backup(
         &self,
         running: &Running,
         core: &Core,
@@ -297,7 +301,7 @@ impl Node {
         verified.await.map_err(from_io)?.map_err(from_backup)
     }
 
-    fn require_free_bytes(&self, bytes: u64) -> Result<(), Error> {
+    pub(super) fn require_free_bytes(&self, bytes: u64) -> Result<(), Error> {
         let free = self.disk.free_bytes().map_err(from_io)?;
         if free > bytes.saturating_add(SPARE_BYTES) {
             return Ok(());
@@ -329,7 +333,7 @@ impl Node {
 }
 
 /// Whether the backup is this cluster's own.
-fn check_own(backup: &Verified, running: &Running, core: &Core) -> Result<(), Error> {
+pub(super) fn check_own(backup: &Verified, running: &Running, core: &Core) -> Result<(), Error> {
     if backup.manifest.cluster_id != hex::encode(running.cluster_id) {
         return Err(not_own("it is from another cluster"));
     }

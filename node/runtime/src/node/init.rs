@@ -71,6 +71,7 @@ impl Node {
             (CA_KEY.to_owned(), ca.key_der().clone()),
             (CA_CERTIFICATE.to_owned(), ca.certificate_der().to_vec().into()),
             (BACKUP_SEED.to_owned(), backup_seed),
+            super::feature_level::record(conclave_core::FEATURE_LEVEL),
             (BACKUP_PUBLIC_KEY.to_owned(), backup_key.public().as_bytes().to_vec().into()),
         ];
         // First what may fail harmlessly: after the entry nobody could be told the keys again.

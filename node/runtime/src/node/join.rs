@@ -204,6 +204,7 @@ impl Node {
 
     /// Keeps what the cluster answered and begins to take part. The caller holds the transition lock.
     pub(super) async fn become_member(&self, reply: v1::JoinReply) -> Result<(), Error> {
+        self.check_not_initializing()?;
         let cluster_id: [u8; 16] = reply
             .cluster_id
             .as_ref()

@@ -9,11 +9,14 @@
 mod admit;
 mod anchors;
 mod announce;
+mod autopilot;
 mod backup;
 mod ceremony_log;
 mod diagnostics;
 mod dispatch;
+mod feature_level;
 mod files;
+mod first_start;
 mod forward;
 mod greeting;
 mod halt;
@@ -31,6 +34,7 @@ pub mod recovery;
 pub mod restore;
 mod rewrap;
 mod running;
+mod scheduled_backups;
 mod seal;
 mod service;
 mod setbacks;
@@ -123,6 +127,10 @@ pub struct Node {
     /// Names of nodes that are being admitted.
     admitting: Mutex<BTreeSet<String>>,
     backups: backup::Backups,
+    cluster_health: Mutex<autopilot::ClusterHealth>,
+    s3_store: Option<crate::backup::S3StoreFactory>,
+    /// Set while the `initialize` requests run.
+    initializing: AtomicBool,
     /// One change of phase at a time: init, join, unseal, seal.
     transition: tokio::sync::Mutex<()>,
     /// Set once the process must end, with the reason.
@@ -147,6 +155,7 @@ impl Node {
     ) -> anyhow::Result<Arc<Self>> {
         let data_dir = &config.storage.path;
         let real_disk = Arc::new(RealDisk::open(data_dir).context("this node cannot start")?);
+        first_start::discard_unfinished(data_dir)?;
         let space = Space::new(real_disk.clone(), config.storage.space);
         space.watch().context("starting the disk monitor thread")?;
         let disk: Arc<dyn Disk> = real_disk;
@@ -163,23 +172,17 @@ impl Node {
         let workers = WorkerThreads::start().context("starting the worker threads")?;
         let key_workers = WorkerThreads::start().context("starting the key generation threads")?;
         let network = Arc::new(Outbound::new(ports.clone(), config.outbound_allow.clone()));
-        let ceremony = Mutex::new(Ceremony::new(ports.rng.clone()));
-        let attempts = Mutex::new(Attempts::new(ports.rng.clone()));
-        let process_id = ports.random();
-        let audit = Arc::new(AuditDevices::new(
-            config.audit.clone(),
-            config.storage.node_name.as_str().to_owned(),
-            ports.clone(),
-        ));
+        let name = config.storage.node_name.as_str().to_owned();
+        let audit = Arc::new(AuditDevices::new(config.audit.clone(), name, ports.clone()));
         let node = Arc::new_cyclic(|this| Self {
             config,
             seal,
             approved_seal_key: Mutex::default(),
             unseal_warning_due_s: AtomicU64::new(0),
             join_secret,
-            ports,
+            ports: ports.clone(),
             boot_id,
-            process_id,
+            process_id: ports.random(),
             disk,
             space,
             told_full: AtomicBool::new(false),
@@ -195,8 +198,8 @@ impl Node {
             backups,
             phase: RwLock::new(Phase::Alone),
             phases: watch_channel::Sender::new(0),
-            ceremony,
-            attempts,
+            ceremony: Mutex::new(Ceremony::new(ports.rng.clone())),
+            attempts: Mutex::new(Attempts::new(ports.rng.clone())),
             sealed_invitation: Mutex::default(),
             known_members: ArcSwap::default(),
             peer_unseals: Mutex::default(),
@@ -205,6 +208,9 @@ impl Node {
             reopened_at: Mutex::default(),
             leads_since: Mutex::default(),
             admitting: Mutex::default(),
+            cluster_health: Mutex::default(),
+            s3_store: None,
+            initializing: AtomicBool::new(false),
             transition: tokio::sync::Mutex::new(()),
             end: watch_channel::Sender::new(None),
             this: this.clone(),

@@ -88,6 +88,18 @@ impl Operator for Node {
         })
     }
 
+    fn autopilot_state(&self) -> BoxFuture<'_, Result<serde_json::Value, Error>> {
+        Box::pin(self.read_autopilot_state())
+    }
+
+    fn backup_statuses(&self) -> Result<serde_json::Map<String, serde_json::Value>, Error> {
+        self.render_schedules()
+    }
+
+    fn feature_level(&self) -> u32 {
+        self.cluster_feature_level()
+    }
+
     fn metrics(&self) -> String {
         self.metrics.render()
     }

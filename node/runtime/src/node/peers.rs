@@ -112,6 +112,10 @@ impl PeerHandler for Node {
         })
     }
 
+    fn info(&self) -> Option<v1::NodeInfo> {
+        Some(self.own_info())
+    }
+
     fn announce(&self, request: v1::AnnounceRequest) -> v1::AnnounceReply {
         self.on_announce(request)
     }
@@ -124,6 +128,7 @@ impl PeerHandler for Node {
                 _ => Err(JoinRefusal::NotReady("it is not an active cluster member".into())),
             };
         };
+        self.check_not_initializing().map_err(into_refusal)?;
         self.seal_record(running).map_err(|error| JoinRefusal::NotReady(error.to_string()))
     }
 
@@ -135,7 +140,11 @@ impl PeerHandler for Node {
             let phase = self.phase();
             let (running, core) = match phase.serving() {
                 Ok(serving) => serving,
-                Err(error) if error.code == ErrorCode::NotInitialized => {
+                // A member that is shutting down has no phase, but still has its identity.
+                Err(error)
+                    if error.code == ErrorCode::NotInitialized
+                        && self.identities.load().is_none() =>
+                {
                     return Err(JoinRefusal::Refused(JoinRefusal::ALONE.into()));
                 }
                 Err(error) => return Err(JoinRefusal::NotReady(error.to_string())),

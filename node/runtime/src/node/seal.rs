@@ -154,6 +154,7 @@ impl Node {
         };
         let core = Core::open_with(parts, self.config.settings.clone())?;
         self.follow_authority(running, &core);
+        self.delay_promotions(running);
         self.set_phase(Phase::Unsealed(running.clone(), Arc::new(core)));
         self.tell_readiness(running);
         // Their work is done, however the node was unsealed.

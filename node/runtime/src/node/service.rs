@@ -20,7 +20,10 @@ use super::{Node, Running};
 
 impl Service for Node {
     fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
-        self.dispatch(request)
+        match self.check_not_initializing() {
+            Ok(()) => self.dispatch(request),
+            Err(error) => Box::pin(async { Err(error) }),
+        }
     }
 
     fn leader_for(&self, request: &Request) -> Option<String> {
@@ -51,6 +54,10 @@ impl Service for Node {
     }
 
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {
+        if !self.config.initialize.is_empty() && !self.node_status().initialized {
+            let message = "this cluster initializes itself from its `initialize` blocks";
+            return Box::pin(async move { Err(Error::invalid(message)) });
+        }
         Box::pin(self.initialise(request))
     }
 
@@ -124,6 +131,9 @@ impl Node {
             ..NodeStatus::default()
         };
         let phase = self.phase();
+        if let Err(error) = self.check_not_initializing() {
+            return NodeStatus { reason: error.message, ..status };
+        }
         match &phase {
             Phase::Alone => self.describe_invitation(&mut status),
             Phase::Greeting(opened) => {

@@ -17,12 +17,18 @@ use crate::config::SpaceLimits;
 pub(super) struct Space {
     disk: Arc<RealDisk>,
     reserve_bytes: AtomicU64,
+    free_bytes: AtomicU64,
     full: AtomicBool,
 }
 
 impl Space {
     pub(super) fn new(disk: Arc<RealDisk>, limits: SpaceLimits) -> Arc<Self> {
-        let space = Self { disk, reserve_bytes: AtomicU64::new(0), full: AtomicBool::new(false) };
+        let space = Self {
+            disk,
+            reserve_bytes: AtomicU64::new(0),
+            free_bytes: AtomicU64::new(0),
+            full: AtomicBool::new(false),
+        };
         space.set_limits(limits);
         space.look();
         Arc::new(space)
@@ -35,6 +41,11 @@ impl Space {
         let size_bytes = size_bytes.min(limits.data_bytes_max.unwrap_or(u64::MAX));
         let reserve_bytes = derive_reserve(limits.reserve_bytes, size_bytes);
         self.reserve_bytes.store(reserve_bytes, Ordering::Release);
+    }
+
+    /// The available space, as last measured.
+    pub(super) fn free_bytes(&self) -> u64 {
+        self.free_bytes.load(Ordering::Acquire)
     }
 
     /// Whether what is left is below the reserve, as of the last look.
@@ -59,6 +70,7 @@ impl Space {
                 return;
             }
         };
+        self.free_bytes.store(free_bytes, Ordering::Release);
         metrics::gauge!("conclave_disk_free_bytes").set(free_bytes as f64);
         let reserve_bytes = self.reserve_bytes.load(Ordering::Acquire);
         let before = self.is_full();

@@ -20,6 +20,9 @@ impl Node {
         self.spawn_greeting();
         self.spawn_anchoring();
         self.spawn_announcing();
+        self.spawn_autopilot();
+        self.spawn_backup_schedules();
+        self.spawn_first_start();
 
         let node = Arc::downgrade(self);
         let clock = self.ports.clock.clone();

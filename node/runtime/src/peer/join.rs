@@ -434,6 +434,7 @@ impl<'a> Attempt<'a> {
             api_addr: params.api_addr.clone(),
             csr: csr.into(),
             non_voter: params.non_voter,
+            feature_level: conclave_core::FEATURE_LEVEL,
         };
         let answer = params.ports.within(JOIN_LIMIT, self.client.join(request)).await;
         Ok(answer.unwrap_or_else(|_| Err(overdue())).map(Response::into_inner))

@@ -40,6 +40,7 @@ pub use client::TonicTransport;
 pub use failure::ForwardError;
 pub use join::{JoinError, JoinParams, VerifiedJoin, join, most_telling};
 pub use listener::{PeerServer, PeerServerError};
+pub(crate) use probe::probe;
 pub use probe::{Standing, standing_of};
 pub use recorder::FrameRecorder;
 pub use seal_answer::{SEAL_ANSWER_ID, derive_seal_answer, seal_record_of};
@@ -97,6 +98,11 @@ pub trait PeerHandler: Send + Sync + 'static {
         &self,
         request: v1::PeerUnsealRequest,
     ) -> BoxFuture<'_, Result<v1::PeerUnsealReply, Status>>;
+
+    /// The node's version and free space, for status responses.
+    fn info(&self) -> Option<v1::NodeInfo> {
+        None
+    }
 
     /// Takes note of a member's addresses. The connection proved the member's key.
     fn announce(&self, _request: v1::AnnounceRequest) -> v1::AnnounceReply {

@@ -9,7 +9,7 @@ use tonic::Code;
 
 use super::connect::{CONNECT_TIMEOUT, dial, single_channel};
 use super::proof::Nonce;
-use crate::tls::{Expect, NodeIdentity};
+use crate::tls::{Expect, NodeIdentity, SpkiPin};
 
 /// What a configured peer is, as far as it answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,18 +25,27 @@ pub enum Standing {
 /// Asks whoever listens at `address` (`host:port` of a peer listener) whether it belongs to a
 /// cluster.
 pub async fn standing_of(identity: &Arc<NodeIdentity>, ports: &Ports, address: &str) -> Standing {
+    probe(identity, ports, address).await.map_or(Standing::Silent, |(standing, _)| standing)
+}
+
+/// As [`standing_of`], with the peer's key, by which a node recognizes itself. `None` if the peer
+/// does not respond.
+pub(crate) async fn probe(
+    identity: &Arc<NodeIdentity>,
+    ports: &Ports,
+    address: &str,
+) -> Option<(Standing, SpkiPin)> {
     let asked = async {
         let expect = Expect::AnyoneWhoProvesLater;
         let connection = dial(Arc::clone(identity), address.to_owned(), expect).await.ok()?;
+        let certificate = connection.get_ref().1.peer_certificates()?.first()?;
+        let pin = SpkiPin::of_certificate(certificate).ok()?;
         let nonce: Nonce = ports.random();
         let hello = v1::JoinHello { token_id: Vec::new().into(), nonce: nonce.to_vec().into() };
-        Some(JoinClient::new(single_channel(connection)).hello(hello).await)
+        Some((JoinClient::new(single_channel(connection)).hello(hello).await, pin))
     };
-    match ports.within(CONNECT_TIMEOUT, asked).await {
-        Err(_) | Ok(None) => Standing::Silent,
-        Ok(Some(Ok(_))) => Standing::Initialised,
-        // A node that is alone refuses for good; every other refusal is a member's.
-        Ok(Some(Err(status))) if status.code() == Code::PermissionDenied => Standing::Alone,
-        Ok(Some(Err(_))) => Standing::Initialised,
-    }
+    let (response, pin) = ports.within(CONNECT_TIMEOUT, asked).await.ok()??;
+    // A node that is alone refuses for good; every other refusal is a member's.
+    let is_alone = response.is_err_and(|status| status.code() == Code::PermissionDenied);
+    Some((if is_alone { Standing::Alone } else { Standing::Initialised }, pin))
 }

@@ -175,8 +175,8 @@ impl Peer for PeerService {
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusReply>, Status> {
         self.check(&request, request.get_ref().from, Kind::Raft)?;
-        let reply = self.raft()?.on_status(request.into_inner()).await;
-        reply.map(Response::new).map_err(status_of)
+        let reply = self.raft()?.on_status(request.into_inner()).await.map_err(status_of)?;
+        Ok(Response::new(v1::StatusReply { info: self.handler.info(), ..reply }))
     }
 
     async fn forward(

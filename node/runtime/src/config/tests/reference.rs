@@ -18,6 +18,8 @@ seal "static" { key_file = "key" }
 audit "file" { options { file_path = "log" } }
 audit "syslog" { options {} }
 audit "socket" { options { address = "a:1" } }
+backup "a" { interval = "1h" storage_type = "aws-s3" aws_s3_bucket = "b" }
+initialize "a" { request "b" { operation = "read" path = "sys/mounts" } }
 peer_unseal {}
 raft {}
 telemetry {}

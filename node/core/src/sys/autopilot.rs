@@ -1,0 +1,203 @@
+//! The routes of autopilot and of scheduled backups. The node runtime does the work of both.
+
+use conclave_barrier::Transaction;
+use conclave_mount::Operation::{List, Read, Write};
+use conclave_mount::fields::{DurationMs, Flag, Object, Whole};
+use conclave_mount::{BodyFields, format_duration, word};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use prost::Message;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::route;
+use crate::routes::Handler::{Now, Waits};
+use crate::routes::Kind::{Reads, WritesRows};
+use crate::routes::{Ask, CoreRoute};
+use crate::{Core, Error, Response, errors, rows};
+
+pub(crate) const AUTOPILOT_ROUTES: &[CoreRoute] = &[
+    route(
+        "sys/storage/raft/autopilot/state",
+        Read,
+        Reads,
+        Waits(state),
+        "Read member health and failure tolerance.",
+    ),
+    route(CONFIGURATION, Read, Reads, Now(read), "Read the autopilot configuration."),
+    route(CONFIGURATION, Write, WritesRows, Now(write), "Configure autopilot.").takes(&[FIELDS]),
+    route(
+        "sys/storage/raft/snapshot-auto/config",
+        List,
+        Reads,
+        Now(list_backups),
+        "List the backup schedules.",
+    ),
+    route(
+        "sys/storage/raft/snapshot-auto/status/:name",
+        Read,
+        Reads,
+        Now(backup_status),
+        "Read the status of a backup schedule.",
+    ),
+];
+
+/// The autopilot configuration, as it is stored. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct AutopilotConfig {
+    /// Whether the leader removes dead members.
+    #[prost(bool, tag = "1")]
+    pub cleanup_dead_servers: bool,
+    /// A member is unhealthy after this long without contact.
+    #[prost(uint64, required, tag = "2", default = "10000")]
+    pub last_contact_threshold_ms: u64,
+    /// A member is dead after this long without contact.
+    #[prost(uint64, required, tag = "3", default = "86400000")]
+    pub dead_server_threshold_ms: u64,
+    /// A member is unhealthy if it lags by more log entries.
+    #[prost(uint64, required, tag = "4", default = "1000")]
+    pub max_trailing_logs: u64,
+    /// Removing dead members leaves at least this many voters.
+    #[prost(uint64, tag = "5")]
+    pub min_quorum: u64,
+    /// How long a learner must be healthy before it is promoted.
+    #[prost(uint64, tag = "6")]
+    pub stabilization_ms: u64,
+}
+
+impl Core {
+    /// The autopilot configuration in this node's latest state.
+    ///
+    /// # Errors
+    /// `Internal` if the record is corrupt.
+    pub fn autopilot_config(&self) -> Result<AutopilotConfig, Error> {
+        load(&mut self.barrier.transaction(self.barrier.ledger().view()))
+    }
+}
+
+fn state<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
+    async { Response::json(&ask.core.operator.autopilot_state().await?) }.boxed()
+}
+
+fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let config = load(ask.tx)?;
+    Response::json(&json!({
+        "cleanup_dead_servers": config.cleanup_dead_servers,
+        "last_contact_threshold": format_duration(config.last_contact_threshold_ms),
+        "dead_server_last_contact_threshold": format_duration(config.dead_server_threshold_ms),
+        "max_trailing_logs": config.max_trailing_logs,
+        "min_quorum": config.min_quorum,
+        "server_stabilization_time": format_duration(config.stabilization_ms),
+        "disable_upgrade_migration": false,
+    }))
+}
+
+fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let Object(body) = ask.request.parse::<Object<Body>>()?;
+    let config = body.apply_to(&load(ask.tx)?);
+    validate(&config)?;
+    ask.tx.put(&rows::autopilot(), config.encode_to_vec().into()).map_err(errors::from_barrier)?;
+    let warning = (body.disable_upgrade_migration == Some(Flag(true)))
+        .then(|| "disable_upgrade_migration has no effect: there is no upgrade migration".into());
+    Ok(Response { warnings: Vec::from_iter(warning), ..Response::empty() })
+}
+
+fn validate(config: &AutopilotConfig) -> Result<(), Error> {
+    if config.cleanup_dead_servers && config.min_quorum < 3 {
+        return Err(Error::invalid("min_quorum must be at least 3 with cleanup_dead_servers"));
+    }
+    if config.dead_server_threshold_ms < config.last_contact_threshold_ms.max(DEAD_MS_MIN) {
+        return Err(Error::invalid(format!(
+            "dead_server_last_contact_threshold must be at least last_contact_threshold, and at \
+             least {}",
+            format_duration(DEAD_MS_MIN)
+        )));
+    }
+    Ok(())
+}
+
+fn load(tx: &mut Transaction) -> Result<AutopilotConfig, Error> {
+    let row = tx.get(&rows::autopilot()).map_err(errors::from_barrier)?;
+    AutopilotConfig::decode(row.map(|row| row.value).unwrap_or_default())
+        .map_err(|error| Error::internal(format!("corrupt autopilot configuration: {error}")))
+}
+
+fn list_backups(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let schedules = ask.core.operator.backup_statuses()?;
+    if schedules.is_empty() {
+        return Err(Error::not_found());
+    }
+    Response::json(&json!({"keys": Vec::from_iter(schedules.keys()), "key_info": schedules}))
+}
+
+fn backup_status(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let schedules = ask.core.operator.backup_statuses()?;
+    Response::json(schedules.get(ask.name()).ok_or_else(Error::not_found)?)
+}
+
+#[derive(Deserialize)]
+struct Body {
+    cleanup_dead_servers: Option<Flag>,
+    last_contact_threshold: Option<DurationMs>,
+    dead_server_last_contact_threshold: Option<DurationMs>,
+    max_trailing_logs: Option<Whole>,
+    min_quorum: Option<Whole>,
+    server_stabilization_time: Option<DurationMs>,
+    disable_upgrade_migration: Option<Flag>,
+}
+
+impl Body {
+    /// Go clients send 0 for fields that they do not set, so a limit of 0 keeps its value.
+    fn apply_to(&self, old: &AutopilotConfig) -> AutopilotConfig {
+        let limit = |new: Option<u64>, old| new.filter(|new| *new > 0).unwrap_or(old);
+        let ms = |field: Option<DurationMs>| field.map(|duration| duration.0);
+        let count = |field: Option<Whole>| field.map(|number| number.0);
+        let contact = ms(self.last_contact_threshold);
+        let dead = ms(self.dead_server_last_contact_threshold);
+        let cleanup = self.cleanup_dead_servers.map(|flag| flag.0);
+        AutopilotConfig {
+            cleanup_dead_servers: cleanup.unwrap_or(old.cleanup_dead_servers),
+            last_contact_threshold_ms: limit(contact, old.last_contact_threshold_ms),
+            dead_server_threshold_ms: limit(dead, old.dead_server_threshold_ms),
+            max_trailing_logs: limit(count(self.max_trailing_logs), old.max_trailing_logs),
+            min_quorum: limit(count(self.min_quorum), old.min_quorum),
+            stabilization_ms: ms(self.server_stabilization_time).unwrap_or(old.stabilization_ms),
+        }
+    }
+}
+
+const FIELDS: BodyFields = BodyFields::of::<Body>(&[
+    word("cleanup_dead_servers", "Whether to remove dead members. Requires `min_quorum`."),
+    word("last_contact_threshold", "Time without contact after which a member is unhealthy."),
+    word(
+        "dead_server_last_contact_threshold",
+        "Time without contact after which a member is dead.",
+    ),
+    word("max_trailing_logs", "Log entries by which a healthy member may lag."),
+    word("min_quorum", "Number of voters that must remain when a dead one is removed."),
+    word("server_stabilization_time", "Time for which a new member must be healthy to vote."),
+    word("disable_upgrade_migration", "Has no effect: there is no upgrade migration."),
+]);
+
+const CONFIGURATION: &str = "sys/storage/raft/autopilot/configuration";
+/// Several health checks must fail before a member counts as dead.
+const DEAD_MS_MIN: u64 = 5000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_format_is_stable() {
+        let config = AutopilotConfig {
+            cleanup_dead_servers: true,
+            last_contact_threshold_ms: 2,
+            dead_server_threshold_ms: 3,
+            max_trailing_logs: 4,
+            min_quorum: 5,
+            stabilization_ms: 6,
+        };
+        assert_eq!(hex::encode(config.encode_to_vec()), "080110021803200428053006");
+    }
+}

@@ -1,0 +1,170 @@
+//! Runs the `backup` blocks on the leader: write, verify, store, and only then delete old backups.
+
+use std::fs::File;
+use std::io::Write as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use conclave_core::Error;
+use prost::Message as _;
+use serde_json::{Map, Value};
+
+use super::backup::check_own;
+use super::first_start::with_detail;
+use super::phase::Phase;
+use super::setbacks::Setbacks;
+use super::{Node, Running};
+use crate::backup::{BackupStore, DirectoryStore, ScheduleStatus, Series, verify};
+use crate::config::{BackupDestination, BackupSchedule};
+
+impl Node {
+    /// Runs each schedule until the node is dropped. Its metrics have a task of their own, so that
+    /// the age keeps rising while a backup hangs.
+    pub(super) fn spawn_backup_schedules(self: &Arc<Self>) {
+        for index in 0..self.config.backups.len() {
+            let (node, clock) = (Arc::downgrade(self), self.ports.clock.clone());
+            let backups = async move {
+                let mut setbacks = Setbacks::default();
+                while let Some(node) = node.upgrade() {
+                    let outcome = node.back_up_if_due(&node.config.backups[index]).await;
+                    setbacks.tell("storing a backup's status", &outcome);
+                    drop(node);
+                    clock.sleep(POLL_INTERVAL).await;
+                }
+            };
+            self.ports.spawn.spawn("scheduled backup", Box::pin(backups));
+
+            let (node, clock) = (Arc::downgrade(self), self.ports.clock.clone());
+            let reports = async move {
+                let mut since_ms = clock.wall_ms();
+                while let Some(node) = node.upgrade() {
+                    node.report_schedule(&node.config.backups[index], &mut since_ms);
+                    drop(node);
+                    clock.sleep(POLL_INTERVAL).await;
+                }
+            };
+            self.ports.spawn.spawn("backup metrics", Box::pin(reports));
+        }
+    }
+
+    /// The API's view of every schedule, by name.
+    pub(super) fn render_schedules(&self) -> Result<Map<String, Value>, Error> {
+        let render = |schedule: &BackupSchedule| {
+            Ok((schedule.name.clone(), self.load_status(schedule)?.render(schedule.interval)))
+        };
+        self.config.backups.iter().map(render).collect()
+    }
+
+    async fn back_up_if_due(&self, schedule: &BackupSchedule) -> Result<(), Error> {
+        let Phase::Unsealed(running, _) = self.phase() else { return Ok(()) };
+        if !running.raft.leads() || self.check_not_initializing().is_err() {
+            return Ok(());
+        }
+        let (mut status, now_ms) = (self.load_status(schedule)?, self.ports.clock.wall_ms());
+        if !status.is_due(schedule.interval, now_ms) {
+            return Ok(());
+        }
+        // This write also proves that this node leads and has every acknowledged write.
+        status.start(now_ms);
+        self.store_status(schedule, &status).await?;
+        let outcome = self.back_up(running, schedule, &mut status).await;
+        let error = outcome.err().map(|error| format!("{error:#}"));
+        if let Some(error) = &error {
+            metrics::counter!(FAILURES, "name" => schedule.name.clone()).increment(1);
+            tracing::error!(name = schedule.name, error, "a scheduled backup failed");
+        }
+        status.end(error, self.ports.clock.wall_ms());
+        self.store_status(schedule, &status).await
+    }
+
+    async fn back_up(
+        &self,
+        running: Arc<Running>,
+        schedule: &BackupSchedule,
+        status: &mut ScheduleStatus,
+    ) -> anyhow::Result<()> {
+        let store = self.open_store(&schedule.destination)?;
+        let series = Series::new(&schedule.name, &running.cluster_id);
+        let name = series.name(self.ports.clock.wall_ms());
+        let spool = self.backups.spool.make_dir()?;
+        let file = spool.path().join(&name);
+        let size_bytes = self.write_verified(running, &file).await?;
+        let url = store.put(&name, &file).await.context("storing the backup")?;
+        let stored = store.list(&series.prefix).await.context("listing the backups")?;
+        ensure!(stored.get(&name) == Some(&size_bytes), "{url} is missing or incomplete");
+        tracing::info!(url, size_bytes, "stored a scheduled backup");
+        status.record_backup(url, size_bytes);
+        let names: Vec<_> = stored.keys().map(String::as_str).collect();
+        for expired in series.expired(&names, &name, schedule.retain) {
+            store.delete(expired).await.context("deleting an expired backup")?;
+        }
+        Ok(())
+    }
+
+    /// Writes a backup to `path`, verifies it as a restore would, and returns its size.
+    async fn write_verified(&self, running: Arc<Running>, path: &Path) -> anyhow::Result<u64> {
+        let _one = self.backups.scheduled.lock().await;
+        // The archive, and one unpacked copy at a time.
+        self.require_free_bytes(running.state.engine_bytes().saturating_mul(2))?;
+        let writer = self.begin_backup(&running, self.unsealed_core()?.as_ref(), 0).await;
+        let mut writer = writer.map_err(with_detail)?;
+        tokio::task::block_in_place(|| {
+            let mut file = File::create_new(path)?;
+            while let Some(piece) = writer.next_piece()? {
+                file.write_all(&piece)?;
+            }
+            drop(writer);
+            let verified = verify(File::open(path)?, self.backups.spool.make_dir()?);
+            let backup = verified.context("verifying the backup")?;
+            check_own(&backup, &running, self.unsealed_core()?.as_ref())?;
+            Ok(file.metadata()?.len())
+        })
+    }
+
+    fn open_store(&self, destination: &BackupDestination) -> anyhow::Result<Box<dyn BackupStore>> {
+        match destination {
+            BackupDestination::Directory(path) => Ok(Box::new(DirectoryStore(path.clone()))),
+            BackupDestination::S3(location) => {
+                let open = self.s3_store.context("this program was built without an S3 client")?;
+                Ok(open(location, self.network.clone(), self.ports.clone()))
+            }
+        }
+    }
+
+    /// A sealed node cannot read the status, and keeps counting from `since_ms`.
+    fn report_schedule(&self, schedule: &BackupSchedule, since_ms: &mut u64) {
+        let gauge = |metric: &'static str| metrics::gauge!(metric, "name" => schedule.name.clone());
+        if let Ok(status) = self.load_status(schedule) {
+            *since_ms = status.aging_since_ms().unwrap_or(*since_ms);
+            gauge("conclave_backup_size_bytes").set(status.size_bytes as f64);
+        }
+        let age = Duration::from_millis(self.ports.clock.wall_ms().saturating_sub(*since_ms));
+        gauge("conclave_backup_age_seconds").set(age);
+        gauge("conclave_backup_interval_seconds").set(schedule.interval);
+        metrics::counter!(FAILURES, "name" => schedule.name.clone()).increment(0);
+    }
+
+    fn load_status(&self, schedule: &BackupSchedule) -> Result<ScheduleStatus, Error> {
+        let stored = self.unsealed_core()?.cluster_secret(&record_name(schedule))?;
+        ScheduleStatus::decode(stored.unwrap_or_default().as_slice())
+            .map_err(|error| Error::internal(format!("corrupt backup status: {error}")))
+    }
+
+    async fn store_status(
+        &self,
+        schedule: &BackupSchedule,
+        status: &ScheduleStatus,
+    ) -> Result<(), Error> {
+        let value = status.encode_to_vec().into();
+        self.unsealed_core()?.put_cluster_secret(&record_name(schedule), &value).await
+    }
+}
+
+fn record_name(schedule: &BackupSchedule) -> String {
+    format!("backup-status-{}", schedule.name)
+}
+
+const FAILURES: &str = "conclave_backup_failures_total";
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,6 +1,7 @@
 //! `conclave operator`: the cluster's and its nodes' own affairs.
 
 mod attempt;
+mod autopilot;
 mod generate_root;
 mod init;
 mod join_token;

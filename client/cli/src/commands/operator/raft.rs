@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use conclave_sdk::{Error, ErrorCode, Operator};
 use serde_json::json;
 
+use super::autopilot::Autopilot;
 use super::members::List;
 use super::snapshot::Snapshot;
 use super::{Context, Failure, member, peers, success};
@@ -28,6 +29,9 @@ pub(crate) enum Raft {
     /// Save, verify and restore snapshots of the cluster
     #[command(subcommand)]
     Snapshot(Snapshot),
+    /// Show cluster health, and configure promotion and dead server removal
+    #[command(subcommand)]
+    Autopilot(Autopilot),
 }
 
 /// Join a cluster.
@@ -68,6 +72,7 @@ impl Raft {
             Self::Demote(demote) => demote.run(context).await,
             Self::Join(join) => join.run(context).await,
             Self::Snapshot(snapshot) => snapshot.run(context).await,
+            Self::Autopilot(autopilot) => autopilot.run(context).await,
         }
     }
 }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_ports::Ports;
+use futures::future::{BoxFuture, FutureExt, ready};
 use prost::Message;
 use zeroize::Zeroizing;
 
 use crate::workers::compute;
 use crate::{
-    EngineError, MountKey, Network, Request, Response, RowCache, Storage, StorageError, Workers,
-    pattern,
+    EngineError, Headers, LoginDetails, MountKey, Network, PendingIssue, Request, Response,
+    RowCache, Storage, StorageError, Workers, pattern,
 };
 
 /// How long one run of a job may take. It is cancelled then, and retried later.
@@ -30,8 +31,9 @@ pub struct Context<'a> {
     pub request: &'a Request,
     /// The pattern of the route or job that matched.
     pub(crate) pattern: &'static str,
-    services: &'a Services,
-    host: &'a mut dyn Host,
+    pub(crate) headers: Option<&'a Headers>,
+    pub(crate) services: &'a Services,
+    pub(crate) host: &'a mut dyn Host,
 }
 
 /// What a node shares among all mounts. It is dropped when the node seals.
@@ -71,6 +73,40 @@ pub trait Host: Storage {
 
     /// See [`Context::commit_on_error`].
     fn commit_on_error(&mut self);
+
+    /// The value of a template selector, such as `identity.entity.name`, for an entity.
+    ///
+    /// # Errors
+    /// The entity cannot be read.
+    fn identity_value(
+        &mut self,
+        _entity_id: &str,
+        _selector: &str,
+    ) -> Result<Option<String>, EngineError> {
+        Ok(None)
+    }
+
+    /// See [`Context::identity_token`].
+    fn identity_token<'a>(
+        &'a mut self,
+        _audience: &'a str,
+        _ttl: Duration,
+    ) -> BoxFuture<'a, Result<Zeroizing<String>, EngineError>> {
+        ready(Err(EngineError::invalid("identity tokens are not available"))).boxed()
+    }
+
+    /// See [`Context::is_root_namespace`].
+    fn is_root_namespace(&self) -> bool {
+        false
+    }
+
+    /// Where the details of a login are collected, if this host grants logins.
+    fn login_details(&mut self) -> Option<&mut LoginDetails> {
+        None
+    }
+
+    /// See [`Context::issue`].
+    fn expect_issue(&mut self, _pending: PendingIssue) {}
 }
 
 /// When a job runs.
@@ -87,7 +123,7 @@ pub enum Plan {
 impl<'a> Context<'a> {
     /// A context for one attempt at `request`.
     pub fn new(request: &'a Request, services: &'a Services, host: &'a mut dyn Host) -> Self {
-        Self { request, pattern: "", services, host }
+        Self { request, pattern: "", headers: None, services, host }
     }
 
     /// The path segment that matched `:name` or `*name`; empty if the pattern has no such name.

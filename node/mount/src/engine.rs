@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use futures::future::{BoxFuture, FutureExt, ready};
 
 use crate::{
-    BodyFields, Context, EngineError, ErrorCode, Lease, MountOptions, Operation, Request, Response,
-    Storage, TokenFields,
+    BodyFields, Context, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions, Operation,
+    Renewal, Request, Response, Storage, TokenFields,
 };
 
 /// Whether an operation may run on any node or only on the leader.
@@ -232,6 +232,21 @@ pub trait Engine: Send + Sync + 'static {
 
     /// The OpenAPI schema of the `data` that a route returns.
     fn response_schema(&self, _pattern: &str, _operation: Operation) -> Option<serde_json::Value> {
+        None
+    }
+
+    /// Whether the GET route of `path` also serves HEAD.
+    fn serves_head(&self, _path: &str) -> bool {
+        false
+    }
+
+    /// Checks a login again before its token is renewed; an error refuses the renewal. If it returns
+    /// `None`, [`Engine::token_fields`] decides.
+    fn renew_login<'a>(
+        &'a self,
+        _cx: Context<'a>,
+        _login: &'a IssuedLogin,
+    ) -> Option<BoxFuture<'a, Result<Renewal, EngineError>>> {
         None
     }
 

@@ -66,12 +66,15 @@
 
 mod body_fields;
 mod cache;
+mod client;
 mod computed;
 mod context;
 mod duration;
 mod engine;
 mod error;
 pub mod fields;
+mod identity;
+mod issue;
 mod lease;
 mod lenient;
 mod login;
@@ -80,6 +83,7 @@ mod networks;
 mod page;
 pub mod path;
 pub mod pattern;
+mod raw;
 mod request;
 mod router;
 mod storage;
@@ -90,20 +94,23 @@ mod workers;
 
 pub use body_fields::{BodyFields, Field, Kind, Word, word};
 pub use cache::{MountKey, RowCache};
+pub use client::{Client, Headers};
 pub use computed::Computed;
 pub use context::{Context, Host, JOB_TIME_MAX, Plan, Services};
 pub use duration::{format_duration, parse_duration};
 pub use engine::{Access, Class, Engine, Route, SWEEP_ROWS_MAX};
 pub use error::{EngineError, ErrorCode};
+pub use issue::{Issued, PendingIssue};
 pub use lease::{EFFECT_LIMIT_MAX, Effect, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease};
-pub use login::{Login, TokenKind};
+pub use login::{IssuedLogin, LOGIN_PRIVATE_BYTES_MAX, Login, LoginDetails, Renewal, TokenKind};
 pub use network::{Network, Offline, TlsOptions};
 pub use networks::Networks;
 pub use page::Page;
+pub use raw::Raw;
 pub use request::{Caller, MountOptions, MountView, Operation, Request, Response, Rights};
 pub use router::{
-    Endpoint, Handler, IntoResponse, Json, LeaseHandler, Reply, Router, delete, get, list, patch,
-    post,
+    Endpoint, Handler, IntoResponse, Json, LeaseHandler, RenewalHandler, Reply, Router, delete,
+    get, list, patch, post,
 };
 pub use storage::{Entry, ListPage, Storage, StorageError};
 pub use time::format_time;

@@ -2,6 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
+use crate::{Context, TokenFields};
+
+/// The most that [`Context::keep_with_token`] keeps.
+pub const LOGIN_PRIVATE_BYTES_MAX: usize = 4096;
+
 /// Which kind of token a login yields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TokenKind {
@@ -44,4 +51,53 @@ pub struct Login {
     pub no_default_policy: bool,
     /// Its kind.
     pub kind: TokenKind,
+}
+
+/// What a handler has set through its [`Context`] for the login that it returns.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct LoginDetails {
+    /// See [`Context::set_alias_metadata`].
+    pub alias_metadata: Option<BTreeMap<String, String>>,
+    /// See [`Context::keep_with_token`].
+    pub private: Bytes,
+}
+
+/// The login of a token that is being renewed.
+pub struct IssuedLogin {
+    /// Its [`Login::metadata`].
+    pub metadata: BTreeMap<String, String>,
+    /// See [`Context::keep_with_token`].
+    pub private: Bytes,
+}
+
+/// What the same login would get now. A token that has other policies is not renewed.
+#[derive(Debug, Clone, Default)]
+pub struct Renewal {
+    /// The current token settings, with all policies that the login would get.
+    pub fields: TokenFields,
+    /// If set, replaces the entity's external groups of this mount.
+    pub groups: Option<Vec<String>>,
+}
+
+impl From<TokenFields> for Renewal {
+    fn from(fields: TokenFields) -> Self {
+        Self { fields, groups: None }
+    }
+}
+
+impl Context<'_> {
+    /// Sets the metadata of the login's entity alias. It defaults to [`Login::metadata`].
+    pub fn set_alias_metadata(&mut self, metadata: BTreeMap<String, String>) {
+        if let Some(details) = self.host.login_details() {
+            details.alias_metadata = Some(metadata);
+        }
+    }
+
+    /// Stores data with the login's token. Only the renewal hook can read it.
+    pub fn keep_with_token(&mut self, private: impl Into<Bytes>) {
+        if let Some(details) = self.host.login_details() {
+            details.private = private.into();
+        }
+    }
 }

@@ -23,6 +23,47 @@ pub trait Network: Send + Sync + 'static {
         request: http::Request<Bytes>,
         tls: &'a TlsOptions,
     ) -> BoxFuture<'a, Result<http::Response<Bytes>, EngineError>>;
+
+    /// Sends a request to the machine's own credential service, without the address rule, a proxy or
+    /// redirects. **The address must come from the node's environment, never from a mount or a caller.**
+    fn metadata(
+        &self,
+        _request: http::Request<Bytes>,
+    ) -> BoxFuture<'_, Result<http::Response<Bytes>, EngineError>> {
+        ready(Err(offline())).boxed()
+    }
+
+    /// Fetches a URL that an unauthenticated caller chose, for ACME's http-01. The stricter rule applies
+    /// to every hop: ports 80 and 443 only, and no loopback. Certificates are not verified. `resolver`
+    /// replaces the system's name servers.
+    fn validation_get<'a>(
+        &'a self,
+        _url: &'a str,
+        _resolver: Option<SocketAddr>,
+    ) -> BoxFuture<'a, Result<http::Response<Bytes>, EngineError>> {
+        ready(Err(offline())).boxed()
+    }
+
+    /// Returns the unverified certificate chain that port 443 of `host` presents for the protocol
+    /// `alpn`, in DER. The rule is that of [`Network::validation_get`].
+    fn validation_tls<'a>(
+        &'a self,
+        _host: &'a str,
+        _server_name: &'a str,
+        _alpn: &'a str,
+        _resolver: Option<SocketAddr>,
+    ) -> BoxFuture<'a, Result<Vec<Vec<u8>>, EngineError>> {
+        ready(Err(offline())).boxed()
+    }
+
+    /// Returns the TXT records of `name`; none if the name does not exist.
+    fn lookup_txt<'a>(
+        &'a self,
+        _name: &'a str,
+        _resolver: Option<SocketAddr>,
+    ) -> BoxFuture<'a, Result<Vec<String>, EngineError>> {
+        ready(Err(offline())).boxed()
+    }
 }
 
 /// TLS settings of an outbound connection. An empty string leaves a setting unset.

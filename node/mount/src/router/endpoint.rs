@@ -12,6 +12,7 @@ pub struct Endpoint {
     pub(super) route: Route,
     pub(super) access: Access,
     pub(super) lowercase: bool,
+    pub(super) head: bool,
     pub(super) handler: BoxedHandler,
     pub(super) response_schema: fn() -> Option<Value>,
     request_schema: fn() -> Option<Value>,
@@ -30,6 +31,7 @@ macro_rules! constructors {
                 route: Route::new(pattern, &[Operation::$operation], help),
                 access: Access::$access,
                 lowercase: false,
+                head: false,
                 handler: handler::boxed(handler),
                 response_schema: R::schema,
                 request_schema: I::schema,
@@ -61,6 +63,11 @@ impl Endpoint {
     /// Serves a GET on the leader, because it writes or issues a lease.
     pub fn writes(self) -> Self {
         Self { access: Access::Write, ..self }
+    }
+
+    /// Lets a GET route serve HEAD too. See [`Context::is_head`](crate::Context::is_head).
+    pub fn head(self) -> Self {
+        Self { head: true, ..self }
     }
 
     /// Serves it without a token.

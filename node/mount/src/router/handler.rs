@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{IntoResponse, schema};
-use crate::{Context, EngineError, Lease, Response};
+use crate::{Context, EngineError, IssuedLogin, Lease, Renewal, Response};
 
 /// `async fn(Context<'_>) -> Result<R, EngineError>`, or the same with a request body as the second
 /// argument. The body derives `Deserialize` and `JsonSchema`; its doc comments become the help.
@@ -56,6 +56,24 @@ where
         self(cx, lease).boxed()
     }
 }
+
+/// `async fn(Context<'_>, &IssuedLogin) -> Result<Renewal, EngineError>`.
+pub trait RenewalHandler<'a>: Send + Sync + 'static {
+    /// Calls the function.
+    fn call(&self, cx: Context<'a>, login: &'a IssuedLogin) -> Renewing<'a>;
+}
+
+impl<'a, F, Output> RenewalHandler<'a> for F
+where
+    F: Fn(Context<'a>, &'a IssuedLogin) -> Output + Send + Sync + 'static,
+    Output: Future<Output = Result<Renewal, EngineError>> + Send + 'a,
+{
+    fn call(&self, cx: Context<'a>, login: &'a IssuedLogin) -> Renewing<'a> {
+        self(cx, login).boxed()
+    }
+}
+
+pub(super) type Renewing<'a> = BoxFuture<'a, Result<Renewal, EngineError>>;
 
 /// A handler's arguments after the context: none, or a body.
 pub trait Input {

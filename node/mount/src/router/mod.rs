@@ -12,14 +12,14 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use serde_json::Value;
 
 pub use endpoint::{Endpoint, delete, get, list, patch, post};
-pub use handler::{Handler, LeaseHandler};
+pub use handler::{Handler, LeaseHandler, RenewalHandler};
 pub use reply::{IntoResponse, Json, Reply};
 
 use crate::{
-    Access, Class, Context, Engine, EngineError, ErrorCode, Lease, MountOptions, Operation,
-    Request, Response, Route, Storage, TokenFields, pattern,
+    Access, Class, Context, Engine, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions,
+    Operation, Request, Response, Route, Storage, TokenFields, pattern,
 };
-use handler::BoxedHandler;
+use handler::{BoxedHandler, Renewing};
 
 type Done<'a> = BoxFuture<'a, Result<(), EngineError>>;
 type LeaseHook = Box<dyn for<'a> Fn(Context<'a>, &'a Lease) -> Done<'a> + Send + Sync>;
@@ -39,6 +39,7 @@ pub struct Router {
     jobs: Vec<(&'static str, BoxedHandler)>,
     renew: Option<LeaseHook>,
     revoke: Option<LeaseHook>,
+    renew_login: Option<Box<dyn for<'a> RenewalHandler<'a>>>,
     token_fields: Option<TokenFieldsHook>,
     login_role: Option<LoginRoleHook>,
 }
@@ -54,6 +55,7 @@ impl Router {
             jobs: Vec::new(),
             renew: None,
             revoke: None,
+            renew_login: None,
             token_fields: None,
             login_role: None,
         }
@@ -84,6 +86,11 @@ impl Router {
     /// Sets the lease revocation hook. See [`Engine::revoke`].
     pub fn on_revoke(self, hook: impl for<'a> LeaseHandler<'a>) -> Self {
         Self { revoke: Some(Box::new(move |cx, lease| hook.call(cx, lease))), ..self }
+    }
+
+    /// Sets an auth method's token renewal hook. See [`Engine::renew_login`].
+    pub fn on_renew_login(self, hook: impl for<'a> RenewalHandler<'a>) -> Self {
+        Self { renew_login: Some(Box::new(hook)), ..self }
     }
 
     /// Sets how an auth method finds a login's current token settings. See [`Engine::token_fields`].
@@ -173,6 +180,14 @@ impl Engine for Router {
         };
         cx.pattern = endpoint.route.pattern;
         (endpoint.handler)(cx)
+    }
+
+    fn serves_head(&self, path: &str) -> bool {
+        self.find(Operation::Read, path).is_some_and(|endpoint| endpoint.head)
+    }
+
+    fn renew_login<'a>(&'a self, cx: Context<'a>, login: &'a IssuedLogin) -> Option<Renewing<'a>> {
+        Some(self.renew_login.as_deref()?.call(cx, login))
     }
 
     fn run_job<'a>(&'a self, mut cx: Context<'a>) -> Done<'a> {

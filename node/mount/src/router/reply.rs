@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::schema;
 use crate::{EngineError, Login, NewLease, Response};
 
-/// A handler's result: `()` for 204, [`Json`], [`Reply`], [`Login`] or an untyped [`Response`].
+/// A handler's result: `()` for 204, [`Json`], [`Reply`], [`Login`], [`Raw`](crate::Raw) or an
+/// untyped [`Response`].
 pub trait IntoResponse: 'static {
     /// Converts it.
     ///
@@ -37,6 +38,11 @@ impl<T: Serialize> Reply<T> {
     /// The data cannot be serialised.
     pub fn new(data: &T) -> Result<Self, EngineError> {
         Ok(Self(Response::json(data)?, PhantomData))
+    }
+
+    /// A response whose data comes from the lease's effect.
+    pub(crate) fn pending(lease: NewLease) -> Self {
+        Self(Response::empty().lend(lease), PhantomData)
     }
 
     /// Attaches a lease.

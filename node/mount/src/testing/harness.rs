@@ -9,13 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_ports::{Clock, Ports, Rng, Spawn};
 use futures::channel::oneshot;
-use futures::future::{BoxFuture, FutureExt};
+use futures::future::{BoxFuture, FutureExt, ready};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
 use super::{Inline, MemoryStorage, Mount, json};
 use crate::{
-    Context, Engine, EngineError, Entry, Host, Lease, ListPage, MountKey, Offline, Operation, Plan,
+    Client, Context, Engine, EngineError, Entry, Headers, Host, IssuedLogin, Lease, ListPage,
+    Login, LoginDetails, MountKey, NewLease, Offline, Operation, PendingIssue, Plan, Raw, Renewal,
     Request, Response, RowCache, Services, Storage, StorageError,
 };
 
@@ -34,6 +35,16 @@ pub struct Harness<E> {
     pub lose_races: bool,
     /// Simulates a crash at this commit, counted from now: the commit is lost.
     pub crash_at_commit: Option<u32>,
+    /// The headers, method and certificates of the next requests.
+    pub client: Client,
+    /// The caller's template values, by selector: `identity.entity.name`.
+    pub identity: BTreeMap<String, String>,
+    /// Whether the mount is outside the root namespace.
+    pub is_tenant: bool,
+    /// The details of the last login.
+    pub login: LoginDetails,
+    /// The private lease data that was committed before the last [`Context::issue`] ran.
+    pub intent: Option<Bytes>,
     clock: Arc<TestPorts>,
     revisions: Revisions,
 }
@@ -50,7 +61,22 @@ impl<E: Engine> Harness<E> {
             cache: RowCache::default(),
         };
         let (jobs, passwords, revisions, lose_races, crash_at_commit) = Default::default();
-        Self { mount, services, jobs, passwords, lose_races, crash_at_commit, clock, revisions }
+        let (client, identity, is_tenant, login, intent) = Default::default();
+        Self {
+            mount,
+            services,
+            jobs,
+            passwords,
+            lose_races,
+            crash_at_commit,
+            client,
+            identity,
+            is_tenant,
+            login,
+            intent,
+            clock,
+            revisions,
+        }
     }
 
     /// Sets the cluster time and the wall clock.
@@ -100,7 +126,8 @@ impl<E: Engine> Harness<E> {
         self.call(Operation::Write, path, body).await
     }
 
-    /// Serves a request and returns the whole response. A lease's effect is left for the test to run.
+    /// Serves a request and returns the whole response. It runs the action of [`Context::issue`], but
+    /// leaves that of [`NewLease::after`] to the test.
     ///
     /// # Errors
     /// The engine's.
@@ -112,7 +139,6 @@ impl<E: Engine> Harness<E> {
     ) -> Result<Response, EngineError> {
         let path = self.mount.engine.fold_case(path).unwrap_or_else(|| path.to_owned());
         let mut request = self.mount.request(operation, &path, b"", &[]);
-        request.unique = self.services.ports.random();
         if operation.reads() {
             let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
             let fields = body.as_object().into_iter().flatten();
@@ -120,16 +146,41 @@ impl<E: Engine> Harness<E> {
         } else if !body.is_null() {
             request.body = body.to_string().into();
         }
-        if self.lose_races {
-            let mut lost = self.begin();
-            drop(self.mount.engine.serve(Context::new(&request, &self.services, &mut lost)).await);
+        self.serve(request).await
+    }
+
+    /// Serves a request whose response is [`Raw`]. `body` may be JSON or binary.
+    ///
+    /// # Errors
+    /// The engine's, or `Internal` if the response is not raw.
+    pub async fn raw(
+        &mut self,
+        operation: Operation,
+        path: &str,
+        body: &[u8],
+    ) -> Result<Raw, EngineError> {
+        let mut request = self.mount.request(operation, path, body, &[]);
+        if !matches!(body.first(), None | Some(b'{')) {
+            request.body = Raw::request_body(body);
         }
-        let mut tx = self.begin();
-        let outcome =
-            self.mount.engine.serve(Context::new(&request, &self.services, &mut tx)).await;
-        let (response, effect) = self.commit(tx, outcome)?;
-        self.run_jobs(effect).await?;
-        Ok(response)
+        let response = self.serve(request).await?;
+        Raw::of(&response).ok_or_else(|| EngineError::internal("the response is not raw"))
+    }
+
+    /// Calls the token renewal hook with the private data of the last login.
+    ///
+    /// # Errors
+    /// The engine's, or `Internal` if it has no such hook.
+    pub async fn renew_login(&mut self, login: &Login) -> Result<Renewal, EngineError> {
+        let login =
+            IssuedLogin { metadata: login.metadata.clone(), private: self.login.private.clone() };
+        let (mut request, mut tx) = (self.internal("login"), self.begin());
+        request.caller = self.mount.caller.clone();
+        let headers = self.client.clone().add_to(Headers::new());
+        let cx = Context::new(&request, &self.services, &mut tx).with_headers(&headers);
+        let missing = || EngineError::internal("the engine has no renewal hook");
+        let outcome = self.mount.engine.renew_login(cx, &login).ok_or_else(missing)?.await;
+        Ok(self.commit(tx, outcome)?.0)
     }
 
     /// The lease that the core would pass to the hooks, expiring after `ttl`.
@@ -171,6 +222,49 @@ impl<E: Engine> Harness<E> {
         faults.collect()
     }
 
+    async fn serve(&mut self, mut request: Request) -> Result<Response, EngineError> {
+        request.unique = self.services.ports.random();
+        let headers = self.client.clone().add_to(Headers::new());
+        if self.lose_races {
+            let mut lost = self.begin();
+            let cx = Context::new(&request, &self.services, &mut lost).with_headers(&headers);
+            drop(self.mount.engine.serve(cx).await);
+        }
+        let mut tx = self.begin();
+        let cx = Context::new(&request, &self.services, &mut tx).with_headers(&headers);
+        let outcome = self.mount.engine.serve(cx).await;
+        let (login, issue) = (tx.login.clone(), tx.issue.take());
+        let (mut response, effect) = self.commit(tx, outcome)?;
+        self.run_jobs(effect).await?;
+        if response.login.is_some() {
+            self.login = login;
+        }
+        if let (Some(issue), Some(lease)) = (issue, &mut response.lease) {
+            response.data = Some(self.finish_issue(lease, issue).await?);
+        }
+        Ok(response)
+    }
+
+    async fn finish_issue(
+        &mut self,
+        lease: &mut NewLease,
+        issue: PendingIssue,
+    ) -> Result<Bytes, EngineError> {
+        self.intent = Some(lease.private.clone());
+        if let Some(effect) = lease.effect.take() {
+            effect.run.await?;
+        }
+        let issued = issue.await.map_err(|_| EngineError::internal("the action did not run"))?;
+        self.commit(self.begin(), Ok(()))?;
+        if let Some(private) = issued.private {
+            lease.private = private;
+        }
+        if let Some(ttl_ms) = issued.ttl_ms.filter(|ms| lease.ttl_ms == 0 || *ms < lease.ttl_ms) {
+            lease.ttl_ms = ttl_ms;
+        }
+        Ok(issued.data)
+    }
+
     async fn run_jobs(&mut self, mut next: Option<String>) -> Result<(), EngineError> {
         while let Some(job) = next {
             let (request, mut tx) = (self.internal(&job), self.begin());
@@ -195,6 +289,10 @@ impl<E: Engine> Harness<E> {
             now_ms: self.mount.now_ms,
             effect: None,
             commit_on_error: false,
+            identity: self.identity.clone(),
+            is_tenant: self.is_tenant,
+            login: LoginDetails::default(),
+            issue: None,
         }
     }
 
@@ -233,6 +331,10 @@ struct Transaction {
     now_ms: u64,
     effect: Option<String>,
     commit_on_error: bool,
+    identity: BTreeMap<String, String>,
+    is_tenant: bool,
+    login: LoginDetails,
+    issue: Option<PendingIssue>,
 }
 
 impl Storage for Transaction {
@@ -292,6 +394,30 @@ impl Host for Transaction {
 
     fn commit_on_error(&mut self) {
         self.commit_on_error = true;
+    }
+
+    fn identity_value(&mut self, _: &str, selector: &str) -> Result<Option<String>, EngineError> {
+        Ok(self.identity.get(selector).cloned())
+    }
+
+    fn identity_token<'a>(
+        &'a mut self,
+        audience: &'a str,
+        ttl: Duration,
+    ) -> BoxFuture<'a, Result<Zeroizing<String>, EngineError>> {
+        ready(Ok(format!("identity-token:{audience}:{}", ttl.as_secs()).into())).boxed()
+    }
+
+    fn is_root_namespace(&self) -> bool {
+        !self.is_tenant
+    }
+
+    fn login_details(&mut self) -> Option<&mut LoginDetails> {
+        Some(&mut self.login)
+    }
+
+    fn expect_issue(&mut self, pending: PendingIssue) {
+        self.issue = Some(pending);
     }
 }
 

@@ -1,0 +1,62 @@
+//! The identities that an engine can use: its caller's, in templates, and its own, in tokens.
+
+use std::time::Duration;
+
+use zeroize::Zeroizing;
+
+use crate::{Context, EngineError};
+
+const TOKEN_TTL_DEFAULT: Duration = Duration::from_secs(3600);
+
+impl Context<'_> {
+    /// Fills an identity template, such as `{{identity.entity.name}}.example.com`. Returns `None` if
+    /// the caller lacks a value, or if a value contains `*` or `,`, which would widen an allow-list.
+    ///
+    /// # Errors
+    /// `InvalidRequest` for unbalanced braces.
+    pub fn render(&mut self, template: &str) -> Result<Option<String>, EngineError> {
+        self.render_with(template, |value| !value.contains(['*', ',']))
+    }
+
+    /// [`render`](Self::render) with another rule for acceptable values.
+    ///
+    /// # Errors
+    /// `InvalidRequest` for unbalanced braces.
+    pub fn render_with(
+        &mut self,
+        template: &str,
+        accepts: impl Fn(&str) -> bool,
+    ) -> Result<Option<String>, EngineError> {
+        let unbalanced = || EngineError::invalid("a template has unbalanced '{{' and '}}'");
+        let mut pieces = template.split("{{");
+        let mut rendered = pieces.next().map(str::to_owned);
+        for piece in pieces {
+            let (selector, text) = piece.split_once("}}").ok_or_else(unbalanced)?;
+            let value =
+                self.host.identity_value(&self.request.caller.entity_id, selector.trim())?;
+            let value = value.filter(|value| accepts(value));
+            rendered = rendered.zip(value).map(|(start, value)| start + value.as_str() + text);
+        }
+        Ok(rendered)
+    }
+
+    /// A signed JWT that identifies this mount to another system, for workload identity federation.
+    /// A zero `ttl` means one hour. The first call in a namespace publishes the signing key.
+    ///
+    /// # Errors
+    /// The signing key cannot be read or created. Return the error unchanged.
+    pub async fn identity_token(
+        &mut self,
+        audience: &str,
+        ttl: Duration,
+    ) -> Result<Zeroizing<String>, EngineError> {
+        let ttl = if ttl.is_zero() { TOKEN_TTL_DEFAULT } else { ttl };
+        self.host.identity_token(audience, ttl).await
+    }
+
+    /// Whether the mount is in the root namespace. Other namespaces belong to tenants, who must not
+    /// use the node's own credentials.
+    pub fn is_root_namespace(&self) -> bool {
+        self.host.is_root_namespace()
+    }
+}

@@ -3,14 +3,14 @@
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
+use conclave_otp::{Totp, barcode};
 use prost::Message;
 use serde::Deserialize;
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::record::{KeyRecord, KeysRecord, MethodRecord};
-use super::totp::{base32, escape};
-use super::{barcode, settings};
+use super::settings;
 use crate::identity::holder::entity;
 use crate::identity::shelf::read;
 use crate::routes::Ask;
@@ -51,9 +51,16 @@ fn add(ask: &mut Ask<'_>, method_id: &str, entity_id: &str) -> Result<Response, 
     }
     let mut key = Zeroizing::new(vec![0; usize::try_from(method.key_bytes).unwrap_or_default()]);
     ask.core.ports.rng.fill(&mut key);
-    let url = address(method, &entity.id, &key);
+    let (algorithm, digits, period_s) = (method.algorithm(), method.digits, method.period_s);
+    let url = Totp { algorithm, digits, period_s, skew: method.skew }.url(
+        &method.issuer,
+        &entity.id,
+        &key,
+    );
     let barcode = match usize::try_from(method.qr_pixels) {
-        Ok(pixels) if pixels > 0 => barcode::draw(&url, pixels)?,
+        Ok(pixels) if pixels > 0 => barcode(&url, pixels).ok_or_else(|| {
+            Error::invalid("the barcode would be too large; choose a shorter issuer")
+        })?,
         _ => Zeroizing::default(),
     };
     keys.keys.retain(|key| settings.method(&key.method_id).is_some());
@@ -70,17 +77,6 @@ fn add(ask: &mut Ask<'_>, method_id: &str, entity_id: &str) -> Result<Response, 
     });
     store(ask.tx, &entity.id, &keys)?;
     Response::json(&json!({ "barcode": *barcode, "url": *url }))
-}
-
-/// As apps for codes take it.
-fn address(method: &MethodRecord, entity_id: &str, key: &[u8]) -> Zeroizing<String> {
-    let (issuer, secret) = (escape(&method.issuer), base32(key));
-    let (algorithm, digits, period) = (method.algorithm().name(), method.digits, method.period_s);
-    Zeroizing::new(format!(
-        "otpauth://totp/{issuer}:{entity_id}?algorithm={algorithm}&digits={digits}&issuer={issuer}\
-         &period={period}&secret={}",
-        *secret
-    ))
 }
 
 /// Takes a key away. The answer is the same where there is none.

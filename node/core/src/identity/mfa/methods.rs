@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use conclave_mount::fields::{DurationMs, Object, Whole};
 use conclave_mount::{BodyFields, word};
+use conclave_otp::Algorithm;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::record::MethodRecord;
 use super::settings;
-use super::totp::Algorithm;
 use crate::identity::make_id;
 use crate::namespaces::{NamespaceRecord, shown_id};
 use crate::routes::Ask;

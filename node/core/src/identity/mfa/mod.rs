@@ -23,11 +23,9 @@ mod keys;
 mod methods;
 
 // What the above stands on.
-mod barcode;
 mod pass_codes;
 mod record;
 mod settings;
-mod totp;
 
 #[cfg(test)]
 pub(crate) mod testing;

@@ -1,9 +1,8 @@
 //! What is stored about second factors. Tags are never reused.
 
+use conclave_otp::{Algorithm, Totp};
 use prost::Message;
 use zeroize::Zeroize;
-
-use super::totp::{Algorithm, Totp};
 
 /// Everything that operators have set: one row, for every login reads it.
 #[derive(Clone, PartialEq, Eq, Message)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::totp::{Algorithm, Totp};
+use conclave_otp::{Algorithm, Totp, decode_key};
 
 /// The code that an app shows at this time which has read this address.
 pub(crate) fn code_at(url: &str, now_ms: u64) -> String {
@@ -15,17 +15,5 @@ pub(crate) fn code_at(url: &str, now_ms: u64) -> String {
         period_s: number("period"),
         skew: 0,
     };
-    totp.code(&decode(field["secret"]), now_ms / 1000 / totp.period_s).to_string()
-}
-
-/// The reverse of what keys are written in: five bits a character.
-fn decode(text: &str) -> Vec<u8> {
-    let value = |character: u8| match character {
-        b'A'..=b'Z' => character - b'A',
-        _ => character - b'2' + 26,
-    };
-    let bits =
-        text.bytes().flat_map(|character| (0..5).rev().map(move |at| value(character) >> at & 1));
-    let bits: Vec<u8> = bits.collect();
-    bits.chunks_exact(8).map(|byte| byte.iter().fold(0, |byte, bit| byte << 1 | bit)).collect()
+    totp.code(&decode_key(field["secret"]).unwrap(), now_ms / 1000 / totp.period_s).to_string()
 }

@@ -1,4 +1,4 @@
-//! Codes that are made of a key and the time.
+//! Code generation and validation.
 //!
 //! ```text
 //! step = ⌊seconds since 1970 / period⌋
@@ -6,25 +6,27 @@
 //! code = (31 bits of hash, from where its last 4 bits say) mod 10^digits     RFC 6238 §4, RFC 4226 §5.3
 //! ```
 
-use std::fmt::Write as _;
-
 use ring::hmac;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// The hash that codes are made with. The numbers stand in records and are never reused.
+/// The HMAC's hash function. The numbers are stored and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
-pub(super) enum Algorithm {
+pub enum Algorithm {
+    /// SHA-1, which every app supports.
     Sha1 = 0,
+    /// SHA-256.
     Sha256 = 1,
+    /// SHA-512.
     Sha512 = 2,
 }
 
 impl Algorithm {
     const ALL: [Self; 3] = [Self::Sha1, Self::Sha256, Self::Sha512];
 
-    pub(super) fn name(self) -> &'static str {
+    /// Its name in the API and in URLs.
+    pub fn name(self) -> &'static str {
         match self {
             Self::Sha1 => "SHA1",
             Self::Sha256 => "SHA256",
@@ -32,7 +34,8 @@ impl Algorithm {
         }
     }
 
-    pub(super) fn named(name: &str) -> Option<Self> {
+    /// The algorithm with this name.
+    pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|algorithm| algorithm.name() == name)
     }
 
@@ -45,22 +48,22 @@ impl Algorithm {
     }
 }
 
-/// How a key and the time make a code.
+/// The parameters of a key.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Totp {
-    pub(super) algorithm: Algorithm,
+pub struct Totp {
+    /// The hash function.
+    pub algorithm: Algorithm,
     /// 6 or 8.
-    pub(super) digits: u32,
+    pub digits: u32,
     /// How long a code is the current one; not 0.
-    pub(super) period_s: u64,
+    pub period_s: u64,
     /// How many codes before and after the current one are taken as well.
-    pub(super) skew: u64,
+    pub skew: u64,
 }
 
 impl Totp {
-    /// The step that a code is of, looked for around this time. Of one text there is one code: no other
-    /// spelling of the same number is taken.
-    pub(super) fn find_step(self, key: &[u8], code: &str, now_ms: u64) -> Option<u64> {
+    /// The time step of `code`, if it is valid now. Only the exact digits match.
+    pub fn find_step(self, key: &[u8], code: &str, now_ms: u64) -> Option<u64> {
         let now = now_ms / 1000 / self.period_s;
         let mut steps = now.saturating_sub(self.skew)..=now.saturating_add(self.skew);
         let is_of = |step: &u64| self.code(key, *step).as_bytes().ct_eq(code.as_bytes()).into();
@@ -68,7 +71,7 @@ impl Totp {
     }
 
     /// The code of a step.
-    pub(super) fn code(self, key: &[u8], step: u64) -> Zeroizing<String> {
+    pub fn code(self, key: &[u8], step: u64) -> Zeroizing<String> {
         let key = hmac::Key::new(self.algorithm.hmac(), key);
         let hash = hmac::sign(&key, &step.to_be_bytes());
         let hash = hash.as_ref();
@@ -78,34 +81,6 @@ impl Totp {
             ((bits & 0x7fff_ffff) % 10_u32.pow(self.digits), self.digits as usize);
         Zeroizing::new(format!("{number:0digits$}"))
     }
-}
-
-/// Base32 without padding (RFC 4648 §6), as apps for codes take keys.
-pub(super) fn base32(bytes: &[u8]) -> Zeroizing<String> {
-    const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-    let mut text = Zeroizing::new(String::with_capacity(bytes.len().div_ceil(5) * 8));
-    for five in bytes.chunks(5) {
-        let mut padded = [0; 8];
-        padded[3..3 + five.len()].copy_from_slice(five);
-        let bits = u64::from_be_bytes(padded);
-        let characters = (five.len() * 8).div_ceil(5);
-        let character = |at: usize| ALPHABET[(bits >> (35 - 5 * at) & 31) as usize];
-        text.extend((0..characters).map(|at| char::from(character(at))));
-    }
-    text
-}
-
-/// Percent-encoding of all but unreserved characters (RFC 3986 §2.3).
-pub(super) fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            let _ = write!(escaped, "%{byte:02X}");
-        }
-    }
-    escaped
 }
 
 #[cfg(test)]
@@ -138,9 +113,8 @@ mod tests {
         }
     }
 
-    /// THREATS row 25: no other spelling of a code.
     #[test]
-    fn row_025_a_code_has_one_spelling() {
+    fn only_the_exact_digits_match() {
         let (totp, key) = (totp(Algorithm::Sha1), b"12345678901234567890");
         let find = |code: &str, second: u64| totp.find_step(key, code, second * 1000);
         for second in [29, 59, 89, 119] {
@@ -152,22 +126,5 @@ mod tests {
         {
             assert_eq!(find(other, 1_111_111_109), None, "{other:?}");
         }
-    }
-
-    /// RFC 4648, section 10.
-    #[test]
-    fn keys_are_written_as_apps_take_them() {
-        for (bytes, text) in [
-            ("", ""),
-            ("f", "MY"),
-            ("fo", "MZXQ"),
-            ("foo", "MZXW6"),
-            ("foob", "MZXW6YQ"),
-            ("fooba", "MZXW6YTB"),
-            ("foobar", "MZXW6YTBOI"),
-        ] {
-            assert_eq!(*base32(bytes.as_bytes()), text);
-        }
-        assert_eq!(escape("a b&c-ü"), "a%20b%26c-%C3%BC");
     }
 }

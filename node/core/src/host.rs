@@ -1,15 +1,19 @@
-//! An engine's view of one transaction: its rows, jobs and password policies.
+//! An engine's view of one transaction: its rows, jobs, password policies and identities.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_mount::{
-    Context, Entry, Host, ListPage, MountKey, Plan, Request, Storage, StorageError,
+    Context, Entry, Host, ListPage, LoginDetails, MountKey, PendingIssue, Plan, Request, Storage,
+    StorageError,
 };
+use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
 use crate::mounts::MountRecord;
 use crate::storage::MountStorage;
-use crate::{Core, Error, jobs, password_policies};
+use crate::{Core, Error, identity, jobs, password_policies};
 
 /// Confines an engine to one mount of the namespace that the transaction is in.
 pub(crate) struct MountHost<'a> {
@@ -21,6 +25,10 @@ pub(crate) struct MountHost<'a> {
     pub(crate) effect: Option<jobs::JobId>,
     /// Whether the engine's writes are committed even if it fails.
     pub(crate) commits_on_error: bool,
+    /// What the engine has set for the login that it returns.
+    pub(crate) login: LoginDetails,
+    /// The result of the lease's effect, if it has one.
+    pub(crate) issue: Option<PendingIssue>,
 }
 
 impl<'a> MountHost<'a> {
@@ -30,7 +38,16 @@ impl<'a> MountHost<'a> {
         mount: &'a MountRecord,
         now_ms: u64,
     ) -> Self {
-        Self { core, tx, mount, now_ms, effect: None, commits_on_error: false }
+        Self {
+            core,
+            tx,
+            mount,
+            now_ms,
+            effect: None,
+            commits_on_error: false,
+            login: LoginDetails::default(),
+            issue: None,
+        }
     }
 
     pub(crate) fn context<'c>(&'c mut self, request: &'c Request) -> Context<'c> {
@@ -95,6 +112,32 @@ impl Host for MountHost<'_> {
 
     fn commit_on_error(&mut self) {
         self.commits_on_error = true;
+    }
+
+    fn identity_value(&mut self, entity_id: &str, selector: &str) -> Result<Option<String>, Error> {
+        let entity = identity::holder(self.tx, entity_id)?;
+        Ok(entity.and_then(|entity| entity.view.value(selector).map(str::to_owned)))
+    }
+
+    fn identity_token<'a>(
+        &'a mut self,
+        audience: &'a str,
+        ttl: Duration,
+    ) -> BoxFuture<'a, Result<Zeroizing<String>, Error>> {
+        let namespace = self.tx.namespace();
+        Box::pin(identity::oidc::workload_token(self.core, namespace, self.mount, audience, ttl))
+    }
+
+    fn is_root_namespace(&self) -> bool {
+        self.tx.namespace() == NamespaceId::ROOT
+    }
+
+    fn login_details(&mut self) -> Option<&mut LoginDetails> {
+        Some(&mut self.login)
+    }
+
+    fn expect_issue(&mut self, pending: PendingIssue) {
+        self.issue = Some(pending);
     }
 }
 

@@ -96,7 +96,7 @@ pub use audited::{AuditHead, AuditPlaces, Ceremony, CeremonyTrail, NoAuditPlaces
 pub use canonical::CanonicalPath;
 pub use cluster_secrets::BACKUP_PUBLIC_KEY;
 pub use conclave_mount::{
-    Access, EngineError as Error, ErrorCode, Networks, Operation, format_time,
+    Access, Client, EngineError as Error, ErrorCode, Networks, Operation, Raw, format_time,
 };
 pub use diagnostics::Diagnostics;
 pub use feature_level::FEATURE_LEVEL;

@@ -1,7 +1,7 @@
 //! From what an auth method says of a login to a token, or to a failure that counts.
 
 use conclave_barrier::Transaction;
-use conclave_mount::{Login, TokenKind};
+use conclave_mount::{LOGIN_PRIVATE_BYTES_MAX, Login, LoginDetails, TokenKind};
 
 use crate::call::Call;
 use crate::identity::mfa::{self, Demand};
@@ -19,6 +19,7 @@ use crate::{Core, Error, ErrorCode, Response, auth_token, errors, identity};
 pub(crate) async fn conclude(
     core: &Core,
     answer: Result<conclave_mount::Response, Error>,
+    details: LoginDetails,
     name: Option<&str>,
     mount: &MountRecord,
     call: &Call<'_>,
@@ -38,7 +39,7 @@ pub(crate) async fn conclude(
                     suspect.forget(tx, call.now_ms)?;
                 }
                 // Boxed, so that requests that are no logins need no room for it.
-                Box::pin(grant(core, *login, answer, mount, call, tx)).await
+                Box::pin(grant(core, *login, details, answer, mount, call, tx)).await
             }
         },
         Err(error) if name.is_some() && error.code == ErrorCode::PermissionDenied => {
@@ -68,12 +69,19 @@ fn is_locked_out(
 /// factor is due and was not sent, the answer says so and there is no token yet.
 async fn grant(
     core: &Core,
-    login: Login,
+    mut login: Login,
+    details: LoginDetails,
     answer: conclave_mount::Response,
     mount: &MountRecord,
     call: &Call<'_>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
+    if details.private.len() > LOGIN_PRIVATE_BYTES_MAX {
+        return Err(Error::internal("an auth method's private token data is too large"));
+    }
+    // The alias gets `login.metadata`.
+    let token_metadata =
+        details.alias_metadata.map(|of_alias| std::mem::replace(&mut login.metadata, of_alias));
     let holder = identity::log_in(core, tx, &mount.accessor, &login, call.now_ms)?;
     let new = NewToken {
         entity_id: holder.as_ref().map(|holder| holder.id().to_owned()).unwrap_or_default(),
@@ -83,7 +91,8 @@ async fn grant(
         parent: mount.token_parent.clone(),
         path: call.place.path.as_str().to_owned(),
         mount_path_bytes: u32::try_from(mount.path.len()).unwrap_or(u32::MAX),
-        metadata: login.metadata,
+        metadata: token_metadata.unwrap_or(login.metadata),
+        login_private: details.private,
         ttl_ms: login.ttl_ms,
         max_ttl_ms: login.max_ttl_ms,
         explicit_max_ttl_ms: login.explicit_max_ttl_ms,

@@ -14,6 +14,7 @@
 mod start;
 
 mod dispatch;
+mod issue;
 mod settle;
 mod stream;
 
@@ -29,7 +30,7 @@ use crate::mounts::Target;
 use crate::namespaces::Place;
 use crate::turns::Turn;
 use crate::update::ATTEMPTS_MAX;
-use crate::{Access, Core, Error, Request, Response};
+use crate::{Access, Client, Core, Error, Request, Response};
 use crate::{errors, help, idempotency, letter_case, limits, wrapping};
 use settle::{Done, Sequel, without_entry};
 use start::{Start, may_be_tried};
@@ -67,9 +68,9 @@ impl Core {
         let (unique, computed) = (self.ports.random(), &Computed::default());
         let run = Run { request, path: &path, unique, computed, progress, trail };
         // What is done outside takes its time, and nobody waits for that to write to the path.
-        let Done { answer, lent } = self.carry_out(&run).await?;
+        let Done { mut answer, lent } = self.carry_out(&run).await?;
         if let Some(lent) = lent {
-            Box::pin(lent.fulfil(self, progress)).await?;
+            Box::pin(lent.fulfil(self, progress, &mut answer)).await?;
         }
         Ok(answer)
     }
@@ -141,6 +142,13 @@ impl Core {
         }
         let answer = answer.and_then(|answer| permit.filter(&place.path, answer));
         let answer = answer.map(|answer| permit.remark(answer));
+        if writes && sequel.awaits_data() {
+            let settled = Box::pin(self.settle(&call, answer, tx, progress, sequel)).await?;
+            let Some(done) = settled else { return Ok(None) };
+            *turn = None;
+            let done = Box::pin(self.finish_issue(&call, done, progress)).await?;
+            return Ok(Some(done.for_caller(&target)));
+        }
         let answer = wrapping::conclude(self, &call, answer, &mut tx).await;
         let is_wrapped = answer.as_ref().is_ok_and(|answer| answer.wrap_info.is_some());
         if start.is_unconfirmed() && (answer.is_err() || tx.is_empty()) {
@@ -165,6 +173,9 @@ impl Core {
         call::check_read_level(request.read_level, tx)?;
         let mut place = self.locate(request, path, tx)?;
         let mut target = self.target_of(&place, request.operation, tx);
+        if Client::sent_head(&request.headers) && !target.as_ref().is_ok_and(Target::serves_head) {
+            return Err(errors::unsupported_operation());
+        }
         if let Ok(target) = &mut target {
             letter_case::fold(&mut place, target, request.operation, tx)?;
         }

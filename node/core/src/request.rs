@@ -90,7 +90,7 @@ pub struct Request {
     /// Where the client connected from.
     pub client: Option<IpAddr>,
     /// Headers that the audit log may hold, by their names in lower case; see
-    /// [`Core::audited_headers`](crate::Core::audited_headers).
+    /// [`Core::audited_headers`](crate::Core::audited_headers). Also the details of a [`Client`](crate::Client).
     pub headers: BTreeMap<String, Vec<String>>,
     /// The node that handed the request on; empty where the client asked this one.
     pub forwarded_from: String,
@@ -127,7 +127,7 @@ impl Request {
 }
 
 /// The answer to a request.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Response {
     /// JSON of `data`; `None` where there is nothing to say (HTTP 204).
     pub data: Option<Bytes>,

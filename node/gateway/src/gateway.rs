@@ -22,6 +22,7 @@ use tokio::sync::watch;
 
 use crate::admission::Admission;
 use crate::caller::Caller;
+use crate::client::{CertificateHeader, Certificates};
 use crate::config::{HEAD_BYTES_MAX, HEADERS_MAX, Limits};
 use crate::grpc::GrpcDoor;
 use crate::http::HttpDoor;
@@ -57,6 +58,7 @@ pub enum Ending {
 #[derive(Clone)]
 pub struct Gateway {
     inner: Arc<Inner>,
+    certificate_header: Option<CertificateHeader>,
 }
 
 struct Inner {
@@ -104,7 +106,13 @@ impl Gateway {
             proxies: config.proxies,
             headers: config.headers,
         };
-        Self { inner: Arc::new(inner) }
+        Self { inner: Arc::new(inner), certificate_header: None }
+    }
+
+    /// Takes the client certificates of requests from these proxies from a header.
+    #[must_use]
+    pub fn with_certificate_header(self, certificate_header: Option<CertificateHeader>) -> Self {
+        Self { certificate_header, ..self }
     }
 
     /// Serves one accepted (and, with TLS, decrypted) connection until it ends. When `shutdown`
@@ -114,6 +122,20 @@ impl Gateway {
         &self,
         io: I,
         address: IpAddr,
+        shutdown: watch::Receiver<bool>,
+    ) -> Ending
+    where
+        I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
+    {
+        self.serve_client(io, address, Vec::new(), shutdown).await
+    }
+
+    /// [`Gateway::serve_connection`] with the DER certificates that the client presented in the handshake.
+    pub async fn serve_client<I>(
+        &self,
+        io: I,
+        address: IpAddr,
+        chain: Vec<Vec<u8>>,
         mut shutdown: watch::Receiver<bool>,
     ) -> Ending
     where
@@ -121,11 +143,15 @@ impl Gateway {
     {
         let peer = Peer { address, tls: self.inner.tls };
         let inner = Arc::clone(&self.inner);
+        let certificates = Certificates::of(chain, address, self.certificate_header.as_ref());
         let signals = Signals::new();
         let io = Wire::new(io, signals.clone(), inner.ports.clone(), inner.limits.head_time);
         let service = service_fn({
             let signals = Arc::clone(&signals);
-            move |request: Request<Incoming>| {
+            move |mut request: Request<Incoming>| {
+                if let Some(certificates) = &certificates {
+                    request.extensions_mut().insert(certificates.clone());
+                }
                 let is_http_2 = request.version() == Version::HTTP_2;
                 let is_long = is_long(request.body());
                 let (inner, signals) = (Arc::clone(&inner), signals.hear_request());

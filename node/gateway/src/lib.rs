@@ -17,6 +17,7 @@ mod arrivals;
 mod backup;
 mod caller;
 mod chatter;
+mod client;
 mod codes;
 mod config;
 mod head;
@@ -39,6 +40,7 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
+pub use client::CertificateHeader;
 pub use codes::{from_wire_code, wire_code};
 pub use conclave_core::API_VERSION;
 pub use config::{GatewayConfig, HttpTimeouts, JsonLimits};

@@ -39,8 +39,12 @@ impl Endpoint {
         let of_provider = rest.strip_prefix("provider/").and_then(|rest| rest.split_once('/'));
         match (of_provider, rest) {
             (Some((_, ".well-known/openid-configuration")), _)
-            | (None, ".well-known/openid-configuration") => Some(Self::Discovery),
-            (Some((_, ".well-known/keys")), _) | (None, ".well-known/keys") => Some(Self::KeySet),
+            | (
+                None,
+                ".well-known/openid-configuration" | "plugins/.well-known/openid-configuration",
+            ) => Some(Self::Discovery),
+            (Some((_, ".well-known/keys")), _)
+            | (None, ".well-known/keys" | "plugins/.well-known/keys") => Some(Self::KeySet),
             (None, "introspect") => Some(Self::Introspection),
             (Some((_, "authorize")), _) => Some(Self::Authorization),
             (Some((_, "token")), _) => Some(Self::Token),

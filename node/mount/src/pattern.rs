@@ -16,6 +16,15 @@ pub fn matches(pattern: &str, path: &str) -> bool {
     segments.next().is_none()
 }
 
+/// Whether `text` matches an entry of a role's allow-list, in which `*` matches any characters.
+pub fn matches_glob(glob: &str, text: &str) -> bool {
+    let mut parts = glob.split('*');
+    let Some(rest) = parts.next().and_then(|first| text.strip_prefix(first)) else { return false };
+    let Some(last) = parts.next_back() else { return rest.is_empty() };
+    let rest = parts.try_fold(rest, |rest, part| Some(rest.split_once(part)?.1));
+    rest.is_some_and(|rest| rest.ends_with(last))
+}
+
 /// The part of a matching `path` that the pattern calls `name`. `*name` must end its pattern.
 pub(crate) fn parameter<'a>(pattern: &str, path: &'a str, name: &str) -> Option<&'a str> {
     let mut parts = pattern.split('/').enumerate();

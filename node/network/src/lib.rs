@@ -4,14 +4,17 @@
 //! to the resolved address that is dialled, and again after each redirect. Every request has a time
 //! limit and a size limit. This crate knows nothing about mounts, storage or callers.
 
+mod dns;
 mod outbound;
 mod rule;
 mod tls;
 mod transport;
+mod validation;
 
 pub use outbound::Outbound;
 pub use rule::AddressRule;
 pub use tls::tls_config;
+pub use validation::Validation;
 
 #[cfg(test)]
 mod tests;

@@ -21,8 +21,8 @@ use crate::transport::{self, Failure, Stream};
 /// A request may take 10 seconds and return 4 MiB. `GET` and `HEAD` follow five redirects, but none
 /// from HTTPS to HTTP; other methods return the redirect.
 pub struct Outbound {
-    ports: Ports,
-    rule: AddressRule,
+    pub(crate) ports: Ports,
+    pub(crate) rule: AddressRule,
     proxies: Matcher,
 }
 
@@ -34,6 +34,19 @@ impl Outbound {
 
     pub(crate) fn with_proxies(ports: Ports, rule: AddressRule, proxies: Matcher) -> Self {
         Self { ports, rule, proxies }
+    }
+
+    fn limited<'a, T>(
+        &'a self,
+        host: String,
+        work: impl Future<Output = Result<T, EngineError>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<T, EngineError>> {
+        async move {
+            self.ports.within(REQUEST_TIME_MAX, work).await.unwrap_or_else(|_| {
+                Err(failed(&host, &format!("timed out after {} s", REQUEST_TIME_MAX.as_secs())))
+            })
+        }
+        .boxed()
     }
 
     async fn follow(
@@ -120,7 +133,7 @@ impl Outbound {
 
     /// Tries the addresses in order. All but the last get a short time, so that one unreachable address
     /// does not use up the request's.
-    async fn dial(&self, addresses: &[SocketAddr]) -> Result<Stream, Failure> {
+    pub(crate) async fn dial(&self, addresses: &[SocketAddr]) -> Result<Stream, Failure> {
         let (last, others) = addresses.split_last().ok_or("the name has no address")?;
         for address in others {
             let attempt = self.ports.within(FALLBACK_DELAY, TcpStream::connect(address));
@@ -131,7 +144,7 @@ impl Outbound {
         Ok(Box::new(TcpStream::connect(last).await?))
     }
 
-    async fn lookup(
+    pub(crate) async fn lookup(
         &self,
         host: &str,
         port: u16,
@@ -166,19 +179,62 @@ impl Network for Outbound {
         request: Request<Bytes>,
         tls: &'a TlsOptions,
     ) -> BoxFuture<'a, Result<Response<Bytes>, EngineError>> {
-        async move {
-            let host = request.uri().host().unwrap_or_default().to_owned();
-            let response = self.ports.within(REQUEST_TIME_MAX, self.follow(request, tls)).await;
-            response.unwrap_or_else(|_| {
-                Err(failed(&host, &format!("timed out after {} s", REQUEST_TIME_MAX.as_secs())))
-            })
-        }
-        .boxed()
+        let host = request.uri().host().unwrap_or_default().to_owned();
+        self.limited(host, self.follow(request, tls))
+    }
+
+    fn metadata(
+        &self,
+        request: Request<Bytes>,
+    ) -> BoxFuture<'_, Result<Response<Bytes>, EngineError>> {
+        self.limited(request.uri().host().unwrap_or_default().to_owned(), async move {
+            let url = checked(Url::parse(&request.uri().to_string()))?;
+            let exchange = async {
+                let connect = TcpStream::connect((host_of(&url), port_of(&url)));
+                let stream = self
+                    .ports
+                    .within(METADATA_CONNECT_TIME_MAX, connect)
+                    .await
+                    .map_err(|_| "timed out")??;
+                send(Box::new(stream), &url, None, request, &TlsOptions::default()).await
+            };
+            exchange.await.map_err(|error| failed(host_of(&url), &error.to_string()))
+        })
+    }
+
+    fn validation_get<'a>(
+        &'a self,
+        url: &'a str,
+        resolver: Option<SocketAddr>,
+    ) -> BoxFuture<'a, Result<Response<Bytes>, EngineError>> {
+        let host = Url::parse(url).map(|url| host_of(&url).to_owned()).unwrap_or_default();
+        self.limited(host, self.fetch_challenge(url, resolver))
+    }
+
+    fn validation_tls<'a>(
+        &'a self,
+        host: &'a str,
+        server_name: &'a str,
+        alpn: &'a str,
+        resolver: Option<SocketAddr>,
+    ) -> BoxFuture<'a, Result<Vec<Vec<u8>>, EngineError>> {
+        self.limited(
+            host.to_owned(),
+            self.peer_chain(unbracketed(host), server_name, alpn, resolver),
+        )
+    }
+
+    fn lookup_txt<'a>(
+        &'a self,
+        name: &'a str,
+        resolver: Option<SocketAddr>,
+    ) -> BoxFuture<'a, Result<Vec<String>, EngineError>> {
+        self.txt(name, resolver).boxed()
     }
 }
 
 /// Sends the request on a connection to the URL's host or to the proxy.
-async fn send(
+pub(crate) async fn send(
     mut stream: Stream,
     url: &Url,
     proxy: Option<Intercept>,
@@ -205,29 +261,31 @@ async fn send(
     transport::send(stream, request).await
 }
 
-fn checked(url: Result<Url, url::ParseError>) -> Result<Url, EngineError> {
+pub(crate) fn checked(url: Result<Url, url::ParseError>) -> Result<Url, EngineError> {
     url.ok()
         .filter(|url| matches!(url.scheme(), "http" | "https"))
         .ok_or_else(|| EngineError::invalid("the address is not an http or https URL"))
 }
 
-fn host_of(url: &Url) -> &str {
+pub(crate) fn host_of(url: &Url) -> &str {
     unbracketed(url.host_str().unwrap_or_default())
 }
 
-fn port_of(url: &Url) -> u16 {
+pub(crate) fn port_of(url: &Url) -> u16 {
     url.port_or_known_default().unwrap_or_default()
 }
 
 /// Names the host only: a URL's user, path and query can hold secrets.
-fn failed(host: &str, cause: &str) -> EngineError {
+pub(crate) fn failed(host: &str, cause: &str) -> EngineError {
     EngineError::new(ErrorCode::Internal, format!("connection to {host} failed: {cause}"))
 }
 
 /// For a whole request: lookups, redirects and the response body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
-const LOOKUP_TIME_MAX: Duration = Duration::from_secs(6);
+pub(crate) const LOOKUP_TIME_MAX: Duration = Duration::from_secs(6);
 /// Behind a proxy, external names often do not resolve at all.
 const PROXIED_LOOKUP_TIME_MAX: Duration = Duration::from_secs(2);
 const FALLBACK_DELAY: Duration = Duration::from_secs(2);
+/// Outside a cloud, nothing responds at a metadata address.
+const METADATA_CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 const REDIRECTS_MAX: usize = 5;

@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use conclave_mount::EngineError;
 use ipnet::IpNet;
 
+use crate::Validation;
+
 /// Decides which addresses engines may connect to.
 ///
 /// Link-local and cloud metadata addresses are always refused, because they hand out the machine's
@@ -14,6 +16,7 @@ pub struct AddressRule {
     networks: Vec<IpNet>,
     /// Lower case. A name that starts with a dot matches every subdomain.
     names: Vec<String>,
+    pub(crate) validation: Validation,
 }
 
 impl AddressRule {
@@ -43,6 +46,12 @@ impl AddressRule {
             rule.names.push(domain.map_or_else(|| name.clone(), |domain| format!(".{domain}")));
         }
         Ok(rule)
+    }
+
+    /// Sets the further restrictions on ACME validation.
+    #[must_use]
+    pub fn with_validation(self, validation: Validation) -> Self {
+        Self { validation, ..self }
     }
 
     /// Checks one address that `host` resolved to. `None` stands for a name that only a proxy can

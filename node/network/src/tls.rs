@@ -42,6 +42,18 @@ pub fn tls_config(options: &TlsOptions) -> Result<Arc<ClientConfig>, EngineError
     Ok(Arc::new(config))
 }
 
+/// For a handshake that only reads the peer's certificate and sends no data. It verifies nothing:
+/// webpki cannot parse a tls-alpn-01 certificate, which has an unknown critical extension.
+pub(crate) fn inspecting_config(alpn: &str) -> Result<Arc<ClientConfig>, EngineError> {
+    let options = TlsOptions { skip_verify: true, ..TlsOptions::default() };
+    let mut config = Arc::unwrap_or_clone(tls_config(&options)?);
+    let algorithms = config.crypto_provider().signature_verification_algorithms;
+    let verifier = Verifier { skip_signature: true, ..Verifier::new(&options, algorithms)? };
+    config.dangerous().set_certificate_verifier(Arc::new(verifier));
+    config.alpn_protocols = vec![alpn.into()];
+    Ok(Arc::new(config))
+}
+
 pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>, EngineError> {
     ServerName::try_from(crate::rule::unbracketed(name).to_owned()).map_err(|_| {
         EngineError::invalid("the TLS server name is not a host name or an IP address")
@@ -56,6 +68,7 @@ struct Verifier {
     configured: Vec<CertificateDer<'static>>,
     name: Option<ServerName<'static>>,
     skip_name: bool,
+    skip_signature: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -77,7 +90,14 @@ impl Verifier {
             (configured, Arc::new(roots))
         };
         let roots = (!options.skip_verify).then_some(roots);
-        Ok(Self { roots, configured, name, skip_name: options.skip_host_name, algorithms })
+        Ok(Self {
+            roots,
+            configured,
+            name,
+            skip_name: options.skip_host_name,
+            skip_signature: false,
+            algorithms,
+        })
     }
 }
 
@@ -111,6 +131,9 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        if self.skip_signature {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         rustls::crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
@@ -120,6 +143,9 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        if self.skip_signature {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         rustls::crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 

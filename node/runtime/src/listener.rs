@@ -109,7 +109,8 @@ impl PublicListener {
                 headers: listener.headers.clone(),
                 ..GatewayConfig::default()
             },
-        );
+        )
+        .with_certificate_header(listener.certificate_header.clone());
         let (version_min, policy) = (listener.tls_version_min, &listener.tls_policy);
         let tls = tls.map(|tls| tls.server_config_with(version_min, policy)).transpose()?;
         // The other half of the file descriptors is for storage and peers.
@@ -270,7 +271,11 @@ impl PublicListener {
             None => self.gateway.serve_connection(TokioIo::new(stream), client, stop).await,
             Some(acceptor) => match self.ports.within(HANDSHAKE_MAX, acceptor.accept(stream)).await
             {
-                Ok(Ok(tls)) => self.gateway.serve_connection(TokioIo::new(tls), client, stop).await,
+                Ok(Ok(tls)) => {
+                    let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
+                    let chain = chain.iter().map(|der| der.to_vec()).collect();
+                    self.gateway.serve_client(TokioIo::new(tls), client, chain, stop).await
+                }
                 Ok(Err(error)) => {
                     tracing::debug!(%client, %error, "TLS handshake failed");
                     Ending::Wasted

@@ -15,7 +15,7 @@ pub(crate) use view::granted;
 use conclave_mount::Operation::{self, Delete, List, Read, Write};
 
 use crate::routes::CoreRoute;
-use crate::routes::Handler::{self, Now};
+use crate::routes::Handler::{self, Now, Waits};
 use crate::routes::Kind::{self, Reads, WritesRows};
 
 const fn route(
@@ -69,15 +69,21 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         "Look up a token by accessor. The token itself is not returned.",
     )
     .takes(&[lookup::ACCESSOR]),
-    route("auth/token/renew", Write, WritesRows, Now(renew::any), "Renew a token.")
+    route("auth/token/renew", Write, WritesRows, Waits(renew::any), "Renew a token.")
         .takes(&[lookup::TOKEN, renew::RENEW]),
-    route("auth/token/renew-self", Write, WritesRows, Now(renew::own), "Renew the caller's token.")
-        .takes(&[renew::RENEW]),
+    route(
+        "auth/token/renew-self",
+        Write,
+        WritesRows,
+        Waits(renew::own),
+        "Renew the caller's token.",
+    )
+    .takes(&[renew::RENEW]),
     route(
         "auth/token/renew-accessor",
         Write,
         WritesRows,
-        Now(renew::by_accessor),
+        Waits(renew::by_accessor),
         "Renew a token by accessor.",
     )
     .takes(&[lookup::ACCESSOR, renew::RENEW]),

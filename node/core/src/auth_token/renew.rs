@@ -2,6 +2,7 @@
 
 use conclave_mount::fields::{DurationMs, Object};
 use conclave_mount::{BodyFields, word};
+use futures::future::BoxFuture;
 use serde::Deserialize;
 
 use super::{lookup, view};
@@ -10,27 +11,33 @@ use crate::token::{self, Bounds, TokenRecord};
 use crate::{Error, Response, identity, leases};
 
 /// The token in the body.
-pub(super) fn any(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let text = lookup::token_in_body(ask)?;
-    let found = lookup::find(ask, &text)?;
-    let (hash, record) = found.ok_or_else(|| Error::invalid("token not found"))?;
-    renew(ask, &text, &hash, record)
+pub(super) fn any<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
+    Box::pin(async {
+        let text = lookup::token_in_body(ask)?;
+        let found = lookup::find(ask, &text)?;
+        let (hash, record) = found.ok_or_else(|| Error::invalid("token not found"))?;
+        renew(ask, &text, &hash, record).await
+    })
 }
 
 /// The caller's own.
-pub(super) fn own(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (text, hash) = (ask.token.expose().to_owned(), ask.caller.hash);
-    let record = TokenRecord::clone(&ask.caller.record);
-    renew(ask, &text, &hash, record)
+pub(super) fn own<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
+    Box::pin(async {
+        let (text, hash) = (ask.token.expose().to_owned(), ask.caller.hash);
+        let record = TokenRecord::clone(&ask.caller.record);
+        renew(ask, &text, &hash, record).await
+    })
 }
 
 /// The token of the accessor in the body.
-pub(super) fn by_accessor(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (hash, record) = lookup::find_accessor_in_body(ask)?;
-    renew(ask, "", &hash, record)
+pub(super) fn by_accessor<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
+    Box::pin(async {
+        let (hash, record) = lookup::find_accessor_in_body(ask)?;
+        renew(ask, "", &hash, record).await
+    })
 }
 
-fn renew(
+async fn renew(
     ask: &mut Ask<'_>,
     text: &str,
     hash: &[u8; 32],
@@ -44,7 +51,7 @@ fn renew(
         return Err(Error::invalid("lease is not renewable"));
     }
     let now_ms = ask.call.now_ms;
-    let login_ttl_ms = token::refresh(ask.core, ask.tx, &mut record)?;
+    let login_ttl_ms = token::refresh(ask.core, ask.call, ask.tx, &mut record).await?;
     // Where nobody says: what a login would give now, or else what it was given last.
     let asked_ms = match (increment, login_ttl_ms) {
         (Some(DurationMs(ms @ 1..)), _) | (_, Some(ms)) => ms,

@@ -52,6 +52,21 @@ pub(crate) fn log_in(
     untold_holder(tx, &id)
 }
 
+/// Updates an entity's external groups when one of its tokens is renewed.
+pub(crate) fn renew_groups(
+    tx: &mut Transaction,
+    entity_id: &str,
+    accessor: &str,
+    groups: &[String],
+) -> Result<(), Error> {
+    if let Some(entity) = entity(tx, entity_id)?
+        && refresh_groups(tx, &entity.id, accessor, groups)?
+    {
+        policies::touch(tx)?;
+    }
+    Ok(())
+}
+
 /// Makes an entity for a name that was never seen.
 fn meet(
     core: &Core,

@@ -42,7 +42,7 @@ mod told;
 
 pub(crate) use holder::{Holder, holder, untold_holder};
 pub(crate) use lists::count_entities;
-pub(crate) use log_in::log_in;
+pub(crate) use log_in::{log_in, renew_groups};
 pub(crate) use sweep::{note_disabled, sweep_step};
 
 use conclave_mount::Operation::{self, Delete, List, Read, Write};

@@ -17,7 +17,7 @@
 use std::time::Duration;
 
 use conclave_barrier::{NamespaceId, Transaction};
-use conclave_mount::{Effect, LEASE_PRIVATE_BYTES_MAX, NewLease};
+use conclave_mount::{Effect, LEASE_PRIVATE_BYTES_MAX, NewLease, PendingIssue};
 use conclave_ports::Elapsed;
 
 use super::record::{LeaseRecord, OutgoingRecord};
@@ -36,6 +36,8 @@ pub(crate) struct Lent {
     id: LeaseId,
     lease: LeaseRecord,
     effect: Option<Effect>,
+    /// The effect's result, if the response's data comes from it.
+    pub(crate) issue: Option<PendingIssue>,
     /// When it was planned, on this node's clock.
     planned: Duration,
 }
@@ -87,7 +89,7 @@ pub(crate) fn lend(
     answer.lease_id = id.shown().to_owned();
     answer.renewable = new.renewable;
     answer.lease_duration_s = ttl_ms / 1000;
-    Ok(Lent { id, lease, effect, planned: core.ports.clock.monotonic() })
+    Ok(Lent { id, lease, effect, issue: None, planned: core.ports.clock.monotonic() })
 }
 
 /// How long a lease lives that is only intended.
@@ -118,8 +120,13 @@ fn times(
 
 impl Lent {
     /// Makes real what the request's entry intended, if it did more than write rows.
-    pub(crate) async fn fulfil(self, core: &Core, progress: &Progress) -> Result<(), Error> {
-        let Self { id, lease, effect, planned } = self;
+    pub(crate) async fn fulfil(
+        self,
+        core: &Core,
+        progress: &Progress,
+        answer: &mut Response,
+    ) -> Result<(), Error> {
+        let Self { id, mut lease, effect, issue, planned } = self;
         let Some(Effect { limit, run }) = effect else { return Ok(()) };
         let waited = core.ports.clock.monotonic().saturating_sub(planned);
         if waited > ENTRIES_TIME_MAX {
@@ -137,8 +144,14 @@ impl Lent {
                  later",
             )),
         };
+        if let Some(issued) = issue.and_then(|mut issue| issue.try_recv().ok()?) {
+            lease.private = issued.private.unwrap_or(lease.private);
+            lease.ttl_ms = lease.ttl_ms.min(issued.ttl_ms.unwrap_or(u64::MAX));
+            answer.data = Some(issued.data);
+            answer.lease_duration_s = lease.ttl_ms / 1000;
+        }
         let real = match done {
-            Ok(()) => confirm(core, &id).await,
+            Ok(()) => confirm(core, &id, &lease).await,
             Err(error) => Err(error),
         };
         if real.is_err() {
@@ -150,7 +163,7 @@ impl Lent {
 }
 
 /// Gives the lease its own time.
-async fn confirm(core: &Core, id: &LeaseId) -> Result<(), Error> {
+async fn confirm(core: &Core, id: &LeaseId, issued: &LeaseRecord) -> Result<(), Error> {
     update(&core.barrier, |tx, now_ms| {
         let lease = store::load(tx, id)?.filter(|lease| lease.intended);
         let lease = lease.ok_or_else(|| {
@@ -159,8 +172,14 @@ async fn confirm(core: &Core, id: &LeaseId) -> Result<(), Error> {
                 "the lease expired before its credential was ready; try again",
             )
         })?;
-        let expires_ms = now_ms.saturating_add(lease.ttl_ms).min(lease.latest_ms);
-        store::prolong(tx, id, LeaseRecord { intended: false, ..lease }, expires_ms)
+        let (private, ttl_ms) = (issued.private.clone(), issued.ttl_ms);
+        let expires_ms = now_ms.saturating_add(ttl_ms).min(lease.latest_ms);
+        store::prolong(
+            tx,
+            id,
+            LeaseRecord { intended: false, private, ttl_ms, ..lease },
+            expires_ms,
+        )
     })
     .await
 }
@@ -168,7 +187,9 @@ async fn confirm(core: &Core, id: &LeaseId) -> Result<(), Error> {
 /// Has the engine take back what may be there. Where this fails, the lease ends by itself.
 async fn withdraw(core: &Core, id: &LeaseId, lease: &LeaseRecord) {
     let outcome = update(&core.barrier, |tx, _| match store::load(tx, id)? {
-        Some(lease) => store::end(tx, id, lease, false),
+        Some(stored) => {
+            store::end(tx, id, LeaseRecord { private: lease.private.clone(), ..stored }, false)
+        }
         // It had ended by then, perhaps before the effect came.
         None => {
             let (id, lease) = (id.as_str().to_owned(), lease.clone());

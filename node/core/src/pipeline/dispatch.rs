@@ -50,19 +50,22 @@ impl Core {
             Target::Mount { engine, mount, view, path, .. } => {
                 let request = call.of_engine(path, view);
                 let mut host = MountHost::new(self, tx, mount, call.now_ms);
-                let mut answer = engine.serve(host.context(&request)).await;
+                let cx = host.context(&request).with_headers(&call.request.headers);
+                let mut answer = engine.serve(cx).await;
+                let (details, issue) = (host.login, host.issue);
                 sequel.effect = host.effect.filter(|_| answer.is_ok());
                 sequel.commits_error = host.commits_on_error && answer.is_err();
                 let keeps_writes = answer.is_ok() || sequel.commits_error;
                 sequel.has_written = keeps_writes && !tx.is_empty() && !engine.is_storage_only();
                 let lease = answer.as_mut().ok().and_then(|answer| answer.lease.take());
                 let name = engine.login_name(&request);
-                let answer = login::conclude(self, answer, name.as_deref(), mount, call, tx).await;
+                let answer =
+                    login::conclude(self, answer, details, name.as_deref(), mount, call, tx).await;
                 match (answer, lease) {
                     (Ok(mut answer), Some(lease)) => {
                         let place = (&**mount, path.as_str());
-                        sequel.lent =
-                            Some(leases::lend(self, *lease, place, call, tx, &mut answer)?);
+                        let lent = leases::lend(self, *lease, place, call, tx, &mut answer)?;
+                        sequel.lent.insert(lent).issue = issue;
                         Ok(answer)
                     }
                     (answer, _) => answer,

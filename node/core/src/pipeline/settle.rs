@@ -26,11 +26,13 @@ impl Core {
         answer: Result<Response, Error>,
         mut tx: Transaction,
         progress: &Progress,
-        Sequel { lent, effect, commits_error, .. }: Sequel,
+        sequel: Sequel,
     ) -> Result<Option<Done>, Error> {
-        let tag = match effect.filter(|_| answer.is_ok()) {
-            Some(_) => idempotency::tag(&self.barrier, call, &Err(effect_not_recorded())),
-            None => idempotency::tag(&self.barrier, call, &answer),
+        let is_incomplete = sequel.effect.is_some() || sequel.awaits_data();
+        let Sequel { lent, effect, commits_error, .. } = sequel;
+        let tag = match is_incomplete && answer.is_ok() {
+            true => idempotency::tag(&self.barrier, call, &Err(effect_not_recorded())),
+            false => idempotency::tag(&self.barrier, call, &answer),
         };
         if answer.is_err() && !commits_error {
             tx = self.barrier.transaction(tx.view().clone());
@@ -125,6 +127,13 @@ pub(super) struct Sequel {
     pub(super) commits_error: bool,
     /// Whether an engine with a route table has writes to commit.
     pub(super) has_written: bool,
+}
+
+impl Sequel {
+    /// Whether the response's data comes from the lease's effect.
+    pub(super) fn awaits_data(&self) -> bool {
+        self.lent.as_ref().is_some_and(|lent| lent.issue.is_some())
+    }
 }
 
 /// What a request has come to.

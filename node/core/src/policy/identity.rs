@@ -46,7 +46,7 @@ pub(crate) struct GroupView {
 impl IdentityView {
     /// The value that a template names, as in `identity.entity.metadata.team`. An empty value is
     /// none.
-    pub(super) fn value(&self, selector: &str) -> Option<&str> {
+    pub(crate) fn value(&self, selector: &str) -> Option<&str> {
         let value = if let Some(rest) = selector.strip_prefix("identity.entity.") {
             self.entity_value(rest)
         } else if let Some(rest) = selector.strip_prefix("identity.groups.") {

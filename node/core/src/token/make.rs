@@ -53,6 +53,8 @@ pub(crate) struct NewToken {
     pub(crate) entity_id: String,
     /// Whether it is to open a wrapped answer.
     pub(crate) wraps: bool,
+    /// The auth method's data for renewals.
+    pub(crate) login_private: bytes::Bytes,
 }
 
 impl NewToken {
@@ -117,6 +119,7 @@ pub(crate) fn make(
         path: new.path,
         mount_path_bytes: new.mount_path_bytes,
         metadata: new.metadata,
+        login_private: if is_batch { bytes::Bytes::new() } else { new.login_private },
         ttl_ms,
         expires_ms: if ttl_ms == 0 { 0 } else { now_ms.saturating_add(ttl_ms) },
         explicit_max_ttl_ms: new.explicit_max_ttl_ms,

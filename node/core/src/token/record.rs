@@ -105,6 +105,9 @@ pub(crate) struct TokenRecord {
     /// How many bytes of `path` are the mount's of the auth method that gave it; 0: no login did.
     #[prost(uint32, tag = "25")]
     pub(crate) mount_path_bytes: u32,
+    /// The auth method's data for renewals. It is never shown.
+    #[prost(bytes = "bytes", tag = "26")]
+    pub(crate) login_private: bytes::Bytes,
 }
 
 impl TokenRecord {
@@ -226,6 +229,8 @@ mod tests {
              08a2010165a80102b2010108c00109c8010a"
                 .replace(' ', "")
         );
+        record = TokenRecord { login_private: "p".into(), ..TokenRecord::default() };
+        assert_eq!(hex::encode(record.encode_to_vec()), "d2010170");
         let pointer = AccessorRecord { token_hash: vec![9] };
         assert_eq!(hex::encode(pointer.encode_to_vec()), "0a0109");
     }

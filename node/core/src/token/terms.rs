@@ -5,16 +5,23 @@
 //! one revokes nothing: its tokens live to their end, as they were given. Children answer to their own rows.
 
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
 use conclave_barrier::Transaction;
-use conclave_mount::TokenFields;
+use conclave_mount::{IssuedLogin, TokenFields};
 
 use super::authenticate::check_address;
 use super::record::TokenRecord;
 use super::{DEFAULT_POLICY, store, tighter};
+use crate::call::Call;
+use crate::host::MountHost;
 use crate::mounts::{MountRecord, MountTable};
 use crate::storage::MountStorage;
-use crate::{Core, Error};
+use crate::{Core, Error, ErrorCode, identity};
+
+/// How long an auth method's renewal hook may take.
+const RENEWAL_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// Refuses a use from where the token's role or user lets no token work any more.
 pub(crate) fn check_networks(
@@ -42,22 +49,28 @@ pub(crate) fn check_networks(
 ///
 /// # Errors
 /// `InvalidRequest` where no such token would be given now.
-pub(crate) fn refresh(
+pub(crate) async fn refresh(
     core: &Core,
+    call: &Call<'_>,
     tx: &mut Transaction,
     token: &mut TokenRecord,
 ) -> Result<Option<u64>, Error> {
-    core.at_home(tx, token.namespace()?, |tx| refresh_here(core, tx, token))
+    let here = tx.namespace();
+    core.enter(tx, token.namespace()?)?;
+    let refreshed = refresh_here(core, call, tx, token).await;
+    core.enter(tx, here)?;
+    refreshed
 }
 
-fn refresh_here(
+async fn refresh_here(
     core: &Core,
+    call: &Call<'_>,
     tx: &mut Transaction,
     token: &mut TokenRecord,
 ) -> Result<Option<u64>, Error> {
     let table = core.mounts.at(tx)?;
     if let Some(mount) = method_of(&table, token) {
-        let fields = fields_of(core, tx, mount, token)?;
+        let fields = renewed_fields(core, call, tx, mount, token).await?;
         let fields = fields.ok_or_else(|| not_renewed("its user or role was deleted"))?;
         if !gives_policies(&fields, token) {
             return Err(not_renewed("policies have changed"));
@@ -80,6 +93,35 @@ fn refresh_here(
         token.explicit_max_ttl_ms = tighter(token.explicit_max_ttl_ms, role.explicit_max_ttl_ms);
     }
     Ok(None)
+}
+
+/// Calls the auth method's renewal hook, or reads the role if it has none.
+async fn renewed_fields(
+    core: &Core,
+    call: &Call<'_>,
+    tx: &mut Transaction,
+    mount: &MountRecord,
+    token: &TokenRecord,
+) -> Result<Option<TokenFields>, Error> {
+    let path = token.path.get(token.mount_path_bytes as usize..).unwrap_or_default();
+    let mut request = call.of_engine(path, &Arc::new(mount.view(&core.settings)));
+    // It may hold the token, which engines never see.
+    request.body.clear();
+    let login =
+        IssuedLogin { metadata: token.metadata.clone(), private: token.login_private.clone() };
+    let mut host = MountHost::new(core, tx, mount, call.now_ms);
+    let cx = host.context(&request).with_headers(&call.request.headers);
+    let Some(hook) = core.engines.of(mount)?.renew_login(cx, &login) else {
+        return fields_of(core, tx, mount, token);
+    };
+    let timed_out =
+        |_| Error::new(ErrorCode::Unavailable, "the auth method timed out; retry the renewal");
+    let renewal = core.ports.within(RENEWAL_TIME_MAX, hook).await.map_err(timed_out)??;
+    if let Some(groups) = &renewal.groups {
+        identity::renew_groups(tx, &token.entity_id, &mount.accessor, groups)?;
+    }
+    let policies = super::derive_policies(&renewal.fields.policies, false);
+    Ok(Some(TokenFields { policies, ..renewal.fields }))
 }
 
 /// Whether the user or role of a login is there, and gives all of its policies.

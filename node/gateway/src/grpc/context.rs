@@ -18,6 +18,7 @@ use tonic::Status;
 
 use super::{Arrival, Handlers};
 use crate::admission::Permit;
+use crate::client::{self, Certificates};
 use crate::refusal::Refusal;
 use crate::{head, json, pace};
 
@@ -27,6 +28,7 @@ pub(super) struct Context {
     namespace: String,
     client: Option<IpAddr>,
     headers: HeaderMap,
+    certificates: Option<Certificates>,
     wrap: Option<Wrap>,
     codes: PassCodes,
     time_limit: Option<Duration>,
@@ -105,6 +107,7 @@ pub(super) fn open<T>(request: tonic::Request<T>) -> Result<(Context, T), Status
         time_limit: headers.get("grpc-timeout").and_then(|value| parse_timeout(value.as_bytes())),
         standing: arrival.standing,
         permit: arrival.permit,
+        certificates: extensions.remove(),
         headers,
     };
     Ok((context, message))
@@ -150,6 +153,9 @@ impl Handlers {
         }
         json::check_object(&ask.body, &self.caller.json)?;
         let limit = self.caller.time_limit;
+        let certificates =
+            client::chain(&ask.path, &context.headers, context.certificates.as_ref())?;
+        let audited = head::audited(&context.headers, self.caller.service.audited_headers());
         let request = core::Request {
             id: self.caller.service.make_request_id(),
             operation: ask.operation,
@@ -159,7 +165,7 @@ impl Handlers {
             body: ask.body,
             query: ask.query,
             client: context.client,
-            headers: head::audited(&context.headers, self.caller.service.audited_headers()),
+            headers: core::Client { certificates, ..Default::default() }.add_to(audited),
             forwarded_from: String::new(),
             idempotency: ask.request_id.map(idempotency).transpose()?,
             read_level: ask

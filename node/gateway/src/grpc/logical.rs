@@ -41,9 +41,10 @@ impl Logical for Handlers {
         };
         let answered = self.call(context.in_namespace(message.namespace), ask).await;
         let answered = answered.map_err(|refusal| status_within(refusal, data_bytes_max))?;
+        let text = raw_text(&answered.response);
         Ok(Response::new(LogicalResponse {
-            bare: bare && answered.response.wrap_info.is_none(),
-            data: answered.response.data.unwrap_or_default(),
+            bare: (bare || text.is_some()) && answered.response.wrap_info.is_none(),
+            data: text.or(answered.response.data).unwrap_or_default(),
             warnings: answered.response.warnings,
             request_id: answered.id,
             revision: answered.response.revision,
@@ -63,6 +64,16 @@ impl Handlers {
         let now_ms = self.caller.ports.clock.wall_ms();
         status::document(path, &self.caller.status(), now_ms)
     }
+}
+
+/// A successful raw response that is text, as clients get it from HTTP: a JSON object, or else a string.
+fn raw_text(response: &core::Response) -> Option<Bytes> {
+    let status = response.status.filter(|status| *status < 300);
+    let body = core::Raw::decode(status, response.data.as_deref())?.body;
+    if body.starts_with(b"{") {
+        return Some(body);
+    }
+    serde_json::to_vec(std::str::from_utf8(&body).ok()?).ok().map(Bytes::from)
 }
 
 /// How much of an error's data the client says that it takes.

@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use conclave_core as core;
 use conclave_core::{CanonicalPath, Operation};
-use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
-use super::{Answer, HttpDoor, ceremony, json_answer, sdk};
+use super::{Answer, HttpDoor, ceremony, json_answer, raw, sdk};
 use crate::gateway::Peer;
-use crate::head;
 use crate::inbound::Inbound;
 use crate::refusal::Refusal;
 use crate::routes::{Endpoint, is_of_keys};
+use crate::{client, head};
 
 impl HttpDoor {
     pub(super) async fn logical(
@@ -29,7 +29,8 @@ impl HttpDoor {
             (Err(refusal), Some(endpoint)) => return endpoint.refuse(named(&id)(refusal)),
             (Err(refusal), None) => return Err(named(&id)(refusal)),
         };
-        let mut answer = enveloped(&id, &response, shape);
+        let mut answer =
+            raw::response(&response).unwrap_or_else(|| enveloped(&id, &response, shape));
         if let Some(endpoint) = endpoint {
             endpoint.mark(answer.headers_mut());
         }
@@ -52,9 +53,13 @@ impl HttpDoor {
         peer: Peer,
     ) -> Result<core::Response, Refusal> {
         let mut query = head::query(request.uri())?;
+        let mut client = client::details(path, request.headers(), request.extensions().get())?;
         let (operation, path) = if asks_for_help(&request) {
             query.insert("help".into(), "1".into());
             (Operation::Read, path.strip_suffix('/').unwrap_or(path))
+        } else if request.method() == Method::HEAD {
+            client.is_head = true;
+            (Operation::Read, path)
         } else {
             (head::operation(request.method(), &mut query)?, path)
         };
@@ -98,7 +103,7 @@ impl HttpDoor {
             // Parameters mean nothing beside a body.
             query: if takes_body { head::Query::new() } else { query },
             client: Some(peer.address),
-            headers: audited,
+            headers: client.add_to(audited),
             forwarded_from: String::new(),
             idempotency,
             read_level,

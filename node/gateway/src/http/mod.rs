@@ -8,6 +8,7 @@ mod logical;
 mod metrics;
 mod monitor;
 mod openid;
+mod raw;
 mod sdk;
 mod snapshot;
 mod status;
@@ -125,10 +126,12 @@ impl HttpDoor {
         standing: &mut Option<Standing>,
     ) -> Result<Response<AnswerBody>, Refusal> {
         self.caller.restrictions.check_header(&request)?;
-        if let Some(target) = path::without_repeated_slashes(request.uri()) {
-            return Err(Refusal::unclean_path(target));
-        }
-        let path = path::decode(request.uri().path())?;
+        let path =
+            match (raw::ocsp_path(request.uri()), path::without_repeated_slashes(request.uri())) {
+                (Some(path), _) => path,
+                (None, Some(target)) => return Err(Refusal::unclean_path(target)),
+                (None, None) => path::decode(request.uri().path())?,
+            };
         let path = path.strip_prefix("v1/").ok_or_else(|| sdk::outside_api(request.headers()))?;
         let path = self.split_namespace(path, request.headers_mut())?;
         *route = telemetry::route_template(path);
@@ -211,7 +214,11 @@ impl HttpDoor {
     ) -> Result<(Bytes, Arc<Permit>), Refusal> {
         // One that says two things is JSON, as without the header.
         let may_be_form = head::is_media_type(request.headers(), form::MEDIA_TYPE).unwrap_or(false);
+        let is_binary = raw::is_binary(request.headers());
         let (mut body, permit) = self.read_body(request).await?;
+        if is_binary {
+            return Ok((conclave_core::Raw::request_body(&body), permit));
+        }
         if may_be_form && form::is_form(&body) {
             body = form::to_object(&body, &self.caller.json)?;
         }

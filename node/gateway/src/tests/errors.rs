@@ -21,7 +21,6 @@ async fn wrong_methods_and_media_are_refused_by_name() {
     for line in [
         "OPTIONS /v1/echo/a",
         "OPTIONS /v1/sys/health",
-        "HEAD /v1/echo/a",
         "TRACE /v1/echo/a",
         "PUT /v1/sys/health",
         "POST /v1/sys/leader",

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
-use conclave_gateway::{Proxies, ResponseHeaders};
+use conclave_gateway::{CertificateHeader, Proxies, ResponseHeaders};
 use conclave_mount::Networks;
 use http::{HeaderName, HeaderValue};
 
@@ -22,6 +22,22 @@ pub(super) fn read_proxies(section: &mut Section) -> Result<Option<Proxies>, Con
         requires_header: section.boolean("x_forwarded_for_reject_not_present")?.unwrap_or(true),
     };
     Ok(networks.map(|_| proxies))
+}
+
+/// `x_forwarded_for_client_cert_header` of a listener.
+pub(super) fn read_certificate_header(
+    section: &mut Section,
+    proxies: Option<&Proxies>,
+    warnings: &mut Vec<String>,
+) -> Result<Option<CertificateHeader>, ConfigError> {
+    const KEY: &str = "x_forwarded_for_client_cert_header";
+    let Some(name) = section.string(KEY)? else { return Ok(None) };
+    let name = HeaderName::try_from(name).map_err(|_| section.wrong(KEY, "a header name"))?;
+    if proxies.is_none() {
+        let key = section.key(KEY);
+        warnings.push(format!("`{key}` has no effect: `{PROXY_ADDRESSES}` is not set"));
+    }
+    Ok(proxies.map(|proxies| CertificateHeader { name, proxies: proxies.networks.clone() }))
 }
 
 /// Addresses and CIDR blocks; `None` if there are none. A port after an address is ignored.

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use conclave_gateway::{HttpTimeouts, JsonLimits, Proxies, ResponseHeaders, Restrictions};
+use conclave_gateway::{
+    CertificateHeader, HttpTimeouts, JsonLimits, Proxies, ResponseHeaders, Restrictions,
+};
 use conclave_mount::Networks;
 
 use super::section::Section;
@@ -40,6 +42,8 @@ pub struct Listener {
     pub json: JsonLimits,
     /// Who may say in `X-Forwarded-For` where a request comes from; without them nobody.
     pub proxies: Option<Proxies>,
+    /// The header in which those proxies pass on client certificates.
+    pub certificate_header: Option<CertificateHeader>,
     /// What HTTP answers carry beside their own headers.
     pub headers: ResponseHeaders,
     /// Whether metrics are served without a token.
@@ -74,6 +78,8 @@ pub struct TlsPolicy {
     pub cipher_suites: Vec<String>,
     /// If set, clients must present a certificate issued by a CA in this PEM file.
     pub client_ca_file: Option<PathBuf>,
+    /// Whether clients are not asked for a certificate. `client_ca_file` overrides it.
+    pub disable_client_certs: bool,
 }
 
 /// The socket of a `listener "unix"`.
@@ -149,6 +155,7 @@ fn read_listener(
     let mut restrictions = read_restrictions(section)?;
     let (unauthenticated_metrics_access, metrics_only) =
         read_telemetry(section, &mut restrictions, warnings)?;
+    let proxies = headers::read_proxies(section)?;
     Ok(Listener {
         address,
         socket,
@@ -170,7 +177,8 @@ fn read_listener(
         // Zero stands for `default_max_request_duration` until that is read.
         request_duration_max: section.duration("max_request_duration")?.unwrap_or_default(),
         json: read_json_limits(section)?,
-        proxies: headers::read_proxies(section)?,
+        certificate_header: headers::read_certificate_header(section, proxies.as_ref(), warnings)?,
+        proxies,
         headers: headers::read_custom(section)?,
         unauthenticated_metrics_access,
     })
@@ -281,7 +289,8 @@ fn read_tls_policy(
         (_, ca_file) => ca_file,
     };
     let cipher_suites = section.items("tls_cipher_suites")?;
-    Ok(TlsPolicy { version_max, cipher_suites, client_ca_file })
+    let disable_client_certs = section.boolean("tls_disable_client_certs")?.unwrap_or(false);
+    Ok(TlsPolicy { version_max, cipher_suites, client_ca_file, disable_client_certs })
 }
 
 fn read_tls_version(

@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 use conclave_core::Settings;
 use conclave_hcl::Body;
-use conclave_network::AddressRule;
+use conclave_network::{AddressRule, Validation};
 
 pub use address::{Address, ApiAddr, NodeName};
 pub use audit::AuditConfig;
@@ -185,7 +185,8 @@ impl Config {
             log_format: read_log_format(&mut root)?,
             log_file: root.path("log_file")?,
             settings: settings::read(&mut root, overrides, &mut warnings)?,
-            outbound_allow: read_outbound_allow(&mut root)?,
+            outbound_allow: read_outbound_allow(&mut root)?
+                .with_validation(read_acme(&mut root, &mut warnings)?),
             pid_file: root.path("pid_file")?,
             danger_record_peer_frames: read_peer_recording(&mut root, &mut warnings)?,
             listeners,
@@ -224,6 +225,19 @@ fn read_outbound_allow(root: &mut Section) -> Result<AddressRule, ConfigError> {
     let expected = "IP addresses, CIDR blocks, host names or `*.domain`, without a scheme or port";
     AddressRule::parse(root.items("outbound_allow")?)
         .map_err(|_| root.wrong("outbound_allow", expected))
+}
+
+fn read_acme(root: &mut Section, warnings: &mut Vec<String>) -> Result<Validation, ConfigError> {
+    let mut acme = Validation::default();
+    let Some(mut section) = root.section("acme")? else { return Ok(acme) };
+    acme.allow_loopback = section.boolean("allow_loopback")?.unwrap_or(false);
+    for (key, port) in [("http_port", &mut acme.http_port), ("tls_port", &mut acme.tls_port)] {
+        if let Some(given) = section.integer(key, 1..=u16::MAX.into())? {
+            *port = u16::try_from(given).expect("the range was checked");
+        }
+    }
+    section.finish(warnings)?;
+    Ok(acme)
 }
 
 fn read_telemetry(root: &mut Section, warnings: &mut Vec<String>) -> Result<(), ConfigError> {

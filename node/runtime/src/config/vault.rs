@@ -113,10 +113,8 @@ pub(super) const LISTENER: &[Ignored] = &[
     ("tls_acme_test_ca_directory", NO_ACME),
     ("tls_auto_reload", RELOAD_BY_SIGNAL),
     ("tls_auto_reload_interval", RELOAD_BY_SIGNAL),
-    ("tls_disable_client_certs", None),
     ("tls_key_exchange_preferences", NOT_IMPLEMENTED),
     ("tls_prefer_server_cipher_suites", None),
-    ("x_forwarded_for_client_cert_header", Some("there is no TLS certificate auth method")),
     ("x_forwarded_for_client_cert_header_decoders", None),
 ];
 

@@ -6,6 +6,7 @@
 //! all sealed, or whose clocks are wrong, never locks itself out. The possession of the key is
 //! proven in every handshake; sessions are never resumed.
 
+mod any_client;
 mod authority;
 mod dev;
 mod identity;

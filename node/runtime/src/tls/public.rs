@@ -13,6 +13,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{RootCertStore, ServerConfig};
 use zeroize::Zeroizing;
 
+use super::any_client::AnyClient;
 use super::{TlsError, dev, provider, read_file};
 use crate::config::{TlsFiles, TlsPolicy, TlsVersion};
 
@@ -112,7 +113,8 @@ impl PublicTls {
         }
         let verifier = match &policy.client_ca_file {
             Some(ca_file) => client_verifier(ca_file)?,
-            None => WebPkiClientVerifier::no_client_auth(),
+            None if policy.disable_client_certs => WebPkiClientVerifier::no_client_auth(),
+            None => Arc::new(AnyClient(provider.signature_verification_algorithms)),
         };
         let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&versions)

@@ -55,6 +55,15 @@ pub(super) fn base(
     configured: &str,
     tx: &mut Transaction,
 ) -> Result<String, Error> {
+    base_in(core, &place.namespace.path, configured, tx)
+}
+
+fn base_in(
+    core: &Core,
+    namespace_path: &str,
+    configured: &str,
+    tx: &mut Transaction,
+) -> Result<String, Error> {
     let mut origin = configured.to_owned();
     if origin.is_empty() {
         origin = load(tx)?.default_issuer;
@@ -62,12 +71,21 @@ pub(super) fn base(
     if origin.is_empty() {
         origin = core.operator.api_addr();
     }
-    Ok(format!("{}/v1/{}", origin.trim_end_matches('/'), place.whole("identity/oidc")))
+    Ok(format!("{}/v1/{namespace_path}identity/oidc", origin.trim_end_matches('/')))
 }
 
 /// The issuer of identity tokens.
 pub(super) fn issuer(call: &Call<'_>, core: &Core, tx: &mut Transaction) -> Result<String, Error> {
-    base(core, call.place, &load(tx)?.issuer, tx)
+    issuer_in(core, &call.place.namespace.path, tx)
+}
+
+/// [`issuer`] outside a request.
+pub(super) fn issuer_in(
+    core: &Core,
+    namespace_path: &str,
+    tx: &mut Transaction,
+) -> Result<String, Error> {
+    base_in(core, namespace_path, &load(tx)?.issuer, tx)
 }
 
 /// Stores the cluster's address as the default issuer, unless one is stored. Verifiers compare the

@@ -36,7 +36,7 @@ pub(super) struct Unverified<'a> {
 pub(super) fn sign(
     tx: &mut Transaction,
     key: &KeyRecord,
-    claims: &Map<String, Value>,
+    claims: &impl Serialize,
 ) -> Result<String, Error> {
     let pair = key.signing.as_ref().ok_or_else(|| Error::internal("a key has no pair yet"))?;
     let header = Header { alg: pair.algorithm().name().to_owned(), kid: pair.id.clone() };

@@ -23,6 +23,7 @@ mod keys;
 mod roles;
 mod token;
 mod well_known;
+mod workload;
 
 // What the above stands on.
 mod algorithm;
@@ -39,6 +40,7 @@ mod tests;
 
 pub(crate) use provider::{PROVIDER_ROUTES, SpentCodes, is_spent, spend, sweep_codes};
 pub(crate) use upkeep::{KeyUpkeep, step as upkeep};
+pub(crate) use workload::workload_token;
 
 use conclave_mount::Operation::{self, Delete, List, Read, Write};
 
@@ -134,6 +136,22 @@ pub(crate) const ROUTES: &[CoreRoute] = &[
         Reads,
         AnybodyNow(well_known::keys),
         "Read the public keys that verify identity tokens.",
+    )
+    .tokenless(Always),
+    route(
+        "identity/oidc/plugins/.well-known/openid-configuration",
+        Read,
+        Reads,
+        AnybodyNow(workload::discovery),
+        "Read the discovery document of workload identity tokens.",
+    )
+    .tokenless(Always),
+    route(
+        "identity/oidc/plugins/.well-known/keys",
+        Read,
+        Reads,
+        AnybodyNow(workload::keys),
+        "Read the public keys that verify workload identity tokens.",
     )
     .tokenless(Always),
 ];

@@ -15,7 +15,11 @@ use crate::{Error, Response};
 
 /// Where the tokens are from and where their keys are.
 pub(super) fn discovery(ask: Anybody<'_>) -> Result<Response, Error> {
-    let issuer = config::issuer(ask.call, ask.core, ask.tx)?;
+    document(&config::issuer(ask.call, ask.core, ask.tx)?)
+}
+
+/// The discovery document of an issuer.
+pub(super) fn document(issuer: &str) -> Result<Response, Error> {
     Response::json(&json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/.well-known/keys"),

@@ -20,6 +20,7 @@ audit "syslog" { options {} }
 audit "socket" { options { address = "a:1" } }
 backup "a" { interval = "1h" storage_type = "aws-s3" aws_s3_bucket = "b" }
 initialize "a" { request "b" { operation = "read" path = "sys/mounts" } }
+acme {}
 peer_unseal {}
 raft {}
 telemetry {}

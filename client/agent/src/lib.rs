@@ -1,1 +1,3 @@
 //! The agent and the API proxy.
+
+pub mod child;

@@ -1,0 +1,73 @@
+//! Supervision of a child process, shared by the agent and `conclave run`.
+
+use std::future::poll_fn;
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::task::Poll;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::process::Child;
+use tokio::signal::unix::{self, SignalKind};
+
+/// The signals that a supervisor forwards. Once they are caught, they no longer end this process.
+pub struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    /// Starts catching the signals. Call it before spawning the child, so that none is missed.
+    pub fn listen() -> io::Result<Self> {
+        let listen = |signal: Signal| {
+            unix::signal(SignalKind::from_raw(signal.as_raw())).map(|stream| (signal, stream))
+        };
+        FORWARDED.into_iter().map(listen).collect::<io::Result<_>>().map(Self)
+    }
+
+    /// Waits for a signal. Cancel-safe.
+    pub async fn next(&mut self) -> Signal {
+        poll_fn(|context| {
+            for (signal, stream) in &mut self.0 {
+                if stream.poll_recv(context).is_ready() {
+                    return Poll::Ready(*signal);
+                }
+            }
+            Poll::Pending
+        })
+        .await
+    }
+}
+
+/// Forwards signals until the child exits, and returns its [`exit_code`]. Cancel-safe.
+pub async fn wait(child: &mut Child, signals: &mut Signals) -> io::Result<u8> {
+    loop {
+        tokio::select! {
+            status = child.wait() => return status.map(exit_code),
+            signal = signals.next() => send(child, signal),
+        }
+    }
+}
+
+/// The exit code as a shell reports it: 128 plus the signal's number for a killed process.
+pub fn exit_code(status: ExitStatus) -> u8 {
+    status.code().or(status.signal().map(|signal| 128 + signal)).map_or(1, |code| code as u8)
+}
+
+/// Signals a child, unless it has exited.
+pub(crate) fn send(child: &Child, signal: Signal) {
+    if let Some(pid) = pid(child) {
+        let _ = kill_process(pid, signal);
+    }
+}
+
+pub(crate) fn pid(child: &Child) -> Option<Pid> {
+    Pid::from_raw(child.id()?.try_into().ok()?)
+}
+
+const FORWARDED: [Signal; 7] = [
+    Signal::HUP,
+    Signal::INT,
+    Signal::QUIT,
+    Signal::TERM,
+    Signal::USR1,
+    Signal::USR2,
+    Signal::WINCH,
+];

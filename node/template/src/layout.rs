@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 
-/// Formats a time. Text that is not part of Go's reference time is copied.
-pub(crate) fn format(layout: &str, now_ms: u64) -> String {
+/// Formats a Unix time in milliseconds by a Go layout. Text that is not part of Go's reference time is copied.
+pub fn format(layout: &str, now_ms: u64) -> String {
     let time = i64::try_from(now_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     let time = time.unwrap_or(Timestamp::MAX);
     let (mut output, mut rest) = (String::new(), layout);

@@ -24,6 +24,8 @@ use std::sync::Arc;
 
 use gotmpl::{MissingKey, Value};
 
+pub use layout::format as format_time;
+
 /// A parsed template.
 pub struct Template(gotmpl::Template);
 

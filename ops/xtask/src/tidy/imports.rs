@@ -38,7 +38,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-gcp", &["mount", "cloud", "hcl", "jwt"]),
     ("conclave-kubernetes", &["mount", "template", "jwt"]),
     ("conclave-ldap", &["mount", "network", "template"]),
-    ("conclave-agent", &["sdk", "hcl"]),
+    ("conclave-agent", &["sdk", "hcl", "template"]),
     ("conclave-injector", &[]),
     ("conclave-ui", &[]),
     ("conclave-e2e", &["testkit"]),

@@ -1,1 +1,65 @@
-//! PEM, certificate, CRL and OCSP handling shared by PKI and certificate login.
+//! Keys, certificates, CSRs, CRLs and OCSP, shared by the PKI engine and certificate login.
+//!
+//! The `der` and `x509-cert` crates encode and parse; `aws-lc-rs` signs and verifies. This crate has
+//! no clock and makes no policy decisions. Times are Unix seconds.
+
+pub mod pem;
+
+mod algorithm;
+mod private_key;
+mod public_key;
+mod signed;
+
+mod certificate;
+mod crl;
+mod csr;
+pub mod ocsp;
+
+mod alt_names;
+pub mod extension;
+mod name;
+pub mod oid;
+mod serial;
+
+pub use algorithm::{Algorithm, Hash};
+pub use alt_names::AltNames;
+pub use certificate::{Certificate, Template};
+pub use crl::{Crl, CrlEntry, CrlTemplate};
+pub use csr::Csr;
+pub use der::asn1::ObjectIdentifier as Oid;
+pub use name::Name;
+pub use private_key::PrivateKey;
+pub use public_key::{KeyType, PublicKey};
+pub use serial::{Serial, colon_hex};
+pub use signed::Signer;
+pub use x509_cert::ext::Extension;
+
+/// Why an input is unusable. The message holds no key material.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(String);
+
+/// The result of this crate's functions.
+pub type Result<T> = std::result::Result<T, Error>;
+
+impl Error {
+    fn new(message: impl Into<String>) -> Self {
+        Self(message.into())
+    }
+}
+
+impl From<der::Error> for Error {
+    fn from(error: der::Error) -> Self {
+        Self(format!("invalid ASN.1: {error}"))
+    }
+}
+
+impl From<aws_lc_rs::error::Unspecified> for Error {
+    fn from(_: aws_lc_rs::error::Unspecified) -> Self {
+        Self::new("a cryptographic operation failed")
+    }
+}
+
+fn date_time(seconds: u64) -> der::Result<der::DateTime> {
+    der::DateTime::from_unix_duration(std::time::Duration::from_secs(seconds))
+}

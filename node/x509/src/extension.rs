@@ -1,0 +1,173 @@
+//! Builders for the extensions of RFC 5280. Those that hold a list return `None` for an empty one.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use der::asn1::OctetString;
+use der::flagset::FlagSet;
+use der::{Any, DecodeOwned, Encode};
+use x509_cert::ext::pkix::certpolicy::{PolicyInformation, PolicyQualifierInfo};
+use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
+use x509_cert::ext::pkix::crl::dp::DistributionPoint;
+use x509_cert::ext::pkix::name::{DistributionPointName, GeneralName};
+use x509_cert::ext::pkix::{
+    AccessDescription, AuthorityKeyIdentifier, BasicConstraints, KeyUsage, NameConstraints,
+};
+
+use crate::alt_names::{ascii, uri};
+use crate::{AltNames, Error, Extension, Oid, Result, oid};
+
+/// The `keyCertSign` bit of [`key_usage`].
+pub const CERT_SIGN: u16 = 1 << 5;
+/// The `cRLSign` bit of [`key_usage`].
+pub const CRL_SIGN: u16 = 1 << 6;
+
+/// An extension with a value that is already encoded.
+pub fn raw(id: Oid, critical: bool, value: Vec<u8>) -> Result<Extension> {
+    Ok(Extension { extn_id: id, critical, extn_value: OctetString::new(value)? })
+}
+
+/// Basic constraints.
+pub fn basic_constraints(ca: bool, path_length: Option<u8>) -> Result<Extension> {
+    encode(oid::BASIC_CONSTRAINTS, true, &BasicConstraints { ca, path_len_constraint: path_length })
+}
+
+/// Key usage. `1 << n` is bit `n` of the ASN.1 definition.
+pub fn key_usage(bits: u16) -> Result<Option<Extension>> {
+    let usage = KeyUsage(FlagSet::new_truncated(bits));
+    (bits != 0).then(|| encode(oid::KEY_USAGE, true, &usage)).transpose()
+}
+
+/// Extended key usage.
+pub fn extended_key_usage(purposes: Vec<Oid>) -> Result<Option<Extension>> {
+    list(oid::EXTENDED_KEY_USAGE, false, purposes)
+}
+
+/// The subject key identifier.
+pub fn subject_key_id(id: &[u8]) -> Result<Extension> {
+    encode(oid::SUBJECT_KEY_ID, false, &OctetString::new(id)?)
+}
+
+/// The authority key identifier.
+pub fn authority_key_id(id: &[u8]) -> Result<Extension> {
+    let key_identifier = Some(OctetString::new(id)?);
+    let value = AuthorityKeyIdentifier { key_identifier, ..Default::default() };
+    encode(oid::AUTHORITY_KEY_ID, false, &value)
+}
+
+/// Authority information access.
+pub fn authority_info_access(ocsp: &[String], issuers: &[String]) -> Result<Option<Extension>> {
+    let mut entries = Vec::new();
+    for (access_method, urls) in [(oid::OCSP, ocsp), (oid::CA_ISSUERS, issuers)] {
+        for url in urls {
+            entries.push(AccessDescription { access_method, access_location: uri(url)? });
+        }
+    }
+    list(oid::AUTHORITY_INFO_ACCESS, false, entries)
+}
+
+/// [`oid::CRL_DISTRIBUTION_POINTS`] or [`oid::FRESHEST_CRL`].
+pub fn distribution_points(id: Oid, urls: &[String]) -> Result<Option<Extension>> {
+    let points = urls.iter().map(|url| {
+        let distribution_point = Some(DistributionPointName::FullName(vec![uri(url)?]));
+        Ok(DistributionPoint { distribution_point, reasons: None, crl_issuer: None })
+    });
+    list(id, false, points.collect::<Result<_>>()?)
+}
+
+/// A certificate policy.
+pub struct Policy {
+    /// The policy's identifier.
+    pub id: Oid,
+    /// The URL of the practice statement, or an empty string.
+    pub cps: String,
+    /// A notice for users, or an empty string.
+    pub notice: String,
+}
+
+/// Certificate policies.
+pub fn policies(policies: Vec<Policy>) -> Result<Option<Extension>> {
+    let qualifier = |id, any| PolicyQualifierInfo { policy_qualifier_id: id, qualifier: Some(any) };
+    let mut entries = Vec::new();
+    for Policy { id, cps, notice } in policies {
+        let mut qualifiers = Vec::new();
+        if !cps.is_empty() {
+            qualifiers.push(qualifier(oid::POLICY_CPS, Any::encode_from(&ascii(&cps)?)?));
+        }
+        if !notice.is_empty() {
+            qualifiers.push(qualifier(oid::POLICY_NOTICE, Any::encode_from(&vec![notice])?));
+        }
+        let policy_qualifiers = non_empty(qualifiers);
+        entries.push(PolicyInformation { policy_identifier: id, policy_qualifiers });
+    }
+    list(oid::CERTIFICATE_POLICIES, false, entries)
+}
+
+/// The permitted or excluded half of name constraints.
+#[derive(Default)]
+pub struct Subtrees {
+    /// DNS domains.
+    pub dns: Vec<String>,
+    /// Email addresses or domains.
+    pub emails: Vec<String>,
+    /// Domains of URIs.
+    pub uris: Vec<String>,
+    /// Addresses with their masks.
+    pub networks: Vec<[IpAddr; 2]>,
+}
+
+impl Subtrees {
+    fn encode(self) -> Result<Option<Vec<GeneralSubtree>>> {
+        let Self { dns, emails, uris, networks } = self;
+        let mut names = AltNames { dns, emails, uris, ..AltNames::default() }.general_names()?;
+        for network in networks {
+            let octets = network.map(|address| match address {
+                IpAddr::V4(v4) => v4.octets().to_vec(),
+                IpAddr::V6(v6) => v6.octets().to_vec(),
+            });
+            names.push(GeneralName::IpAddress(OctetString::new(octets.concat())?));
+        }
+        let subtree = |base| GeneralSubtree { base, minimum: 0, maximum: None };
+        Ok(non_empty(names.into_iter().map(subtree).collect()))
+    }
+}
+
+/// Name constraints.
+pub fn name_constraints(permitted: Subtrees, excluded: Subtrees) -> Result<Option<Extension>> {
+    match (permitted.encode()?, excluded.encode()?) {
+        (None, None) => Ok(None),
+        (permitted_subtrees, excluded_subtrees) => {
+            let value = NameConstraints { permitted_subtrees, excluded_subtrees };
+            encode(oid::NAME_CONSTRAINTS, true, &value).map(Some)
+        }
+    }
+}
+
+pub(crate) fn encode(id: Oid, critical: bool, value: &impl Encode) -> Result<Extension> {
+    raw(id, critical, value.to_der()?)
+}
+
+pub(crate) fn list<T: Encode>(id: Oid, critical: bool, items: Vec<T>) -> Result<Option<Extension>> {
+    non_empty(items).map(|items| encode(id, critical, &items)).transpose()
+}
+
+pub(crate) fn decode<T>(extensions: &[Extension], id: Oid) -> Result<Option<T>>
+where
+    T: DecodeOwned<Error = der::Error>,
+{
+    let found = extensions.iter().find(|extension| extension.extn_id == id);
+    Ok(found.map(|extension| T::from_der(extension.extn_value.as_bytes())).transpose()?)
+}
+
+/// Parsers disagree on which copy of a repeated extension counts, so none is accepted.
+pub(crate) fn unique(extensions: Vec<Extension>) -> Result<Vec<Extension>> {
+    let mut seen = BTreeSet::new();
+    match extensions.iter().find(|extension| !seen.insert(extension.extn_id)) {
+        Some(repeated) => Err(Error::new(format!("extension {} is repeated", repeated.extn_id))),
+        None => Ok(extensions),
+    }
+}
+
+pub(crate) fn non_empty<T>(items: Vec<T>) -> Option<Vec<T>> {
+    (!items.is_empty()).then_some(items)
+}

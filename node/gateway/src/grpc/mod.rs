@@ -7,6 +7,7 @@ mod logical;
 mod operator;
 mod session;
 mod snapshot;
+mod standard;
 
 use std::sync::{Arc, OnceLock};
 
@@ -38,6 +39,7 @@ pub(crate) struct GrpcDoor {
     logical: LogicalServer<Handlers>,
     operator: OperatorServer<Handlers>,
     session: SessionServer<Handlers>,
+    standard: standard::Services,
     admission: Arc<Admission>,
     ports: Ports,
     telemetry: Telemetry,
@@ -60,6 +62,7 @@ struct Arrival {
 
 impl GrpcDoor {
     pub(crate) fn new(caller: Caller, admission: Arc<Admission>, ports: Ports) -> Self {
+        let standard = standard::Services::new(caller.clone(), ports.clone());
         let handlers = Handlers { caller };
         let limit = BACKUP_PART_BYTES_MAX;
         Self {
@@ -67,6 +70,7 @@ impl GrpcDoor {
             logical: LogicalServer::new(handlers.clone()).max_decoding_message_size(limit),
             operator: OperatorServer::new(handlers.clone()).max_decoding_message_size(limit),
             session: SessionServer::new(handlers).max_decoding_message_size(limit),
+            standard,
             admission,
             ports,
             telemetry: Telemetry::default(),
@@ -104,6 +108,9 @@ impl GrpcDoor {
         peer: Peer,
         standing: &Arc<OnceLock<Standing>>,
     ) -> Result<Response<Body>, Refusal> {
+        if request.uri().path().starts_with("/grpc.") {
+            return Box::pin(self.standard.serve(request)).await;
+        }
         let (parts, body) = request.into_parts();
         let (body, permit) = if parts.uri.path() == RESTORE {
             let body = self.admission.wait_for(Box::pin(snapshot::started(body))).await?;

@@ -86,12 +86,22 @@ impl Operator {
     /// Submits one key share to the node at `address`. A repeated share counts once, so the call is
     /// retried after a lost response. Needs no token.
     pub async fn unseal(&self, address: &str, key: impl Into<Bytes>) -> Result<NodeStatus, Error> {
-        self.unseal_or_reset(address, UnsealRequest { key: key.into(), reset: false }).await
+        self.unseal_or_reset(address, UnsealRequest { key: key.into(), ..Default::default() }).await
+    }
+
+    /// Like [`unseal`](Self::unseal), and approves the migration to the node's configured seal.
+    pub async fn unseal_and_migrate(
+        &self,
+        address: &str,
+        key: impl Into<Bytes>,
+    ) -> Result<NodeStatus, Error> {
+        let message = UnsealRequest { key: key.into(), reset: false, migrate: true };
+        self.unseal_or_reset(address, message).await
     }
 
     /// Discards the key shares submitted to the node at `address`. Needs no token.
     pub async fn unseal_reset(&self, address: &str) -> Result<NodeStatus, Error> {
-        self.unseal_or_reset(address, UnsealRequest { key: Bytes::new(), reset: true }).await
+        self.unseal_or_reset(address, UnsealRequest { reset: true, ..Default::default() }).await
     }
 
     async fn unseal_or_reset(

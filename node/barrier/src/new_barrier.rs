@@ -11,7 +11,7 @@ use crate::keyring;
 use crate::ledger::{Committed, Condition, Ledger, Write};
 use crate::places;
 use crate::records::keyring::KeyringRow;
-use crate::seal_record::{self, NewRecipient, RootKey, seal_record, wrap_root_key};
+use crate::seal_record::{self, NewRecipient, Recipient, RootKey, seal_record, wrap_root_key};
 use crate::transaction::Transaction;
 
 /// Keys that were just made. Dropped before [`Self::commit`], they leave no trace.
@@ -35,16 +35,30 @@ impl NewBarrier {
         cluster_name: &str,
         recipients: Vec<NewRecipient>,
     ) -> Result<Self, BarrierError> {
+        let root_key = RootKey::make(&*ports.rng);
+        let wrap = |new| wrap_root_key(&root_key, &cluster_id, new, ports.random::<12>());
+        let recipients = recipients.iter().map(wrap).collect();
+        Self::with_root_key(ledger, ports, cluster_id, cluster_name, root_key, recipients)
+    }
+
+    /// Like [`Self::make`], with a root key that the caller made. **The recipients wrap that key.**
+    ///
+    /// # Errors
+    /// `AlreadyInitialized`, `Ledger`.
+    pub fn with_root_key(
+        ledger: Arc<dyn Ledger>,
+        ports: Ports,
+        cluster_id: [u8; 16],
+        cluster_name: &str,
+        root_key: RootKey,
+        recipients: Vec<Recipient>,
+    ) -> Result<Self, BarrierError> {
         assert!(!recipients.is_empty(), "a root key needs at least one recipient");
         let view = ledger.view();
         if seal_record(&*view)?.is_some() {
             return Err(BarrierError::AlreadyInitialized);
         }
-        let root_key = RootKey::make(&*ports.rng);
-        let wrapped = recipients.iter().map(|recipient| {
-            wrap_root_key(&root_key, &cluster_id, recipient, ports.random::<12>())
-        });
-        let seal_row = seal_record::encode(&cluster_id, cluster_name, wrapped.collect());
+        let seal_row = seal_record::encode(&cluster_id, cluster_name, recipients);
         let keyring = keyring::make_keyring(&ports, view.stamped_ms(), view.epoch());
         let read = (&keyring, 0, view.epoch());
         drop(view);

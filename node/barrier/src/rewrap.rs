@@ -7,7 +7,7 @@ use crate::error::BarrierError;
 use crate::keyring::{self, KeyringKey};
 use crate::ledger::{Batch, Committed, Condition, Key, Row, Write};
 use crate::places;
-use crate::seal_record::{self, NewRecipient, SealRecord, make_recipient, seal_record};
+use crate::seal_record::{self, NewRecipient, RootKey, SealRecord, make_recipient, seal_record};
 
 /// How a backup is sealed.
 pub struct BackupSeal {
@@ -35,16 +35,34 @@ impl Barrier {
         new: &NewRecipient,
         revision: u64,
     ) -> Result<bool, BarrierError> {
-        let view = self.ledger.view();
-        let mut seal = seal_record(&*view)?.ok_or(BarrierError::NotInitialized)?;
+        let (mut seal, root_key) = self.current_seal()?;
         if seal.revision != revision {
             return Ok(false);
         }
-        let root = self.open_keyring(&*view)?.root;
-        drop(view);
         seal.recipients.retain(|old| old.kind != new.kind);
-        let wrapped = make_recipient(&root.key, &seal.cluster_id, new, &*self.ports.rng);
+        let wrapped = make_recipient(&root_key, &seal.cluster_id, new, &*self.ports.rng);
         seal.recipients.insert(0, wrapped);
+        self.replace_seal(seal).await
+    }
+
+    /// The seal record and the root key that it wraps, both from one view.
+    ///
+    /// # Errors
+    /// `Ledger`, `NotInitialized`, `WrongKey`, `Damaged`.
+    pub fn current_seal(&self) -> Result<(SealRecord, RootKey), BarrierError> {
+        let view = self.ledger.view();
+        let seal = seal_record(&*view)?.ok_or(BarrierError::NotInitialized)?;
+        Ok((seal, self.open_keyring(&*view)?.root.key.danger_copy()))
+    }
+
+    /// Stores `seal` with one entry. Returns false, and changes nothing, if the stored record no
+    /// longer has its revision. **Its recipients wrap the root key of that revision.**
+    ///
+    /// # Errors
+    /// `Ledger`.
+    pub async fn replace_seal(&self, seal: SealRecord) -> Result<bool, BarrierError> {
+        assert!(!seal.recipients.is_empty(), "a root key needs at least one recipient");
+        let revision = seal.revision;
         let row = seal_record::encode(&seal.cluster_id, &seal.cluster_name, seal.recipients);
         let batch = Batch {
             conditions: vec![Condition::Key { key: places::seal(), revision }],

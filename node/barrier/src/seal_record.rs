@@ -88,7 +88,7 @@ impl SealKey {
 /// One independent way to the root key, as the seal record stores it (readable without any key).
 #[derive(Debug, Clone, PartialEq)]
 pub struct Recipient {
-    /// `shamir` or `static`.
+    /// `shamir`, `static`, or seal types joined by `+`.
     pub kind: String,
     /// How many shares were handed out.
     pub shares: u8,

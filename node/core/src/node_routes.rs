@@ -58,7 +58,7 @@ const INIT: BodyFields = BodyFields::elsewhere(&[
 const UNSEAL: BodyFields = BodyFields::elsewhere(&[
     word("key", "A key share, in hex or base64.").holds(Kind::Text),
     word("reset", "Discard the shares submitted so far.").holds(Kind::Flag),
-    word("migrate", "Not supported: must be false.").holds(Kind::Flag),
+    word("migrate", "Approves the migration to the configured seal.").holds(Kind::Flag),
 ]);
 
 const JOIN: BodyFields = BodyFields::elsewhere(&[

@@ -23,8 +23,10 @@ pub struct NodeStatus {
     pub progress: u8,
     /// Of that attempt.
     pub nonce: String,
-    /// `shamir` or `static`.
+    /// `shamir`, the type of the automatic seal, or `multiseal`.
     pub seal_type: String,
+    /// Whether the configured seal differs from the cluster's.
+    pub seal_migration: bool,
     /// The configured name.
     pub cluster_name: String,
     /// Empty before initialisation.
@@ -53,8 +55,8 @@ pub struct NodeStatus {
     pub quarantined: bool,
     /// Whether this node has learned that its cluster goes on without it.
     pub removed: bool,
-    /// Why this node takes no part in its cluster, or not yet, and what to do. Empty where it takes
-    /// part, sealed or not.
+    /// Why this node takes no part in its cluster, or not yet, and what to do. Also why its
+    /// auto-unseal fails.
     pub reason: String,
     /// Whether this node, as leader, heard from a quorum lately, or as follower from a leader.
     pub has_quorum: bool,
@@ -142,6 +144,11 @@ pub trait Service: Send + Sync + 'static {
         share: Zeroizing<Vec<u8>>,
         reset: bool,
     ) -> BoxFuture<'_, Result<NodeStatus, Error>>;
+
+    /// Submits one share that also approves the migration to the configured seal.
+    fn migrate_seal(&self, _share: Zeroizing<Vec<u8>>) -> BoxFuture<'_, Result<NodeStatus, Error>> {
+        Box::pin(async { Err(Error::invalid("seal migration is not supported; omit 'migrate'")) })
+    }
 
     /// Joins this node to a cluster.
     fn join(&self, request: JoinRequest) -> BoxFuture<'_, Result<(), Error>>;

@@ -74,7 +74,7 @@ pub(crate) fn seal_status_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
         version: status.api_version(),
         conclave_version: status.own_version(),
         build_date: "",
-        migration: false,
+        migration: status.seal_migration,
         cluster_name: &status.cluster_name,
         cluster_id: &status.cluster_id,
         recovery_seal: opens_by_itself(status),

@@ -58,6 +58,9 @@ fn rows(status: &NodeStatus) -> Vec<Vec<String>> {
         rows.push(("Unseal Progress", format!("{}/{}", status.progress, status.threshold)));
         rows.push(("Unseal Nonce", known(&status.nonce)));
     }
+    if status.seal_migration {
+        rows.push(("Seal Migration in Progress", "true".to_owned()));
+    }
     rows.extend([
         ("Version", known(&status.version)),
         ("Storage Type", "raft".to_owned()),
@@ -101,7 +104,7 @@ fn document(status: &NodeStatus) -> Value {
         "nonce": status.nonce,
         "version": status.version,
         "build_date": "",
-        "migration": false,
+        "migration": status.seal_migration,
         "recovery_seal": !matches!(status.seal_type.as_str(), "" | "shamir"),
         "storage_type": "raft",
         "cluster_name": status.cluster_name,
@@ -142,6 +145,7 @@ mod tests {
             nonce: if sealed { "n-1".into() } else { String::new() },
             version: "0.1.0".into(),
             seal_type: "shamir".into(),
+            seal_migration: false,
             cluster_name: "conclave".into(),
             cluster_id: "c-1".into(),
             node_id: 2,

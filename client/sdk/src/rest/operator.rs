@@ -43,7 +43,10 @@ impl Operator for Rest {
 
     async fn unseal(&self, request: Request<v1::UnsealRequest>) -> Reply<NodeStatusResponse> {
         let (metadata, _, message) = request.into_parts();
-        let body = json!({"key": hex::encode(message.key), "reset": message.reset});
+        let mut body = json!({"key": hex::encode(message.key), "reset": message.reset});
+        if message.migrate {
+            body["migrate"] = true.into();
+        }
         let call = Call::put("sys/unseal", metadata.clone(), &body).without_namespace();
         self.json(call).await?;
         self.node_status(metadata).await
@@ -162,6 +165,7 @@ impl Rest {
             progress: count("progress"),
             nonce: text(&seal["nonce"]),
             seal_type: text(&seal["type"]),
+            seal_migration: seal["migration"] == true,
             cluster_name: text(&seal["cluster_name"]),
             cluster_id: text(&seal["cluster_id"]),
             reason: text(&seal["reason"]),

@@ -23,7 +23,8 @@ pub(crate) struct SealRow {
 ///   1 kind              string
 ///   2 shares            uint32, 1..=255
 ///   3 threshold         uint32, 1..=255
-///   4 wrapped_root_key  sealed record of 65 bytes, see `aead`
+///   4 wrapped_root_key  sealed record of 65 bytes, see `aead`; `conclave-seal` defines the layout
+///                       for seals with a key service
 /// ```
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RecipientRow {

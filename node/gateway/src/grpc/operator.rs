@@ -109,7 +109,7 @@ impl Operator for Handlers {
         request: Request<UnsealRequest>,
     ) -> Result<Response<NodeStatusResponse>, Status> {
         let (context, message) = open(request)?;
-        let reset = message.reset;
+        let (reset, migrate) = (message.reset, message.migrate);
         if message.key.is_empty() && !reset {
             return Err(Refusal::invalid("'key' is required unless 'reset' is set").into());
         }
@@ -117,7 +117,13 @@ impl Operator for Handlers {
         let status = self
             .caller
             .detached(context.permit, move |service| {
-                Box::pin(async move { service.unseal(share, reset).await })
+                Box::pin(async move {
+                    if migrate && !reset {
+                        service.migrate_seal(share).await
+                    } else {
+                        service.unseal(share, reset).await
+                    }
+                })
             })
             .await?;
         Ok(Response::new(status_message(self.caller.restrictions.redact(status))))
@@ -209,6 +215,7 @@ fn status_message(status: NodeStatus) -> NodeStatusResponse {
         nonce: status.nonce,
         version,
         seal_type: status.seal_type,
+        seal_migration: status.seal_migration,
         cluster_name: status.cluster_name,
         cluster_id: status.cluster_id,
         node_id: status.node_id,

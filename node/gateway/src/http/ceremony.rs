@@ -48,15 +48,18 @@ impl HttpDoor {
         require_method(request.method(), &WRITES)?;
         let (body, permit) = self.read_object(request).await?;
         let body: UnsealBody<'_> = parse(&body)?;
-        if body.migrate {
-            return Err(Refusal::invalid("seal migration is not supported; omit 'migrate'"));
-        }
-        let reset = body.reset;
+        let (reset, migrate) = (body.reset, body.migrate);
         let share = if reset { Zeroizing::default() } else { decode_key(body.key.as_deref())? };
         let status = self
             .caller
             .detached(permit, move |service| {
-                Box::pin(async move { service.unseal(share, reset).await })
+                Box::pin(async move {
+                    if migrate && !reset {
+                        service.migrate_seal(share).await
+                    } else {
+                        service.unseal(share, reset).await
+                    }
+                })
             })
             .await?;
         let status = self.caller.restrictions.redact(status);

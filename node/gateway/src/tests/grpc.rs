@@ -287,7 +287,7 @@ async fn operator_and_session_speak_for_the_node() -> Result<(), Status> {
     );
     let init = wire::InitRequest { secret_shares: 300, secret_threshold: 3 };
     assert_eq!(operator.init(init).await.unwrap_err().code(), Code::InvalidArgument);
-    operator.unseal(wire::UnsealRequest { key: vec![7].into(), reset: false }).await?;
+    operator.unseal(wire::UnsealRequest { key: vec![7].into(), ..Default::default() }).await?;
     let empty = wire::UnsealRequest::default();
     assert_eq!(operator.unseal(empty).await.unwrap_err().code(), Code::InvalidArgument);
     operator.seal(wire::SealRequest {}).await?;

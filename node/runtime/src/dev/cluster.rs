@@ -229,7 +229,8 @@ impl DevCluster {
 async fn give_shares(client: &mut OperatorClient<Channel>, keys: &[String]) -> anyhow::Result<()> {
     for key in keys {
         let key = hex::decode(key).context("the saved unseal key")?;
-        if !give_share(client, v1::UnsealRequest { key: key.into(), reset: false }).await?.sealed {
+        let request = v1::UnsealRequest { key: key.into(), ..Default::default() };
+        if !give_share(client, request).await?.sealed {
             return Ok(());
         }
     }

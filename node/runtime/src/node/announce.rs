@@ -55,6 +55,7 @@ impl Node {
             cluster_addr: self.config.cluster_addr.to_string(),
             api_addr: self.config.api_addr.to_string(),
             wants_seal_key_fingerprint: rewrap.is_some(),
+            seal_trial: None,
         };
         // The phase holds the keys and the open files, which must not wait for slow peers.
         drop(phase);

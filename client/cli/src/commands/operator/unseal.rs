@@ -18,6 +18,9 @@ pub(crate) struct Unseal {
     /// Discard the key shares submitted so far
     #[arg(long)]
     reset: bool,
+    /// Approve the migration to the node's configured seal
+    #[arg(long)]
+    migrate: bool,
 }
 
 impl std::fmt::Debug for Unseal {
@@ -33,6 +36,8 @@ impl Unseal {
         let operator = context.client().await?.operator();
         let mut status = if self.reset {
             operator.unseal_reset(&address).await?
+        } else if self.migrate {
+            operator.unseal_and_migrate(&address, self.key(context)?).await?
         } else {
             operator.unseal(&address, self.key(context)?).await?
         };

@@ -481,7 +481,7 @@ async fn only_a_member_announces_its_own_valid_addresses() {
         from,
         cluster_addr: cluster_addr.to_owned(),
         api_addr: "https://node.example:8200".to_owned(),
-        wants_seal_key_fingerprint: false,
+        ..Default::default()
     };
     // An announced address takes precedence over the membership's.
     transport.set_address(SERVER_ID, &std::mem::take(&mut target.member.cluster_addr));

@@ -156,6 +156,14 @@ pub trait KeyCeremonies: Send + Sync + 'static {
         step: RekeyStep,
     ) -> BoxFuture<'_, Result<RekeyProgress, Error>>;
 
+    /// Makes the first recovery shares of a cluster that has none, with a new root key.
+    fn create_recovery_shares(
+        &self,
+        _plan: RekeyPlan,
+    ) -> BoxFuture<'_, Result<RekeyProgress, Error>> {
+        Box::pin(async { Err(Error::invalid("this node cannot create recovery shares")) })
+    }
+
     /// Replaces the root key of a cluster that has no shares.
     ///
     /// # Errors

@@ -18,8 +18,11 @@ pub mod logging;
 pub mod metrics;
 pub mod node;
 pub mod peer;
+mod plugins;
 mod service_manager;
 pub mod system;
 mod text;
 pub mod tls;
 pub mod workers;
+
+pub use plugins::{KeyServiceFactory, Plugins};

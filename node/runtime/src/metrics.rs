@@ -85,6 +85,7 @@ const GAUGES: &[Description] = &[
     ("conclave_backup_interval_seconds", Unit::Seconds, "Configured time between backups"),
     ("conclave_backup_size_bytes", Unit::Bytes, "Size of a schedule's latest good backup"),
     ("conclave_core_sealed", Unit::Count, "1 if this node is sealed"),
+    ("conclave_seal_healthy", Unit::Count, "1 if every seal passed its last check"),
     ("conclave_state_overlay_bytes", Unit::Bytes, "Applied state not yet written to disk"),
     ("conclave_state_engine_bytes", Unit::Bytes, "Size of the state on disk"),
     ("conclave_snapshot_last_index", Unit::Count, "Last log index in the latest local snapshot"),

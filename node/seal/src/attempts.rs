@@ -170,6 +170,24 @@ impl Attempts {
         Ok(self.rekey_status(seat))
     }
 
+    /// Makes shares for a cluster that has none, replacing an unfinished attempt to do so.
+    /// **The caller has checked the authorization.**
+    ///
+    /// # Errors
+    /// `Invalid` if the cluster has shares or the numbers are out of range.
+    pub fn make_first_shares(
+        &mut self,
+        seat: Seat<'_>,
+        plan: RekeyPlan,
+    ) -> Result<RekeyStep, SealError> {
+        self.take(seat);
+        if shamir_recipient(seat.record).is_ok() {
+            return invalid("this cluster already has key shares; start a rekey to replace them");
+        }
+        let attempt = RekeyAttempt::new(&*self.rng, plan, seat.record.revision)?;
+        self.rekey.insert(attempt).make(&*self.rng, seat.record)
+    }
+
     /// Ends the attempt at new shares, if there is one; with a nonce, only the one that has it.
     ///
     /// # Errors

@@ -14,8 +14,8 @@ use zeroize::Zeroizing;
 use crate::error::{SealError, invalid};
 
 /// How the seal record names this kind of recipient.
-const KIND: &str = "static";
-const WRONG_KEY: &str = "the configured static key is not this cluster's; configure the right key, \
+pub(crate) const KIND: &str = "static";
+pub(crate) const WRONG_KEY: &str = "the configured static key is not this cluster's; configure the right key, \
     add it as `previous_key`, or unseal with the recovery shares";
 const KEY_BYTES: usize = 32;
 /// More than any spelling of a key takes.
@@ -189,7 +189,7 @@ fn has_static_recipient(record: &SealRecord) -> bool {
     record.recipients.iter().any(|recipient| recipient.kind == KIND)
 }
 
-fn recipient(key: SealKey) -> NewRecipient {
+pub(crate) fn recipient(key: SealKey) -> NewRecipient {
     NewRecipient { kind: KIND.to_owned(), shares: 1, threshold: 1, key }
 }
 
@@ -218,7 +218,7 @@ fn open(record: &SealRecord, key: &SealKey) -> Result<Option<RootKey>, SealError
     Ok(None)
 }
 
-fn read_key(source: &KeySource) -> Result<SealKey, SealError> {
+pub(crate) fn read_key(source: &KeySource) -> Result<SealKey, SealError> {
     let bytes = match source {
         KeySource::File(path) => read_file(path)
             .map_err(|error| SealError::Provider(format!("{source:?}: {}", error.kind())))?,
@@ -269,7 +269,7 @@ fn decode_base64(alphabet: &GeneralPurpose, text: &[u8]) -> Option<SecretKey<KEY
     secret_key(&decoded[..len])
 }
 
-fn secret_key(bytes: &[u8]) -> Option<SecretKey<KEY_BYTES>> {
+pub(crate) fn secret_key(bytes: &[u8]) -> Option<SecretKey<KEY_BYTES>> {
     let bytes: &[u8; KEY_BYTES] = bytes.try_into().ok()?;
     Some(SecretKey::fill_with(|key| key.copy_from_slice(bytes)))
 }

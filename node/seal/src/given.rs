@@ -73,6 +73,6 @@ pub(crate) fn shamir_recipient(record: &SealRecord) -> Result<(usize, &Recipient
     let recipients = record.recipients.iter().enumerate();
     match recipients.into_iter().find(|(_, recipient)| recipient.kind == KIND) {
         Some((index, recipient)) if recipient.threshold > 0 => Ok((index, recipient)),
-        _ => invalid("this cluster has no key shares; it unseals with its configured static key"),
+        _ => invalid("this cluster has no key shares; it unseals with its automatic seal"),
     }
 }

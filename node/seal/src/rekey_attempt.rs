@@ -132,6 +132,15 @@ impl RekeyAttempt {
             return Ok(RekeyStep::More);
         }
         self.given.open(record, index).inspect_err(|_| self.given.clear())?;
+        self.make(rng, record)
+    }
+
+    /// Makes the new shares and root key, once that is authorized.
+    pub(crate) fn make(
+        &mut self,
+        rng: &dyn Rng,
+        record: &SealRecord,
+    ) -> Result<RekeyStep, SealError> {
         let (new, shares) = make_shamir(rng, self.plan.shares, self.plan.threshold)?;
         let root_key = RootKey::make(rng);
         let recipient = make_recipient(&root_key, &record.cluster_id, &new, rng);

@@ -130,10 +130,14 @@ impl LedgerView for Rows {
     }
 }
 
+/// Ports that provide only seeded randomness.
+pub(crate) fn ports(seed: u64) -> Ports {
+    Ports { clock: Arc::new(Unused), rng: Arc::new(TestRng::new(seed)), spawn: Arc::new(Unused) }
+}
+
 /// A cluster with these recipients: its seal record and its root key.
 pub(crate) fn initialised(recipients: Vec<NewRecipient>) -> (SealRecord, [u8; 32]) {
-    let rng = Arc::new(TestRng::new(99));
-    let ports = Ports { clock: Arc::new(Unused), rng, spawn: Arc::new(Unused) };
+    let ports = ports(99);
     let ledger: Arc<dyn Ledger> = Arc::new(Table(Arc::default()));
     let barrier = Barrier::initialise(Arc::clone(&ledger), ports, [1; 16], "test", recipients)
         .now_or_never()

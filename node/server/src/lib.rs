@@ -16,6 +16,13 @@ pub fn engines() -> Vec<Arc<dyn Engine>> {
     ]
 }
 
+/// Everything that `conclaved` adds to the runtime.
+pub fn plugins() -> Plugins {
+    let mut plugins = Plugins::default();
+    plugins.engines = engines();
+    plugins
+}
+
 /// The subcommands of `conclaved`.
 pub mod commands {
     pub use conclave_runtime::commands::*;
@@ -40,8 +47,9 @@ pub mod commands {
         /// # Errors
         /// As [`run`].
         pub fn run_with(arguments: Arguments, extra: Vec<Arc<dyn Engine>>) -> anyhow::Result<()> {
-            let engines = crate::engines().into_iter().chain(extra).collect();
-            conclave_runtime::commands::server::run_with(arguments, engines)
+            let mut plugins = crate::plugins();
+            plugins.engines.extend(extra);
+            run_with_plugins(arguments, plugins)
         }
     }
 }

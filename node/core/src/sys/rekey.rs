@@ -17,7 +17,7 @@ use super::key_shares::{
 use super::rekey_backup;
 use crate::key_ceremonies::{RekeyPlan, RekeyProgress, RekeyStep, Share, ShareSet};
 use crate::routes::{Anybody, Ask};
-use crate::{Error, PgpKey, Response};
+use crate::{Error, ErrorCode, PgpKey, Response};
 
 /// How far the attempt is.
 pub(super) fn look<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
@@ -29,12 +29,22 @@ pub(super) fn look<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error
 }
 
 /// Begins an attempt.
-pub(super) fn start<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
+pub(super) fn start<'a>(mut ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
     async move {
         let Object(body) = ask.request.parse::<Object<StartBody>>()?;
         let plan = body.numbers()?;
         charge(&ask)?;
         let encryption = body.encryption(plan, ask.core.ports.clock.wall_ms())?;
+        if ask.route.pattern == FIRST_SHARES && step(&ask, RekeyStep::Look).await?.required == 0 {
+            // No share holder can approve, and the result unseals the cluster.
+            let granted = ask.acl()?.capabilities(FIRST_SHARES);
+            if !granted.iter().any(|capability| matches!(*capability, "sudo" | "root")) {
+                let why = "permission denied: the first recovery shares need a token with sudo";
+                return Err(Error::new(ErrorCode::PermissionDenied, why));
+            }
+            let progress = ask.core.operator.create_recovery_shares(plan).await?;
+            return deliver(&ask, &progress.nonce.clone(), progress, &encryption).await;
+        }
         let progress = step(&ask, RekeyStep::Start(plan)).await?;
         ask.core.recipients.rekey.set(&progress.nonce, encryption);
         status(&ask, &progress)
@@ -70,21 +80,31 @@ pub(super) fn give<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error
         let current = step(&ask, RekeyStep::Look).await?.nonce;
         let encryption = ask.core.recipients.rekey.of(&current)?;
         let taken = step(&ask, RekeyStep::Give { nonce: nonce.clone(), share }).await;
-        let mut progress = given(&ask, taken)?;
+        let progress = given(&ask, taken)?;
         if progress.new_shares.is_empty() {
             return status(&ask, &progress);
         }
-        tracing::warn!(replaced = progress.replaced, "a rekey generated new key shares");
-        progress.new_shares = PgpKey::encrypt_shares(&encryption.keys, progress.new_shares)?;
-        // The response must deliver the shares even if the backup cannot be stored.
-        let backup = encryption.backup
-            && rekey_backup::store(&ask, &nonce, &encryption.keys, &progress.new_shares)
-                .await
-                .inspect_err(|error| tracing::error!(%error, "cannot back up the new key shares"))
-                .is_ok();
-        KeysView::encrypted(&nonce, &progress, encryption.fingerprints(), backup)
+        deliver(&ask, &nonce, progress, &encryption).await
     }
     .boxed()
+}
+
+/// The response with the new shares.
+async fn deliver(
+    ask: &Anybody<'_>,
+    nonce: &str,
+    mut progress: RekeyProgress,
+    encryption: &Encryption,
+) -> Result<Response, Error> {
+    tracing::warn!(replaced = progress.replaced, "a rekey generated new key shares");
+    progress.new_shares = PgpKey::encrypt_shares(&encryption.keys, progress.new_shares)?;
+    // The response must deliver the shares even if the backup cannot be stored.
+    let backup = encryption.backup
+        && rekey_backup::store(ask, nonce, &encryption.keys, &progress.new_shares)
+            .await
+            .inspect_err(|error| tracing::error!(%error, "cannot back up the new key shares"))
+            .is_ok();
+    KeysView::encrypted(nonce, &progress, encryption.fingerprints(), backup)
 }
 
 /// How far the verification is.
@@ -143,6 +163,9 @@ async fn step(ask: &Anybody<'_>, step: RekeyStep) -> Result<RekeyProgress, Error
     let set = if recovery { ShareSet::Recovery } else { ShareSet::Unseal };
     ask.core.operator.rekey_step(set, step).await
 }
+
+/// Also creates recovery shares for a cluster that has none, as in OpenBao.
+const FIRST_SHARES: &str = "sys/rotate/recovery/init";
 
 pub(super) const START_REKEY: BodyFields = BodyFields::of::<StartBody>(&[
     word("secret_shares", "Number of new key shares."),

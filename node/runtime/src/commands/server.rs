@@ -20,7 +20,7 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::peer::{FrameRecorder, PeerServer};
 use crate::tls::PublicTls;
-use crate::{service_manager, system};
+use crate::{Plugins, service_manager, system};
 
 /// `conclaved server`
 #[derive(clap::Args)]
@@ -69,17 +69,25 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
 /// # Errors
 /// As [`run`].
 pub fn run_with(arguments: Arguments, engines: Vec<Arc<dyn Engine>>) -> anyhow::Result<()> {
+    run_with_plugins(arguments, Plugins { engines, ..Plugins::default() })
+}
+
+/// Runs a node with these plug-ins.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with_plugins(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("cannot start the async runtime")?;
-    let outcome = runtime.block_on(Box::pin(start(arguments, engines)));
+    let outcome = runtime.block_on(Box::pin(start(arguments, plugins)));
     // Everything that writes has ended; a read of standard input would keep the process for ever.
     runtime.shutdown_background();
     outcome
 }
 
-async fn start(arguments: Arguments, engines: Vec<Arc<dyn Engine>>) -> anyhow::Result<()> {
+async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
     // First, because an unhandled SIGHUP terminates the process. It is acted on after start-up.
     let hangup = signal(SignalKind::hangup())?;
     let mut config = arguments.load()?;
@@ -93,6 +101,7 @@ async fn start(arguments: Arguments, engines: Vec<Arc<dyn Engine>>) -> anyhow::R
         for listener in &config.listeners {
             load_public_tls(listener, &config)?;
         }
+        config.seal.open(&plugins, &system::ports())?;
         println!("The configuration is valid.");
         return Ok(());
     }
@@ -103,7 +112,7 @@ async fn start(arguments: Arguments, engines: Vec<Arc<dyn Engine>>) -> anyhow::R
         let path = config.storage.path.display();
         tracing::warn!(%path, "`storage \"inmem\"` uses a temporary directory, deleted on exit");
     }
-    serve(&arguments, &config, &logging, hangup, engines).await
+    serve(&arguments, &config, &logging, hangup, plugins).await
 }
 
 async fn serve(
@@ -111,7 +120,7 @@ async fn serve(
     config: &Config,
     logging: &LogControl,
     hangup: Signal,
-    engines: Vec<Arc<dyn Engine>>,
+    plugins: Plugins,
 ) -> anyhow::Result<()> {
     for undone in conclave_memory::harden_process() {
         tracing::warn!("{undone}");
@@ -128,7 +137,7 @@ async fn serve(
         cluster.push(bind(address, "listener.tcp.cluster_address").await?);
     }
     let (ports, boot_id) = (system::ports(), system::boot_id());
-    let node = Node::open(config.clone(), ports, boot_id, metrics, engines).await?;
+    let node = Node::open_with_plugins(config.clone(), ports, boot_id, metrics, plugins).await?;
     let stop = stop_requested(arguments.exit_with_parent)?;
     // Only now is it sure that no other process has the directory, and so the file.
     if let Some(path) = &config.pid_file {

@@ -14,6 +14,7 @@ mod backup;
 mod error;
 mod headers;
 mod initialize;
+mod key_service;
 mod listener;
 mod overrides;
 mod sanitized;
@@ -44,7 +45,7 @@ pub use initialize::InitialRequest;
 pub use listener::{Listener, ProxyProtocol, TlsFiles, TlsPolicy, TlsVersion, UnixSocket};
 pub use overrides::Overrides;
 pub(crate) use overrides::variables;
-pub use seal::Seal;
+pub use seal::{Seal, SealBlocks};
 pub(crate) use section::parse_boolean;
 pub use source::Place;
 pub use storage::{RetryJoin, SpaceLimits, Storage, StorageKind};
@@ -172,7 +173,7 @@ impl Config {
         let cluster =
             advertised::read_cluster(&mut root, storage.kind, &listeners, cluster, &api_addr)?;
         let config = Self {
-            seal: seal::read(&mut root, &mut warnings)?,
+            seal: seal::read(&mut root, overrides, &mut warnings)?,
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
             vault_compat: read_vault_compat(&mut root)?,
             audit: audit::read(&mut root, &mut warnings)?,

@@ -4,12 +4,19 @@
 #[derive(Debug, Clone, Default)]
 pub struct Overrides(Vec<Override>);
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 struct Override {
     key: &'static str,
     value: String,
     /// The flag or variable, for error messages.
     origin: String,
+}
+
+/// Omits the value, which may be a PIN or a token.
+impl std::fmt::Debug for Override {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} from {}", self.key, self.origin)
+    }
 }
 
 impl Overrides {
@@ -34,6 +41,10 @@ impl Overrides {
         self.0.extend(value.map(|value| Override { key, value, origin: origin.to_owned() }));
     }
 
+    pub(super) fn retain(&mut self, mut keep: impl FnMut(&str) -> bool) {
+        self.0.retain(|one| keep(one.key));
+    }
+
     /// The key, value and origin of each override directly below `prefix`.
     pub(super) fn below(&self, prefix: &str) -> impl Iterator<Item = (&str, &str, &str)> {
         self.0.iter().filter_map(move |Override { key, value, origin }| {
@@ -45,9 +56,10 @@ impl Overrides {
 
 /// Every variable with the key that it sets, in rising precedence.
 pub(crate) fn variables() -> impl Iterator<Item = (String, &'static str)> {
-    ["VAULT", "BAO", "CONCLAVE"]
-        .into_iter()
-        .flat_map(|prefix| VARIABLES.map(|(name, key)| (format!("{prefix}_{name}"), key)))
+    ["VAULT", "BAO", "CONCLAVE"].into_iter().flat_map(|prefix| {
+        let all = VARIABLES.into_iter().chain(super::key_service::VARIABLES);
+        all.map(move |(name, key)| (format!("{prefix}_{name}"), key))
+    })
 }
 
 /// Keys below `environment.` have no equivalent in a file.

@@ -9,7 +9,6 @@ impl Config {
     /// Lists each field by name, so that a new setting is not shown until it is added here.
     pub(crate) fn sanitized(&self) -> Value {
         let listeners: Vec<_> = self.listeners.iter().map(sanitized_listener).collect();
-        let seal = self.seal.name();
         json!({
             "api_addr": self.api_addr.to_string(),
             "cluster_addr": format!("https://{}", self.cluster_addr),
@@ -21,7 +20,7 @@ impl Config {
             "log_format": if self.log_format == LogFormat::Json { "json" } else { "standard" },
             "log_level": self.log_level.name(),
             "pid_file": self.pid_file.clone().unwrap_or_default().to_string_lossy(),
-            "seals": [{"type": seal, "name": seal, "disabled": false}],
+            "seals": self.seal.sanitized(),
             "storage": {
                 "type": self.storage.kind.name(),
                 "cluster_addr": format!("https://{}", self.cluster_addr),

@@ -40,7 +40,7 @@ impl Section {
         root
     }
 
-    fn empty(at: String, start: Place) -> Self {
+    pub(super) fn empty(at: String, start: Place) -> Self {
         let (values, places, known) = Default::default();
         Self { at, start, values, places, known }
     }

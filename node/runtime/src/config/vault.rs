@@ -33,7 +33,6 @@ pub(super) const ROOT: &[Ignored] = &[
     ("disable_ssct", None),
     ("disable_ssct_tokens", None),
     ("disable_standby_reads", EVERY_NODE_READS),
-    ("enable_multiseal", NOT_IMPLEMENTED),
     ("enable_post_unseal_trace", NOT_IMPLEMENTED),
     ("enable_raw_endpoint", NOT_IMPLEMENTED),
     (

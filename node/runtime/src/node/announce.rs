@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use conclave_proto::v1;
 use conclave_raft::{PeerError, Raft, Target};
+use conclave_seal::static_recipient;
 use futures::future::join_all;
 
 use super::Node;
+use crate::peer::seal_answer;
 
 impl Node {
     /// Announces periodically until the node is dropped.
@@ -22,11 +24,13 @@ impl Node {
             while let Some(node) = node.upgrade() {
                 let lagging = node.announce_once(&mut agreed_rounds).await;
                 drop(node);
-                if !lagging.is_empty() && clock.monotonic() >= report_at {
+                if lagging.is_empty() {
+                    report_at = clock.monotonic() + TRIAL_PATIENCE;
+                } else if clock.monotonic() >= report_at {
                     report_at = clock.monotonic() + REPORT_INTERVAL;
                     tracing::warn!(
                         members = ?lagging,
-                        "the static seal key is not replaced yet: these members have another `current_key`"
+                        "the seal is not replaced yet: these members have another seal or cannot use it"
                     );
                 }
                 clock.sleep(ANNOUNCE_INTERVAL).await;
@@ -35,7 +39,7 @@ impl Node {
         self.ports.spawn.spawn("announce", Box::pin(announcing));
     }
 
-    /// One round. Returns the names of the members that hold up a replacement of the static seal key.
+    /// One round. Returns the names of the members that hold up a seal migration.
     /// `agreed_rounds` counts the consecutive rounds in which none did.
     async fn announce_once(&self, agreed_rounds: &mut u32) -> Vec<String> {
         let agreed_before = std::mem::take(agreed_rounds);
@@ -49,13 +53,13 @@ impl Node {
             None => opened.applied_members(),
         };
         members.retain(|member| member.node_id != opened.node_id);
-        let rewrap = self.pending_rewrap();
+        let migration = self.pending_migration();
         let request = v1::AnnounceRequest {
             from: opened.node_id,
             cluster_addr: self.config.cluster_addr.to_string(),
             api_addr: self.config.api_addr.to_string(),
-            wants_seal_key_fingerprint: rewrap.is_some(),
-            seal_trial: None,
+            wants_seal_key_fingerprint: false,
+            seal_trial: migration.as_ref().map(|one| seal_answer::into_reply(one.trial.clone())),
         };
         // The phase holds the keys and the open files, which must not wait for slow peers.
         drop(phase);
@@ -64,11 +68,9 @@ impl Node {
         if let Some(raft) = raft {
             store_addresses(&raft, &request).await;
         }
-        let Some(rewrap) = rewrap else { return Vec::new() };
+        let Some(migration) = migration else { return Vec::new() };
         let differs = |reply: &Result<v1::AnnounceReply, PeerError>| match reply {
-            Ok(v1::AnnounceReply { seal_key_fingerprint: theirs }) => {
-                !theirs.is_empty() && theirs[..] != rewrap.fingerprint
-            }
+            Ok(reply) => reply.seal_key_fingerprint[..] != migration.trial.cluster_id,
             // An older version, which knows no previous key.
             Err(PeerError::Refused { .. }) => true,
             Err(PeerError::Unreachable { .. }) => false,
@@ -79,7 +81,7 @@ impl Node {
         if lagging.is_empty() {
             *agreed_rounds = agreed_before.saturating_add(1);
             if all_replied || *agreed_rounds >= ROUNDS_UNTIL_DOWN {
-                self.rewrap(&rewrap).await;
+                self.commit_migration(&migration).await;
             }
         }
         lagging
@@ -108,8 +110,16 @@ impl Node {
     pub(super) fn on_announce(&self, request: v1::AnnounceRequest) -> v1::AnnounceReply {
         self.transport.set_address(request.from, &request.cluster_addr);
         let phase = self.phase();
-        let asked = phase.opened().filter(|_| request.wants_seal_key_fingerprint);
-        let fingerprint = asked.and_then(|opened| self.seal_key_fingerprint(&opened.cluster_id));
+        let fingerprint = match request.seal_trial.clone() {
+            Some(trial) => seal_answer::from_reply(trial).and_then(|trial| self.on_trial(trial)),
+            // A leader of an older version compares static keys instead.
+            None => {
+                phase.opened().filter(|_| request.wants_seal_key_fingerprint).and_then(|opened| {
+                    let own = static_recipient(&self.config.seal.to_provider()).ok()?;
+                    Some(own.key.fingerprint(&opened.cluster_id))
+                })
+            }
+        };
         if let Some(running) = phase.running().filter(|running| running.raft.leads()) {
             let raft = running.raft.clone();
             let storing = async move { store_addresses(&raft, &request).await };
@@ -140,4 +150,6 @@ async fn store_addresses(raft: &Raft, announced: &v1::AnnounceRequest) {
 /// A member that misses fewer announcements may be running with the old key, and only be slow.
 const ROUNDS_UNTIL_DOWN: u32 = 10;
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// Members decrypt a seal trial in the background, so their first replies are no cause for a warning.
+const TRIAL_PATIENCE: Duration = Duration::from_secs(4);
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);

@@ -240,10 +240,9 @@ impl Node {
         let backup = self.take_in(bytes).await?;
         if !force {
             check_own(&backup, running, core)?;
-            let check = || self.restore_would_seal(running, core, &backup.state);
-            if let Some(why) = tokio::task::block_in_place(check)? {
+            if let Some(why) = self.restore_would_seal(running, core, &backup.state).await? {
                 return Err(Error::invalid(format!(
-                    "the backup was refused and nothing changed: restoring it would seal every node, because {why}; configure its static key as `previous_key`, or use -force if you have its unseal or recovery shares"
+                    "the backup was refused and nothing changed: restoring it would seal every node, because {why}; configure its seal with `disabled = true` or its static key as `previous_key`, or use -force if you have its unseal or recovery shares"
                 )));
             }
         }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_barrier::ledger::Ledger;
-use conclave_barrier::{NewBarrier, NewRecipient};
+use conclave_barrier::{NewBarrier, NewRecipient, RootKey, make_recipient};
 use conclave_core::{BACKUP_PUBLIC_KEY, Core, Error, ErrorCode};
 use conclave_gateway::{InitRequest, InitResponse};
 use conclave_proto::v1;
-use conclave_seal::{Share, make_shamir, static_recipient};
+use conclave_seal::{Share, make_shamir};
 use conclave_store::identity::Identity;
 use serde_json::json;
 
@@ -40,15 +40,17 @@ impl Node {
                 "this node is busy joining its configured peers; try again",
             )
         })?;
-        let (recipients, shares) = self.make_recipients(request)?;
-        let running = match self.phase() {
+        let (share_key, shares) = self.make_shares(request)?;
+        // Only a node that can be initialized calls its key services for an anonymous request.
+        let seal_keys = || async { self.seal.make_keys().await.map_err(invalid) };
+        let (seal_keys, running) = match self.phase() {
             Phase::Alone => {
                 self.refuse_if_a_peer_is_initialised().await?;
-                self.found_cluster().await?
+                (seal_keys().await?, self.found_cluster().await?)
             }
             Phase::Sealed(running) if self.is_half_founded(&running) => {
                 self.refuse_if_a_peer_is_initialised().await?;
-                running
+                (seal_keys().await?, running)
             }
             Phase::Greeting(_)
             | Phase::Out(_)
@@ -63,7 +65,11 @@ impl Node {
         let ca = ClusterCa::make(&cluster_id).map_err(internal)?;
         let ledger: Arc<dyn Ledger> = running.ledger.clone();
         let name = &self.config.cluster_name;
-        let new = NewBarrier::make(ledger, self.ports.clone(), cluster_id, name, recipients)
+        let (rng, ports) = (&*self.ports.rng, self.ports.clone());
+        let root_key = RootKey::make(rng);
+        let for_shares = share_key.map(|key| make_recipient(&root_key, &cluster_id, &key, rng));
+        let recipients = seal_keys.wrap(&root_key, &cluster_id, for_shares, rng);
+        let new = NewBarrier::with_root_key(ledger, ports, cluster_id, name, root_key, recipients)
             .map_err(from_barrier)?;
         let backup_seed = BackupKey::make_seed(&self.ports);
         let backup_key = BackupKey::from_seed(&backup_seed).expect("a seed has 32 bytes");
@@ -81,23 +87,15 @@ impl Node {
         Ok(InitResponse { keys: shares, root_token })
     }
 
-    fn make_recipients(
+    fn make_shares(
         &self,
         request: InitRequest,
-    ) -> Result<(Vec<NewRecipient>, Vec<Share>), Error> {
-        let mut recipients = Vec::new();
-        let mut shares = Vec::new();
-        if self.seal.is_static() {
-            recipients.push(static_recipient(&self.seal).map_err(invalid)?);
+    ) -> Result<(Option<NewRecipient>, Vec<Share>), Error> {
+        if request.shares == 0 && request.threshold == 0 && self.seal.is_automatic() {
+            return Ok((None, Vec::new()));
         }
-        if request.shares > 0 || request.threshold > 0 || recipients.is_empty() {
-            let (recipient, made) =
-                make_shamir(self.ports.rng.as_ref(), request.shares, request.threshold)
-                    .map_err(invalid)?;
-            recipients.push(recipient);
-            shares = made;
-        }
-        Ok((recipients, shares))
+        let made = make_shamir(self.ports.rng.as_ref(), request.shares, request.threshold);
+        made.map(|(key, shares)| (Some(key), shares)).map_err(invalid)
     }
 
     /// Whether this node began to found a cluster and died before the one entry that initialises it:

@@ -1,4 +1,4 @@
-//! How a node joins by opening the cluster's seal: with the shares of its people, or its static key.
+//! How a node joins by opening the cluster's seal: with the shares of its people, or its automatic seal.
 //!
 //! Neither token nor join secret is needed, only the address of a member: that is Vault's way of
 //! `retry_join`. The node learns what seals the cluster, takes shares as a sealed member does, proves
@@ -10,13 +10,12 @@ use std::time::Duration;
 use conclave_barrier::{RootKey, SealRecord};
 use conclave_core::{Error, ErrorCode};
 use conclave_gateway::NodeStatus;
-use conclave_seal::auto_unseal;
 use zeroize::Zeroizing;
 
 use super::Node;
 use super::join::Invitation;
 use super::phase::{Phase, not_initialized};
-use super::seal::from_seal_error;
+use super::seal::{from_seal_error, seal_unavailable};
 use crate::peer::{SEAL_ANSWER_ID, derive_seal_answer, join, most_telling, seal_record_of};
 
 /// A cluster that this node may join once its seal opens. Nothing of it is proven before.
@@ -89,16 +88,14 @@ impl Node {
         }
     }
 
-    /// Joins with the static key of the configuration, where it has one. The caller holds the transition lock.
+    /// Joins with the automatic seal of the configuration, where it has one. The caller holds the transition lock.
     pub(super) async fn answer_by_itself(&self) -> Result<(), Error> {
         if !matches!(self.phase(), Phase::Alone) {
             return Ok(());
         }
-        let opened = match self.sealed_invitation().as_ref() {
-            Some(invitation) => auto_unseal(&self.seal, &invitation.record),
-            None => return Ok(()),
-        };
-        match opened.map_err(from_seal_error)? {
+        let record = self.sealed_invitation().as_ref().map(|invitation| invitation.record.clone());
+        let Some(record) = record else { return Ok(()) };
+        match self.decrypt_root_key(&record).await.map_err(from_seal_error)? {
             Some(root_key) => self.answer(root_key).await,
             None => Ok(()),
         }
@@ -124,6 +121,7 @@ impl Node {
         let record = self.sealed_invitation().as_ref().map(|invitation| invitation.record.clone());
         let record =
             record.ok_or_else(|| if has_peers { not_joined_yet() } else { not_initialized() })?;
+        let record = self.seal.unmask(record).await.map_err(seal_unavailable)?;
         let root_key = self.ceremony().give(&record, share).map_err(from_seal_error)?;
         if let Some(root_key) = root_key {
             self.answer(root_key).await?;

@@ -5,20 +5,23 @@
 
 use conclave_barrier::ledger::{Ledger as _, LedgerError};
 use conclave_barrier::{
-    BarrierError, NewRecipient, NewRoot, Rekeyed, RootKey, SealRecord, make_recipient,
+    BarrierError, NewRoot, Recipient, Rekeyed, RootKey, SealRecord, make_recipient,
 };
 use conclave_core::key_ceremonies::{
     KeyCeremonies, RekeyPlan, RekeyProgress, RekeyStep, RootProgress, RootStep, ShareSet,
 };
 use conclave_core::{Error, ErrorCode};
-use conclave_seal::{Attempts, RekeyStatus, Seat, Share, static_recipient_of};
+use conclave_seal::{
+    Attempts, RekeyStatus, Seat, Share, is_automatic, share_recipient, static_recipient_of,
+};
 use futures::future::BoxFuture;
 
 use super::Node;
 use super::dispatch::no_leader;
 use super::forward::outcome_unknown;
 use super::phase::Phase;
-use super::seal::{from_barrier, from_seal_error};
+use super::seal::{from_barrier, from_seal_error, unmasked_record};
+use crate::config::Seal;
 
 impl KeyCeremonies for Node {
     fn are_open(&self) -> bool {
@@ -70,6 +73,21 @@ impl KeyCeremonies for Node {
         Box::pin(self.take_rekey_step(set, step))
     }
 
+    fn create_recovery_shares(
+        &self,
+        plan: RekeyPlan,
+    ) -> BoxFuture<'_, Result<RekeyProgress, Error>> {
+        Box::pin(async move {
+            let (term, record) = self.chair()?;
+            let seat = Seat { term, record: &record };
+            let RekeyPlan { shares, threshold, verify } = plan;
+            let plan = conclave_seal::RekeyPlan { shares, threshold, verify };
+            let made = self.attempts().make_first_shares(seat, plan).map_err(from_seal_error)?;
+            let status = self.attempts().rekey_status(seat);
+            self.finish_rekey_step(made, status, record).await
+        })
+    }
+
     fn rotate_root_key(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async {
             let (_, record) = self.chair()?;
@@ -92,10 +110,19 @@ impl Node {
         }
         if matches!(step, RekeyStep::Start(_)) {
             // Refused before anybody gives a share.
-            self.own_recipient(&record)?;
+            self.wrap_new_root(&RootKey::make(&*self.ports.rng), None, &record).await?;
         }
         let seat = Seat { term, record: &record };
         let (taken, status) = self.give(seat, step)?;
+        self.finish_rekey_step(taken, status, record).await
+    }
+
+    async fn finish_rekey_step(
+        &self,
+        taken: conclave_seal::RekeyStep,
+        status: RekeyStatus,
+        record: SealRecord,
+    ) -> Result<RekeyProgress, Error> {
         match taken {
             conclave_seal::RekeyStep::More => Ok(progress(status, &record, Vec::new(), false)),
             conclave_seal::RekeyStep::Verify { shares, .. } => {
@@ -109,13 +136,10 @@ impl Node {
         }
     }
 
-    /// Wraps a root key for the static seal too, and makes it the cluster's. Where nobody knows which
+    /// Wraps a root key for the automatic seals too, and makes it the cluster's. Where nobody knows which
     /// set of shares is in force afterwards, the last share may be given again.
     async fn put_in_force(&self, mut new: NewRoot, record: &SealRecord) -> Result<(), Error> {
-        if let Some(own) = self.own_recipient(record)? {
-            let own = make_recipient(&new.key, &record.cluster_id, &own, &*self.ports.rng);
-            new.recipients.insert(0, own);
-        }
+        new.recipients = self.wrap_new_root(&new.key, new.recipients.pop(), record).await?;
         let phase = self.phase();
         let (_, core) = phase.serving()?;
         match core.barrier().replace_root_key(&new).await.map_err(from_rekey_error)? {
@@ -124,7 +148,7 @@ impl Node {
                 "the seal configuration changed during the operation; start again",
             )),
             Rekeyed::Lacks(kind) => {
-                let set = if unseals_alone(record) { "recovery" } else { "root" };
+                let set = if is_automatic(record) { "recovery" } else { "root" };
                 Err(Error::invalid(format!(
                     "the {kind} seal could not unseal a new root key; rotate the root key and the \
                      shares together at sys/rotate/{set}/init"
@@ -133,13 +157,33 @@ impl Node {
         }
     }
 
-    fn own_recipient(&self, record: &SealRecord) -> Result<Option<NewRecipient>, Error> {
-        static_recipient_of(&self.seal, record).map_err(|error| {
-            tracing::warn!(%error, "cannot wrap a new root key with the static seal key");
-            Error::invalid(
-                "a new root key needs the cluster's static key, which the leader lacks; see its log",
-            )
-        })
+    /// The recipients of a new root key. Its seals must be the record's: others would lock out the
+    /// members that do not have them yet.
+    async fn wrap_new_root(
+        &self,
+        key: &RootKey,
+        shares: Option<Recipient>,
+        record: &SealRecord,
+    ) -> Result<Vec<Recipient>, Error> {
+        let (rng, id) = (&*self.ports.rng, &record.cluster_id);
+        let failed = |error| Error::invalid(format!("a new root key needs every seal: {error}"));
+        let has_shares_only = record.recipients.iter().all(|one| one.kind == "shamir");
+        let is_single = !matches!(self.config.seal, Seal::Blocks(_));
+        if has_shares_only || is_single && self.seal.has_layout_of(record) {
+            // During a static key rotation, this is the previous key.
+            let own =
+                static_recipient_of(&self.config.seal.to_provider(), record).map_err(failed)?;
+            let own = own.map(|own| make_recipient(key, id, &own, rng));
+            return Ok(own.into_iter().chain(shares).collect());
+        }
+        let keys = self.seal.make_keys().await.map_err(failed)?;
+        if !self.seal.is_current(record, &keys).await.map_err(failed)? {
+            self.migrations().check_now();
+            return Err(Error::invalid(
+                "a seal migration is in progress; try again when it is complete",
+            ));
+        }
+        Ok(keys.wrap(key, id, shares, rng))
     }
 
     /// Does what needs no waiting; what is left to do, and how far the attempt is.
@@ -175,12 +219,12 @@ impl Node {
     /// The leadership of this node, and the set of shares in force.
     fn chair(&self) -> Result<(u64, SealRecord), Error> {
         let phase = self.phase();
-        let (running, _) = phase.serving()?;
+        let (running, core) = phase.serving()?;
         let status = running.raft.status();
         if !status.is_leader {
             return Err(no_leader());
         }
-        Ok((status.term, self.seal_record(running)?))
+        Ok((status.term, unmasked_record(core)?))
     }
 
     /// What a node that is sealed does.
@@ -240,7 +284,7 @@ fn from_rekey_error(error: BarrierError) -> Error {
 
 /// Where the nodes unseal by a key of their own, the shares are the recovery's.
 fn check_set(set: ShareSet, record: &SealRecord) -> Result<(), Error> {
-    match (set, unseals_alone(record)) {
+    match (set, is_automatic(record)) {
         (ShareSet::Unseal, false) | (ShareSet::Recovery, true) => Ok(()),
         (ShareSet::Unseal, true) => Err(Error::invalid(
             "the cluster uses auto-unseal; replace its recovery shares with sys/rekey-recovery-key",
@@ -251,13 +295,8 @@ fn check_set(set: ShareSet, record: &SealRecord) -> Result<(), Error> {
     }
 }
 
-fn unseals_alone(record: &SealRecord) -> bool {
-    record.recipients.iter().any(|recipient| recipient.kind != SHAMIR)
-}
-
 fn required(record: &SealRecord) -> u8 {
-    let shares = record.recipients.iter().find(|recipient| recipient.kind == SHAMIR);
-    shares.map_or(0, |recipient| recipient.threshold)
+    share_recipient(record).map_or(0, |recipient| recipient.threshold)
 }
 
 fn progress(
@@ -279,8 +318,6 @@ fn progress(
     }
 }
 
-/// How the seal record names the recipient that shares open.
-const SHAMIR: &str = "shamir";
 /// A node that has a leader hears from it well within this.
 const CATCH_UP_MAX: std::time::Duration = std::time::Duration::from_secs(2);
 

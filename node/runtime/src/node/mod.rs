@@ -9,6 +9,7 @@
 mod admit;
 mod anchors;
 mod announce;
+mod auto_unseal;
 mod autopilot;
 mod backup;
 mod ceremony_log;
@@ -32,10 +33,10 @@ mod peers;
 mod phase;
 pub mod recovery;
 pub mod restore;
-mod rewrap;
 mod running;
 mod scheduled_backups;
 mod seal;
+mod seal_migration;
 mod service;
 mod setbacks;
 mod space;
@@ -44,7 +45,7 @@ mod threads;
 mod watch;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::time::Duration;
 
@@ -56,12 +57,13 @@ use conclave_mount::Engine;
 use conclave_network::Outbound;
 use conclave_ports::Ports;
 use conclave_proto::v1;
-use conclave_seal::{Attempts, Ceremony, SealConfig};
+use conclave_seal::{Attempts, Ceremony, Seals};
 use conclave_store::disk::{Disk, RealDisk};
 use conclave_store::identity::IdentityStore;
 use tokio::sync::watch as watch_channel;
 use zeroize::Zeroizing;
 
+use crate::Plugins;
 use crate::audit::AuditDevices;
 use crate::config::{Config, SpaceLimits};
 use crate::files::write_private;
@@ -80,11 +82,9 @@ use threads::Damaged;
 /// One node of a cluster.
 pub struct Node {
     config: Config,
-    seal: SealConfig,
-    /// Fingerprint of a static key that an operator approved to replace the cluster's.
-    approved_seal_key: Mutex<Option<[u8; 16]>>,
-    /// When a failed auto-unseal is logged next, on the monotonic clock.
-    unseal_warning_due_s: AtomicU64,
+    seal: Seals,
+    auto_unseal: Mutex<auto_unseal::AutoUnseal>,
+    migrations: Mutex<seal_migration::Migrations>,
     join_secret: Option<Zeroizing<Vec<u8>>>,
     ports: Ports,
     boot_id: [u8; 16],
@@ -153,6 +153,21 @@ impl Node {
         metrics: Metrics,
         engines: Vec<Arc<dyn Engine>>,
     ) -> anyhow::Result<Arc<Self>> {
+        let plugins = Plugins { engines, ..Plugins::default() };
+        Self::open_with_plugins(config, ports, boot_id, metrics, plugins).await
+    }
+
+    /// Like [`Node::open`], with other plug-ins besides engines.
+    ///
+    /// # Errors
+    /// As [`Node::open`], or a `seal` block is invalid.
+    pub async fn open_with_plugins(
+        config: Config,
+        ports: Ports,
+        boot_id: [u8; 16],
+        metrics: Metrics,
+        plugins: Plugins,
+    ) -> anyhow::Result<Arc<Self>> {
         let data_dir = &config.storage.path;
         let real_disk = Arc::new(RealDisk::open(data_dir).context("this node cannot start")?);
         first_start::discard_unfinished(data_dir)?;
@@ -165,7 +180,7 @@ impl Node {
         let tls = NodeIdentity::load_or_make(data_dir, config.storage.node_name.as_str())
             .with_context(|| format!("the node's key and certificates in tls/ (if they cannot be restored, {WAY_OUT})"))?;
         let transport = TonicTransport::new(tls.clone(), ports.clone());
-        let seal = config.seal.to_provider();
+        let seal = config.seal.open(&plugins, &ports)?;
         let join_secret = config.join_secret_file.as_deref().map(read_join_secret).transpose()?;
         let backups =
             backup::Backups::open(data_dir).context("preparing the backup spool directory")?;
@@ -177,8 +192,8 @@ impl Node {
         let node = Arc::new_cyclic(|this| Self {
             config,
             seal,
-            approved_seal_key: Mutex::default(),
-            unseal_warning_due_s: AtomicU64::new(0),
+            auto_unseal: Mutex::default(),
+            migrations: Mutex::default(),
             join_secret,
             ports: ports.clone(),
             boot_id,
@@ -193,7 +208,7 @@ impl Node {
             workers,
             key_workers,
             network,
-            more_engines: engines,
+            more_engines: plugins.engines,
             audit,
             backups,
             phase: RwLock::new(Phase::Alone),

@@ -1,16 +1,19 @@
-//! Unsealing by shares, by the static key or by a peer, and sealing.
+//! Unsealing with shares, and sealing.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use conclave_barrier::ledger::Ledger;
-use conclave_barrier::{Barrier, BarrierError, RootKey, SealRecord};
+use conclave_barrier::{BackupSeal, Barrier, BarrierError, RootKey, SealRecord};
 use conclave_core::{Core, CoreParts, Error, ErrorCode};
 use conclave_gateway::NodeStatus;
 use conclave_raft::Readiness;
-use conclave_seal::{SealError, auto_unseal};
+use conclave_seal::{SealError, is_automatic};
 use conclave_store::identity::IdentityError;
+use conclave_store::snapshot::SnapshotReader;
+use conclave_store::state::row_record_key;
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -27,9 +30,11 @@ impl Node {
         &self,
         share: Zeroizing<Vec<u8>>,
         reset: bool,
+        migrate: bool,
     ) -> Result<NodeStatus, Error> {
-        let trail = self.begin_ceremony("sys/unseal", json!({"reset": reset})).await?;
-        let taken = self.take_logged_share(share, reset).await;
+        let fields = if migrate { json!({"migrate": true}) } else { json!({"reset": reset}) };
+        let trail = self.begin_ceremony("sys/unseal", fields).await?;
+        let taken = self.take_logged_share(share, reset, migrate).await;
         trail.end(taken.as_ref().map(status_fields)).await;
         taken
     }
@@ -38,30 +43,53 @@ impl Node {
         &self,
         share: Zeroizing<Vec<u8>>,
         reset: bool,
+        migrate: bool,
     ) -> Result<NodeStatus, Error> {
         self.greeted().await;
         self.catch_up_with_the_seal().await;
         let _one = self.transition.lock().await;
-        let running = match self.phase() {
+        let (running, core) = match self.phase() {
             Phase::Alone => return self.answer_with(share, reset).await,
             Phase::Greeting(_) => return Err(starting()),
             Phase::Out(outside) => return Err(outside.refusal()),
             Phase::Halted(_) => return Err(halted()),
-            Phase::Unsealed(..) => return Ok(self.node_status()),
-            Phase::Sealed(running) => running,
+            Phase::Unsealed(running, core) => (running, Some(core)),
+            Phase::Sealed(running) => (running, None),
         };
         if reset {
             self.ceremony().reset();
             return Ok(self.node_status());
         }
         let record = self.seal_record(&running)?;
-        let root_key = self.ceremony().give(&record, share).map_err(from_seal_error)?;
-        if let Some(root_key) = root_key {
+        let for_shares = match &core {
+            None => self.seal.unmask(record.clone()).await.map_err(seal_unavailable)?,
+            Some(core) if migrate && self.is_migrating(&record) => unmasked_record(core)?,
+            Some(_) => return Ok(self.node_status()),
+        };
+        self.require_same_intent(migrate)?;
+        let root_key = self.ceremony().give(&for_shares, share).map_err(from_seal_error)?;
+        let Some(root_key) = root_key else { return Ok(self.node_status()) };
+        if migrate || self.replaces_static_key(&record) {
+            self.approve_migration(&record);
+        }
+        if core.is_none() {
             self.open_barrier(&running, root_key)?;
-            self.approve_seal_key(&running);
             self.identities.set_sealed_on_purpose(false).map_err(from_disk_error)?;
         }
         Ok(self.node_status())
+    }
+
+    /// A migration needs the approval of every share holder who takes part.
+    fn require_same_intent(&self, migrate: bool) -> Result<(), Error> {
+        let has_begun = self.ceremony().progress().given > 0;
+        let mut migrations = self.migrations();
+        if has_begun && migrations.attempt_migrates != migrate {
+            return Err(Error::invalid(
+                "'migrate' must be the same for all shares; reset the attempt to change it",
+            ));
+        }
+        migrations.attempt_migrates = migrate;
+        Ok(())
     }
 
     /// Seals this node and keeps it sealed, across restarts too, until somebody unseals it.
@@ -71,6 +99,7 @@ impl Node {
         *self.kept_root_key() = None;
         let Phase::Unsealed(running, core) = self.phase() else { return Ok(()) };
         self.identities.set_sealed_on_purpose(true).map_err(from_disk_error)?;
+        self.auto_unseal().sealed_since_start = true;
         if running.raft.status().is_leader
             && let Err(error) = running.raft.transfer_leadership().await
         {
@@ -87,44 +116,34 @@ impl Node {
         self.set_phase(Phase::Sealed(running));
         self.ceremony().reset();
         self.forget_attempts();
+        self.migrations().reset();
+        self.auto_unseal().failure.clear();
         tracing::warn!(why, "this node is sealed");
     }
 
-    /// One try of the ways that need nobody: the static key, then a peer.
-    pub(super) async fn try_auto_unseal(&self) {
-        let _one = self.transition.lock().await;
-        let Phase::Sealed(running) = self.phase() else { return };
-        if self.identities.sealed_on_purpose() {
-            return;
-        }
-        // A statement of its own: the guard must not live as long as the branch.
-        let kept = self.kept_root_key().as_ref().map(RootKey::danger_copy);
-        // One that does not open may be ahead of this node's state, or replaced too long ago.
-        if let Some(kept) = kept
-            && let Ok(barrier) = Barrier::reopen(running.ledger.clone(), self.ports.clone(), kept)
-            && self.serve_with(&running, Arc::new(barrier)).is_ok()
-        {
-            return;
-        }
-        let Ok(record) = self.seal_record(&running) else { return };
-        let root_key = match auto_unseal(&self.seal, &record) {
-            Ok(Some(root_key)) => Some(root_key),
-            Ok(None) if self.config.peer_unseal.allow => self.fetch_root_key(&running).await,
-            Ok(None) => None,
-            Err(error) => {
-                let now_s = self.ports.clock.monotonic().as_secs();
-                if now_s >= self.unseal_warning_due_s.load(Ordering::Relaxed) {
-                    self.unseal_warning_due_s.store(now_s + WARNING_INTERVAL_S, Ordering::Relaxed);
-                    tracing::warn!(%error, "auto-unseal with the static key failed");
-                }
-                None
+    /// Why the restore of this state would seal every node, if it would.
+    pub(super) async fn restore_would_seal(
+        &self,
+        running: &Running,
+        core: &Core,
+        state: &SnapshotReader,
+    ) -> Result<Option<String>, Error> {
+        let keys = BackupSeal::rows().map(|key| row_record_key(&key.segments, key.flat));
+        let found = tokio::task::block_in_place(|| state.find_values(&keys));
+        let mut found = found.map_err(|error| Error::internal(error.to_string()))?;
+        let values: [Bytes; 2] = keys.map(|key| found.remove(&key).unwrap_or_default());
+        let backup = core.barrier().backup_seal(values).map_err(from_barrier)?;
+        let is_unattended = self.seal.is_automatic() && is_automatic(&self.seal_record(running)?);
+        let failed = |error| format!("the configured seals do not open it ({error})");
+        Ok(match self.seal.unseal(&backup.record).await {
+            Ok(Some(_)) => None,
+            Err(error) => Some(failed(error)),
+            Ok(None) if !backup.root_key_known => {
+                Some("it is encrypted with a root key that the nodes do not hold".to_owned())
             }
-        };
-        if let Some(root_key) = root_key
-            && let Err(error) = self.open_barrier(&running, root_key)
-        {
-            tracing::warn!(%error, "auto-unseal obtained a root key that does not decrypt the keyring");
-        }
+            Ok(None) if is_unattended => Some("its seal needs key shares".to_owned()),
+            Ok(None) => self.seal.unmask(backup.record).await.err().map(failed),
+        })
     }
 
     /// Opens the barrier and the core and begins to serve. The caller holds the transition lock.
@@ -158,6 +177,7 @@ impl Node {
         self.set_phase(Phase::Unsealed(running.clone(), Arc::new(core)));
         self.tell_readiness(running);
         // Their work is done, however the node was unsealed.
+        self.ceremony().reset();
         *self.unseal_key() = None;
         *self.kept_root_key() = None;
         tracing::info!("this node is unsealed");
@@ -198,6 +218,16 @@ impl Node {
     }
 }
 
+/// The seal record of an unsealed node, in the form that shares decrypt.
+pub(super) fn unmasked_record(core: &Core) -> Result<SealRecord, Error> {
+    let (record, root_key) = core.barrier().current_seal().map_err(from_barrier)?;
+    Ok(conclave_seal::unmasked(record, &root_key))
+}
+
+pub(super) fn seal_unavailable(error: SealError) -> Error {
+    Error::new(ErrorCode::Unavailable, error.to_string())
+}
+
 pub(super) fn from_barrier(error: BarrierError) -> Error {
     match error {
         BarrierError::WrongKey => Error::invalid(
@@ -220,7 +250,5 @@ pub(super) fn from_disk_error(error: IdentityError) -> Error {
     Error::internal(format!("the data directory cannot be written: {error}"))
 }
 
-/// Between two warnings that auto-unseal fails; it is tried much more often.
-const WARNING_INTERVAL_S: u64 = 30;
 /// How long a leader's audit log may refuse requests before another node is to lead.
 const AUDIT_BLOCKED_MAX: Duration = Duration::from_secs(2);

@@ -66,7 +66,11 @@ impl Service for Node {
         share: Zeroizing<Vec<u8>>,
         reset: bool,
     ) -> BoxFuture<'_, Result<NodeStatus, Error>> {
-        Box::pin(self.take_share(share, reset))
+        Box::pin(self.take_share(share, reset, false))
+    }
+
+    fn migrate_seal(&self, share: Zeroizing<Vec<u8>>) -> BoxFuture<'_, Result<NodeStatus, Error>> {
+        Box::pin(self.take_share(share, false, true))
     }
 
     fn join(&self, request: JoinRequest) -> BoxFuture<'_, Result<(), Error>> {
@@ -162,6 +166,9 @@ impl Node {
             }
         }
         status.sealed = !matches!(phase, Phase::Unsealed(..));
+        if status.sealed && status.reason.is_empty() {
+            status.reason.clone_from(&self.auto_unseal().failure);
+        }
         status
     }
 
@@ -200,6 +207,7 @@ impl Node {
                 status.shares = recipient.shares;
                 status.threshold = recipient.threshold;
             }
+            status.seal_migration = self.is_migrating(&record);
             status.cluster_name = record.cluster_name;
         }
         let progress = self.ceremony().progress();

@@ -17,6 +17,8 @@ impl Node {
         let joining = async move { node.join_configured_peers().await };
         self.ports.spawn.spawn("join", Box::pin(joining));
 
+        self.spawn_credential_renewal();
+        self.spawn_seal_checks();
         self.spawn_greeting();
         self.spawn_anchoring();
         self.spawn_announcing();

@@ -19,7 +19,7 @@ mod listener;
 mod probe;
 mod proof;
 mod recorder;
-mod seal_answer;
+pub(crate) mod seal_answer;
 mod service;
 mod token;
 mod unseal;

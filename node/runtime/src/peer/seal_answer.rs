@@ -82,7 +82,7 @@ pub async fn seal_record_of(
     })
 }
 
-pub(super) fn into_reply(record: SealRecord) -> v1::ShowSealReply {
+pub(crate) fn into_reply(record: SealRecord) -> v1::ShowSealReply {
     let recipients = record.recipients.into_iter().map(|recipient| v1::SealRecipient {
         kind: recipient.kind,
         shares: recipient.shares.into(),
@@ -97,7 +97,7 @@ pub(super) fn into_reply(record: SealRecord) -> v1::ShowSealReply {
     }
 }
 
-fn from_reply(reply: v1::ShowSealReply) -> Option<SealRecord> {
+pub(crate) fn from_reply(reply: v1::ShowSealReply) -> Option<SealRecord> {
     let well_formed = (1..=RECIPIENTS_MAX).contains(&reply.recipients.len())
         && reply.cluster_name.len() <= TEXT_BYTES_MAX;
     let recipients = reply.recipients.into_iter().map(|recipient| {
@@ -124,7 +124,7 @@ const DOMAIN: &[u8] = b"conclave join by the seal v1";
 const SECRET_BYTES: usize = 32;
 const RECIPIENTS_MAX: usize = 16;
 const TEXT_BYTES_MAX: usize = 256;
-const WRAPPED_BYTES_MAX: usize = 1024;
+const WRAPPED_BYTES_MAX: usize = 16 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -176,7 +176,7 @@ mod tests {
             |reply| reply.recipients.clear(),
             |reply| reply.recipients = vec![reply.recipients[0].clone(); 17],
             |reply| reply.recipients[0].threshold = 256,
-            |reply| reply.recipients[0].wrapped_root_key = vec![0; 1025].into(),
+            |reply| reply.recipients[0].wrapped_root_key = vec![0; WRAPPED_BYTES_MAX + 1].into(),
         ];
         for (number, change) in cases.into_iter().enumerate() {
             let mut changed = reply();

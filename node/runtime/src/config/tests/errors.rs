@@ -140,8 +140,9 @@ const GOLDEN: &[(In, &str, &str)] = &[
     ),
     (
         In::Root,
-        "seal \"awskms\" { region = \"eu\" }",
-        ":2:6: `seal.awskms` is not supported: the type must be \"shamir\" or \"static\"",
+        "seal \"ocikms\" { region = \"eu\" }",
+        ":2:6: `seal.ocikms` is not supported: the type must be shamir, static, awskms, azurekeyvault, \
+         gcpckms, pkcs11 or transit",
     ),
     (
         In::Root,

@@ -15,6 +15,12 @@ listener "tcp" { telemetry {} }
 listener "unix" { address = "socket" }
 storage "raft" { path = "data" node_id = "n" retry_join { leader_api_addr = "https://a" } }
 seal "static" { key_file = "key" }
+seal "awskms" {}
+seal "azurekeyvault" {}
+seal "gcpckms" {}
+seal "pkcs11" {}
+seal "transit" {}
+seal_mode = "any"
 audit "file" { options { file_path = "log" } }
 audit "syslog" { options {} }
 audit "socket" { options { address = "a:1" } }

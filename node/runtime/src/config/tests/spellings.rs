@@ -115,7 +115,7 @@ fn variables_override_files() {
     assert_eq!(config.cluster_addr.to_string(), "file:2");
     assert_eq!(config.storage.node_name.as_str(), "pod-0");
     assert_eq!(config.settings.user_lockout["all"].disabled, Some(true));
-    assert!(config.warnings[0].starts_with("VAULT_SEAL_TYPE has no effect"));
+    assert_eq!(config.seal.name(), "awskms");
     let mut invalid = overrides.clone();
     invalid.set("log_level", Some("loud".into()), "--log-level");
     let error = read(&invalid).expect_err("no such level").to_string();

@@ -1,0 +1,87 @@
+//! `seal "awskms"`: `Encrypt` and `Decrypt` with a symmetric KMS key.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_cloud::aws::{self, Credentials, Identity, Service, Source};
+use conclave_cloud::{Assertion, Cloud, Error, text};
+use conclave_seal::{Ciphertext, KeyService};
+use serde_json::{Value, json};
+
+use crate::{Decrypted, Encrypted, Settings, binary, boxed, plaintext};
+
+pub(crate) struct AwsKms {
+    cloud: Cloud,
+    kms: Service,
+    identity: Identity,
+    /// The ARN and session name of a role to assume with `identity`.
+    role: Option<(String, String)>,
+    key_id: String,
+}
+
+impl AwsKms {
+    pub(crate) fn new(settings: &Settings<'_>) -> Result<Self, String> {
+        let get = |key| settings.config.get(key);
+        let key_id = settings.required("kms_key_id", &["AWSKMS_WRAPPER_KEY_ID"])?;
+        let region = match (get("region"), key_id.strip_prefix("arn:")) {
+            ("", Some(arn)) => arn.split(':').nth(2).unwrap_or_default(),
+            (region, _) => region,
+        };
+        let endpoint = settings.url("endpoint", &["AWS_KMS_ENDPOINT"])?.unwrap_or_default();
+        let mut role = settings
+            .optional("role_arn", &[])
+            .map(|arn| (arn, get("role_session_name").to_owned()));
+        let (file, profile) = (get("shared_creds_filename"), get("shared_creds_profile"));
+        let source = if !get("access_key").is_empty() || !get("secret_key").is_empty() {
+            let [access, secret] =
+                ["access_key", "secret_key"].map(|key| settings.required(key, &[]));
+            Source::Keys(Credentials::new(&access?, &secret?, get("session_token")))
+        } else if let Some(path) = settings.optional("web_identity_token_file", &[]) {
+            let (role_arn, session_name) = role.take().ok_or("`role_arn` is missing")?;
+            let token = Assertion::File(path.into());
+            Source::WebIdentity { role_arn, session_name, token, endpoint: String::new() }
+        } else if !file.is_empty() || !profile.is_empty() {
+            Source::Profile { file: file.to_owned(), name: profile.to_owned() }
+        } else {
+            Source::Ambient
+        };
+        let kms = Service::new(&settings.cloud, "kms", region, &endpoint);
+        Ok(Self {
+            cloud: settings.cloud.clone(),
+            kms,
+            identity: Identity::new(source),
+            role,
+            key_id,
+        })
+    }
+
+    async fn call(&self, target: &str, body: Value) -> Result<Value, Error> {
+        let mut credentials = self.identity.credentials(&self.cloud).await?;
+        if let Some((arn, session)) = &self.role {
+            let sts = Service::new(&self.cloud, "sts", &self.kms.region, "");
+            credentials = aws::assume_role(&sts, &credentials, arn, session, "").await?;
+        }
+        self.kms.json(&credentials, target, &body).await
+    }
+}
+
+impl KeyService for AwsKms {
+    fn encrypt<'a>(&'a self, key: &'a [u8; 32]) -> Encrypted<'a> {
+        boxed(async move {
+            let body = json!({"KeyId": self.key_id, "Plaintext": STANDARD.encode(key)});
+            let response = self.call("TrentService.Encrypt", body).await?;
+            // The replicas of a multi-region key share this part of their ARNs.
+            let key_id =
+                text(&response, "KeyId")?.rsplit('/').next().unwrap_or_default().to_owned();
+            Ok(Ciphertext { key_id, bytes: binary(&response, "CiphertextBlob")? })
+        })
+    }
+
+    /// The ciphertext names its own key, so it still decrypts after an alias has been repointed.
+    fn decrypt<'a>(&'a self, ciphertext: &'a Ciphertext) -> Decrypted<'a> {
+        boxed(async move {
+            let body = json!({"CiphertextBlob": STANDARD.encode(&ciphertext.bytes)});
+            let response = self.call("TrentService.Decrypt", body).await;
+            plaintext(response, "Plaintext", &["InvalidCiphertextException"])
+        })
+    }
+}

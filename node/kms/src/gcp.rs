@@ -1,0 +1,61 @@
+//! `seal "gcpckms"`: `encrypt` and `decrypt` with a symmetric Cloud KMS key.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_cloud::gcp::{Identity, Source};
+use conclave_cloud::{Cloud, Error, escape, text};
+use conclave_seal::{Ciphertext, KeyService};
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::{Decrypted, Encrypted, Settings, binary, boxed, plaintext};
+
+pub(crate) struct CloudKms {
+    cloud: Cloud,
+    identity: Identity,
+    key_url: String,
+}
+
+impl CloudKms {
+    pub(crate) fn new(settings: &Settings<'_>) -> Result<Self, String> {
+        let segment = |key, variable| settings.required(key, &[variable]).map(|text| escape(&text));
+        let key_url = format!(
+            "{}/v1/projects/{}/locations/{}/keyRings/{}/cryptoKeys/{}",
+            settings.url("endpoint", &[])?.as_deref().unwrap_or("https://cloudkms.googleapis.com"),
+            segment("project", "GOOGLE_PROJECT")?,
+            segment("region", "GOOGLE_REGION").as_deref().unwrap_or("global"),
+            segment("key_ring", "GCPCKMS_WRAPPER_KEY_RING")?,
+            segment("crypto_key", "GCPCKMS_WRAPPER_CRYPTO_KEY")?,
+        );
+        let source = match settings.optional("credentials", &["GOOGLE_CREDENTIALS"]) {
+            None => Ok(Source::Ambient),
+            Some(json) if json.trim_start().starts_with('{') => Source::from_json(&json),
+            Some(path) => Source::from_file(&path),
+        };
+        let source = source.map_err(|error| format!("`credentials`: {error}"))?;
+        Ok(Self { cloud: settings.cloud.clone(), identity: Identity::new(source), key_url })
+    }
+
+    async fn call(&self, method: &str, body: Value) -> Result<Value, Error> {
+        let token = self.identity.token(&self.cloud).await?;
+        let url = format!("{}:{method}", self.key_url);
+        self.cloud.json(Method::POST, &url, &token.value, Some(&body)).await
+    }
+}
+
+impl KeyService for CloudKms {
+    fn encrypt<'a>(&'a self, key: &'a [u8; 32]) -> Encrypted<'a> {
+        boxed(async move {
+            let response = self.call("encrypt", json!({"plaintext": STANDARD.encode(key)})).await?;
+            let key_id = text(&response, "name")?.to_owned();
+            Ok(Ciphertext { key_id, bytes: binary(&response, "ciphertext")? })
+        })
+    }
+
+    fn decrypt<'a>(&'a self, ciphertext: &'a Ciphertext) -> Decrypted<'a> {
+        boxed(async move {
+            let body = json!({"ciphertext": STANDARD.encode(&ciphertext.bytes)});
+            plaintext(self.call("decrypt", body).await, "plaintext", &["INVALID_ARGUMENT"])
+        })
+    }
+}

@@ -1,0 +1,213 @@
+//! `seal "pkcs11"`: AES-GCM or RSA-OAEP in a hardware security module.
+//!
+//! The key ID in the seal record is `cipher:hex(CKA_ID):CKA_LABEL`, so the old key still decrypts
+//! after the configuration has named a new one. An AES ciphertext starts with its 12-byte nonce.
+
+mod token;
+
+use std::sync::Arc;
+
+use conclave_ports::Ports;
+use conclave_seal::{Ciphertext, KeyService};
+use cryptoki::error::{Error, RvError};
+use cryptoki::mechanism::aead::GcmParams;
+use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
+use cryptoki::mechanism::{Mechanism, MechanismType};
+use cryptoki::object::{Attribute, ObjectClass, ObjectHandle};
+use cryptoki::session::Session;
+use zeroize::Zeroizing;
+
+use crate::{Decrypted, Encrypted, Settings};
+use token::{Token, describe, parse_number};
+
+pub(crate) struct Hsm {
+    token: Arc<Token>,
+    /// The configured key with each allowed cipher. The first that exists is used.
+    candidates: Vec<Key>,
+    generate: bool,
+    ports: Ports,
+}
+
+impl Hsm {
+    pub(crate) fn new(settings: &Settings<'_>, ports: Ports) -> Result<Self, String> {
+        let get = |key| settings.config.get(key);
+        let hash = settings.optional("rsa_oaep_hash", &[]).unwrap_or_else(|| "sha256".to_owned());
+        let rsa = format!("rsa-oaep-{}", hash.to_ascii_lowercase());
+        oaep(&rsa).ok_or("`rsa_oaep_hash` must be sha1, sha224, sha256, sha384 or sha512")?;
+        let mechanism = get("mechanism").to_ascii_uppercase();
+        let ciphers = match (mechanism.trim_start_matches("CKM_"), parse_number(&mechanism)) {
+            ("", _) => vec![AES_GCM.to_owned(), rsa],
+            ("AES_GCM", _) | (_, Some(0x1087)) => vec![AES_GCM.to_owned()],
+            ("RSA_PKCS_OAEP", _) | (_, Some(0x9)) => vec![rsa],
+            _ => return Err(UNSAFE_MECHANISM.to_owned()),
+        };
+        let id = match get("key_id").strip_prefix("0x") {
+            Some(digits) => {
+                hex::decode(digits).map_err(|_| "`key_id` must have hex bytes after 0x")?
+            }
+            None => get("key_id").into(),
+        };
+        let label = if id.is_empty() {
+            settings.required("key_label", &[])?
+        } else {
+            get("key_label").into()
+        };
+        let key = |cipher| Key { cipher, id: id.clone(), label: label.clone() };
+        Ok(Self {
+            token: Arc::new(Token::new(settings)?),
+            candidates: ciphers.into_iter().map(key).collect(),
+            generate: get("generate_key") == "true",
+            ports,
+        })
+    }
+}
+
+impl KeyService for Hsm {
+    fn encrypt<'a>(&'a self, key: &'a [u8; 32]) -> Encrypted<'a> {
+        let (plaintext, nonce) = (Zeroizing::new(*key), self.ports.random::<NONCE_BYTES>());
+        let (candidates, generate) = (self.candidates.clone(), self.generate);
+        Box::pin(self.token.clone().with_session(move |session| {
+            for key in &candidates {
+                if let Some(handle) = key.find(session, ObjectClass::PUBLIC_KEY)?.first() {
+                    return key.encrypt(session, *handle, nonce, &*plaintext).map_err(describe);
+                }
+            }
+            let key = candidates.first().filter(|_| generate);
+            let key = key.ok_or("the token has no such key; create it, or set `generate_key`")?;
+            let handle = key.generate(session).map_err(describe)?;
+            key.encrypt(session, handle, nonce, &*plaintext).map_err(describe)
+        }))
+    }
+
+    fn decrypt<'a>(&'a self, ciphertext: &'a Ciphertext) -> Decrypted<'a> {
+        let Ciphertext { key_id, bytes } = ciphertext.clone();
+        Box::pin(self.token.clone().with_session(move |session| {
+            let Some(key) = Key::parse(&key_id) else { return Ok(None) };
+            // Nodes that generated the key at the same time leave several with one label.
+            for handle in key.find(session, ObjectClass::PRIVATE_KEY)? {
+                match key.decrypt(session, handle, &bytes) {
+                    Ok(plaintext) => return Ok(Some(plaintext.into())),
+                    Err(error) if is_rejection(&error) => {}
+                    Err(error) => return Err(describe(error)),
+                }
+            }
+            Ok(None)
+        }))
+    }
+}
+
+#[derive(Clone)]
+struct Key {
+    /// `aes-gcm`, or `rsa-oaep-` and a hash.
+    cipher: String,
+    id: Vec<u8>,
+    label: String,
+}
+
+impl Key {
+    fn parse(key_id: &str) -> Option<Self> {
+        let (cipher, rest) = key_id.split_once(':')?;
+        let (id, label) = rest.split_once(':').filter(|names| *names != ("", ""))?;
+        Some(Self { cipher: cipher.into(), id: hex::decode(id).ok()?, label: label.into() })
+    }
+
+    /// `half` selects the public or the private part of an RSA key.
+    fn find(&self, session: &Session, half: ObjectClass) -> Result<Vec<ObjectHandle>, String> {
+        let class = if self.cipher == AES_GCM { ObjectClass::SECRET_KEY } else { half };
+        session.find_objects(&self.template(&[Attribute::Class(class)])).map_err(describe)
+    }
+
+    /// Creates a key that cannot be exported, and returns the handle that encrypts.
+    fn generate(&self, session: &Session) -> Result<ObjectHandle, Error> {
+        use Attribute::{Decrypt, Encrypt, Extractable, Private, Sensitive, Token};
+        let mut secret = self.template(&[
+            Token(true),
+            Private(true),
+            Sensitive(true),
+            Extractable(false),
+            Decrypt(true),
+        ]);
+        if self.cipher == AES_GCM {
+            secret.extend([Encrypt(true), Attribute::ValueLen(32.into())]);
+            return session.generate_key(&Mechanism::AesKeyGen, &secret);
+        }
+        let (bits, exponent) =
+            (Attribute::ModulusBits(3072.into()), Attribute::PublicExponent(vec![1, 0, 1]));
+        let public = self.template(&[Token(true), Encrypt(true), bits, exponent]);
+        Ok(session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &secret)?.0)
+    }
+
+    fn encrypt(
+        &self,
+        session: &Session,
+        handle: ObjectHandle,
+        mut nonce: [u8; NONCE_BYTES],
+        plaintext: &[u8],
+    ) -> Result<Ciphertext, Error> {
+        let bytes = match oaep(&self.cipher) {
+            Some(mechanism) => session.encrypt(&mechanism, handle, plaintext)?,
+            None => {
+                // Some modules replace the nonce with their own, so it is read afterwards.
+                let encrypted = session.encrypt(&gcm(&mut nonce)?, handle, plaintext)?;
+                [&nonce[..], &encrypted].concat()
+            }
+        };
+        Ok(Ciphertext {
+            key_id: format!("{}:{}:{}", self.cipher, hex::encode(&self.id), self.label),
+            bytes,
+        })
+    }
+
+    fn decrypt(
+        &self,
+        session: &Session,
+        handle: ObjectHandle,
+        bytes: &[u8],
+    ) -> Result<Vec<u8>, Error> {
+        if let Some(mechanism) = oaep(&self.cipher) {
+            return session.decrypt(&mechanism, handle, bytes);
+        }
+        let split = bytes.split_at_checked(NONCE_BYTES).filter(|_| self.cipher == AES_GCM);
+        let (nonce, encrypted) = split.ok_or(Error::InvalidValue)?;
+        session.decrypt(&gcm(&mut nonce.to_vec())?, handle, encrypted)
+    }
+
+    fn template(&self, attributes: &[Attribute]) -> Vec<Attribute> {
+        let id = (!self.id.is_empty()).then(|| Attribute::Id(self.id.clone()));
+        let label = (!self.label.is_empty()).then(|| Attribute::Label(self.label.clone().into()));
+        attributes.iter().cloned().chain(id).chain(label).collect()
+    }
+}
+
+/// Modules report a bad ciphertext with many codes. Treating them alike leaves no oracle.
+fn is_rejection(error: &Error) -> bool {
+    use RvError::{DeviceError, DeviceRemoved, SessionClosed, SessionHandleInvalid};
+    match error {
+        Error::Pkcs11(DeviceError | DeviceRemoved | SessionClosed | SessionHandleInvalid, _) => {
+            false
+        }
+        Error::Pkcs11(_, cryptoki::context::Function::Decrypt) | Error::InvalidValue => true,
+        _ => false,
+    }
+}
+
+fn gcm(nonce: &mut [u8]) -> Result<Mechanism<'_>, Error> {
+    Ok(Mechanism::AesGcm(GcmParams::new(nonce, b"conclave seal", 128.into())?))
+}
+
+fn oaep(cipher: &str) -> Option<Mechanism<'static>> {
+    let (hash, mask) = match cipher.strip_prefix("rsa-oaep-")? {
+        "sha1" => (MechanismType::SHA1, PkcsMgfType::MGF1_SHA1),
+        "sha224" => (MechanismType::SHA224, PkcsMgfType::MGF1_SHA224),
+        "sha256" => (MechanismType::SHA256, PkcsMgfType::MGF1_SHA256),
+        "sha384" => (MechanismType::SHA384, PkcsMgfType::MGF1_SHA384),
+        "sha512" => (MechanismType::SHA512, PkcsMgfType::MGF1_SHA512),
+        _ => return None,
+    };
+    Some(Mechanism::RsaPkcsOaep(PkcsOaepParams::new(hash, mask, PkcsOaepSource::empty())))
+}
+
+const AES_GCM: &str = "aes-gcm";
+const NONCE_BYTES: usize = 12;
+const UNSAFE_MECHANISM: &str = "`mechanism` must be CKM_AES_GCM (0x1087) or CKM_RSA_PKCS_OAEP \
+    (0x0009); CBC and PKCS #1 v1.5 allow padding oracle attacks";

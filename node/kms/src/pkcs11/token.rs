@@ -1,0 +1,130 @@
+//! Logged-in sessions with a PKCS#11 token.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
+use cryptoki::error::{Error, RvError};
+use cryptoki::session::{Session, UserType};
+use cryptoki::slot::Slot;
+use cryptoki::types::AuthPin;
+use futures::channel::oneshot;
+
+use crate::Settings;
+
+/// Initialization and login are global to a library, so all seals use it in turn.
+type Library = Arc<futures::lock::Mutex<Pkcs11>>;
+
+pub(super) struct Token {
+    library: Library,
+    slot: Option<u64>,
+    label: Option<String>,
+    pin: AuthPin,
+    /// Tokens lock after a few wrong PINs, so a rejected PIN is never tried again.
+    pin_rejected: AtomicBool,
+    read_write: bool,
+}
+
+impl Token {
+    pub(super) fn new(settings: &Settings<'_>) -> Result<Self, String> {
+        let slot = settings
+            .optional("slot", &[])
+            .map(|text| parse_number(&text).ok_or("`slot` must be a number"));
+        let (slot, label) = (slot.transpose()?, settings.optional("token_label", &[]));
+        if slot.is_none() && label.is_none() {
+            return Err("`slot` or `token_label` is missing".to_owned());
+        }
+        Ok(Self {
+            slot,
+            label,
+            pin: settings.required("pin", &[])?.into(),
+            pin_rejected: AtomicBool::new(false),
+            read_write: ["generate_key", "force_rw_session"]
+                .iter()
+                .any(|key| settings.config.get(key) == "true"),
+            library: load(&settings.required("lib", &[])?)?,
+        })
+    }
+
+    /// Runs `work` on a thread of its own. A library that hangs blocks only that one thread.
+    pub(super) async fn with_session<T: Send + 'static>(
+        self: Arc<Self>,
+        work: impl FnOnce(&Session) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let library = self.library.clone().lock_owned().await;
+        let (sender, receiver) = oneshot::channel();
+        let run = move || {
+            let outcome = self.log_in(&library).and_then(|session| work(&session));
+            if outcome.is_err() {
+                // The next call initializes the library again, which reconnects to the device.
+                let _ = library.clone().finalize();
+            }
+            let _ = sender.send(outcome);
+        };
+        let thread = std::thread::Builder::new().name("pkcs11".to_owned()).spawn(run);
+        thread.map_err(|error| format!("cannot start a thread: {error}"))?;
+        receiver.await.map_err(|_| "the PKCS#11 call ended without a result")?
+    }
+
+    fn log_in(&self, library: &Pkcs11) -> Result<Session, String> {
+        if self.pin_rejected.load(Ordering::Relaxed) {
+            return Err(PIN_REJECTED.to_owned());
+        }
+        match library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)) {
+            Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => {}
+            Err(error) => return Err(describe(error)),
+        }
+        let matches = |slot: &Slot| {
+            let has_label =
+                |label| library.get_token_info(*slot).is_ok_and(|info| info.label() == label);
+            self.slot.is_none_or(|id| id == slot.id())
+                && self.label.as_deref().is_none_or(has_label)
+        };
+        let slot = library.get_slots_with_token().map_err(describe)?.into_iter().find(matches);
+        let slot = slot.ok_or("no token matches `slot` and `token_label`")?;
+        let session = if self.read_write {
+            library.open_rw_session(slot)
+        } else {
+            library.open_ro_session(slot)
+        };
+        let session = session.map_err(describe)?;
+        match session.login(UserType::User, Some(&self.pin)) {
+            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(session),
+            Err(Error::Pkcs11(
+                RvError::PinIncorrect | RvError::PinInvalid | RvError::PinLenRange,
+                _,
+            )) => {
+                self.pin_rejected.store(true, Ordering::Relaxed);
+                Err(PIN_REJECTED.to_owned())
+            }
+            Err(error) => Err(describe(error)),
+        }
+    }
+}
+
+fn load(name: &str) -> Result<Library, String> {
+    static LOADED: Mutex<BTreeMap<PathBuf, Library>> = Mutex::new(BTreeMap::new());
+    let path = std::fs::canonicalize(name).unwrap_or_else(|_| name.into());
+    let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
+    let library = Pkcs11::new(name).map_err(|error| format!("cannot load `lib`: {error}"))?;
+    Ok(loaded.entry(path).or_insert_with(|| Arc::new(library.into())).clone())
+}
+
+/// Decimal, or hexadecimal after `0x`.
+pub(super) fn parse_number(text: &str) -> Option<u64> {
+    match text.to_ascii_lowercase().strip_prefix("0x") {
+        Some(digits) => u64::from_str_radix(digits, 16).ok(),
+        None => text.parse().ok(),
+    }
+}
+
+pub(super) fn describe(error: Error) -> String {
+    match error {
+        Error::Pkcs11(code, function) => format!("C_{function:?} returned {code:?}"),
+        other => other.to_string(),
+    }
+}
+
+const PIN_REJECTED: &str = "the token rejected the PIN; correct `pin` and restart the node";

@@ -13,11 +13,13 @@ mod oidc;
 mod claims;
 mod fetch;
 mod groups;
-mod jose;
+pub mod jose;
 mod key_source;
 mod provider;
 
 use conclave_mount::{Router, delete, get, list, post};
+
+pub use role::DeprecatedTokenFields;
 
 /// The auth method of type `jwt`.
 pub fn jwt() -> Router {

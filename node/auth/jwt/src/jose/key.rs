@@ -11,14 +11,14 @@ use super::algorithm::ALGORITHMS;
 use super::{BASE64URL, Token};
 
 /// A public key, parsed once for each algorithm that fits its type.
-pub(crate) struct Key {
+pub struct Key {
     pub(super) id: Option<String>,
     verifiers: Vec<(&'static str, ParsedPublicKey)>,
 }
 
 impl Key {
     /// Every public key and certificate in a PEM text. `None` if there is none, or one is unusable.
-    pub(crate) fn from_pem(text: &str) -> Option<Vec<Self>> {
+    pub fn from_pem(text: &str) -> Option<Vec<Self>> {
         // Editors add a byte order mark, and YAML and HCL add indentation.
         let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
         let text: String = lines.flat_map(|line| [line, "\n"]).collect();
@@ -33,7 +33,7 @@ impl Key {
     }
 
     /// The signature keys of a JWKS. Keys of unknown types are ignored (RFC 7517, section 5).
-    pub(crate) fn from_jwks(document: &Value) -> Option<Vec<Self>> {
+    pub fn from_jwks(document: &Value) -> Option<Vec<Self>> {
         let keys = document.get("keys")?.as_array()?.iter();
         Some(keys.filter(|jwk| jwk["use"] != "enc").filter_map(Self::from_jwk).collect())
     }

@@ -5,8 +5,8 @@ mod key;
 mod token;
 
 pub(crate) use algorithm::Algorithm;
-pub(crate) use key::Key;
-pub(crate) use token::Token;
+pub use key::Key;
+pub use token::Token;
 
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 

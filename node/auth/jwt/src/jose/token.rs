@@ -9,7 +9,7 @@ use super::{Algorithm, BASE64URL, Key};
 
 /// A token whose signature has not been verified. Its claims are reachable only through
 /// [`Token::verify`]. Keys and key URLs in its header are never used.
-pub(crate) struct Token<'a> {
+pub struct Token<'a> {
     pub(crate) algorithm: &'static Algorithm,
     pub(super) key_id: Option<String>,
     /// The encoded header and payload with the dot between them.
@@ -27,7 +27,7 @@ struct Header {
 
 impl<'a> Token<'a> {
     /// Ignores the whitespace and byte order mark around a token that was read from a file.
-    pub(crate) fn parse(text: &'a str) -> Result<Self, &'static str> {
+    pub fn parse(text: &'a str) -> Result<Self, &'static str> {
         const PARTS: &str = "compact JWS format must have three parts";
         let text = text.trim_start_matches('\u{feff}').trim();
         if text.len() > TOKEN_BYTES_MAX {
@@ -52,7 +52,7 @@ impl<'a> Token<'a> {
     }
 
     /// The claims, if one of the keys signed the token. A payload that is not JSON has no claims.
-    pub(crate) fn verify(&self, keys: &[Key]) -> Option<Value> {
+    pub fn verify(&self, keys: &[Key]) -> Option<Value> {
         let signed = keys.iter().any(|key| key.signed(self));
         signed.then(|| serde_json::from_slice(&self.payload).unwrap_or_default())
     }

@@ -10,6 +10,7 @@ use prost::Message;
 use serde_json::{Value, json};
 
 pub(crate) use record::{Role, RoleRecord};
+pub use request::DeprecatedTokenFields;
 use request::RoleRequest;
 
 /// The metadata key that holds a login's role.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_mount::fields::{DurationMs, Flag, Pairs, TextList, Whole, present};
-use conclave_mount::{EngineError, TokenFieldsBody, parse_duration};
+use conclave_mount::{EngineError, TokenFields, TokenFieldsBody, parse_duration};
 use schemars::JsonSchema;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -60,13 +60,14 @@ pub(crate) struct RoleRequest {
     /// Stored for compatibility. It is not copied to entity aliases.
     alias_metadata: Option<Pairs>,
     #[serde(flatten)]
-    deprecated: DeprecatedFields,
+    deprecated: DeprecatedTokenFields,
     #[serde(flatten)]
     token: TokenFieldsBody,
 }
 
+/// The token fields of a role under their older names, without the `token_` prefix.
 #[derive(Deserialize, JsonSchema)]
-struct DeprecatedFields {
+pub struct DeprecatedTokenFields {
     /// Deprecated: use `token_policies`.
     policies: Option<TextList>,
     /// Deprecated: use `token_bound_cidrs`.
@@ -85,7 +86,7 @@ impl RoleRequest {
     pub(super) fn apply(self, existing: Option<RoleRecord>) -> Result<RoleRecord, EngineError> {
         let is_new = existing.is_none();
         let mut role = existing.unwrap_or_default();
-        self.deprecated.apply(&mut role)?;
+        self.deprecated.apply(&mut role.token, &mut role.deprecated_fields)?;
         self.token.apply(&mut role.token)?;
         set(&mut role.bound_audiences, self.bound_audiences.map(|list| list.0));
         set(&mut role.bound_subject, self.bound_subject);
@@ -126,10 +127,13 @@ impl RoleRequest {
     }
 }
 
-impl DeprecatedFields {
-    fn apply(self, role: &mut RoleRecord) -> Result<(), EngineError> {
-        let mut names: BTreeSet<_> = role.deprecated_fields.drain(..).collect();
-        let token = &mut role.token;
+impl DeprecatedTokenFields {
+    /// Sets the fields that were sent, and adds their names to `used`.
+    ///
+    /// # Errors
+    /// A policy name or CIDR block is invalid.
+    pub fn apply(self, token: &mut TokenFields, used: &mut Vec<String>) -> Result<(), EngineError> {
+        let mut names: BTreeSet<_> = used.drain(..).collect();
         if let Some(TextList(policies)) = self.policies {
             token.set_policies(policies)?;
             names.insert("policies".into());
@@ -147,7 +151,7 @@ impl DeprecatedFields {
             set(field, value);
             names.extend(value.map(|_| name.to_owned()));
         }
-        role.deprecated_fields = names.into_iter().collect();
+        *used = names.into_iter().collect();
         Ok(())
     }
 }

@@ -7,6 +7,7 @@
 
 mod answer;
 mod commands;
+mod dotenv;
 mod duration;
 mod environment;
 mod flags;

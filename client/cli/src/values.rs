@@ -93,7 +93,7 @@ pub(crate) fn pairs(words: &[String]) -> Result<Map<String, Value>, Failure> {
     words.iter().filter(|word| !word.is_empty()).map(pair).collect()
 }
 
-fn object_from(text: &str, source: &str) -> Result<Map<String, Value>, Failure> {
+pub(crate) fn object_from(text: &str, source: &str) -> Result<Map<String, Value>, Failure> {
     match numbers::parse(text.as_bytes()) {
         Ok(Value::Object(object)) if text.trim_start().starts_with('{') => Ok(object),
         Ok(_) => Err(Failure::local(format!("{source} must contain a JSON object"))),

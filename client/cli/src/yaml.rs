@@ -1,8 +1,7 @@
 //! JSON values as YAML 1.2 block text.
 //!
-//! Only writing is needed, and every JSON string is a YAML double-quoted scalar, so all that has to
-//! be decided is where a bare word is surely read back as the same text. The crates that could do
-//! it bring a parser along, and the one that everybody used is archived.
+//! Every JSON string is a YAML double-quoted scalar, so the writer only has to decide which strings
+//! are safe without quotes.
 
 use serde_json::{Map, Value};
 

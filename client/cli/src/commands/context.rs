@@ -216,9 +216,9 @@ impl Context {
         let config = self.config(token)?;
         let curl = self.global.output_curl_string.then(|| self.curl(&config)).transpose()?;
         let base = self.node_address()?.trim_end_matches('/').to_owned();
-        let logical = Client::connect_with(config, self.options()).await?.logical();
+        let client = Client::connect_with(config, self.options()).await?;
         let output_policy = self.global.output_policy;
-        Ok(Api { logical, base, style: self.style, curl, output_policy })
+        Ok(Api { logical: client.logical(), client, base, style: self.style, curl, output_policy })
     }
 
     fn config(&self, token: Option<String>) -> Result<Config, Failure> {
@@ -335,6 +335,7 @@ impl Context {
 
 /// Operations on paths.
 pub(crate) struct Api {
+    pub(super) client: Client,
     logical: Logical,
     base: String,
     style: Style,
@@ -345,6 +346,11 @@ pub(crate) struct Api {
 }
 
 impl Api {
+    /// Sends requests with another client. Call it before setting passcodes or wrapping.
+    pub(super) fn with_client(self, client: Client) -> Self {
+        Self { logical: client.logical(), client, ..self }
+    }
+
     /// The same, with codes of second factors: each behind its method.
     pub(super) fn with_pass_codes(self, pass_codes: Vec<String>) -> Result<Self, Failure> {
         let logical = self.logical.with_pass_codes(&pass_codes)?;

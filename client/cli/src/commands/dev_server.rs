@@ -130,9 +130,8 @@ fn parse_address(address: &str) -> Result<SocketAddr, Failure> {
 /// Not in the cluster's own spelling, which nobody else may choose.
 fn random_token() -> Result<String, Failure> {
     let mut bytes = [0; 16];
-    let filled = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
-    match filled {
-        Ok(count) if count == bytes.len() => Ok(format!("dev-{}", hex::encode(bytes))),
+    match getrandom::fill(&mut bytes) {
+        Ok(()) => Ok(format!("dev-{}", hex::encode(bytes))),
         _ => Err(Failure::local("cannot generate a random token; set -dev-root-token-id".into())),
     }
 }

@@ -15,7 +15,7 @@ use crate::{flags, terminal, values};
 /// Log in, and keep the token for the next commands.
 #[derive(Args)]
 pub(crate) struct Login {
-    /// Auth method: token, approle, jwt, oidc, userpass, ldap, radius or okta
+    /// Auth method, such as token, approle, cert, github, jwt, kubernetes, ldap, oidc or userpass
     #[arg(long, default_value = TOKEN, value_name = "METHOD")]
     method: String,
     /// Mount path of the auth method [default: the method's name]
@@ -56,11 +56,9 @@ impl Login {
         let data = self.parse(&method)?;
         let answer = match method.as_str() {
             TOKEN => by_token(context, data).await?,
-            "approle" => self.by_secret_id(context, data).await?,
-            "jwt" => self.by_jwt(context, data).await?,
             "oidc" => self.by_browser(context, data).await?,
-            "userpass" | "ldap" | "radius" | "okta" => {
-                self.by_password(context, &method, data).await?
+            _ if conclave_sdk::Login::methods().any(|name| name == method) => {
+                self.by_method(context, &method, data).await?
             }
             _ => return Err(unknown(&method, context.style)),
         };
@@ -81,53 +79,35 @@ impl Login {
         }
     }
 
-    /// A machine's way. Where its role needs no secret id, an empty one is the answer.
-    async fn by_secret_id(
+    /// Logs in with one of the SDK's methods, and completes MFA if it is required.
+    async fn by_method(
         &self,
         context: &Context,
+        method: &str,
         mut data: Map<String, Value>,
     ) -> Result<Answer, Failure> {
-        if !data.contains_key("role_id") {
-            return Err(Failure::local("'role_id' must be specified, as role_id=ID".into()));
-        }
-        if !data.contains_key("secret_id") {
-            let secret_id = context.ask("Secret ID (will be hidden): ")?;
-            data.insert("secret_id".into(), secret_id.into());
-        }
-        let login = format!("auth/{}/login", self.mount("approle", &mut data)?);
-        self.send(context, &login, data).await
-    }
-
-    /// Logs in at a method's path, with a second factor where one is due. A token that is kept from before
-    /// has no part in this.
-    async fn send(
-        &self,
-        context: &Context,
-        login: &str,
-        data: Map<String, Value>,
-    ) -> Result<Answer, Failure> {
-        let api = self.login_api(context).await?;
-        let answer = api.write("authenticating", login, &Value::Object(data)).await?;
+        let mount = self.mount(method, &mut data)?;
+        fill_in(context, method, &mut data)?;
+        let mut login = conclave_sdk::Login::new(method, data)?.with_mount(&mount);
+        let api = context.tokenless_api().await?;
+        let request = login.prepare(&api.client).await?;
+        let Some(Value::Object(mut body)) = request.body else {
+            let token = api.client.login(&mut login).await?.token;
+            return by_token(context, Map::from_iter([(TOKEN.into(), token.expose().into())]))
+                .await;
+        };
+        // The server may know more fields than the SDK does.
+        body.extend(login.unknown_settings().clone());
+        let api = self.login_api(context, api.with_client(request.client))?;
+        let answer = api.write("authenticating", &request.path, &Value::Object(body)).await?;
         second_factor::complete(context, &api, answer).await
     }
 
-    async fn login_api(&self, context: &Context) -> Result<Api, Failure> {
+    fn login_api(&self, context: &Context, api: Api) -> Result<Api, Failure> {
         let codes = if self.mfa.is_empty() { context.pass_codes() } else { self.mfa.clone() };
-        let api = context.tokenless_api().await?.with_pass_codes(codes)?;
+        let api = api.with_pass_codes(codes)?;
         // A token that is to be kept would have to be unwrapped at once.
         if self.no_store || self.token_only { context.wrapping(api) } else { Ok(api) }
-    }
-
-    async fn by_jwt(
-        &self,
-        context: &Context,
-        mut data: Map<String, Value>,
-    ) -> Result<Answer, Failure> {
-        if !data.contains_key("jwt") {
-            data.insert("jwt".into(), context.ask("JWT (will be hidden): ")?.into());
-        }
-        let login = format!("auth/{}/login", self.mount("jwt", &mut data)?);
-        self.send(context, &login, data).await
     }
 
     async fn by_browser(
@@ -135,7 +115,8 @@ impl Login {
         context: &Context,
         mut data: Map<String, Value>,
     ) -> Result<Answer, Failure> {
-        let (mount, api) = (self.mount("oidc", &mut data)?, self.login_api(context).await?);
+        let mount = self.mount("oidc", &mut data)?;
+        let api = self.login_api(context, context.tokenless_api().await?)?;
         let answer = oidc::log_in(context, &api, &mount, &data).await?;
         second_factor::complete(context, &api, answer).await
     }
@@ -146,25 +127,6 @@ impl Login {
         let named = named.as_ref().and_then(Value::as_str).or(self.path.as_deref());
         let mount = path::clean(named.unwrap_or(method))?;
         Ok(mount.strip_prefix("auth/").unwrap_or(&mount).to_owned())
-    }
-
-    async fn by_password(
-        &self,
-        context: &Context,
-        method: &str,
-        mut data: Map<String, Value>,
-    ) -> Result<Answer, Failure> {
-        let mount = self.mount(method, &mut data)?;
-        let own_name = || context.environment().plain("USER").map(Value::from);
-        let name = data.remove("username").or_else(own_name);
-        let name = name.as_ref().and_then(Value::as_str).ok_or_else(|| {
-            Failure::local("'username' must be specified, as username=NAME".into())
-        })?;
-        if !data.contains_key("password") {
-            let password = context.ask("Password (will be hidden): ")?;
-            data.insert("password".into(), password.into());
-        }
-        self.send(context, &format!("auth/{mount}/login/{name}"), data).await
     }
 
     /// Keeps the token where that is wanted, and says what became of it.
@@ -208,6 +170,35 @@ impl Login {
         let field = if self.token_only { Some(token_field) } else { self.field.as_deref() };
         answer.show(format, field)
     }
+}
+
+/// Supplies the settings that a person may omit, from the environment or a prompt.
+pub(super) fn fill_in(
+    context: &Context,
+    method: &str,
+    data: &mut Map<String, Value>,
+) -> Result<(), Failure> {
+    // The prefix also covers `NAME_env` and `NAME_file`.
+    let has = |name: &str| data.keys().any(|key| key.starts_with(name));
+    let (name, label, variable) = match method {
+        "approle" if has("role_id") => ("secret_id", "Secret ID", None),
+        "jwt" if !has("path") && !has("github_audience") => ("jwt", "JWT", None),
+        "github" => ("token", "GitHub token", Some("AUTH_GITHUB_TOKEN")),
+        "ldap" => ("password", "Password", Some("LDAP_PASSWORD")),
+        "userpass" | "radius" | "okta" => ("password", "Password", None),
+        _ => return Ok(()),
+    };
+    if !has(name) {
+        let value = match variable.and_then(|variable| context.environment().get(variable)) {
+            Some(value) => value.to_owned(),
+            None => context.ask(&format!("{label} (will be hidden): "))?,
+        };
+        data.insert(name.into(), value.into());
+    }
+    if name == "password" {
+        data.entry("username").or_insert(context.environment().plain("USER").into());
+    }
+    Ok(())
 }
 
 /// The token is good if it can look itself up, or with `lookup=false` unasked; the answer is told as a login's.
@@ -371,8 +362,8 @@ mod tests {
 
     #[test]
     fn methods_that_need_more_than_words_say_where_to_go() {
-        let failure = unknown("github", Style::Bao);
-        assert!(failure.to_string().contains("\"bao write auth/github/login"), "{failure}");
+        let failure = unknown("saml", Style::Bao);
+        assert!(failure.to_string().contains("\"bao write auth/saml/login"), "{failure}");
         assert_eq!(failure.exit_code(), crate::EXIT_LOCAL);
     }
 }

@@ -24,6 +24,7 @@ mod path_help;
 mod policy;
 mod print;
 mod read;
+mod run;
 mod second_factor;
 mod secrets;
 pub(crate) mod server;
@@ -72,6 +73,11 @@ pub(crate) enum Command {
   conclave login
   conclave login -method=userpass username=ada")]
     Login(login::Login),
+    /// Run a command with secrets in its environment or in in-memory files
+    #[command(after_help = "Examples:
+  conclave run -env KEY=secret/ci#key -file TLS_KEY=secret/web#key -- make deploy
+  conclave run -method=jwt role=ci jwt_env=ID_TOKEN -secrets=secrets.env -mask -- make deploy")]
+    Run(run::Run),
     /// Unwrap a wrapped response; each can be unwrapped once
     #[command(after_help = "Example:\n  conclave unwrap -field=secret_id \"$WRAPPING_TOKEN\"")]
     Unwrap(unwrap::Unwrap),
@@ -152,6 +158,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::List(list) => list.run(Operation::List, context).await,
         Command::Scan(scan) => scan.run(Operation::Scan, context).await,
         Command::Login(login) => login.run(context).await,
+        Command::Run(run) => Box::pin(run.run(context)).await,
         Command::Unwrap(unwrap) => unwrap.run(context).await,
         Command::Kv(kv) => kv.run(context).await,
         Command::Token(token) => token.run(context).await,

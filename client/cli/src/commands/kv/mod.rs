@@ -3,13 +3,16 @@
 
 mod delete;
 mod enable_versioning;
+mod export;
 mod get;
+mod import;
 mod list;
 mod metadata;
 mod patch;
 mod place;
 mod put;
 mod rollback;
+mod syntax;
 mod transfer;
 mod versions;
 
@@ -53,6 +56,12 @@ pub(crate) enum Kv {
     Move(transfer::Transfer),
     /// Copy a secret with all its versions
     Copy(transfer::Transfer),
+    /// Write a secret from a .env, JSON or YAML file
+    #[command(after_help = "Example:\n  conclave kv import secret/app .env")]
+    Import(import::Import),
+    /// Print a secret as a .env, JSON or YAML file
+    #[command(after_help = "Example:\n  conclave kv export -syntax=yaml secret/app")]
+    Export(export::Export),
     /// Upgrade a KV version 1 mount to version 2; this cannot be undone
     EnableVersioning(enable_versioning::EnableVersioning),
     /// Manage a secret's metadata and version history
@@ -74,6 +83,8 @@ impl Kv {
             Self::Rollback(rollback) => rollback.run(context).await,
             Self::Move(transfer) => transfer.run("move", context).await,
             Self::Copy(transfer) => transfer.run("copy", context).await,
+            Self::Import(import) => import.run(context).await,
+            Self::Export(export) => export.run(context).await,
             Self::EnableVersioning(mount) => mount.run(context).await,
             Self::Metadata(metadata) => metadata.run(context).await,
         }

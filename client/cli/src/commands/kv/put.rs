@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use super::place::{Place, Target};
 use super::{Context, Failure};
 use crate::answer::{self, Answer};
+use crate::commands::Api;
 use crate::commands::write::written;
 use crate::flags::Count;
 use crate::output::{self, Format, Output};
@@ -46,17 +47,27 @@ impl Put {
         let api = context.api().await?;
         let target = self.place.secret(&api).await?;
         let cas = self.cas.and_then(Count::given);
-        let body = match target.has_versions() {
-            true => json!({ "data": data, "options": options(cas) }),
-            false if cas.is_some() => {
-                return Err(Failure::local("-cas requires a KV version 2 mount".into()));
-            }
-            false => Value::Object(data),
-        };
-        let path = target.path("data");
-        let answer = api.write(&format!("writing data to {path}"), &path, &body).await?;
+        let answer = write(&api, &target, data, cas).await?;
         show_written(format, &target, &answer, self.field.as_deref())
     }
+}
+
+/// Replaces the secret's fields.
+pub(super) async fn write(
+    api: &Api,
+    target: &Target,
+    data: Map<String, Value>,
+    cas: Option<u64>,
+) -> Result<Answer, Failure> {
+    let body = match target.has_versions() {
+        true => json!({ "data": data, "options": options(cas) }),
+        false if cas.is_some() => {
+            return Err(Failure::local("-cas requires a KV version 2 mount".into()));
+        }
+        false => Value::Object(data),
+    };
+    let path = target.path("data");
+    api.write(&format!("writing data to {path}"), &path, &body).await
 }
 
 /// `options` of a body.

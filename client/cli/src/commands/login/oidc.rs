@@ -35,7 +35,7 @@ pub(super) async fn log_in(
         listen(parameters.text("listenaddress", "localhost"), parameters.port()?).await?;
     let redirect_uri = parameters.redirect_uri(listeners[0].local_addr().map_err(local)?.port());
     let mut nonce = [0; 20];
-    rustix::rand::getrandom(&mut nonce, rustix::rand::GetRandomFlags::empty()).map_err(local)?;
+    getrandom::fill(&mut nonce).map_err(local)?;
     let nonce = hex::encode(nonce);
     let url = authorization_url(context, mount, parameters.text("role", ""), &redirect_uri, &nonce)
         .await?;

@@ -119,7 +119,7 @@ fn make_otp() -> Result<String, Failure> {
     let mut otp = String::new();
     while otp.len() < OTP_LENGTH {
         let mut bytes = [0; 64];
-        rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty())
+        getrandom::fill(&mut bytes)
             .map_err(|error| Failure::local(format!("cannot generate random bytes: {error}")))?;
         let letters = bytes.iter().filter(|byte| **byte < 62 * 4);
         otp.extend(letters.map(|byte| char::from(ALPHABET[usize::from(byte % 62)])));

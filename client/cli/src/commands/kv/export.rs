@@ -1,0 +1,45 @@
+//! `conclave kv export`.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+
+use super::place::Place;
+use super::syntax::Syntax;
+use super::{Context, Failure};
+use crate::commands::read::nothing_at;
+use crate::output::{Format, Output};
+
+#[derive(Debug, Args)]
+pub(crate) struct Export {
+    #[command(flatten)]
+    place: Place,
+    /// Syntax of the output; shell is env with `export` [default: that of -format, or env]
+    #[arg(long, value_enum, ignore_case = true)]
+    syntax: Option<Syntax>,
+    /// Version to read [default: the latest]
+    #[arg(long, value_name = "VERSION")]
+    version: Option<u64>,
+}
+
+impl Export {
+    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        // The format variable is ignored: it must not change what a script passes to `eval`.
+        let syntax = self.syntax.unwrap_or(match context.format_by_flag() {
+            Format::Table => Syntax::Env,
+            Format::Json | Format::Raw => Syntax::Json,
+            Format::Yaml => Syntax::Yaml,
+        });
+        context.refuse_wrapping()?;
+        self.place.check_name()?;
+        let api = context.api().await?;
+        let target = self.place.secret(&api).await?;
+        let path =
+            if self.version.is_some() { target.versioned("data")? } else { target.path("data") };
+        let query = self.version.map(|version| ("version".to_owned(), version.to_string()));
+        let data = api.read(&path, &BTreeMap::from_iter(query)).await?.unwrap_or_default().data;
+        let fields = if target.has_versions() { &data["data"] } else { &data };
+        let fields = fields.as_object().ok_or_else(|| nothing_at(&path))?;
+        Ok(Output::good(syntax.render(fields.clone())?))
+    }
+}

@@ -1,0 +1,158 @@
+//! The file syntaxes of `kv import` and `kv export`.
+
+use std::fmt;
+
+use clap::ValueEnum;
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Value};
+use serde_saphyr::NonFiniteFloatPolicy;
+
+use super::Failure;
+use crate::{dotenv, numbers, output, values, yaml};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Syntax {
+    #[value(alias = "dotenv")]
+    Env,
+    Shell,
+    Json,
+    #[value(alias = "yml")]
+    Yaml,
+}
+
+impl Syntax {
+    /// Decides by the file's extension, or else by its first line that is not a comment.
+    pub(super) fn detect(file: &str, text: &str) -> Self {
+        let extension = file.rsplit_once('.').map(|(_, extension)| extension);
+        extension.and_then(|extension| Self::from_str(extension, true).ok()).unwrap_or_else(|| {
+            let mut lines = text.split(['\r', '\n']).map(str::trim);
+            match lines.find(|line| !line.is_empty() && !line.starts_with('#')).unwrap_or_default()
+            {
+                line if line.starts_with('{') => Self::Json,
+                line if line.starts_with("---") || line.matches([':', '=']).next() == Some(":") => {
+                    Self::Yaml
+                }
+                _ => Self::Env,
+            }
+        })
+    }
+
+    pub(super) fn parse(self, text: &str, source: &str) -> Result<Map<String, Value>, Failure> {
+        let fields = match self {
+            Self::Json => return values::object_from(text, source),
+            Self::Yaml => parse_yaml(text),
+            Self::Env | Self::Shell => dotenv::parse(text).map(|assignments| {
+                assignments.into_iter().map(|(name, value)| (name, value.into())).collect()
+            }),
+        };
+        fields.map_err(|problem| Failure::local(format!("{source}: {problem}")))
+    }
+
+    pub(super) fn render(self, fields: Map<String, Value>) -> Result<String, Failure> {
+        let prefix = match self {
+            Self::Json => return Ok(output::pretty(&fields.into())),
+            Self::Yaml => return Ok(yaml::document(&fields.into())),
+            Self::Env => "",
+            Self::Shell => "export ",
+        };
+        let lines = fields.iter().map(|(name, value)| {
+            dotenv::line(name, &dotenv::text_of(value)).map(|line| format!("{prefix}{line}"))
+        });
+        let text: Result<String, String> = lines.collect();
+        text.map_err(|problem| Failure::local(format!("{problem}; use -syntax=json or yaml")))
+    }
+}
+
+/// YAML's type inference would alter values such as `007`, `0x1F` and `1.10`. The first pass
+/// therefore finds only the structure, and the second reads each scalar's text.
+fn parse_yaml(text: &str) -> Result<Map<String, Value>, String> {
+    let options = || {
+        serde_saphyr::options! {
+            strict_booleans: true,
+            reject_unsupported_tags: true,
+            ignore_binary_tag_for_string: true,
+            non_finite_float_policy: NonFiniteFloatPolicy::AsString,
+        }
+    };
+    let parsed = serde_saphyr::from_str_with_options(text, options()).and_then(|shape: Value| {
+        serde_saphyr::with_deserializer_from_str_with_options(text, options(), |yaml| {
+            Verbatim(&shape).deserialize(yaml)
+        })
+    });
+    match parsed {
+        Ok(Value::Object(fields)) => Ok(fields),
+        Ok(_) => Err("expected a YAML mapping".into()),
+        // The parser's own message quotes the file.
+        Err(error) => Err(format!(
+            "line {}: invalid YAML; use one document with unique keys, and quote values that \
+             contain punctuation",
+            error.location().map_or(1, |location| location.line())
+        )),
+    }
+}
+
+/// Deserializes a value of a known structure. A number that JSON cannot spell becomes a string.
+struct Verbatim<'a>(&'a Value);
+
+impl<'de> DeserializeSeed<'de> for Verbatim<'_> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, yaml: D) -> Result<Value, D::Error> {
+        match self.0 {
+            Value::Object(_) | Value::Array(_) => yaml.deserialize_any(self),
+            Value::Null | Value::Bool(_) => Value::deserialize(yaml),
+            Value::String(_) => String::deserialize(yaml).map(Value::from),
+            Value::Number(_) => String::deserialize(yaml)
+                .map(|text| numbers::parse(text.as_bytes()).unwrap_or(Value::from(text))),
+        }
+    }
+}
+
+impl<'de> Visitor<'de> for Verbatim<'_> {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a mapping or a sequence")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut mapping: A) -> Result<Value, A::Error> {
+        let mut fields = Map::new();
+        while let Some(name) = mapping.next_key::<String>()? {
+            let value = mapping.next_value_seed(Verbatim(&self.0[&name]))?;
+            fields.insert(name, value);
+        }
+        Ok(fields.into())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Value, A::Error> {
+        let mut items = Vec::new();
+        while let Some(item) = sequence.next_element_seed(Verbatim(&self.0[items.len()]))? {
+            items.push(item);
+        }
+        Ok(items.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::numbers::Exact;
+
+    #[test]
+    fn yaml_scalars_keep_their_text() {
+        let text = "a: &list [007, 0x1F, 1.10, 12e999, no, true, ~, '5', 5, '', $X]\n1: {b: *list}";
+        let list = r#"["007","0x1F",1.10,"12e999","no",true,null,"5",5,"","$X"]"#;
+        let fields = parse_yaml(text).unwrap();
+        assert_eq!(Exact(&fields["a"]).to_string(), list);
+        assert_eq!(fields["1"]["b"], fields["a"]);
+    }
+
+    #[test]
+    fn yaml_that_would_lose_a_value_is_refused_without_quoting_it() {
+        for text in
+            ["a: !canary", "a: *canary", "a: canary\na: b", "a: 1\n---\nb: canary", "canary"]
+        {
+            assert!(!parse_yaml(text).expect_err(text).contains("canary"));
+        }
+    }
+}

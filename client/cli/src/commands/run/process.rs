@@ -1,0 +1,115 @@
+//! Runs the command, relays its output and forwards signals.
+
+use std::io::{self, ErrorKind, Write};
+use std::process::Stdio;
+use std::time::Duration;
+
+use conclave_agent::child::{self, Signals};
+use rustix::process::{Pid, Signal, getpgrp, kill_process};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::process::{Child, Command};
+use tokio::sync::watch;
+
+use super::mask::Mask;
+use crate::commands::Failure;
+
+/// Returns the exit code as a shell reports it, including 126 and 127 for a failed start.
+pub(super) async fn supervise(
+    mut command: Command,
+    mask: Option<Mask>,
+    signals: &mut Signals,
+) -> Result<u8, Failure> {
+    if mask.is_some() {
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    }
+    let mut child = match command.spawn() {
+        Ok(child) => child,
+        Err(error) => return Ok(report_failed_start(&command, &error)),
+    };
+    let (stop, stopped) = watch::channel(());
+    let stdout = relay(child.stdout.take().zip(mask.clone()), io::stdout, stopped.clone());
+    let stderr = relay(child.stderr.take().zip(mask), io::stderr, stopped);
+    let exit = async move {
+        let code = wait(&mut child, signals).await;
+        #[expect(clippy::disallowed_methods, reason = "the CLI runs in real time")]
+        let _ = tokio::time::timeout(OUTPUT_GRACE, stop.closed()).await;
+        drop(stop);
+        code
+    };
+    let (code, stdout, stderr) = tokio::join!(exit, stdout, stderr);
+    let code =
+        code.map_err(|error| Failure::local(format!("cannot wait for the command: {error}")))?;
+    match stdout.and(stderr) {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+            Err(Failure::local(format!("cannot write the command's output: {error}")))
+        }
+        _ => Ok(code),
+    }
+}
+
+/// Waits for a signal that asks this process to stop, and returns the matching exit code.
+pub(super) async fn interruption(signals: &mut Signals) -> u8 {
+    loop {
+        let signal = signals.next().await;
+        if [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM].contains(&signal) {
+            return 128 + signal.as_raw() as u8;
+        }
+    }
+}
+
+async fn wait(child: &mut Child, signals: &mut Signals) -> io::Result<u8> {
+    let pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
+    loop {
+        tokio::select! {
+            status = child.wait() => return status.map(child::exit_code),
+            signal = signals.next() => if let Some(pid) = pid.filter(|_| !is_from_terminal(signal)) {
+                let _ = kill_process(pid, signal);
+            },
+        }
+    }
+}
+
+/// A terminal signals the command too, and many programs skip their cleanup on a second Ctrl-C.
+fn is_from_terminal(signal: Signal) -> bool {
+    [Signal::INT, Signal::QUIT, Signal::WINCH].contains(&signal)
+        && std::fs::File::open("/dev/tty")
+            .is_ok_and(|tty| rustix::termios::tcgetpgrp(tty) == Ok(getpgrp()))
+}
+
+/// Copies a pipe until it closes, or until it is empty after `stopped` has closed.
+async fn relay<W: Write + 'static>(
+    source: Option<(impl AsyncRead + Unpin, Mask)>,
+    output: fn() -> W,
+    mut stopped: watch::Receiver<()>,
+) -> io::Result<()> {
+    let Some((mut pipe, mut mask)) = source else { return Ok(()) };
+    let mut buffer = vec![0; 64 << 10];
+    loop {
+        let length = tokio::select! {
+            biased;
+            length = pipe.read(&mut buffer) => length?,
+            _ = stopped.changed() => 0,
+        };
+        let masked = if length == 0 { mask.finish() } else { mask.push(&buffer[..length]) };
+        // A slow reader must not delay lease renewals.
+        let write = move || output().write_all(&masked).and_then(|()| output().flush());
+        tokio::task::spawn_blocking(write).await??;
+        if length == 0 {
+            return Ok(());
+        }
+    }
+}
+
+fn report_failed_start(command: &Command, error: &io::Error) -> u8 {
+    let (code, hint) = match error.kind() {
+        ErrorKind::NotFound => (127, ""),
+        ErrorKind::ArgumentListTooLong => (126, "; pass large values with -file"),
+        _ => (126, ""),
+    };
+    let program = command.as_std().get_program().display();
+    let _ = writeln!(io::stderr(), "error: cannot run {program}: {error}{hint}");
+    code
+}
+
+/// How long to wait after the command's exit for background processes that hold its output open.
+const OUTPUT_GRACE: Duration = Duration::from_secs(1);

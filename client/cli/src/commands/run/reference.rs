@@ -1,0 +1,103 @@
+//! References to secrets: `NAME=PATH?QUERY#FIELD`, where only the path is required.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde_json::{Map, Value};
+
+use crate::commands::{Failure, path};
+use crate::{dotenv, input};
+
+pub(super) struct Reference {
+    /// Without a name, each selected field becomes a variable of its own name.
+    name: Option<String>,
+    pub(super) delivery: Delivery,
+    pub(super) path: String,
+    pub(super) query: BTreeMap<String, String>,
+    field: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Delivery {
+    Variable,
+    File,
+}
+
+/// Parses the arguments of `-secrets`, `-env` and `-file`. A later reference replaces an earlier one
+/// of the same name, which is then not read.
+pub(super) fn collect(
+    lists: &[PathBuf],
+    variables: &[String],
+    files: &[String],
+) -> Result<Vec<Reference>, Failure> {
+    let mut references: Vec<Reference> = Vec::new();
+    let mut add = |name: Option<&str>, target: &str, delivery| {
+        references.retain(|earlier| name.is_none() || earlier.name.as_deref() != name);
+        Reference::parse(name, target, delivery).map(|reference| references.push(reference))
+    };
+    for list in lists {
+        let invalid = |problem| Failure::local(format!("{}: {problem}", list.display()));
+        let text = input::file(list).map_err(|error| invalid(error.to_string()))?;
+        for (name, target) in dotenv::parse(&text).map_err(invalid)? {
+            match target.strip_prefix("file:") {
+                Some(target) => add(Some(&name), target, Delivery::File),
+                None => add(Some(&name), &target, Delivery::Variable),
+            }
+            .map_err(invalid)?;
+        }
+    }
+    for (arguments, delivery) in [(variables, Delivery::Variable), (files, Delivery::File)] {
+        for argument in arguments {
+            match argument.split_once('=').filter(|(name, _)| !name.contains('/')) {
+                Some((name, target)) => add(Some(name), target, delivery),
+                None => add(None, argument, delivery),
+            }
+            .map_err(Failure::local)?;
+        }
+    }
+    Ok(references)
+}
+
+impl Reference {
+    /// An invalid target is not quoted, because it may be a secret that was put there by mistake.
+    fn parse(name: Option<&str>, target: &str, delivery: Delivery) -> Result<Self, String> {
+        name.map_or(Ok(()), |name| dotenv::check_variable(name, ""))?;
+        let (target, field) = target.split_once('#').map_or((target, None), |(a, b)| (a, Some(b)));
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let path = path::tidy(path);
+        if !path.contains('/') || target.contains("://") || field == Some("") {
+            let name = name.unwrap_or("NAME");
+            return Err(format!("invalid reference; use {name}=MOUNT/PATH#FIELD"));
+        }
+        let query = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        Ok(Self { name: name.map(Into::into), delivery, path, query, field: field.map(Into::into) })
+    }
+
+    /// The names and values of the variables that this reference defines.
+    pub(super) fn select(
+        &self,
+        fields: &Map<String, Value>,
+    ) -> Result<Vec<(String, String)>, Failure> {
+        let variable = |(name, value): (&String, &Value)| {
+            dotenv::check_variable(name, "").map_err(|problem| {
+                Failure::local(format!("{problem}; use NAME={}#FIELD", self.path))
+            })?;
+            Ok((name.clone(), dotenv::text_of(value)))
+        };
+        let names = || Vec::from_iter(fields.keys());
+        match (&self.name, &self.field) {
+            (None, None) => fields.iter().map(variable).collect(),
+            (Some(name), None) => Err(Failure::local(format!(
+                "{name} needs a #FIELD; {} has {:?}",
+                self.path,
+                names()
+            ))),
+            (name, Some(field)) => {
+                let missing =
+                    || format!("{} has no field {field:?}, only {:?}", self.path, names());
+                let value = fields.get(field).ok_or_else(|| Failure::local(missing()))?;
+                Ok(vec![variable((name.as_ref().unwrap_or(field), value))?])
+            }
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Reads and writes `.env` files. Nothing is expanded, and errors never quote a value.
+
+use serde_json::Value;
+
+use crate::numbers::Exact;
+
+/// Returns the assignments in order. An error starts with the line number.
+pub(crate) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
+    // A carriage return in a quoted value is data, unless it is part of every line ending.
+    let text = match text.matches('\n').count() {
+        0 => text.replace('\r', "\n"),
+        lines if lines == text.matches("\r\n").count() => text.replace("\r\n", "\n"),
+        _ => text.to_owned(),
+    };
+    let (mut rest, mut assignments) = (text.as_str(), Vec::new());
+    loop {
+        rest = rest.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+        let before = &text[..text.len() - rest.len()];
+        match rest.chars().next() {
+            None => return Ok(assignments),
+            Some('#') => _ = take_line(&mut rest),
+            Some(_) => assignments.push(assignment(&mut rest).map_err(|problem| {
+                format!("line {}: {problem}", before.matches('\n').count() + 1)
+            })?),
+        }
+    }
+}
+
+fn assignment(rest: &mut &str) -> Result<(String, String), &'static str> {
+    let (name, after) = rest.split_once('=').ok_or(NO_ASSIGNMENT)?;
+    let exported = name.strip_prefix("export").filter(|name| name.starts_with(BLANK));
+    let name = exported.unwrap_or(name).trim_matches(BLANK);
+    if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "_.-".contains(c)) {
+        return Err(NO_ASSIGNMENT);
+    }
+    *rest = after;
+    if !after.trim_start_matches(BLANK).starts_with(['\'', '"']) {
+        let line = take_line(rest);
+        let comment = [" #", "\t#"].into_iter().filter_map(|start| line.find(start)).min();
+        return Ok((name.into(), line[..comment.unwrap_or(line.len())].trim_ascii().into()));
+    }
+    *rest = after.trim_start_matches(BLANK);
+    let value = quoted(rest).ok_or("the closing quote is missing")?;
+    match take_line(rest).trim_start().chars().next() {
+        None | Some('#') => Ok((name.into(), value)),
+        Some(_) => Err("unexpected text after the closing quote"),
+    }
+}
+
+/// Joins adjacent quoted parts as a shell does, so `'it'\''s'` is one value.
+fn quoted(rest: &mut &str) -> Option<String> {
+    let mut value = String::new();
+    loop {
+        *rest = if let Some(inside) = rest.strip_prefix('\'') {
+            let (part, after) = inside.split_once('\'')?;
+            value.push_str(part);
+            after
+        } else if let Some(inside) = rest.strip_prefix('"') {
+            double_quoted(inside, &mut value)?
+        } else if let Some(after) = rest.strip_prefix("\\'") {
+            value.push('\'');
+            after
+        } else {
+            return Some(value);
+        };
+    }
+}
+
+/// Returns the text after the closing quote.
+fn double_quoted<'a>(inside: &'a str, value: &mut String) -> Option<&'a str> {
+    let mut characters = inside.chars();
+    loop {
+        match characters.next()? {
+            '"' => return Some(characters.as_str()),
+            '\\' => match characters.next()? {
+                'n' => value.push('\n'),
+                'r' => value.push('\r'),
+                't' => value.push('\t'),
+                escaped @ ('"' | '\\' | '$' | '`') => value.push(escaped),
+                other => value.extend(['\\', other]),
+            },
+            other => value.push(other),
+        }
+    }
+}
+
+fn take_line<'a>(rest: &mut &'a str) -> &'a str {
+    let (line, after) = rest.split_once('\n').unwrap_or((rest, ""));
+    *rest = after;
+    line
+}
+
+/// An assignment that a POSIX shell reads without expanding or executing anything.
+pub(crate) fn line(name: &str, value: &str) -> Result<String, String> {
+    check_variable(name, value)?;
+    Ok(format!("{name}='{}'\n", value.replace('\'', r"'\''")))
+}
+
+/// Checks that a shell variable can have this name and value.
+pub(crate) fn check_variable(name: &str, value: &str) -> Result<(), String> {
+    let is_word = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    if !is_word || !name.starts_with(|c: char| !c.is_ascii_digit()) {
+        return Err(format!("{name:?} is not a valid variable name"));
+    }
+    if value.contains('\0') {
+        return Err(format!("{name} contains a NUL byte, which a variable cannot hold"));
+    }
+    Ok(())
+}
+
+/// A field as a variable's value: a string as it is, null as nothing, and the rest as JSON.
+pub(crate) fn text_of(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Null => String::new(),
+        other => Exact(other).to_string(),
+    }
+}
+
+const BLANK: [char; 2] = [' ', '\t'];
+const NO_ASSIGNMENT: &str = "expected NAME=VALUE";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_read_as_written() {
+        for (text, value) in [
+            ("A=$HOME${X}`id`\\n", "$HOME${X}`id`\\n"),
+            ("# note\r\rexport A = b c # note\r", "b c"),
+            ("A=#b#c==", "#b#c=="),
+            ("A= # note", ""),
+            ("A=it's", "it's"),
+            ("A='b\r\n# c' # note\r\n", "b\n# c"),
+            (r#"A="b\n\"\d$X""#, "b\n\"\\d$X"),
+        ] {
+            assert_eq!(parse(text).unwrap(), [("A".into(), value.into())], "{text}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_line_but_not_its_text() {
+        for broken in ["canary\nB=1", "B='canary", "B=\"a\"canary", "=canary", "a canary=1"] {
+            let error = parse(&format!("A='1\n'\n{broken}")).unwrap_err();
+            assert!(error.starts_with("line 3: ") && !error.contains("canary"), "{error}");
+        }
+    }
+
+    #[test]
+    fn every_short_value_of_special_characters_round_trips() {
+        let alphabet = ['\'', '"', '\\', '\n', '\r', ' ', '#', 'n'];
+        for number in 0..8 * 8 * 8 * 8 {
+            let value: String = (0..4).map(|place| alphabet[(number >> (3 * place)) & 7]).collect();
+            assert_eq!(parse(&line("A", &value).unwrap()).unwrap(), [("A".into(), value)]);
+        }
+    }
+}

@@ -29,6 +29,12 @@ pub(crate) struct MountHost<'a> {
     pub(crate) login: LoginDetails,
     /// The result of the lease's effect, if it has one.
     pub(crate) issue: Option<PendingIssue>,
+    /// A job's data for the request that waits for it.
+    pub(crate) reply: Option<Bytes>,
+    /// Whether the request is running as a read.
+    pub(crate) is_read: bool,
+    /// Whether the engine asked to restart that read as a write.
+    pub(crate) wants_write: bool,
 }
 
 impl<'a> MountHost<'a> {
@@ -47,6 +53,9 @@ impl<'a> MountHost<'a> {
             commits_on_error: false,
             login: LoginDetails::default(),
             issue: None,
+            reply: None,
+            is_read: false,
+            wants_write: false,
         }
     }
 
@@ -134,6 +143,15 @@ impl Host for MountHost<'_> {
 
     fn login_details(&mut self) -> Option<&mut LoginDetails> {
         Some(&mut self.login)
+    }
+
+    fn set_reply(&mut self, data: Bytes) {
+        self.reply = Some(data);
+    }
+
+    fn will_write(&mut self) -> Result<(), Error> {
+        self.wants_write = self.is_read;
+        if self.is_read { Err(Error::internal("the request restarts as a write")) } else { Ok(()) }
     }
 
     fn expect_issue(&mut self, pending: PendingIssue) {

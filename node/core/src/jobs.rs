@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use bytes::Bytes;
 use conclave_barrier::{CommitOutcome, NamespaceId, Transaction};
 use conclave_mount::{JOB_TIME_MAX, MountKey, Plan, Request};
 use prost::Message;
@@ -113,13 +114,13 @@ pub(crate) async fn start(core: &Arc<Core>, due: &[JobId]) -> Result<(), Error> 
     Ok(())
 }
 
-/// Runs a claimed job, then the effects that it asks for.
-pub(crate) async fn run(core: &Core, first: JobId) -> Result<(), Error> {
-    let mut next = Some(first);
+/// Runs a claimed job, then the effects that it asks for. Returns the last reply that they set.
+pub(crate) async fn run(core: &Core, first: JobId) -> Result<Option<Bytes>, Error> {
+    let (mut next, mut reply) = (Some(first), None);
     while let Some(id) = next {
         let lock = shared(&core.jobs.locks, id);
         let _running = lock.lock().await;
-        next = match run_one(core, &id).await {
+        next = match run_one(core, &id, &mut reply).await {
             Ok(next) => next,
             Err(error) => {
                 metrics::counter!("conclave_engine_job_failures_total").increment(1);
@@ -129,20 +130,26 @@ pub(crate) async fn run(core: &Core, first: JobId) -> Result<(), Error> {
             }
         };
     }
-    Ok(())
+    Ok(reply)
 }
 
-async fn run_one(core: &Core, id: &JobId) -> Result<Option<JobId>, Error> {
+async fn run_one(
+    core: &Core,
+    id: &JobId,
+    reply: &mut Option<Bytes>,
+) -> Result<Option<JobId>, Error> {
     for _ in 0..ATTEMPTS_MAX {
         let (mut tx, now_ms) = call::look(&core.barrier).await?;
         // Another run may have finished it meanwhile.
         let is_pending = |job: &JobRecord| job.started || job.due_ms <= now_ms;
         let Some(job) = load(&mut tx, id)?.filter(is_pending) else { return Ok(None) };
         remove(&mut tx, id)?;
-        let outcome = execute(core, &mut tx, &job, now_ms).await?;
+        let mut new_reply = None;
+        let outcome = execute(core, &mut tx, &job, now_ms, &mut new_reply).await?;
         if let CommitOutcome::Applied { .. } =
             tx.commit(None).await.map_err(errors::from_barrier)?
         {
+            *reply = new_reply.or(reply.take());
             return outcome;
         }
     }
@@ -155,6 +162,7 @@ async fn execute(
     tx: &mut Transaction,
     job: &JobRecord,
     now_ms: u64,
+    reply: &mut Option<Bytes>,
 ) -> Result<Result<Option<JobId>, Error>, Error> {
     let namespace = job.namespace.as_slice().try_into();
     let namespace = namespace.map_err(|_| Error::internal("a job has an invalid namespace id"))?;
@@ -170,7 +178,10 @@ async fn execute(
     let work = core.engines.of(mount)?.run_job(host.context(&request));
     let timed_out = |_| Error::new(ErrorCode::Unavailable, "the job timed out and will be retried");
     match core.ports.within(JOB_TIME_MAX, work).await.map_err(timed_out)? {
-        Ok(()) => Ok(Ok(host.effect)),
+        Ok(()) => {
+            *reply = host.reply;
+            Ok(Ok(host.effect))
+        }
         Err(error) if host.commits_on_error => Ok(Err(error)),
         Err(error) => Err(error),
     }

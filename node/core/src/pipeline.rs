@@ -132,9 +132,9 @@ impl Core {
             return Ok(None);
         }
         let call = Call { request, place: &place, permit: &permit, now_ms, unique, computed };
-        let mut sequel = Sequel::default();
-        let answer = self.dispatch(&target, &call, &mut tx, progress, &mut sequel).await;
         let writes = target.writes_rows(request.operation) || trail.is_write();
+        let mut sequel = Sequel { is_read: !writes, ..Sequel::default() };
+        let answer = self.dispatch(&target, &call, &mut tx, progress, &mut sequel).await;
         if !writes && sequel.has_written {
             // A read-only route wrote. It runs again as a write, which only the leader serves.
             trail.restart_as_write();

@@ -107,6 +107,17 @@ pub trait Host: Storage {
 
     /// See [`Context::issue`].
     fn expect_issue(&mut self, _pending: PendingIssue) {}
+
+    /// See [`Context::will_write`].
+    ///
+    /// # Errors
+    /// The request must start again as a write.
+    fn will_write(&mut self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// See [`Context::set_reply`].
+    fn set_reply(&mut self, _data: bytes::Bytes) {}
 }
 
 /// When a job runs.
@@ -256,6 +267,24 @@ impl<'a> Context<'a> {
     /// As a write.
     pub fn effect(&mut self, job: &str) -> Result<(), EngineError> {
         self.host.plan(job, Plan::Effect)
+    }
+
+    /// In a job that runs as an [`effect`](Self::effect), replaces the `data` of the waiting request's
+    /// response, unless that is wrapped. A background run has no caller, so do not rely on delivery.
+    ///
+    /// # Errors
+    /// The data cannot be serialised.
+    pub fn set_reply(&mut self, data: &impl serde::Serialize) -> Result<(), EngineError> {
+        self.host.set_reply(Response::json(data)?.data.unwrap_or_default());
+        Ok(())
+    }
+
+    /// On a read-only route, restarts the request on the leader now, before costly work is wasted.
+    ///
+    /// # Errors
+    /// The request is not running as a write yet. Return the error; the client never sees it.
+    pub fn will_write(&mut self) -> Result<(), EngineError> {
+        self.host.will_write()
     }
 
     /// Cancels a job, if it is scheduled.

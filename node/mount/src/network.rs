@@ -1,9 +1,10 @@
 //! Outbound connections.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, ready};
+use ipnet::IpNet;
 
 use crate::EngineError;
 
@@ -34,12 +35,11 @@ pub trait Network: Send + Sync + 'static {
     }
 
     /// Fetches a URL that an unauthenticated caller chose, for ACME's http-01. The stricter rule applies
-    /// to every hop: ports 80 and 443 only, and no loopback. Certificates are not verified. `resolver`
-    /// replaces the system's name servers.
+    /// to every hop: ports 80 and 443 only, and no loopback. Certificates are not verified.
     fn validation_get<'a>(
         &'a self,
         _url: &'a str,
-        _resolver: Option<SocketAddr>,
+        _options: &'a Validation,
     ) -> BoxFuture<'a, Result<http::Response<Bytes>, EngineError>> {
         ready(Err(offline())).boxed()
     }
@@ -51,7 +51,7 @@ pub trait Network: Send + Sync + 'static {
         _host: &'a str,
         _server_name: &'a str,
         _alpn: &'a str,
-        _resolver: Option<SocketAddr>,
+        _options: &'a Validation,
     ) -> BoxFuture<'a, Result<Vec<Vec<u8>>, EngineError>> {
         ready(Err(offline())).boxed()
     }
@@ -63,6 +63,26 @@ pub trait Network: Send + Sync + 'static {
         _resolver: Option<SocketAddr>,
     ) -> BoxFuture<'a, Result<Vec<String>, EngineError>> {
         ready(Err(offline())).boxed()
+    }
+}
+
+/// A mount's settings for ACME validation. They can only narrow the node's rule.
+#[derive(Debug, Clone, Default)]
+pub struct Validation {
+    /// Replaces the system's name servers.
+    pub resolver: Option<SocketAddr>,
+    /// If not empty, the only networks that may be dialled.
+    pub permitted: Vec<IpNet>,
+    /// Networks that are never dialled.
+    pub excluded: Vec<IpNet>,
+}
+
+impl Validation {
+    /// Whether the mount allows connections to `address`.
+    pub fn permits(&self, address: IpAddr) -> bool {
+        let is_in =
+            |networks: &[IpNet]| networks.iter().any(|net| net.contains(&address.to_canonical()));
+        (self.permitted.is_empty() || is_in(&self.permitted)) && !is_in(&self.excluded)
     }
 }
 

@@ -14,7 +14,7 @@ mod validation;
 pub use outbound::Outbound;
 pub use rule::AddressRule;
 pub use tls::tls_config;
-pub use validation::Validation;
+pub use validation::ValidationRule;
 
 #[cfg(test)]
 mod tests;

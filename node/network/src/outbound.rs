@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_mount::{EngineError, ErrorCode, Network, TlsOptions};
+use conclave_mount::{EngineError, ErrorCode, Network, TlsOptions, Validation};
 use conclave_ports::Ports;
 use futures::future::{BoxFuture, FutureExt};
 use http::header::{AUTHORIZATION, COOKIE, HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT};
@@ -205,10 +205,10 @@ impl Network for Outbound {
     fn validation_get<'a>(
         &'a self,
         url: &'a str,
-        resolver: Option<SocketAddr>,
+        options: &'a Validation,
     ) -> BoxFuture<'a, Result<Response<Bytes>, EngineError>> {
         let host = Url::parse(url).map(|url| host_of(&url).to_owned()).unwrap_or_default();
-        self.limited(host, self.fetch_challenge(url, resolver))
+        self.limited(host, self.fetch_challenge(url, options))
     }
 
     fn validation_tls<'a>(
@@ -216,11 +216,11 @@ impl Network for Outbound {
         host: &'a str,
         server_name: &'a str,
         alpn: &'a str,
-        resolver: Option<SocketAddr>,
+        options: &'a Validation,
     ) -> BoxFuture<'a, Result<Vec<Vec<u8>>, EngineError>> {
         self.limited(
             host.to_owned(),
-            self.peer_chain(unbracketed(host), server_name, alpn, resolver),
+            self.peer_chain(unbracketed(host), server_name, alpn, options),
         )
     }
 

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use conclave_mount::EngineError;
 use ipnet::IpNet;
 
-use crate::Validation;
+use crate::ValidationRule;
 
 /// Decides which addresses engines may connect to.
 ///
@@ -16,7 +16,7 @@ pub struct AddressRule {
     networks: Vec<IpNet>,
     /// Lower case. A name that starts with a dot matches every subdomain.
     names: Vec<String>,
-    pub(crate) validation: Validation,
+    pub(crate) validation: ValidationRule,
 }
 
 impl AddressRule {
@@ -50,7 +50,7 @@ impl AddressRule {
 
     /// Sets the further restrictions on ACME validation.
     #[must_use]
-    pub fn with_validation(self, validation: Validation) -> Self {
+    pub fn with_validation(self, validation: ValidationRule) -> Self {
         Self { validation, ..self }
     }
 

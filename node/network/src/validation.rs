@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
-use conclave_mount::{EngineError, TlsOptions};
+use conclave_mount::{EngineError, TlsOptions, Validation};
 use hickory_proto::rr::{RData, RecordType};
 use http::header::LOCATION;
 use http::{Request, Response};
@@ -20,7 +20,7 @@ const REDIRECTS_MAX: usize = 10;
 
 /// The node's settings for ACME validation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Validation {
+pub struct ValidationRule {
     /// Whether a name may resolve to this machine's loopback addresses.
     pub allow_loopback: bool,
     /// The port that is dialled for port 80.
@@ -29,13 +29,13 @@ pub struct Validation {
     pub tls_port: u16,
 }
 
-impl Default for Validation {
+impl Default for ValidationRule {
     fn default() -> Self {
         Self { allow_loopback: false, http_port: 80, tls_port: 443 }
     }
 }
 
-impl Validation {
+impl ValidationRule {
     /// What to dial for `address` and `port`, or why that is refused.
     pub(crate) fn target(self, address: IpAddr, port: u16) -> Result<SocketAddr, &'static str> {
         let address = address.to_canonical();
@@ -57,13 +57,13 @@ impl Outbound {
     pub(crate) async fn fetch_challenge(
         &self,
         url: &str,
-        resolver: Option<SocketAddr>,
+        options: &Validation,
     ) -> Result<Response<Bytes>, EngineError> {
         // The host is about to get its first valid certificate.
         let tls = TlsOptions { skip_verify: true, ..TlsOptions::default() };
         let mut url = checked(Url::parse(url))?;
         for _ in 0..=REDIRECTS_MAX {
-            let stream = self.dial_untrusted(host_of(&url), port_of(&url), resolver).await?;
+            let stream = self.dial_untrusted(host_of(&url), port_of(&url), options).await?;
             let response = send(stream, &url, None, Request::default(), &tls).await;
             let response = response.map_err(|error| failed(host_of(&url), &error.to_string()))?;
             let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok());
@@ -80,10 +80,10 @@ impl Outbound {
         host: &str,
         server_name: &str,
         alpn: &str,
-        resolver: Option<SocketAddr>,
+        options: &Validation,
     ) -> Result<Vec<Vec<u8>>, EngineError> {
         let connector = TlsConnector::from(tls::inspecting_config(alpn)?);
-        let stream = self.dial_untrusted(host, 443, resolver).await?;
+        let stream = self.dial_untrusted(host, 443, options).await?;
         let stream = connector.connect(tls::server_name(server_name)?, stream).await;
         let stream = stream.map_err(|error| failed(host, &error.to_string()))?;
         let (_, session) = stream.get_ref();
@@ -113,14 +113,17 @@ impl Outbound {
         &self,
         host: &str,
         port: u16,
-        resolver: Option<SocketAddr>,
+        options: &Validation,
     ) -> Result<Stream, EngineError> {
         let unreachable = |error: Failure| failed(host, &error.to_string());
         let refused = |why| EngineError::invalid(format!("connection to {host} refused: {why}"));
         let (mut targets, mut refusal) = (Vec::new(), failed(host, "the name has no address"));
-        for address in self.addresses(host, resolver).await.map_err(unreachable)? {
+        for address in self.addresses(host, options.resolver).await.map_err(unreachable)? {
             let target = self.rule.validation.target(address, port).map_err(refused);
             match self.rule.check(host, Some(address)).and(target) {
+                Ok(_) if !options.permits(address) => {
+                    refusal = refused("the mount's IP ranges exclude it")
+                }
                 Ok(target) => targets.push(target),
                 Err(error) => refusal = error,
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_mount::pattern::matches_glob;
 use serde_json::{Map, Value};
 
 /// Tolerances in seconds, as a role stores them: 0 is the default and a negative value is none.
@@ -82,24 +83,13 @@ pub(crate) fn check_bound(
 
 fn matches(expected: &Value, actual: &Value, glob: bool) -> bool {
     match (expected, actual) {
-        (Value::String(pattern), Value::String(text)) if glob => glob_matches(pattern, text),
+        (Value::String(pattern), Value::String(text)) if glob => matches_glob(pattern, text),
         // Integers compare exactly: neighbouring 64-bit ids are equal as floats.
         (Value::Number(a), Value::Number(b)) if a.is_f64() || b.is_f64() => {
             a.as_f64() == b.as_f64()
         }
         _ => expected == actual,
     }
-}
-
-/// `*` matches any run of characters. No other character is special.
-fn glob_matches(pattern: &str, text: &str) -> bool {
-    let Some((prefix, pattern)) = pattern.split_once('*') else { return pattern == text };
-    let (middle, suffix) = pattern.rsplit_once('*').unwrap_or(("", pattern));
-    let rest = text.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
-    rest.and_then(|rest| {
-        middle.split('*').try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))
-    })
-    .is_some()
 }
 
 /// The name of the user's entity alias.
@@ -229,7 +219,7 @@ mod tests {
         #[test]
         fn globs_agree_with_a_naive_matcher(pattern in "[aé*]{0,6}", text in "[aé*]{0,6}") {
             let chars = |text: &str| text.chars().collect::<Vec<_>>();
-            prop_assert_eq!(glob_matches(&pattern, &text), naive_glob(&chars(&pattern), &chars(&text)));
+            prop_assert_eq!(matches_glob(&pattern, &text), naive_glob(&chars(&pattern), &chars(&text)));
         }
     }
 }

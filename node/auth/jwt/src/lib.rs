@@ -19,7 +19,7 @@ mod provider;
 
 use conclave_mount::{Router, delete, get, list, post};
 
-pub use role::DeprecatedTokenFields;
+pub use conclave_mount::DeprecatedTokenFields;
 
 /// The auth method of type `jwt`.
 pub fn jwt() -> Router {

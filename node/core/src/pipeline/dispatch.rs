@@ -50,13 +50,15 @@ impl Core {
             Target::Mount { engine, mount, view, path, .. } => {
                 let request = call.of_engine(path, view);
                 let mut host = MountHost::new(self, tx, mount, call.now_ms);
+                host.is_read = sequel.is_read;
                 let cx = host.context(&request).with_headers(&call.request.headers);
                 let mut answer = engine.serve(cx).await;
                 let (details, issue) = (host.login, host.issue);
                 sequel.effect = host.effect.filter(|_| answer.is_ok());
                 sequel.commits_error = host.commits_on_error && answer.is_err();
                 let keeps_writes = answer.is_ok() || sequel.commits_error;
-                sequel.has_written = keeps_writes && !tx.is_empty() && !engine.is_storage_only();
+                sequel.has_written = host.wants_write
+                    || (keeps_writes && !tx.is_empty() && !engine.is_storage_only());
                 let lease = answer.as_mut().ok().and_then(|answer| answer.lease.take());
                 let name = engine.login_name(&request);
                 let answer =

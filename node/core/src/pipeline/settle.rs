@@ -55,7 +55,7 @@ impl Core {
         let outcome = outcome.map_err(errors::from_barrier)?;
         let is_replay = matches!(outcome, CommitOutcome::Replayed { .. });
         let answer = idempotency::conclude(outcome, call.request, answer)?;
-        let Some(answer) = answer else { return Ok(None) };
+        let Some(mut answer) = answer else { return Ok(None) };
         if is_replay {
             let namespace = call.place.namespace.id()?;
             Box::pin(leases::check_replay(self, namespace, &answer)).await?;
@@ -64,10 +64,11 @@ impl Core {
         if let Some(job) = effect {
             progress.begin();
             // The intent is committed, so no error may claim that nothing was executed.
-            Box::pin(jobs::run(self, job)).await.map_err(|error| match error.code {
+            let reply = Box::pin(jobs::run(self, job)).await.map_err(|error| match error.code {
                 ErrorCode::NoLeader | ErrorCode::DiskFull => errors::outcome_unknown(),
                 _ => error,
             })?;
+            answer.data = reply.filter(|_| call.request.wrap.is_none()).or(answer.data);
         }
         Ok(Some(Done { answer, lent }))
     }
@@ -127,6 +128,8 @@ pub(super) struct Sequel {
     pub(super) commits_error: bool,
     /// Whether an engine with a route table has writes to commit.
     pub(super) has_written: bool,
+    /// Whether this attempt runs as a read.
+    pub(super) is_read: bool,
 }
 
 impl Sequel {

@@ -6,6 +6,7 @@
 //! static-roles/NAME  StaticRole
 //! ```
 
+use conclave_mount::pattern::matches_glob;
 use conclave_mount::{Context, EngineError};
 use prost::Message;
 
@@ -153,16 +154,6 @@ pub(crate) fn role_row(name: &str) -> String {
 
 pub(crate) fn static_role_row(name: &str) -> String {
     format!("static-roles/{name}")
-}
-
-/// `*` matches any text.
-fn matches_glob(pattern: &str, name: &str) -> bool {
-    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == name };
-    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let inner = name.strip_prefix(prefix).and_then(|name| name.strip_suffix(suffix));
-    let consume =
-        |name| middle.split('*').try_fold(name, |name: &str, part| Some(name.split_once(part)?.1));
-    inner.and_then(consume).is_some()
 }
 
 #[cfg(test)]

@@ -235,7 +235,7 @@ impl<E: Engine> Harness<E> {
         let outcome = self.mount.engine.serve(cx).await;
         let (login, issue) = (tx.login.clone(), tx.issue.take());
         let (mut response, effect) = self.commit(tx, outcome)?;
-        self.run_jobs(effect).await?;
+        response.data = self.run_jobs(effect).await?.or(response.data);
         if response.login.is_some() {
             self.login = login;
         }
@@ -265,15 +265,17 @@ impl<E: Engine> Harness<E> {
         Ok(issued.data)
     }
 
-    async fn run_jobs(&mut self, mut next: Option<String>) -> Result<(), EngineError> {
+    async fn run_jobs(&mut self, mut next: Option<String>) -> Result<Option<Bytes>, EngineError> {
+        let mut reply = None;
         while let Some(job) = next {
             let (request, mut tx) = (self.internal(&job), self.begin());
             tx.jobs.remove(&job);
             let cx = Context::new(&request, &self.services, &mut tx);
             let outcome = self.mount.engine.run_job(cx).await;
+            reply = tx.reply.take().or(reply);
             next = self.commit(tx, outcome)?.1;
         }
-        Ok(())
+        Ok(reply)
     }
 
     fn internal(&self, path: &str) -> Request {
@@ -293,6 +295,7 @@ impl<E: Engine> Harness<E> {
             is_tenant: self.is_tenant,
             login: LoginDetails::default(),
             issue: None,
+            reply: None,
         }
     }
 
@@ -335,6 +338,7 @@ struct Transaction {
     is_tenant: bool,
     login: LoginDetails,
     issue: Option<PendingIssue>,
+    reply: Option<Bytes>,
 }
 
 impl Storage for Transaction {
@@ -414,6 +418,10 @@ impl Host for Transaction {
 
     fn login_details(&mut self) -> Option<&mut LoginDetails> {
         Some(&mut self.login)
+    }
+
+    fn set_reply(&mut self, data: Bytes) {
+        self.reply = Some(data);
     }
 
     fn expect_issue(&mut self, pending: PendingIssue) {

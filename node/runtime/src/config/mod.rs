@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 use conclave_core::Settings;
 use conclave_hcl::Body;
-use conclave_network::{AddressRule, Validation};
+use conclave_network::{AddressRule, ValidationRule};
 
 pub use address::{Address, ApiAddr, NodeName};
 pub use audit::AuditConfig;
@@ -228,8 +228,11 @@ fn read_outbound_allow(root: &mut Section) -> Result<AddressRule, ConfigError> {
         .map_err(|_| root.wrong("outbound_allow", expected))
 }
 
-fn read_acme(root: &mut Section, warnings: &mut Vec<String>) -> Result<Validation, ConfigError> {
-    let mut acme = Validation::default();
+fn read_acme(
+    root: &mut Section,
+    warnings: &mut Vec<String>,
+) -> Result<ValidationRule, ConfigError> {
+    let mut acme = ValidationRule::default();
     let Some(mut section) = root.section("acme")? else { return Ok(acme) };
     acme.allow_loopback = section.boolean("allow_loopback")?.unwrap_or(false);
     for (key, port) in [("http_port", &mut acme.http_port), ("tls_port", &mut acme.tls_port)] {

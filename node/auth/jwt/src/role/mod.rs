@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 
 use conclave_mount::{Context, EngineError, Response, Storage, TokenFields};
 use prost::Message;
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub(crate) use record::{Role, RoleRecord};
-pub use request::DeprecatedTokenFields;
 use request::RoleRequest;
 
 /// The metadata key that holds a login's role.
@@ -42,12 +41,7 @@ pub(crate) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
         "verbose_oidc_logging": role.verbose_oidc_logging,
         "alias_metadata": role.alias_metadata,
     });
-    if let Value::Object(token) = json!(role.token.view()) {
-        token.into_iter().for_each(|(name, value)| data[name] = value);
-    }
-    for name in &role.deprecated_fields {
-        data[name] = data[format!("token_{name}")].clone();
-    }
+    role.token.extend_response(&mut data, &role.deprecated_fields);
     Response::json(&data)
 }
 

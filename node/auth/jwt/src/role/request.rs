@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use conclave_mount::fields::{DurationMs, Flag, Pairs, TextList, Whole, present};
-use conclave_mount::{EngineError, TokenFields, TokenFieldsBody, parse_duration};
+use conclave_mount::fields::{DurationMs, Flag, Pairs, TextList, present};
+use conclave_mount::{DeprecatedTokenFields, EngineError, TokenFieldsBody, parse_duration};
 use schemars::JsonSchema;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -65,23 +65,6 @@ pub(crate) struct RoleRequest {
     token: TokenFieldsBody,
 }
 
-/// The token fields of a role under their older names, without the `token_` prefix.
-#[derive(Deserialize, JsonSchema)]
-pub struct DeprecatedTokenFields {
-    /// Deprecated: use `token_policies`.
-    policies: Option<TextList>,
-    /// Deprecated: use `token_bound_cidrs`.
-    bound_cidrs: Option<TextList>,
-    /// Deprecated: use `token_ttl`.
-    ttl: Option<DurationMs>,
-    /// Deprecated: use `token_max_ttl`.
-    max_ttl: Option<DurationMs>,
-    /// Deprecated: use `token_period`.
-    period: Option<DurationMs>,
-    /// Deprecated: use `token_num_uses`.
-    num_uses: Option<Whole>,
-}
-
 impl RoleRequest {
     pub(super) fn apply(self, existing: Option<RoleRecord>) -> Result<RoleRecord, EngineError> {
         let is_new = existing.is_none();
@@ -124,35 +107,6 @@ impl RoleRequest {
         set(&mut role.bound_claims, self.bound_claims.map(encode_bound_claims).transpose()?);
         check(&role, &role.bound_claims()?).map_err(EngineError::invalid)?;
         Ok(role)
-    }
-}
-
-impl DeprecatedTokenFields {
-    /// Sets the fields that were sent, and adds their names to `used`.
-    ///
-    /// # Errors
-    /// A policy name or CIDR block is invalid.
-    pub fn apply(self, token: &mut TokenFields, used: &mut Vec<String>) -> Result<(), EngineError> {
-        let mut names: BTreeSet<_> = used.drain(..).collect();
-        if let Some(TextList(policies)) = self.policies {
-            token.set_policies(policies)?;
-            names.insert("policies".into());
-        }
-        if let Some(TextList(networks)) = self.bound_cidrs {
-            token.set_bound_cidrs(networks)?;
-            names.insert("bound_cidrs".into());
-        }
-        for (name, value, field) in [
-            ("ttl", self.ttl.map(|ms| ms.0), &mut token.ttl_ms),
-            ("max_ttl", self.max_ttl.map(|ms| ms.0), &mut token.max_ttl_ms),
-            ("period", self.period.map(|ms| ms.0), &mut token.period_ms),
-            ("num_uses", self.num_uses.map(|uses| uses.0), &mut token.num_uses),
-        ] {
-            set(field, value);
-            names.extend(value.map(|_| name.to_owned()));
-        }
-        *used = names.into_iter().collect();
-        Ok(())
     }
 }
 

@@ -14,6 +14,8 @@ pub struct Plugins {
     pub engines: Vec<Arc<dyn Engine>>,
     /// Without this, only the Shamir and static seals are available.
     pub key_services: Option<KeyServiceFactory>,
+    /// Without this, scheduled backups can go only to a directory.
+    pub s3_store: Option<crate::backup::S3StoreFactory>,
 }
 
 /// Validates a `seal` block and creates its client, without contacting the service.

@@ -224,7 +224,7 @@ impl Node {
             leads_since: Mutex::default(),
             admitting: Mutex::default(),
             cluster_health: Mutex::default(),
-            s3_store: None,
+            s3_store: plugins.s3_store,
             initializing: AtomicBool::new(false),
             transition: tokio::sync::Mutex::new(()),
             end: watch_channel::Sender::new(None),

@@ -1,3 +1,47 @@
-//! The agent and the API proxy.
+//! The agent and the API proxy, which run Vault's configuration files.
+//!
+//! The SDK's token source keeps the agent logged in. Sinks, templates, listeners and the Docker
+//! plugin each follow that token; [`run`] starts those that the [`Config`] names.
+//!
+//! **A secret leaves only through a configured destination**, never through a log line or an error.
+//! The crate uses the public API only.
 
+mod agent;
+mod auto_auth;
 pub mod child;
+mod command;
+mod config;
+mod dependency;
+mod docker;
+mod exec;
+mod files;
+mod listener;
+mod log;
+mod metrics;
+mod pattern;
+mod proxy;
+mod render;
+mod sink;
+mod template;
+mod time;
+
+pub use agent::run;
+pub use config::{Config, Mode, Source};
+
+/// Why the agent could not start or continue. The message contains no secret.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(String);
+
+impl From<conclave_sdk::Error> for Error {
+    fn from(error: conclave_sdk::Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl Error {
+    /// Makes the error "cannot `action` `path`: cause".
+    fn file<E: ToString>(action: &str, path: &std::path::Path) -> impl Fn(E) -> Self {
+        move |cause| Self(format!("cannot {action} {}: {}", path.display(), cause.to_string()))
+    }
+}

@@ -22,6 +22,18 @@ impl Environment {
         FAMILIES.into_iter().find_map(|family| self.plain(&format!("{family}_{name}")))
     }
 
+    /// A copy with `defaults` for unset variables, and without the variable `hidden`.
+    pub(crate) fn with_defaults(&self, defaults: &[(&str, String)], hidden: &str) -> Self {
+        let mut copy = Self(self.0.clone());
+        copy.0.retain(|name, _| !Self::names(hidden).contains(name));
+        for (name, value) in defaults {
+            if copy.get(name).is_none() {
+                copy.0.insert(format!("VAULT_{name}"), value.clone());
+            }
+        }
+        copy
+    }
+
     /// Where the user's own files are.
     pub(crate) fn home(&self) -> Option<PathBuf> {
         self.plain("HOME").map(PathBuf::from)

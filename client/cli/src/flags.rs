@@ -23,7 +23,7 @@ pub(crate) struct Cli {
 }
 
 /// Flags that every command takes. One dash works as well as two.
-#[derive(Args, Default)]
+#[derive(Args, Clone, Default)]
 #[command(next_help_heading = "Connection and output")]
 pub(crate) struct Global {
     /// URL of a node; separate several with commas or repeat the flag. Commands for a single node

@@ -34,6 +34,7 @@ CI_JWT+=.$(printf %s "$CI_JWT" | openssl dgst -sha256 -sign ci-key.pem | encode)
 pub(crate) const PAGES: &[&str] = &[
     README,
     "docs/getting-started.md",
+    "docs/agent.md",
     "docs/auth/approle.md",
     "docs/auth/token.md",
     "docs/auth/userpass.md",

@@ -137,6 +137,18 @@ impl Context {
         Ok(Client::connect_with(config, self.options().with_http1_only()).await?)
     }
 
+    /// The agent's connection: flags, then variables, then `configured`. It ignores `AGENT_ADDR`,
+    /// which would point at the agent itself.
+    pub(super) fn agent_connection(
+        &self,
+        configured: &[(&str, String)],
+    ) -> Result<(Config, ConnectOptions), Failure> {
+        self.refuse_printing()?;
+        let environment = self.environment.with_defaults(configured, "AGENT_ADDR");
+        let config = Self::new(self.global.clone(), environment, self.style).config(None)?;
+        Ok((config, self.options()))
+    }
+
     fn options(&self) -> ConnectOptions {
         match self.environment.get("PROXY_ADDR").or(self.environment.get("HTTP_PROXY")) {
             Some(url) => ConnectOptions::default().with_proxy(url),

@@ -1,5 +1,6 @@
 //! The commands, one file or folder each, and what they share.
 
+mod agent;
 mod audit;
 mod auth;
 pub(crate) mod completion;
@@ -136,6 +137,12 @@ pub(crate) enum Command {
     /// Collect a node's configuration, status, metrics and log for troubleshooting
     #[command(after_help = "Example:\n  conclave debug -duration=1m -output=node-1.tar.gz")]
     Debug(debug::Capture),
+    /// Log in automatically and keep secrets fresh in files or a child's environment
+    #[command(after_help = "Example:\n  conclave agent -config=/etc/conclave/agent.hcl")]
+    Agent(agent::Agent),
+    /// Serve the API locally, with automatic login and a cache of tokens and leases
+    #[command(after_help = "Example:\n  conclave proxy -config=/etc/conclave/proxy.hcl")]
+    Proxy(agent::Agent),
     /// Print runtime configuration
     #[command(subcommand)]
     Print(print::Print),
@@ -173,6 +180,8 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Status(status) => status.run(context).await,
         Command::Monitor(monitor) => monitor.run(context).await,
         Command::Debug(debug) => debug.run(context).await,
+        Command::Agent(agent) => agent.run(conclave_agent::Mode::Agent, context).await,
+        Command::Proxy(proxy) => proxy.run(conclave_agent::Mode::Proxy, context).await,
         Command::Print(print) => print.run(context),
         Command::Server(server) => server::replace_process(&server.arguments),
         Command::Completion(completion) => Ok(completion.run(context)),

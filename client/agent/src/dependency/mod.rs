@@ -1,0 +1,271 @@
+//! The secrets and files that templates use.
+//!
+//! Equal queries share one dependency, and so one lease. A task keeps it fresh while a template
+//! holds it. **A credential is replaced before it expires, and the old one is left to expire**, so
+//! an application has time to switch.
+
+mod certificate;
+mod fetch;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use conclave_sdk::{Auth, Backoff, ErrorCode, Hold, Keeper, LogicalResponse, TokenSource};
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+use tracing::{debug, warn};
+
+use self::fetch::Lifetime;
+pub(crate) use self::fetch::{Schedule, split_kv2};
+use crate::template::Stop;
+use crate::time::{self, Task};
+use crate::{files, metrics};
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Query {
+    /// A path, which may end in a query string.
+    Read(String),
+    List(String),
+    Write(String, Parameters),
+    /// With the file that may hold a certificate from an earlier run.
+    Certificate(String, Parameters, Option<PathBuf>),
+    /// With the sandbox.
+    File(PathBuf, Option<PathBuf>),
+}
+
+pub(crate) type Parameters = BTreeMap<String, String>;
+
+#[derive(Clone, PartialEq)]
+pub(crate) enum Data {
+    Secret(Arc<LogicalResponse>),
+    Keys(Vec<String>),
+    Certificate(certificate::Bundle),
+    File(Vec<u8>),
+}
+
+/// The dependencies in use. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Dependencies {
+    active: Rc<RefCell<BTreeMap<Query, Weak<Dependency>>>>,
+    changed: Arc<Notify>,
+    tokens: TokenSource,
+    schedule: Schedule,
+}
+
+pub(crate) struct Dependency {
+    state: watch::Receiver<State>,
+    refresh: Arc<Notify>,
+    _task: Task,
+}
+
+#[derive(Default)]
+struct State {
+    version: u64,
+    data: Option<Data>,
+    /// The last error, and the number of failures in a row.
+    failure: Option<(String, u32)>,
+}
+
+impl Dependencies {
+    pub(crate) fn new(tokens: TokenSource, schedule: Schedule) -> Self {
+        Self { active: Rc::default(), changed: Arc::default(), tokens, schedule }
+    }
+
+    /// Starts fetching a query, unless a template already uses it.
+    pub(crate) fn get(&self, query: &Query) -> Arc<Dependency> {
+        let mut active = self.active.borrow_mut();
+        if let Some(dependency) = active.get(query).and_then(Weak::upgrade) {
+            return dependency;
+        }
+        let ((sender, state), refresh) =
+            (watch::channel(State::default()), Arc::new(Notify::new()));
+        let fetcher = Fetcher {
+            query: query.clone(),
+            state: sender,
+            refresh: refresh.clone(),
+            changed: self.changed.clone(),
+            tokens: self.tokens.clone(),
+            schedule: self.schedule,
+        };
+        let dependency = Arc::new(Dependency { state, refresh, _task: Task::spawn(fetcher.run()) });
+        active.retain(|_, dependency| dependency.strong_count() > 0);
+        active.insert(query.clone(), Arc::downgrade(&dependency));
+        dependency
+    }
+
+    /// Reads the selected static secrets again now. It never replaces a credential.
+    pub(crate) fn refresh(&self, selects: impl Fn(&Query) -> bool) {
+        let active = self.active.borrow();
+        let selected = active.iter().filter(|(query, _)| selects(query));
+        selected.filter_map(|(_, it)| it.upgrade()).for_each(|it| it.refresh.notify_one());
+    }
+
+    /// The error of a dependency that has failed more than `retries` times in a row.
+    pub(crate) fn exhausted(&self, retries: u32) -> Option<String> {
+        let active = self.active.borrow();
+        let mut failures =
+            active.values().filter_map(|it| it.upgrade()?.state.borrow().failure.clone());
+        failures.find(|(_, count)| *count > retries).map(|(message, _)| message)
+    }
+
+    /// Waits until any dependency has been fetched or has failed.
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+}
+
+impl Dependency {
+    pub(crate) fn version(&self) -> u64 {
+        self.state.borrow().version
+    }
+
+    /// The last data stays in use after a failure, so that one unreadable secret does not stop the
+    /// rotation of another in the same file.
+    pub(crate) fn data(&self) -> Result<Data, Stop> {
+        let state = self.state.borrow();
+        let unavailable = |(message, _)| Stop::Unavailable(message);
+        state.data.clone().ok_or_else(|| state.failure.clone().map_or(Stop::Pending, unavailable))
+    }
+}
+
+struct Fetcher {
+    query: Query,
+    state: watch::Sender<State>,
+    refresh: Arc<Notify>,
+    changed: Arc<Notify>,
+    tokens: TokenSource,
+    schedule: Schedule,
+}
+
+impl Fetcher {
+    async fn run(self) {
+        match &self.query {
+            Query::File(path, sandbox) => loop {
+                let contents = files::read(path, sandbox.as_deref());
+                self.publish(contents.map(Data::File).map_err(|error| format!("file: {error}")));
+                time::within(FILE_INTERVAL, self.refresh.notified()).await;
+            },
+            Query::Certificate(path, parameters, file) => {
+                let restore = |file| certificate::restore(file, parameters, self.schedule);
+                if let Some((bundle, remaining)) = file.as_deref().and_then(restore) {
+                    self.publish(Ok(Data::Certificate(bundle)));
+                    time::sleep(remaining).await;
+                }
+                self.follow(path).await;
+            }
+            Query::Read(path) | Query::List(path) | Query::Write(path, _) => {
+                self.follow(path).await
+            }
+        }
+    }
+
+    async fn follow(&self, path: &str) {
+        let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
+        let name = path.split('?').next().unwrap_or_default();
+        // A lease stays renewed until its replacement has arrived.
+        let mut current = None;
+        loop {
+            let auth = match self.tokens.auth().await {
+                Ok(auth) => auth,
+                Err(_) => self.login_after(None).await,
+            };
+            match Box::pin(fetch::fetch(&auth.client, &self.query, path, self.schedule)).await {
+                Ok((data, lifetime)) => {
+                    debug!("fetched {name}");
+                    self.publish(Ok(data));
+                    backoff.reset();
+                    let due = self.until_due(current.insert(lifetime), &auth);
+                    tokio::join!(due, time::sleep(RETRY_DELAY_MIN));
+                }
+                Err(error) => {
+                    if error.code() == Some(ErrorCode::PermissionDenied) {
+                        self.tokens.check();
+                    }
+                    self.publish(Err(format!("{name}: {error}")));
+                    self.until_due(&mut Lifetime::Static(backoff.next_delay()), &auth).await;
+                }
+            }
+        }
+    }
+
+    async fn until_due(&self, lifetime: &mut Lifetime, auth: &Auth) {
+        let depends_on_token = !matches!(lifetime, Lifetime::Issued(_));
+        let due = async {
+            match lifetime {
+                Lifetime::Static(delay) => _ = time::within(*delay, self.refresh.notified()).await,
+                Lifetime::Issued(delay) | Lifetime::Leased(delay) => time::sleep(*delay).await,
+                Lifetime::Renewed(keeper) => self.until_replaceable(keeper).await,
+            }
+        };
+        tokio::select! {
+            () = due => {}
+            _ = self.login_after(Some(auth)), if depends_on_token => {}
+        }
+    }
+
+    async fn until_replaceable(&self, keeper: &mut Keeper) {
+        loop {
+            let hold = keeper.ending().await;
+            // A failed renewal may mean that the token was revoked.
+            self.tokens.check();
+            let Hold::Ending { at, .. } = hold else { return };
+            let spare = (Instant::from(at) - Instant::now()).saturating_sub(OVERLAP_MIN);
+            let is_due = time::within(spare, keeper.replacement_due()).await.is_some();
+            if is_due || !matches!(keeper.hold(), Hold::Kept { .. }) {
+                return;
+            }
+        }
+    }
+
+    /// Waits for a token other than `previous`.
+    async fn login_after(&self, previous: Option<&Auth>) -> Auth {
+        let mut tokens = self.tokens.clone();
+        loop {
+            if let Ok(auth) = tokens.changed().await
+                && previous.is_none_or(|previous| previous.token.expose() != auth.token.expose())
+            {
+                return auth;
+            }
+        }
+    }
+
+    fn publish(&self, outcome: Result<Data, String>) {
+        self.state.send_modify(|state| match (outcome, state.failure.take()) {
+            (Ok(data), _) if state.data.as_ref().is_some_and(|old| old.equals(&data)) => {}
+            (Ok(data), _) => (state.data, state.version) = (Some(data), state.version + 1),
+            (Err(message), last) => {
+                if state.data.is_some() {
+                    metrics::RENDER_FAILURES.increment();
+                    warn!("cannot refresh {message}; keeping its last value");
+                } else {
+                    // The template reports the error, with its line.
+                    state.version += 1;
+                }
+                state.failure = Some((message, last.map_or(1, |it| it.1.saturating_add(1))));
+            }
+        });
+        self.changed.notify_one();
+    }
+}
+
+impl Data {
+    /// Ignores what differs between any two responses, such as the request ID.
+    fn equals(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Secret(a), Self::Secret(b)) => {
+                (&a.data, &a.lease_id, &a.auth) == (&b.data, &b.lease_id, &b.auth)
+            }
+            _ => self == other,
+        }
+    }
+}
+
+/// The time that an application gets to switch credentials, if the lease is long enough.
+const OVERLAP_MIN: Duration = Duration::from_secs(30);
+const FILE_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);

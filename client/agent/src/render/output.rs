@@ -1,0 +1,178 @@
+//! One template, its target, and the state of its last render.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::info;
+
+use super::destination::{self, Destination};
+use crate::command::CommandLine;
+use crate::config::{self, Block};
+use crate::dependency::{Dependencies, Dependency, Query};
+use crate::template::{Options, Rendered, Stop, Template};
+use crate::{Error, files, metrics};
+
+pub(crate) struct Output {
+    template: Template,
+    target: Target,
+    /// A change is written after the first duration without another, or at most the second.
+    wait: (Duration, Duration),
+    pub(super) error_fatal: bool,
+    /// The dependencies in use, with the versions that were last seen. `None` before the first render.
+    inputs: Option<BTreeMap<Query, (Arc<Dependency>, u64)>>,
+    /// A result that is not written yet, and when the oldest unwritten change happened.
+    unwritten: Option<(Rendered, Instant)>,
+    pub(super) due: Option<Instant>,
+    written: Option<Rendered>,
+}
+
+enum Target {
+    File(Destination),
+    Variable(String),
+}
+
+impl Output {
+    pub(super) fn parse_file(block: &mut Block) -> Result<Self, Error> {
+        Self::parse(Target::File(Destination::parse(block)?), block)
+    }
+
+    pub(super) fn parse_variable(name: &str, block: &mut Block) -> Result<Self, Error> {
+        if name.is_empty() || name.contains(['=', '\0']) {
+            return Err(block.error("the label is not a valid variable name"));
+        }
+        Self::parse(Target::Variable(name.to_owned()), block)
+    }
+
+    fn parse(target: Target, block: &mut Block) -> Result<Self, Error> {
+        let (name, destination) = match &target {
+            Target::File(file) => (file.path.display().to_string(), Some(file.path.clone())),
+            Target::Variable(name) => (name.clone(), None),
+        };
+        let (name, source) = match (block.path("source")?, block.text("contents")?) {
+            (Some(path), None) => (path.display().to_string(), files::read_text(&path)?),
+            (None, Some(contents)) => (name, contents),
+            _ => return Err(block.error("specify either source or contents")),
+        };
+        let denied = [block.list("function_denylist")?, block.list("function_blacklist")?];
+        let options = Options {
+            left_delimiter: block.text("left_delimiter")?,
+            right_delimiter: block.text("right_delimiter")?,
+            error_on_missing_key: block.flag("error_on_missing_key", false)?,
+            function_denylist: denied.concat(),
+            sandbox: block.path("sandbox_path")?,
+            destination,
+        };
+        Ok(Self {
+            template: Template::parse(name, &source, options).map_err(Error)?,
+            target,
+            wait: parse_wait(block)?,
+            error_fatal: block.flag("error_fatal", true)?,
+            inputs: None,
+            unwritten: None,
+            due: None,
+            written: None,
+        })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.template.name
+    }
+
+    pub(super) fn has_rendered(&self) -> bool {
+        self.written.is_some()
+    }
+
+    pub(super) fn variable(&self) -> Option<(String, OsString)> {
+        let Target::Variable(name) = &self.target else { return None };
+        let contents = self.written.as_ref().map(|rendered| rendered.contents.clone());
+        Some((name.clone(), OsString::from_vec(contents.unwrap_or_default())))
+    }
+
+    /// Renders if an input has changed, and writes if that is due. Returns the command to run.
+    pub(super) fn update(
+        &mut self,
+        dependencies: &Dependencies,
+    ) -> Result<Option<(CommandLine, Duration)>, Stop> {
+        let now = Instant::now();
+        let has_changed = |(input, seen): &(Arc<Dependency>, u64)| input.version() != *seen;
+        if self.inputs.as_ref().is_none_or(|inputs| inputs.values().any(has_changed)) {
+            let rendered = self.render(dependencies)?;
+            let since = self.unwritten.take().map_or(now, |(_, since)| since);
+            let (quiet, longest) = if self.has_rendered() { self.wait } else { Default::default() };
+            self.due = Some((now + quiet).min(since + longest));
+            self.unwritten = Some((rendered, since));
+        }
+        let is_deleted = matches!(&self.target, Target::File(file) if !file.path.exists());
+        if let Some(written) = self.written.as_ref().filter(|_| is_deleted && self.due.is_none()) {
+            (self.unwritten, self.due) = (Some((written.clone(), now)), Some(now));
+        }
+        let Some((rendered, _)) = self.unwritten.as_ref().filter(|_| self.due <= Some(now)) else {
+            return Ok(None);
+        };
+        self.due = Some(now + WRITE_RETRY_DELAY);
+        let command =
+            self.write(rendered).map_err(|it| format!("template {}: {it}", self.name()))?;
+        (self.due, self.written) = (None, self.unwritten.take().map(|(rendered, _)| rendered));
+        Ok(command)
+    }
+
+    fn render(&mut self, dependencies: &Dependencies) -> Result<Rendered, Stop> {
+        let inputs = self.inputs.get_or_insert_default();
+        inputs.values_mut().for_each(|(input, seen)| *seen = input.version());
+        let mut used = BTreeMap::new();
+        let outcome = self.template.render(&mut |query| {
+            let input = dependencies.get(&query);
+            let (version, data) = (input.version(), input.data());
+            used.insert(query, (input, version));
+            data
+        });
+        // After an incomplete render the previous file stays, and so must its leases.
+        if outcome.is_ok() {
+            inputs.clear();
+        }
+        inputs.append(&mut used);
+        outcome
+    }
+
+    fn write(&self, rendered: &Rendered) -> Result<Option<(CommandLine, Duration)>, Error> {
+        let earlier = self.written.as_ref().map_or(&[][..], |written| &written.files);
+        let mut has_changed = self.written.as_ref().is_some_and(|written| written != rendered);
+        for file in rendered.files.iter().filter(|file| !file.append || !earlier.contains(file)) {
+            // The path may have been built from a secret.
+            has_changed |= destination::write_extra(file)
+                .map_err(|error| Error(format!("writeToFile: {}", error.kind())))?;
+        }
+        match &self.target {
+            Target::File(file) if file.write(&rendered.contents)? || has_changed => {
+                metrics::RENDERS.increment();
+                info!("rendered {}", file.path.display());
+                Ok(file.command.clone())
+            }
+            Target::Variable(_) if rendered.contents.contains(&0) => {
+                Err(Error("an environment variable cannot contain a null byte".into()))
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
+/// `wait = "2s:10s"` or `wait { min = "2s", max = "10s" }`.
+fn parse_wait(block: &mut Block) -> Result<(Duration, Duration), Error> {
+    let (min, max) = if block.has_text("wait") {
+        let range = |text: &str| match text.split_once(':') {
+            Some((min, max)) => Some((config::duration(min)?, Some(config::duration(max)?))),
+            None => Some((config::duration(text)?, None)),
+        };
+        block.parsed("wait", "a range, such as \"2s:10s\"", range)?.unwrap_or_default()
+    } else {
+        let mut wait = block.block("wait")?;
+        (wait.duration("min")?.unwrap_or_default(), wait.duration("max")?)
+    };
+    Ok((min, max.unwrap_or(min * 4)))
+}
+
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(5);

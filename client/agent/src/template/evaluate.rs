@@ -1,0 +1,300 @@
+//! Walks a template's syntax tree.
+
+use gotmpl::parse::{BranchNode, Expr, ListNode, Node, Number, PipeNode, SmolStr};
+
+use super::functions::{self, Args};
+use super::value::{Map, Value};
+use super::{ExtraFile, Lookup, OUTPUT_BYTES_MAX, Rendered, Stop, Template, secrets};
+use crate::dependency::Query;
+use crate::files::{self, Account, Attributes};
+use crate::pattern;
+
+pub(super) fn run(template: &Template, lookup: Lookup<'_>) -> Result<Rendered, Stop> {
+    let mut evaluator = Evaluator {
+        template,
+        lookup,
+        output: Rendered::default(),
+        variables: vec![("$", Value::Nil)],
+        scratch: Map::default(),
+        line: 1,
+        depth: 0,
+    };
+    let outcome = evaluator.list(&template.body, &Value::Nil);
+    let locate = |message| format!("template {}:{}: {message}", template.name, evaluator.line);
+    match outcome {
+        Ok(_) => Ok(evaluator.output),
+        Err(Stop::Pending) => Err(Stop::Pending),
+        Err(Stop::Unavailable(message)) => Err(Stop::Unavailable(locate(message))),
+        Err(Stop::Invalid(message)) => Err(Stop::Invalid(locate(message))),
+    }
+}
+
+struct Evaluator<'a> {
+    template: &'a Template,
+    lookup: Lookup<'a>,
+    output: Rendered,
+    /// The innermost scope comes last.
+    variables: Vec<(&'a str, Value)>,
+    scratch: Map,
+    line: usize,
+    depth: usize,
+}
+
+#[derive(PartialEq)]
+enum Flow {
+    Next,
+    Break,
+    Continue,
+}
+
+impl<'a> Evaluator<'a> {
+    fn list(&mut self, list: &'a ListNode, dot: &Value) -> Result<Flow, Stop> {
+        for node in &list.nodes {
+            let scope = self.variables.len();
+            let flow = self.node(node, dot)?;
+            if !matches!(node, Node::Action(_)) {
+                self.variables.truncate(scope);
+            }
+            if flow != Flow::Next {
+                return Ok(flow);
+            }
+        }
+        Ok(Flow::Next)
+    }
+
+    fn node(&mut self, node: &'a Node, dot: &Value) -> Result<Flow, Stop> {
+        match node {
+            Node::Text(text) => self.write(text.text.as_bytes())?,
+            Node::Action(action) => match self.pipeline(&action.pipe, dot)? {
+                value if !action.pipe.decl.is_empty() => self.bind(&action.pipe, &[value])?,
+                Value::Nil => self.write(b"<no value>")?,
+                value => self.write(&value.printed())?,
+            },
+            Node::If(branch) | Node::With(branch) => {
+                let value = self.pipeline(&branch.pipe, dot)?;
+                self.bind(&branch.pipe, std::slice::from_ref(&value))?;
+                return match node {
+                    _ if !value.is_true() => self.otherwise(branch, dot),
+                    Node::With(_) => self.list(&branch.body, &value),
+                    _ => self.list(&branch.body, dot),
+                };
+            }
+            Node::Template(call) => {
+                self.line = call.pos.line;
+                let dot = call.pipe.as_ref().map(|pipe| self.pipeline(pipe, dot)).transpose()?;
+                self.include(&call.name, dot.unwrap_or_default())?;
+            }
+            Node::Range(branch) => return self.range(branch, dot),
+            Node::List(list) => return self.list(list, dot),
+            Node::Break(_) => return Ok(Flow::Break),
+            Node::Continue(_) => return Ok(Flow::Continue),
+            Node::Define(_) => {}
+        }
+        Ok(Flow::Next)
+    }
+
+    fn otherwise(&mut self, branch: &'a BranchNode, dot: &Value) -> Result<Flow, Stop> {
+        branch.else_body.as_ref().map_or(Ok(Flow::Next), |body| self.list(body, dot))
+    }
+
+    fn range(&mut self, branch: &'a BranchNode, dot: &Value) -> Result<Flow, Stop> {
+        let subject = match self.pipeline(&branch.pipe, dot)? {
+            Value::Int(count) => functions::sequence(0, count, 1)?,
+            other => other,
+        };
+        let pairs: Vec<[Value; 2]> = match &subject {
+            Value::List(items) => {
+                (0..).zip(items.iter()).map(|(at, item)| [Value::Int(at), item.clone()]).collect()
+            }
+            Value::Map(_) | Value::Nil => {
+                subject.entries().into_iter().map(|(key, value)| [key.into(), value]).collect()
+            }
+            other => return Err(format!("cannot range over a {}", other.kind()).into()),
+        };
+        let scope = self.variables.len();
+        for pair in &pairs {
+            self.variables.truncate(scope);
+            self.bind(&branch.pipe, pair)?;
+            if self.list(&branch.body, &pair[1])? == Flow::Break {
+                break;
+            }
+        }
+        if pairs.is_empty() { self.otherwise(branch, dot) } else { Ok(Flow::Next) }
+    }
+
+    fn include(&mut self, name: &str, dot: Value) -> Result<(), Stop> {
+        let body = self.template.definitions.get(name);
+        let body = body.ok_or_else(|| "the named template is not defined".to_owned())?;
+        if self.depth == DEPTH_MAX {
+            return Err(format!("templates are nested more than {DEPTH_MAX} deep").into());
+        }
+        let outer = std::mem::replace(&mut self.variables, vec![("$", dot.clone())]);
+        self.depth += 1;
+        self.list(body, &dot)?;
+        self.depth -= 1;
+        self.variables = outer;
+        Ok(())
+    }
+
+    /// Gives the pipeline's variables the last of `values`.
+    fn bind(&mut self, pipe: &'a PipeNode, values: &[Value]) -> Result<(), Stop> {
+        for (name, value) in pipe.decl.iter().rev().zip(values.iter().rev()) {
+            if pipe.is_assign {
+                *self.variable(name)? = value.clone();
+            } else {
+                self.variables.push((name, value.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    fn variable(&mut self, name: &str) -> Result<&mut Value, String> {
+        let found = self.variables.iter_mut().rfind(|(known, _)| *known == name);
+        found.map(|(_, value)| value).ok_or_else(|| format!("undefined variable {name}"))
+    }
+
+    fn pipeline(&mut self, pipe: &PipeNode, dot: &Value) -> Result<Value, Stop> {
+        let mut piped = None;
+        for (head, rest) in pipe.commands.iter().filter_map(|it| it.args.split_first()) {
+            piped = Some(self.command(head, rest, piped, dot)?);
+        }
+        Ok(piped.unwrap_or_default())
+    }
+
+    fn command(
+        &mut self,
+        head: &Expr,
+        rest: &[Expr],
+        piped: Option<Value>,
+        dot: &Value,
+    ) -> Result<Value, Stop> {
+        let function = if let Expr::Identifier(_, name) = head { name.as_str() } else { "" };
+        let mut arguments = Vec::new();
+        for expression in rest {
+            let value = self.command(expression, &[], None, dot)?;
+            if matches!((function, value.is_true()), ("and", false) | ("or", true)) {
+                return Ok(value);
+            }
+            arguments.push(value);
+        }
+        arguments.extend(piped);
+        self.line = head.pos().line;
+        let (receiver, fields): (Value, &[SmolStr]) = match head {
+            Expr::Identifier(_, name) => {
+                return self.call(name, Args(&arguments)).map_err(|stop| match stop {
+                    Stop::Invalid(message) => format!("{name}: {message}").into(),
+                    other => other,
+                });
+            }
+            Expr::Dot(_) => (dot.clone(), &[]),
+            Expr::Field(_, fields) => (dot.clone(), fields),
+            Expr::Variable(_, name, fields) => (self.variable(name)?.clone(), fields),
+            Expr::Chain(_, inner, fields) => (self.command(inner, &[], None, dot)?, fields),
+            Expr::Pipe(_, pipe) => (self.pipeline(pipe, dot)?, &[]),
+            Expr::String(_, text) => (Value::from(&**text), &[]),
+            Expr::Number(_, Number::Int(number)) => (Value::Int(*number), &[]),
+            Expr::Number(_, Number::Uint(number)) => (Value::Float(*number as f64), &[]),
+            Expr::Number(_, Number::Float(number)) => (Value::Float(*number), &[]),
+            Expr::Bool(_, value) => (Value::Bool(*value), &[]),
+            Expr::Nil(_) => (Value::Nil, &[]),
+        };
+        Ok(self.select(receiver, fields, Args(&arguments))?)
+    }
+
+    fn select(&self, mut value: Value, fields: &[SmolStr], args: Args) -> Result<Value, String> {
+        let strict = self.template.options.error_on_missing_key;
+        match (&value, fields) {
+            (Value::Scratch, [method]) => return functions::scratch(&self.scratch, method, args),
+            _ if !args.0.is_empty() => return Err("only a function takes arguments".into()),
+            (Value::Nil, _) if !strict => return Ok(value),
+            _ => {}
+        }
+        for field in fields {
+            value = match (value.get(field), &value, field.as_str()) {
+                (Some(found), ..) => found,
+                (_, Value::Map(_), _) if !strict => Value::Nil,
+                (_, Value::Map(_), _) => return Err(format!("map has no entry for key {field:?}")),
+                // The result of `pkiCert` has its fields under `.Data` too.
+                (_, Value::Struct(_), "Data") => value,
+                (_, Value::Number(digits), "String") => Value::from(&**digits),
+                (_, Value::Number(_), "Int64") => Args(&[value]).int(0)?.into(),
+                (_, Value::Number(_), "Float64") => Args(&[value]).float(0)?.into(),
+                (_, Value::Nil, _) => {
+                    return Err(format!("cannot read .{field} of a missing value"));
+                }
+                _ => return Err(format!("a {} has no field {field}", value.kind())),
+            };
+        }
+        Ok(value)
+    }
+
+    fn call(&mut self, name: &str, args: Args) -> Result<Value, Stop> {
+        let options = &self.template.options;
+        if options.function_denylist.iter().any(|denied| pattern::matches(denied, name)) {
+            return Err("disabled by function_denylist".to_owned().into());
+        }
+        let query = match name {
+            "secret" if args.0.len() == 1 => Query::Read(secrets::path(args)?),
+            "secret" => Query::Write(secrets::path(args)?, secrets::parameters(args)?),
+            "secrets" => Query::List(secrets::path(args)?),
+            "pkiCert" => {
+                let destination = options.destination.clone();
+                Query::Certificate(secrets::path(args)?, secrets::parameters(args)?, destination)
+            }
+            "file" => Query::File(args.text(0)?.trim().into(), options.sandbox.clone()),
+            "scratch" => return Ok(Value::Scratch),
+            "writeToFile" => return Ok(self.write_to_file(args)?),
+            "executeTemplate" => {
+                let start = self.output.contents.len();
+                self.include(args.text(0)?, args.0.get(1).cloned().unwrap_or_default())?;
+                return Ok(self.output.contents.split_off(start).into());
+            }
+            _ => return Ok(functions::call(name, args)?),
+        };
+        Ok(secrets::value(&(self.lookup)(query)?)?)
+    }
+
+    /// `writeToFile PATH USER GROUP MODE [FLAGS] CONTENTS`
+    fn write_to_file(&mut self, args: Args) -> Result<Value, String> {
+        let (flags, contents) = match args.0.len() {
+            5 => ("", args.bytes(4)?),
+            6 => (args.text(4)?, args.bytes(5)?),
+            _ => return Err("expected 5 or 6 arguments".into()),
+        };
+        let mut contents = contents.to_vec();
+        contents.extend(flags.contains("newline").then_some(b'\n'));
+        let id = |account: Account, index| match args.text(index)? {
+            "" => Ok(None),
+            name => account.id(name).map(Some).ok_or_else(|| "unknown user or group".to_owned()),
+        };
+        let attributes = Attributes {
+            user: id(Account::User, 1)?,
+            group: id(Account::Group, 2)?,
+            mode: Some(files::parse_mode(args.text(3)?).ok_or("the mode must be octal")?),
+        };
+        let mut path = std::path::PathBuf::from(args.text(0)?);
+        if let Some(sandbox) = &self.template.options.sandbox {
+            path = files::confine(&path, sandbox).map_err(|error| error.to_string())?;
+        }
+        let mut append = flags.contains("append");
+        // Several calls for one file become one atomic write.
+        if let Some(index) = self.output.files.iter().position(|file| file.path == path) {
+            let earlier = self.output.files.remove(index);
+            if append {
+                (contents, append) = ([earlier.contents, contents].concat(), earlier.append);
+            }
+        }
+        self.output.files.push(ExtraFile { path, contents, attributes, append });
+        Ok("".into())
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), String> {
+        if self.output.contents.len() + bytes.len() > OUTPUT_BYTES_MAX {
+            return Err(format!("the output exceeds {OUTPUT_BYTES_MAX} bytes"));
+        }
+        self.output.contents.extend_from_slice(bytes);
+        Ok(())
+    }
+}
+
+const DEPTH_MAX: usize = 100;

@@ -1,0 +1,122 @@
+//! Go templates with the functions of consul-template and Sprig.
+//!
+//! `gotmpl` parses them. The evaluator is ours, because secret templates need what its own lacks:
+//! binary strings, methods, mutable maps, and line numbers in errors.
+//!
+//! Rendering writes no file and sends no request. **An error never quotes a value.**
+
+mod evaluate;
+mod formats;
+mod functions;
+mod secrets;
+mod value;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use gotmpl::parse::{ListNode, Node, Parser};
+
+use crate::dependency::{Data, Query};
+use crate::files::Attributes;
+
+/// A parsed template.
+pub(crate) struct Template {
+    pub(crate) name: String,
+    options: Options,
+    body: ListNode,
+    definitions: BTreeMap<String, ListNode>,
+}
+
+/// The settings that affect parsing and evaluation.
+#[derive(Default)]
+pub(crate) struct Options {
+    pub(crate) left_delimiter: Option<String>,
+    pub(crate) right_delimiter: Option<String>,
+    pub(crate) error_on_missing_key: bool,
+    pub(crate) function_denylist: Vec<String>,
+    pub(crate) sandbox: Option<PathBuf>,
+    /// Where `pkiCert` looks for the certificate of an earlier run.
+    pub(crate) destination: Option<PathBuf>,
+}
+
+/// The result of a complete evaluation.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Rendered {
+    pub(crate) contents: Vec<u8>,
+    pub(crate) files: Vec<ExtraFile>,
+}
+
+/// A call of `writeToFile`.
+#[derive(Clone, PartialEq)]
+pub(crate) struct ExtraFile {
+    pub(crate) path: PathBuf,
+    pub(crate) contents: Vec<u8>,
+    pub(crate) attributes: Attributes,
+    pub(crate) append: bool,
+}
+
+/// Why an evaluation ended early.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Stop {
+    /// A dependency has not been fetched yet.
+    Pending,
+    /// Fetching a dependency failed and will be retried.
+    Unavailable(String),
+    /// The template is wrong, or does not fit the data.
+    Invalid(String),
+}
+
+impl From<String> for Stop {
+    fn from(message: String) -> Self {
+        Self::Invalid(message)
+    }
+}
+
+/// Returns the current data of a dependency.
+pub(crate) type Lookup<'a> = &'a mut dyn FnMut(Query) -> Result<Data, Stop>;
+
+impl Template {
+    pub(crate) fn parse(name: String, source: &str, mut options: Options) -> Result<Self, String> {
+        // A destination that holds only part of a certificate cannot restore the other files.
+        options.destination.take_if(|_| source.contains("writeToFile"));
+        let left = options.left_delimiter.as_deref().unwrap_or("{{");
+        let right = options.right_delimiter.as_deref().unwrap_or("}}");
+        // The parser stops silently at a stray `end` and accepts a missing one. In both cases, an
+        // appended action is not the last node at the top level.
+        let marked = format!("{source} {left}0{right}");
+        let parse = |text: &str| {
+            let parsed = Parser::with_name(Some(&name), text, left, right).and_then(Parser::parse);
+            parsed.map_err(|error| error.to_string().replacen("template: ", "template ", 1))
+        };
+        let (body, definitions) = parse(source)?;
+        let last = parse(&marked)?.0.nodes.pop();
+        if !matches!(&last, Some(Node::Action(action)) if action.pos.offset > source.len()) {
+            let line = last.as_ref().map_or(1, last_line);
+            return Err(format!("template {name}:{line}: missing or unexpected {left}end{right}"));
+        }
+        let definitions = definitions.into_iter().map(|it| (it.name.into(), it.body)).collect();
+        Ok(Self { name, options, body, definitions })
+    }
+
+    pub(crate) fn render(&self, lookup: Lookup<'_>) -> Result<Rendered, Stop> {
+        evaluate::run(self, lookup)
+    }
+}
+
+/// The line on which a block opens, or on which other text ends.
+fn last_line(node: &Node) -> usize {
+    match node {
+        Node::If(branch) | Node::With(branch) | Node::Range(branch) => branch.pos.line,
+        Node::Text(text) => text.pos.line,
+        Node::Action(action) => action.pos.line,
+        Node::Template(call) => call.pos.line,
+        Node::Break(position) | Node::Continue(position) => position.line,
+        Node::List(_) | Node::Define(_) => 1,
+    }
+}
+
+/// The largest output, and the largest string that one function call may repeat or pad to.
+const OUTPUT_BYTES_MAX: usize = 64 << 20;
+
+#[cfg(test)]
+mod tests;

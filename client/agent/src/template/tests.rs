@@ -1,0 +1,75 @@
+//! Errors and limits. The end-to-end tests compare successful output with `vault agent`.
+
+use super::*;
+
+/// Every dependency is a file that holds a canary.
+fn render(source: &str) -> Result<Rendered, String> {
+    let options = Options { function_denylist: vec!["env*".into()], ..Options::default() };
+    let template = Template::parse("t".into(), source, options)?;
+    template.render(&mut |_| Ok(Data::File(b"[canary(".into()))).map_err(|stop| format!("{stop:?}"))
+}
+
+#[test]
+fn errors_name_the_template_and_line() {
+    for (source, expected) in [
+        ("a\n\n{{ nope }}", "t:3: nope: function not defined"),
+        ("\n{{ if true }}\nx", "t:2: missing or unexpected {{end}}"),
+        ("a\n{{ 1 }}{{ end }}lost", "t:2: missing or unexpected {{end}}"),
+        ("{{ define `a` }}", "t:1: missing or unexpected {{end}}"),
+        ("\n{{ \"open }}", "t:2:"),
+        (
+            "{{ 1 -}}\n\n{{/* a\nb */}}{{ 1 | divide 0 }}",
+            "t:4: divide: overflow or division by zero",
+        ),
+        ("{{ if $a := 1 }}{{ end }}{{ $a }}", "undefined variable $a"),
+        ("{{ (sprig_dict).a.b }}", "cannot read .b of a missing value"),
+        ("{{ toUpper `a` `b` }}", "at most 1"),
+        ("{{ envOrDefault `a` `b` }}", "function_denylist"),
+        ("{{ define `a` }}{{ template `a` }}{{ end }}{{ template `a` }}", "nested more than"),
+        ("{{ sprig_repeat 99999999999 `a` }}", "exceeds"),
+        ("{{ range 99999999999 }}{{ end }}", "more than 1000000"),
+    ] {
+        let error = render(source).err().unwrap_or_default();
+        assert!(error.contains(expected), "{source}: {error}");
+    }
+}
+
+#[test]
+fn no_function_panics_or_quotes_its_arguments() {
+    let operands = ["$s", "-1", "nil", "(sprig_list $s)", "$m"];
+    let mut calls = vec![String::new()];
+    for index in 0..31 {
+        calls.extend(operands.map(|operand| format!("{} {operand}", calls[index])));
+    }
+    let special =
+        ["secret", "pkiCert", "executeTemplate", "scratch.MapSet", "writeToFile $s $s $s"];
+    let mut errors = 0;
+    for name in functions::names().chain(special) {
+        for arguments in &calls {
+            let source = format!(
+                "{{{{$s := file `f`}}}}{{{{$m := sprig_dict $s $s}}}}{{{{{name}{arguments}}}}}"
+            );
+            if let Err(error) = render(&source) {
+                assert!(!error.contains("canary"), "{source}: {error}");
+                errors += 1;
+            }
+        }
+    }
+    assert!(errors > 1000);
+}
+
+#[test]
+fn truncated_templates_do_not_panic() {
+    let source = r#"é{{- define "a" }}{{ range $k, $v := (sprig_list 'x' 1.5) }}{{ $v | printf "%v" }}{{ else }}{{/* c */}}{{ end }}{{ end }}{{ template "a" . -}}"#;
+    let failures = source.char_indices().filter(|(end, _)| render(&source[..*end]).is_err());
+    assert!(failures.count() > 100);
+    assert_eq!(render(source).unwrap().contents, "é1201.5".as_bytes());
+}
+
+#[test]
+fn the_manual_lists_every_function() {
+    let manual = include_str!("../../../../docs/agent-templates.md");
+    for name in functions::names().filter(|name| !name.starts_with("sprig_must")) {
+        assert!(manual.contains(&format!("`{}`", name.trim_start_matches("sprig_"))), "{name}");
+    }
+}

@@ -1,0 +1,80 @@
+//! `conclave agent` and `conclave proxy`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use conclave_agent::{Config, Mode, Source};
+use serde_json::json;
+
+use super::{Context, Failure};
+use crate::output::Output;
+
+#[derive(Debug, Args)]
+pub(crate) struct Agent {
+    /// Configuration file or directory; can be repeated [default: the text in CONCLAVE_AGENT_CONFIG]
+    #[arg(long, value_name = "PATH")]
+    config: Vec<PathBuf>,
+    /// Exit once the sinks and templates are written
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
+    exit_after_auth: Option<bool>,
+    /// trace, debug, info, warn or error [env: CONCLAVE_LOG_LEVEL]
+    #[arg(long, value_name = "LEVEL")]
+    log_level: Option<String>,
+    /// standard or json [env: CONCLAVE_LOG_FORMAT]
+    #[arg(long, value_name = "FORMAT")]
+    log_format: Option<String>,
+    /// Also write the log to this file
+    #[arg(long, value_name = "FILE")]
+    log_file: Option<String>,
+    /// Rotate the log file at this size
+    #[arg(long, value_name = "BYTES")]
+    log_rotate_bytes: Option<u64>,
+    /// Rotate the log file at this age [default: 24h]
+    #[arg(long, value_name = "DURATION")]
+    log_rotate_duration: Option<String>,
+    /// Number of rotated log files to keep; 0 keeps all and -1 none
+    #[arg(long, value_name = "COUNT")]
+    log_rotate_max_files: Option<i64>,
+}
+
+impl Agent {
+    pub(crate) async fn run(self, mode: Mode, context: &Context) -> Result<Output, Failure> {
+        let config = Config::parse(&self.sources(context)?, mode)?;
+        let (cluster, options) = context.agent_connection(config.connection())?;
+        let code = Box::pin(conclave_agent::run(config, cluster, options)).await?;
+        Ok(Output { code, ..Output::good(String::new()) })
+    }
+
+    /// The flags come last, so they override the files.
+    fn sources(&self, context: &Context) -> Result<Vec<Source>, Failure> {
+        let (environment, mut sources) = (context.environment(), Vec::new());
+        for path in &self.config {
+            sources.extend(Source::read(path)?);
+        }
+        if self.config.is_empty() {
+            let missing = || Failure::local(format!("specify -config or set {VARIABLE}"));
+            let text = environment.plain(VARIABLE).ok_or_else(missing)?;
+            sources.push(Source { name: VARIABLE.into(), text: text.into() });
+        }
+        let flags = json!({
+            "exit_after_auth": self.exit_after_auth,
+            "log_level": self.log_level.as_deref().or(environment.get("LOG_LEVEL")),
+            "log_format": self.log_format.as_deref().or(environment.get("LOG_FORMAT")),
+            "log_file": self.log_file,
+            "log_rotate_bytes": self.log_rotate_bytes,
+            "log_rotate_duration": self.log_rotate_duration,
+            "log_rotate_max_files": self.log_rotate_max_files,
+        });
+        sources.push(Source { name: "command line".into(), text: flags.to_string() });
+        Ok(sources)
+    }
+}
+
+impl From<conclave_agent::Error> for Failure {
+    fn from(error: conclave_agent::Error) -> Self {
+        Self::local(error.to_string())
+    }
+}
+
+const VARIABLE: &str = "CONCLAVE_AGENT_CONFIG";

@@ -1,9 +1,11 @@
 //! Finds, installs and runs the external programs that tests need.
 
+mod moto;
 mod postgres;
 mod programs;
 mod service;
 
+pub use moto::Moto;
 pub use postgres::Postgres;
 pub use programs::{Package, find, install, package_of, program, tools_directory};
 pub use service::{Service, free_port, unprivileged, wait_for};

@@ -1,0 +1,12 @@
+//! AWS credentials and Signature Version 4.
+
+mod credentials;
+mod metadata;
+mod profile;
+mod service;
+mod sts;
+
+pub use credentials::{Credentials, Identity, Source};
+pub use metadata::instance_metadata;
+pub use service::{Service, parse_xml, region};
+pub use sts::{Session, assume_role};

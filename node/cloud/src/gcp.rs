@@ -1,0 +1,253 @@
+//! Google Cloud access tokens, and Application Default Credentials.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use futures::lock::Mutex;
+use http::{Method, Request};
+use serde_json::{Value, json};
+
+use crate::token::{is_fresh, parse_expiry, read_text};
+use crate::{Assertion, Cloud, Error, Token, text};
+
+/// The OAuth scope that covers every Google Cloud API.
+pub const CLOUD_PLATFORM: &str = "https://www.googleapis.com/auth/cloud-platform";
+
+/// A way to obtain access tokens.
+#[derive(Clone)]
+pub enum Source {
+    /// A service account key.
+    Key(Key),
+    /// The file that `gcloud auth application-default login` writes.
+    User(Value),
+    /// Workload identity federation.
+    Federated {
+        /// The resource name of the pool's provider, starting with `//iam.googleapis.com/`.
+        audience: String,
+        /// A token that the provider trusts.
+        token: Assertion,
+        /// The token URL of the Security Token Service.
+        token_url: String,
+        /// The `generateAccessToken` URL of a service account to impersonate, or empty.
+        impersonation_url: String,
+    },
+    /// `GOOGLE_CREDENTIALS`, `GOOGLE_APPLICATION_CREDENTIALS`, gcloud's file or the metadata server.
+    Ambient,
+}
+
+impl Source {
+    /// Parses the contents of a credentials file. They can name other local files, so use
+    /// [`Key::parse`] for text that arrives through an API.
+    ///
+    /// # Errors
+    /// They are malformed or of an unsupported type.
+    pub fn from_json(contents: &str) -> Result<Self, Error> {
+        let file = parse_file(contents)?;
+        match file["type"].as_str() {
+            Some("authorized_user") => Ok(Self::User(file)),
+            Some("external_account") => Ok(Self::Federated {
+                audience: required(&file, "audience")?,
+                token: Assertion::File(required(&file["credential_source"], "file")?),
+                token_url: required(&file, "token_url")?,
+                impersonation_url: required(&file, "service_account_impersonation_url")
+                    .unwrap_or_default(),
+            }),
+            _ => Key::parse(contents).map(Self::Key),
+        }
+    }
+
+    /// Reads a credentials file.
+    ///
+    /// # Errors
+    /// It cannot be read, or as [`from_json`](Self::from_json).
+    pub fn from_file(path: &str) -> Result<Self, Error> {
+        Self::from_json(&read_text(path)?).map_err(|error| error.context(path))
+    }
+
+    /// The credentials that the environment names, or `Ambient` if only the metadata server remains.
+    ///
+    /// # Errors
+    /// As [`from_file`](Self::from_file).
+    pub fn from_environment(cloud: &Cloud) -> Result<Self, Error> {
+        let gcloud = || {
+            let home = cloud.variable("HOME")?;
+            let path = format!("{home}/.config/gcloud/application_default_credentials.json");
+            Path::new(&path).exists().then_some(path)
+        };
+        let variables = ["GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS"];
+        match cloud.setting("", &variables).or_else(gcloud) {
+            Some(contents) if contents.contains('{') => Self::from_json(&contents),
+            Some(path) => Self::from_file(&path),
+            None => Ok(Self::Ambient),
+        }
+    }
+
+    async fn fetch(&self, cloud: &Cloud) -> Result<Token, Error> {
+        match self {
+            Self::Key(key) => key.token(cloud, CLOUD_PLATFORM).await,
+            Self::User(file) => {
+                let mut fields = vec![("grant_type", "refresh_token")];
+                for name in ["client_id", "client_secret", "refresh_token"] {
+                    fields.push((name, text(file, name)?));
+                }
+                Token::request(cloud, text(file, "token_uri").unwrap_or(TOKEN_URL), &fields).await
+            }
+            Self::Federated { audience, token, token_url, impersonation_url } => {
+                let fields = [
+                    ("grant_type", "urn:ietf:params:oauth:grant-type:token-exchange"),
+                    ("requested_token_type", "urn:ietf:params:oauth:token-type:access_token"),
+                    ("subject_token_type", "urn:ietf:params:oauth:token-type:jwt"),
+                    ("subject_token", &token.read()?),
+                    ("audience", audience),
+                    ("scope", CLOUD_PLATFORM),
+                ];
+                let token = Token::request(cloud, token_url, &fields).await?;
+                if impersonation_url.is_empty() {
+                    return Ok(token);
+                }
+                impersonate(cloud, &token, impersonation_url, &[CLOUD_PLATFORM.into()], 3600).await
+            }
+            Self::Ambient => {
+                let body = instance_metadata(cloud, "service-accounts/default/token").await;
+                let missing = |error| format!("no Google credentials were found: {error}");
+                Token::parse(cloud, body.map_err(|error| Error::other(missing(error)))?.as_bytes())
+            }
+        }
+    }
+}
+
+/// A [`Source`] whose token is cached until shortly before it expires.
+pub struct Identity {
+    source: Source,
+    cached: Mutex<Option<Token>>,
+}
+
+impl Identity {
+    /// Contacts nothing yet.
+    pub fn new(source: Source) -> Self {
+        Self { source, cached: Mutex::default() }
+    }
+
+    /// Returns a valid token with the [`CLOUD_PLATFORM`] scope.
+    ///
+    /// # Errors
+    /// There are no credentials, or Google rejects them.
+    pub async fn token(&self, cloud: &Cloud) -> Result<Token, Error> {
+        let mut cached = self.cached.lock().await;
+        if let Some(token) = cached.as_ref().filter(|token| is_fresh(cloud, token.expires_ms)) {
+            return Ok(token.clone());
+        }
+        let source = match &self.source {
+            Source::Ambient => &Source::from_environment(cloud)?,
+            source => source,
+        };
+        Ok(cached.insert(Box::pin(source.fetch(cloud)).await?).clone())
+    }
+}
+
+/// A service account's private key.
+#[derive(Clone)]
+pub struct Key {
+    /// The service account's email address.
+    pub client_email: String,
+    /// The key's ID.
+    pub private_key_id: String,
+    token_uri: String,
+    pair: Arc<RsaKeyPair>,
+}
+
+impl Key {
+    /// Parses the contents of a JSON key file.
+    ///
+    /// # Errors
+    /// A field is missing or malformed.
+    pub fn parse(contents: &str) -> Result<Self, Error> {
+        let file = parse_file(contents)?;
+        let pair = pem::parse(required(&file, "private_key")?).ok().and_then(|pem| {
+            let der = pem.contents();
+            RsaKeyPair::from_pkcs8(der).or_else(|_| RsaKeyPair::from_der(der)).ok()
+        });
+        let invalid = || Error::other("'private_key' of the Google credentials is not an RSA key");
+        Ok(Self {
+            client_email: required(&file, "client_email")?,
+            private_key_id: required(&file, "private_key_id").unwrap_or_default(),
+            token_uri: text(&file, "token_uri").unwrap_or(TOKEN_URL).to_owned(),
+            pair: Arc::new(pair.ok_or_else(invalid)?),
+        })
+    }
+
+    /// Signs `claims` as an RS256 JWT.
+    ///
+    /// # Errors
+    /// The key cannot sign.
+    pub fn sign(&self, claims: &Value) -> Result<String, Error> {
+        let header = json!({"alg": "RS256", "typ": "JWT", "kid": self.private_key_id});
+        let parts = [&header, claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()));
+        let (input, mut signature) = (parts.join("."), vec![0; self.pair.public_modulus_len()]);
+        self.pair
+            .sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), input.as_bytes(), &mut signature)
+            .map_err(|_| Error::other("cannot sign with the service account key"))?;
+        Ok(format!("{input}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
+    }
+
+    /// Requests a new token for space-separated `scopes` (RFC 7523).
+    ///
+    /// # Errors
+    /// Google rejects the key.
+    pub async fn token(&self, cloud: &Cloud, scopes: &str) -> Result<Token, Error> {
+        // Google rejects an assertion from the future, so allow for a fast clock.
+        let issued = (cloud.now_ms() / 1000).saturating_sub(10);
+        let assertion = self.sign(&json!({
+            "iss": self.client_email, "scope": scopes, "aud": self.token_uri,
+            "iat": issued, "exp": issued + 3600,
+        }))?;
+        let grant = ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer");
+        Token::request(cloud, &self.token_uri, &[grant, ("assertion", &assertion)]).await
+    }
+}
+
+/// Calls a service account's `generateAccessToken` URL.
+///
+/// # Errors
+/// `caller` may not impersonate the account.
+pub async fn impersonate(
+    cloud: &Cloud,
+    caller: &Token,
+    url: &str,
+    scopes: &[String],
+    lifetime_seconds: u64,
+) -> Result<Token, Error> {
+    let body = json!({"scope": scopes, "lifetime": format!("{lifetime_seconds}s")});
+    let response = cloud.json(Method::POST, url, &caller.value, Some(&body)).await?;
+    let value = text(&response, "accessToken")?.to_owned().into();
+    Ok(Token { value, expires_ms: parse_expiry(text(&response, "expireTime")?)? })
+}
+
+/// Reads a path below `/computeMetadata/v1/instance/` from the metadata server.
+///
+/// # Errors
+/// The server is switched off or unreachable, or has no such path.
+pub async fn instance_metadata(cloud: &Cloud, path: &str) -> Result<String, Error> {
+    let host = match cloud.variable("GCE_METADATA_HOST") {
+        Some(host) => host,
+        None => cloud.default_metadata_address("169.254.169.254")?,
+    };
+    let request = Request::get(format!("http://{host}/computeMetadata/v1/instance/{path}"));
+    cloud.metadata(request.header("metadata-flavor", "Google")).await
+}
+
+fn parse_file(contents: &str) -> Result<Value, Error> {
+    serde_json::from_str(contents.trim_start_matches('\u{feff}'))
+        .map_err(|_| Error::other("the Google credentials are not JSON"))
+}
+
+fn required(file: &Value, field: &str) -> Result<String, Error> {
+    let missing = |_| Error::other(format!("the Google credentials have no '{field}'"));
+    text(file, field).map(str::to_owned).map_err(missing)
+}
+
+const TOKEN_URL: &str = "https://oauth2.googleapis.com/token";

@@ -12,6 +12,7 @@ pub fn engines() -> Vec<Arc<dyn Engine>> {
         Arc::new(conclave_database::engine()),
         Arc::new(conclave_jwt::jwt()),
         Arc::new(conclave_jwt::oidc()),
+        Arc::new(conclave_pki::engine()),
         Arc::new(conclave_transit::engine()),
     ]
 }

@@ -1,1 +1,58 @@
-//! The PKI secrets engine and its ACME server.
+//! The PKI secrets engine: a certificate authority with CRLs, OCSP and an ACME server.
+//!
+//! | Rows | Content | Module |
+//! |---|---|---|
+//! | `catalog`, `keys/` | Issuers, URLs and private keys | `catalog` |
+//! | `roles/` | Roles | `role` |
+//! | `certs/`, `expiry/`, `revoked/` | Certificates and revocations | `store` |
+//! | `crl` | CRL settings and generation | `crl` |
+//! | `tidy/` | The schedule and the last run | `tidy` |
+//! | `acme/` | Accounts, orders and spent nonces | `acme` |
+//!
+//! Nodes hold nothing but caches, so any node can take any request. Times are Unix seconds of the
+//! wall clock, unless a name ends in `_ms`.
+
+mod routes;
+
+mod catalog;
+mod issuance;
+mod role;
+mod store;
+
+mod acme;
+mod crl;
+mod gauges;
+mod tidy;
+
+mod error;
+mod fields;
+mod settings;
+
+use conclave_mount::Router;
+
+/// The `pki` engine.
+pub fn engine() -> Router {
+    Router::secrets("pki")
+        .serving(routes::issue::routes())
+        .serving(routes::ocsp::routes())
+        .serving(routes::revoke::routes())
+        .serving(routes::fetch::routes())
+        .serving(routes::inventory::routes())
+        .serving(routes::roles::routes())
+        .serving(routes::generate::routes())
+        .serving(routes::sign_ca::routes())
+        .serving(routes::sign_crl::routes())
+        .serving(routes::import::routes())
+        .serving(routes::issuers::routes())
+        .serving(routes::keys::routes())
+        .serving(routes::config::routes())
+        .serving(routes::tidy::routes())
+        .serving(acme::routes())
+        .on_revoke(routes::revoke::lease)
+        .job(crl::JOB, crl::job)
+        .job(gauges::JOB, gauges::job)
+        .job(tidy::STEP_JOB, tidy::step)
+        .job(tidy::AUTO_JOB, tidy::start_scheduled)
+        .job(acme::nonce::JOB, acme::nonce::forget)
+        .job(acme::validation::JOB, acme::validation::job)
+}

@@ -26,7 +26,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-x509", &[]),
     ("conclave-cloud", &["mount"]),
     ("conclave-kms", &["mount", "cloud", "seal"]),
-    ("conclave-pki", &["mount", "x509", "jwt", "network"]),
+    ("conclave-pki", &["mount", "x509"]),
     ("conclave-ssh", &["mount", "x509"]),
     ("conclave-totp", &["mount", "otp"]),
     ("conclave-otp", &[]),

@@ -1,0 +1,135 @@
+//! A parsed issuer, its chain and its key.
+
+use std::sync::Arc;
+
+use conclave_mount::Context;
+use conclave_x509::{Algorithm, Certificate, Extension, Hash, PrivateKey, Signer, extension};
+
+use super::{Catalog, CatalogRecord, IssuerRecord, private_key};
+use crate::error::{Cause, Result, ensure};
+
+/// A hash of a CA's subject and key. Reissued and cross-signed certificates of one CA share it, and
+/// so share their revocations, even after an issuer is deleted and imported again.
+pub(crate) type Authority = u64;
+
+pub(crate) fn authority_of(ca: &Certificate) -> Authority {
+    let hash = Hash::Sha256.digest(&[ca.subject.as_bytes(), ca.public_key.as_bytes()].concat());
+    u64::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes"))
+}
+
+pub(crate) struct Issuer {
+    pub(crate) record: IssuerRecord,
+    pub(crate) own: Arc<Link>,
+    /// Starts with `own`.
+    pub(crate) chain: Vec<Arc<Link>>,
+    pub(crate) authority: Authority,
+    /// Empty if the mount lacks the key.
+    pub(crate) key_id: String,
+    pub(crate) subject_key_id: Vec<u8>,
+    /// The URL extensions for its certificates, or why their templates cannot be expanded.
+    pub(crate) urls: Result<Vec<Extension>>,
+}
+
+impl Issuer {
+    pub(crate) fn chain_pem(&self) -> String {
+        self.chain.iter().map(|link| &*link.pem).collect::<Vec<_>>().join("\n")
+    }
+}
+
+/// One certificate of a chain.
+pub(crate) struct Link {
+    pub(crate) certificate: Certificate,
+    pub(crate) pem: String,
+    pub(crate) is_root: bool,
+}
+
+/// An issuer with its private key.
+pub(crate) struct Ca {
+    pub(crate) issuer: Arc<Issuer>,
+    pub(crate) key: Arc<PrivateKey>,
+}
+
+impl Ca {
+    pub(crate) fn load(cx: &mut Context<'_>, reference: &str, usage: &str) -> Result<Self> {
+        let issuer = Catalog::load(cx)?.issuer(reference)?;
+        let id = &issuer.record.id;
+        ensure!(issuer.record.settings.allows(usage), "issuer {id} lacks the usage {usage}");
+        Self::of(cx, issuer)
+    }
+
+    pub(crate) fn of(cx: &mut Context<'_>, issuer: Arc<Issuer>) -> Result<Self> {
+        ensure!(!issuer.key_id.is_empty(), "issuer {} has no private key", issuer.record.id);
+        Ok(Self { key: private_key(cx, &issuer.key_id)?, issuer })
+    }
+
+    pub(crate) fn certificate(&self) -> &Certificate {
+        &self.issuer.own.certificate
+    }
+
+    pub(crate) fn signer(&self, algorithm: Algorithm) -> Signer<'_> {
+        Signer { name: &self.certificate().subject, key: &self.key, algorithm }
+    }
+
+    pub(crate) fn revocation_signer(&self) -> Signer<'_> {
+        let configured = self.issuer.record.settings.revocation_algorithm();
+        self.signer(configured.unwrap_or(self.key.key_type().algorithm()))
+    }
+
+    pub(crate) fn authority_key_id(&self) -> Result<Extension> {
+        extension::authority_key_id(&self.issuer.subject_key_id).internal()
+    }
+}
+
+pub(super) fn parse_all(catalog: &CatalogRecord) -> Result<Vec<Arc<Issuer>>> {
+    let links = catalog.issuers.iter().map(|record| {
+        let certificate = Certificate::from_der(&record.der).internal()?;
+        let (pem, is_root) = (certificate.to_pem(), certificate.is_self_signed());
+        Ok(Arc::new(Link { certificate, pem, is_root }))
+    });
+    let links: Vec<_> = links.collect::<Result<_>>()?;
+    let parents: Vec<_> = links.iter().map(|link| parents(&link.certificate, &links)).collect();
+    let position = |id: &String| catalog.issuers.iter().position(|issuer| issuer.id == *id);
+    let issuers = catalog.issuers.iter().enumerate().map(|(index, record)| {
+        let chain = match record.settings.manual_chain.as_slice() {
+            [] => ancestry(index, &parents),
+            manual => manual.iter().filter_map(position).collect(),
+        };
+        let (certificate, own_urls) = (&links[index].certificate, record.settings.urls());
+        let urls = if own_urls.is_empty() { &catalog.urls } else { &own_urls };
+        let public_key = &certificate.public_key;
+        Arc::new(Issuer {
+            record: record.clone(),
+            own: links[index].clone(),
+            chain: chain.into_iter().map(|index| links[index].clone()).collect(),
+            authority: authority_of(certificate),
+            key_id: catalog.key_for(public_key).map(|key| key.id.clone()).unwrap_or_default(),
+            subject_key_id: certificate.subject_key_id().unwrap_or_else(|| public_key.id()),
+            urls: urls.extensions(&record.id, &catalog.cluster),
+        })
+    });
+    Ok(issuers.collect())
+}
+
+fn parents(child: &Certificate, links: &[Arc<Link>]) -> Vec<usize> {
+    // Rotated CAs share a subject. Comparing key IDs first avoids a signature check for each pair.
+    let wanted = child.authority_key_id();
+    let is_parent = |parent: &Certificate| {
+        wanted.as_ref().zip(parent.subject_key_id()).is_none_or(|(wanted, id)| *wanted == id)
+            && child.is_signed_by(parent)
+    };
+    (0..links.len()).filter(|index| is_parent(&links[*index].certificate)).collect()
+}
+
+/// `start` and its ancestors, nearest first. Cross-signing can form cycles.
+fn ancestry(start: usize, parents: &[Vec<usize>]) -> Vec<usize> {
+    let (mut chain, mut visited) = (vec![start], 0);
+    while let Some(&child) = chain.get(visited) {
+        for parent in &parents[child] {
+            if !chain.contains(parent) {
+                chain.push(*parent);
+            }
+        }
+        visited += 1;
+    }
+    chain
+}

@@ -1,0 +1,231 @@
+//! The stored catalog, and the changes that routes make to it.
+
+use conclave_mount::Context;
+use conclave_x509::{Algorithm, Certificate, Hash, PrivateKey, PublicKey, extension};
+use prost::Message;
+use zeroize::ZeroizeOnDrop;
+
+use super::{Cluster, Urls};
+use crate::error::{Cause, Result, ensure};
+use crate::fields::make_id;
+use crate::settings::settings;
+
+pub(crate) const ISSUING: &str = "issuing-certificates";
+pub(crate) const CRL_SIGNING: &str = "crl-signing";
+pub(crate) const OCSP_SIGNING: &str = "ocsp-signing";
+pub(crate) const READ_ONLY: &str = "read-only";
+
+#[derive(Clone, Message)]
+pub(crate) struct CatalogRecord {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) issuers: Vec<IssuerRecord>,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) keys: Vec<KeyRecord>,
+    #[prost(string, tag = "3")]
+    pub(crate) default_issuer: String,
+    #[prost(string, tag = "4")]
+    pub(crate) default_key: String,
+    #[prost(bool, tag = "5")]
+    pub(crate) default_follows_latest_issuer: bool,
+    #[prost(message, required, tag = "6")]
+    pub(crate) urls: Urls,
+    #[prost(message, required, tag = "7")]
+    pub(crate) cluster: Cluster,
+}
+
+#[derive(Clone, Message)]
+pub(crate) struct IssuerRecord {
+    #[prost(string, tag = "1")]
+    pub(crate) id: String,
+    #[prost(bytes = "vec", tag = "2")]
+    pub(crate) der: Vec<u8>,
+    #[prost(message, required, tag = "3")]
+    pub(crate) settings: IssuerSettings,
+    /// 0 unless it is revoked.
+    #[prost(uint64, tag = "4")]
+    pub(crate) revoked_ms: u64,
+}
+
+#[derive(Clone, Message)]
+pub(crate) struct KeyRecord {
+    #[prost(string, tag = "1")]
+    pub(crate) id: String,
+    #[prost(string, tag = "2")]
+    pub(crate) name: String,
+    #[prost(bytes = "vec", tag = "3")]
+    public_key: Vec<u8>,
+}
+
+#[derive(Message, ZeroizeOnDrop)]
+#[prost(skip_debug)]
+pub(super) struct PrivateKeyRecord {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(super) pkcs8: Vec<u8>,
+}
+
+settings! {
+    /// What an operator can change about an issuer.
+    IssuerSettings, IssuerUpdate {
+        Text {
+            /// A unique name other than `default`.
+            1 issuer_name,
+            /// For a certificate that would outlive the issuer: `err`, `truncate`, `permit`, or
+            /// `always_enforce_err`, which also applies to intermediates and ACME.
+            2 leaf_not_after_behavior = "err",
+            /// The algorithm for CRLs and OCSP, such as `SHA384WithRSAPSS`.
+            3 revocation_signature_algorithm,
+        }
+        List {
+            /// Any of `issuing-certificates`, `crl-signing`, `ocsp-signing` and `read-only`.
+            4 usage = [CRL_SIGNING, ISSUING, OCSP_SIGNING, READ_ONLY],
+            /// The issuers to return as the chain, starting with `self`.
+            5 manual_chain,
+            /// URLs of this issuer's certificate. Any URL here replaces all of `config/urls`.
+            6 issuing_certificates,
+            /// URLs of its CRL.
+            7 crl_distribution_points,
+            /// URLs of its delta CRL.
+            8 delta_crl_distribution_points,
+            /// URLs of its OCSP responder.
+            9 ocsp_servers,
+        }
+        Flag {
+            /// Expand `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the URLs.
+            10 enable_aia_url_templating,
+        }
+    }
+}
+
+impl IssuerSettings {
+    pub(crate) fn urls(&self) -> Urls {
+        Urls {
+            issuing_certificates: self.issuing_certificates.clone(),
+            crl_distribution_points: self.crl_distribution_points.clone(),
+            delta_crl_distribution_points: self.delta_crl_distribution_points.clone(),
+            ocsp_servers: self.ocsp_servers.clone(),
+            enable_templating: self.enable_aia_url_templating,
+        }
+    }
+
+    pub(crate) fn allows(&self, usage: &str) -> bool {
+        self.usage.iter().any(|allowed| allowed == usage)
+    }
+
+    pub(crate) fn revocation_algorithm(&self) -> Option<Algorithm> {
+        let name = &self.revocation_signature_algorithm;
+        ALGORITHMS.iter().find(|row| row.0.eq_ignore_ascii_case(name)).map(|row| row.1)
+    }
+
+    pub(crate) fn set_revocation_algorithm(&mut self, algorithm: Algorithm) {
+        let row = ALGORITHMS.iter().find(|row| row.1 == algorithm);
+        self.revocation_signature_algorithm = row.map_or("", |row| row.0).into();
+    }
+}
+
+impl CatalogRecord {
+    pub(crate) fn key_for(&self, public_key: &PublicKey) -> Option<&KeyRecord> {
+        self.keys.iter().find(|key| key.public_key == public_key.as_bytes())
+    }
+
+    /// Stores a key, or returns its record if it is already there.
+    pub(crate) fn add_key(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: &PrivateKey,
+        name: &str,
+    ) -> Result<KeyRecord> {
+        if let Some(existing) = self.key_for(key.public_key()) {
+            return Ok(existing.clone());
+        }
+        let public_key = key.public_key().as_bytes().to_vec();
+        let record = KeyRecord { id: make_id(cx), name: name.to_owned(), public_key };
+        let pkcs8 = key.pkcs8().internal()?.to_vec();
+        cx.store(&key_row(&record.id), &PrivateKeyRecord { pkcs8 })?;
+        if self.default_key.is_empty() {
+            self.default_key.clone_from(&record.id);
+        }
+        self.keys.push(record.clone());
+        Ok(record)
+    }
+
+    pub(crate) fn remove_key(&mut self, cx: &mut Context<'_>, id: &str) -> Result<()> {
+        self.keys.retain(|key| key.id != id);
+        if self.default_key == id {
+            self.default_key.clear();
+        }
+        cx.delete(&key_row(id))
+    }
+
+    pub(crate) fn add_issuer(
+        &mut self,
+        id: &str,
+        certificate: &Certificate,
+        mut settings: IssuerSettings,
+    ) {
+        if certificate.key_usage().is_some_and(|usage| usage & extension::CRL_SIGN == 0) {
+            settings.usage.retain(|usage| usage != CRL_SIGNING);
+        }
+        let becomes_default = self.default_issuer.is_empty() || self.default_follows_latest_issuer;
+        if becomes_default && self.key_for(&certificate.public_key).is_some() {
+            self.default_issuer = id.to_owned();
+        }
+        let der = certificate.der.clone();
+        self.issuers.push(IssuerRecord { id: id.to_owned(), der, settings, revoked_ms: 0 });
+    }
+
+    pub(crate) fn replace_issuer(&mut self, record: IssuerRecord) {
+        if let Some(issuer) = self.issuers.iter_mut().find(|issuer| issuer.id == record.id) {
+            *issuer = record;
+        }
+    }
+
+    pub(crate) fn remove_issuer(&mut self, id: &str) {
+        self.issuers.retain(|issuer| issuer.id != id);
+        for issuer in &mut self.issuers {
+            issuer.settings.manual_chain.retain(|link| link != id);
+        }
+        if self.default_issuer == id {
+            self.default_issuer.clear();
+        }
+    }
+
+    pub(super) fn check_names(&self) -> Result<()> {
+        let issuers = self.issuers.iter().map(|one| (&*one.id, &*one.settings.issuer_name));
+        check_names("issuer", &issuers.collect::<Vec<_>>())?;
+        check_names("key", &self.keys.iter().map(|key| (&*key.id, &*key.name)).collect::<Vec<_>>())
+    }
+}
+
+/// Every reference must resolve to one entry.
+fn check_names(kind: &str, entries: &[(&str, &str)]) -> Result<()> {
+    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    for (id, name) in entries.iter().filter(|(_, name)| !name.is_empty()) {
+        let is_valid = name.starts_with(is_word)
+            && name.len() <= conclave_mount::path::SEGMENT_BYTES_MAX
+            && name.chars().all(|c| is_word(c) || "-.".contains(c));
+        ensure!(is_valid, "{kind}_name may hold only letters, digits, '_', '-' and '.'");
+        ensure!(!name.eq_ignore_ascii_case("default"), "the {kind} name 'default' is reserved");
+        let mut others = entries.iter().filter(|other| other.0 != *id);
+        let is_free = others.all(|other| other.0 != *name && other.1 != *name);
+        ensure!(is_free, "{kind} name already in use");
+    }
+    Ok(())
+}
+
+pub(super) fn key_row(id: &str) -> String {
+    format!("keys/{id}")
+}
+
+const ALGORITHMS: [(&str, Algorithm); 11] = [
+    ("SHA256WithRSA", Algorithm::Rsa(Hash::Sha256)),
+    ("SHA384WithRSA", Algorithm::Rsa(Hash::Sha384)),
+    ("SHA512WithRSA", Algorithm::Rsa(Hash::Sha512)),
+    ("SHA256WithRSAPSS", Algorithm::RsaPss(Hash::Sha256)),
+    ("SHA384WithRSAPSS", Algorithm::RsaPss(Hash::Sha384)),
+    ("SHA512WithRSAPSS", Algorithm::RsaPss(Hash::Sha512)),
+    ("ECDSAWithSHA256", Algorithm::Ecdsa(Hash::Sha256)),
+    ("ECDSAWithSHA384", Algorithm::Ecdsa(Hash::Sha384)),
+    ("ECDSAWithSHA512", Algorithm::Ecdsa(Hash::Sha512)),
+    ("Ed25519", Algorithm::Ed25519),
+    ("PureEd25519", Algorithm::Ed25519),
+];

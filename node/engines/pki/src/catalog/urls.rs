@@ -1,0 +1,82 @@
+//! The URLs that issued certificates point to.
+
+use conclave_x509::{Extension, extension, oid};
+
+use crate::error::{Cause, Result, ensure};
+use crate::fields::check_url;
+use crate::settings::settings;
+
+settings! {
+    /// Where verifiers find the issuer and its revocations.
+    Urls, UrlsUpdate {
+        List {
+            /// URLs of the issuer's certificate.
+            1 issuing_certificates,
+            /// URLs of the CRL.
+            2 crl_distribution_points,
+            /// URLs of the delta CRL.
+            3 delta_crl_distribution_points,
+            /// URLs of the OCSP responder.
+            4 ocsp_servers,
+        }
+        Flag {
+            /// Expand `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the URLs.
+            5 enable_templating,
+        }
+    }
+}
+
+settings! {
+    /// How clients reach this mount.
+    Cluster, ClusterUpdate {
+        Text {
+            /// The mount's URL, such as `https://conclave.example.com/v1/pki`. ACME requires it.
+            1 path,
+            /// The value of `{{cluster_aia_path}}`, usually a plain HTTP URL.
+            2 aia_path,
+        }
+    }
+}
+
+impl Urls {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self { enable_templating: self.enable_templating, ..Self::default() }
+    }
+
+    /// Checks the syntax. `config/cluster` may be written later.
+    pub(crate) fn check(&self) -> Result<()> {
+        let path = String::from("https://example.com");
+        self.extensions("id", &Cluster { aia_path: path.clone(), path }).map(drop)
+    }
+
+    pub(crate) fn extensions(&self, issuer_id: &str, cluster: &Cluster) -> Result<Vec<Extension>> {
+        let variables = [
+            ("{{issuer_id}}", issuer_id),
+            ("{{cluster_path}}", cluster.path.trim_end_matches('/')),
+            ("{{cluster_aia_path}}", cluster.aia_path.trim_end_matches('/')),
+        ];
+        let variables = if self.enable_templating { &variables[..] } else { &[] };
+        let expand = |urls: &[String], field| -> Result<Vec<String>> {
+            urls.iter().map(|url| expand(url.clone(), variables, field)).collect()
+        };
+        let ocsp = expand(&self.ocsp_servers, "ocsp_servers")?;
+        let issuers = expand(&self.issuing_certificates, "issuing_certificates")?;
+        let full = expand(&self.crl_distribution_points, "crl_distribution_points")?;
+        let delta = expand(&self.delta_crl_distribution_points, "delta_crl_distribution_points")?;
+        let extensions = [
+            extension::authority_info_access(&ocsp, &issuers).internal()?,
+            extension::distribution_points(oid::CRL_DISTRIBUTION_POINTS, &full).internal()?,
+            extension::distribution_points(oid::FRESHEST_CRL, &delta).internal()?,
+        ];
+        Ok(extensions.into_iter().flatten().collect())
+    }
+}
+
+fn expand(mut url: String, variables: &[(&str, &str)], field: &str) -> Result<String> {
+    for (name, value) in variables {
+        let is_missing = value.is_empty() && url.contains(name);
+        ensure!(!is_missing, "{field} uses {name}, which config/cluster does not set");
+        url = url.replace(name, value);
+    }
+    check_url(&url, field).map(|()| url)
+}

@@ -1,0 +1,180 @@
+//! Full and delta CRLs.
+//!
+//! No CRL is stored, so none is bound by the size of a row. The content of a CRL is a function of
+//! the revocations and of [`State`]. A node signs it when it is first requested, and caches it.
+//!
+//! A rotation starts a new *generation*. Within one, revocations are only added, so their count
+//! identifies the content, and numbers increase on all nodes alike:
+//!
+//! ```text
+//! number = generation * 10^8 + 2 * (listed revocations of this generation) + (1 for a delta)
+//! ```
+//!
+//! Whatever else changes a CRL, such as tidy or an issuer's settings, must [`rotate`].
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_mount::Context;
+use conclave_x509::{CrlEntry, CrlTemplate, Serial, oid};
+use prost::Message;
+
+use crate::catalog::{Authority, CRL_SIGNING, Ca, Catalog};
+use crate::error::{Cause, Result, ensure};
+use crate::fields::{TIME_MAX, now, seconds};
+use crate::settings::settings;
+use crate::store::revocations;
+
+pub(crate) const JOB: &str = "rotate-crl";
+const ROW: &str = "crl";
+const NUMBERS_PER_GENERATION: u64 = 100_000_000;
+
+settings! {
+    /// CRL and OCSP settings.
+    CrlConfig, CrlUpdate {
+        Text {
+            /// How long a CRL is valid.
+            1 expiry = "72h",
+            /// How long an OCSP response is valid; 0 omits its expiry time.
+            2 ocsp_expiry = "12h",
+            /// How long before its expiry a CRL is rotated.
+            3 auto_rebuild_grace_period = "12h",
+            /// The longest that a delta CRL may lag. Delta CRLs are always current.
+            4 delta_rebuild_interval = "15m",
+        }
+        Flag {
+            /// Publish empty CRLs.
+            5 disable,
+            /// Answer OCSP requests with `unauthorized`.
+            6 ocsp_disable,
+            /// Add revocations to the full CRL at the next rotation, instead of at once.
+            7 auto_rebuild,
+            /// Point to the delta CRL from the full CRL. Requires `auto_rebuild`.
+            8 enable_delta,
+            /// Must be false.
+            9 cross_cluster_revocation,
+            /// Must be false.
+            10 unified_crl,
+            /// Must be false.
+            11 unified_crl_on_existing_paths,
+        }
+        Integer {
+            /// Stored for Vault's clients. CRLs have no such limit.
+            12 max_crl_entries = 100_000,
+        }
+    }
+}
+
+impl CrlConfig {
+    pub(crate) fn check(&self) -> Result<()> {
+        let expiry = seconds(&self.expiry, "expiry")?;
+        ensure!(expiry > 0, "expiry must be greater than zero");
+        seconds(&self.ocsp_expiry, "ocsp_expiry")?;
+        for (text, field, is_used) in [
+            (&self.auto_rebuild_grace_period, "auto_rebuild_grace_period", self.auto_rebuild),
+            (&self.delta_rebuild_interval, "delta_rebuild_interval", self.enable_delta),
+        ] {
+            ensure!(seconds(text, field)? < expiry || !is_used, "{field} must be less than expiry");
+        }
+        ensure!(self.auto_rebuild || !self.enable_delta, "enable_delta requires auto_rebuild");
+        let spans_clusters =
+            self.cross_cluster_revocation || self.unified_crl || self.unified_crl_on_existing_paths;
+        ensure!(!spans_clusters, "cross_cluster_revocation and unified CRLs are not supported");
+        Ok(())
+    }
+}
+
+#[derive(Message)]
+pub(crate) struct State {
+    #[prost(message, required, tag = "1")]
+    pub(crate) config: CrlConfig,
+    #[prost(uint64, tag = "2")]
+    pub(crate) generation: u64,
+    #[prost(uint64, tag = "3")]
+    rotated_at: u64,
+}
+
+impl State {
+    pub(crate) fn load(cx: &mut Context<'_>) -> Result<Self> {
+        let initial = || Self { config: CrlConfig::initial(), ..Self::default() };
+        Ok(cx.load(ROW)?.unwrap_or_else(initial))
+    }
+
+    /// Stores the state as a new generation, and schedules the one after it.
+    pub(crate) fn save(mut self, cx: &mut Context<'_>) -> Result<()> {
+        (self.generation, self.rotated_at) = (self.generation + 1, now(cx));
+        cx.store(ROW, &self)?;
+        let expiry = seconds(&self.config.expiry, "expiry")?;
+        let grace = seconds(&self.config.auto_rebuild_grace_period, "auto_rebuild_grace_period")?;
+        let delay = if grace < expiry { expiry - grace } else { expiry.div_ceil(2) };
+        cx.schedule(JOB, Duration::from_secs(delay))
+    }
+}
+
+pub(crate) fn rotate(cx: &mut Context<'_>) -> Result<()> {
+    State::load(cx)?.save(cx)
+}
+
+pub(crate) async fn job(mut cx: Context<'_>) -> Result<()> {
+    rotate(&mut cx)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Full,
+    Delta,
+}
+
+/// The CRLs that this node last signed in one generation, with their numbers.
+#[derive(Default)]
+struct Signed(Mutex<BTreeMap<(Authority, Kind), (u64, Bytes)>>);
+
+/// An authority's CRL as DER, or `None` if no issuer may sign it.
+pub(crate) fn current(
+    cx: &mut Context<'_>,
+    authority: Authority,
+    kind: Kind,
+) -> Result<Option<Bytes>> {
+    let Some(issuer) = Catalog::load(cx)?.signer_for(authority, CRL_SIGNING) else {
+        return Ok(None);
+    };
+    let State { config, generation, rotated_at } = State::load(cx)?;
+    let shards = if config.disable { Vec::new() } else { revocations::all(cx)? };
+    let listed = shards.iter().flat_map(|shard| &shard.entries).filter(|entry| {
+        entry.authority == authority
+            && match kind {
+                Kind::Full => entry.generation < generation || !config.auto_rebuild,
+                Kind::Delta => entry.generation == generation,
+            }
+    });
+    let recent = listed.clone().filter(|entry| entry.generation == generation);
+    let base = generation * NUMBERS_PER_GENERATION;
+    let number = base + 2 * recent.clone().count() as u64 + u64::from(kind == Kind::Delta);
+
+    let cache = cx.cached(ROW, |_: State| Ok(Signed::default()))?.unwrap_or_default();
+    let signed = || cache.0.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, der)) = signed().get(&(authority, kind)).filter(|known| known.0 == number) {
+        return Ok(Some(der.clone()));
+    }
+
+    let ca = Ca::of(cx, issuer)?;
+    let mut extensions = vec![ca.authority_key_id()?];
+    if kind == Kind::Full && config.enable_delta {
+        let mut urls = ca.issuer.urls.iter().flatten();
+        extensions.extend(urls.find(|url| url.extn_id == oid::FRESHEST_CRL).cloned());
+    }
+    let this_update = recent.map(|entry| entry.revoked_ms / 1000).fold(rotated_at, u64::max);
+    let next_update = (this_update + seconds(&config.expiry, "expiry")?).min(TIME_MAX);
+    let base_number = (kind == Kind::Delta).then_some(base);
+    let entries = listed.map(|entry| CrlEntry {
+        serial: Serial::new(&entry.serial),
+        revoked_at: entry.revoked_ms / 1000,
+        extensions: Vec::new(),
+    });
+    let template = CrlTemplate { number, base_number, this_update, next_update, extensions };
+    let der = Bytes::from(template.sign(entries, &ca.revocation_signer()).internal()?);
+    signed().insert((authority, kind), (number, der.clone()));
+    Ok(Some(der))
+}

@@ -1,0 +1,47 @@
+//! When a certificate expires.
+
+use conclave_mount::fields::DurationMs;
+use conclave_mount::{MountView, format_duration};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::error::{Result, ensure};
+use crate::fields::{self, TIME_MAX, given};
+use crate::role::Role;
+
+#[derive(Default, Deserialize, JsonSchema)]
+pub(crate) struct Lifetime {
+    /// The lifetime, such as `72h`. It is capped at the role's or the mount's maximum.
+    ttl: Option<DurationMs>,
+    /// The expiry time instead of `ttl`, such as `2030-01-31T12:00:00Z`.
+    not_after: Option<String>,
+}
+
+impl Lifetime {
+    /// The expiry time, and a warning if the TTL was capped.
+    pub(super) fn end(
+        &self,
+        now: u64,
+        role: &Role,
+        mount: &MountView,
+    ) -> Result<(u64, Option<String>)> {
+        let ttl = self.ttl.map_or(0, |ttl| ttl.0.div_ceil(1000));
+        let is_fixed = !role.not_after.is_empty();
+        if let Some(text) = is_fixed.then_some(&*role.not_after).or(given(&self.not_after)) {
+            ensure!(ttl == 0, "ttl cannot be combined with not_after, in the request or the role");
+            let end = fields::time(text, "not_after")?;
+            ensure!(end > now, "not_after is in the past");
+            let fits = is_fixed || role.max_ttl == 0 || end - now <= role.max_ttl;
+            ensure!(fits, "not_after exceeds the role's max_ttl");
+            return Ok((end, None));
+        }
+        let or = |value, fallback| if value == 0 { fallback } else { value };
+        let max_ttl = or(role.max_ttl, mount.max_lease_ttl_ms / 1000);
+        let asked = or(ttl, role.ttl);
+        let warning = (asked > max_ttl).then(|| {
+            format!("the TTL was capped at the maximum of {}", format_duration(max_ttl * 1000))
+        });
+        let ttl = or(asked, mount.default_lease_ttl_ms / 1000).min(max_ttl);
+        Ok(((now + ttl).min(TIME_MAX), warning))
+    }
+}

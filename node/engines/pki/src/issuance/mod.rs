@@ -1,0 +1,116 @@
+//! From a request to a signed certificate. Leaves, CAs and ACME orders all go through [`Draft`].
+
+pub(crate) mod keys;
+mod lifetime;
+pub(crate) mod names;
+mod output;
+
+use conclave_mount::Context;
+use conclave_x509::{
+    Certificate, Csr, Extension, Name, PublicKey, Serial, Signer, Template, extension, oid,
+};
+
+pub(crate) use lifetime::Lifetime;
+pub(crate) use names::{NameFields, Names};
+pub(crate) use output::{ExportedKey, Format, Issued, Output};
+
+use crate::catalog::Ca;
+use crate::error::{Cause, Result, ensure, invalid};
+use crate::fields::{now, rfc3339};
+use crate::role::Role;
+
+/// A certificate without its key and signature. Its names have been authorized by the caller.
+pub(crate) struct Draft<'a> {
+    pub(crate) subject: Name,
+    pub(crate) not_after: u64,
+    pub(crate) warnings: Vec<String>,
+    role: &'a Role,
+    serial: Serial,
+    now: u64,
+    extensions: Vec<Extension>,
+}
+
+/// What an issuer with the default `leaf_not_after_behavior` does if a certificate would outlive it.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Overrun {
+    Reject,
+    Truncate,
+}
+
+impl<'a> Draft<'a> {
+    pub(crate) fn new(
+        cx: &Context<'_>,
+        role: &'a Role,
+        names: &Names,
+        lifetime: &Lifetime,
+    ) -> Result<Self> {
+        let (now, subject) = (now(cx), role.subject(names)?);
+        let (not_after, warning) = lifetime.end(now, role, &cx.request.mount)?;
+        let mut extensions = role.extensions()?;
+        extensions.extend(names.alt.to_extension(&subject).field("alternative name")?);
+        // 158 random bits, in a positive integer of exactly 20 bytes.
+        let mut serial: [u8; 20] = cx.random();
+        serial[0] = serial[0] & 0x3f | 0x40;
+        let (serial, warnings) = (Serial::new(&serial), Vec::from_iter(warning));
+        Ok(Self { subject, not_after, warnings, role, serial, now, extensions })
+    }
+
+    /// Adds extensions, and replaces those of the same type.
+    pub(crate) fn set(&mut self, extensions: impl IntoIterator<Item = Extension>) {
+        let new = Vec::from_iter(extensions);
+        self.extensions.retain(|old| new.iter().all(|new| new.extn_id != old.extn_id));
+        self.extensions.extend(new);
+    }
+
+    /// Takes the CSR's subject and extensions, except a claim to be a CA.
+    pub(crate) fn copy(&mut self, csr: &Csr) {
+        self.subject = csr.subject.clone();
+        let claims_ca = |one: &Extension| csr.is_ca && one.extn_id == oid::BASIC_CONSTRAINTS;
+        self.set(csr.extensions.iter().filter(|one| !claims_ca(one)).cloned());
+    }
+
+    /// Applies the issuer's `leaf_not_after_behavior`.
+    pub(crate) fn limit_to(&mut self, ca: &Ca, overrun: Overrun) -> Result<()> {
+        let end = ca.certificate().not_after;
+        match (&*ca.issuer.record.settings.leaf_not_after_behavior, overrun) {
+            _ if self.not_after <= end => Ok(()),
+            ("permit", _) => Ok(()),
+            ("truncate", _) | ("err", Overrun::Truncate) if end > self.now => {
+                self.not_after = end;
+                self.warnings.push("the expiry time was truncated to the issuer's".into());
+                Ok(())
+            }
+            _ => Err(invalid!(
+                "cannot satisfy request, as TTL would result in notAfter of {} that is beyond the \
+                 expiration of the CA certificate at {}",
+                rfc3339(self.not_after),
+                rfc3339(end)
+            )),
+        }
+    }
+
+    /// Returns the certificate and the warnings.
+    pub(crate) fn sign(mut self, key: &PublicKey, ca: &Ca) -> Result<(Certificate, Vec<String>)> {
+        self.set([ca.authority_key_id()?]);
+        self.set(ca.issuer.urls.clone()?);
+        let algorithm = keys::algorithm(&ca.key, self.role)?;
+        self.sign_as(key, &ca.signer(algorithm))
+    }
+
+    pub(crate) fn sign_as(
+        self,
+        key: &PublicKey,
+        signer: &Signer<'_>,
+    ) -> Result<(Certificate, Vec<String>)> {
+        let Self { subject, not_after, warnings, role, serial, now, mut extensions } = self;
+        let has = |id| extensions.iter().any(|extension| extension.extn_id == id);
+        let is_named = !subject.as_bytes().is_empty() || has(oid::SUBJECT_ALT_NAME);
+        ensure!(is_named, "a certificate needs a common_name, a subject or an alternative name");
+        if !has(oid::SUBJECT_KEY_ID) {
+            extensions.push(extension::subject_key_id(&key.id()).internal()?);
+        }
+        let (not_before, public_key) = (now.saturating_sub(role.not_before_duration), key.clone());
+        let template = Template { serial, subject, not_before, not_after, public_key, extensions };
+        Ok((template.sign(signer).internal()?, warnings))
+    }
+}

@@ -1,0 +1,132 @@
+//! Which names and keys a role allows.
+//!
+//! The checks see only the final [`Names`], so request fields, CSRs and ACME get the same verdict.
+
+use std::borrow::Cow;
+
+use conclave_mount::Context;
+use conclave_mount::pattern::matches_glob;
+use conclave_x509::{AltNames, KeyType};
+
+use super::Role;
+use crate::error::{Result, ensure};
+use crate::fields;
+use crate::issuance::Names;
+use crate::issuance::names::{is_host_name, other_name, to_ascii};
+
+impl Role {
+    pub(crate) fn check_key(&self, key: KeyType) -> Result<()> {
+        let Self { key_type, key_bits, .. } = self;
+        if key_type != "any" {
+            ensure!(key.name() == key_type, "role requires keys of type {key_type}");
+            let bits = i64::from(key.bits());
+            ensure!(
+                bits >= *key_bits,
+                "role requires a minimum of a {key_bits}-bit key, but CSR's key is {bits} bits"
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check_names(&self, cx: &mut Context<'_>, names: &Names) -> Result<()> {
+        let domains = render(cx, &self.allowed_domains, self.allowed_domains_template)?;
+        let allows = |name: &str| self.allows(name, &domains, &cx.request.caller.display_name);
+        let Names { common_name, serial_number, user_ids, alt } = names;
+        if !common_name.is_empty() && self.cn_validations != ["disabled"] {
+            let kind = if common_name.contains('@') { "email" } else { "hostname" };
+            let is_allowed = self.cn_validations.iter().any(|allowed| allowed == kind)
+                && allows(&to_ascii(common_name));
+            ensure!(is_allowed, "common name {common_name} not allowed by this role");
+        }
+        for name in &alt.dns {
+            let is_allowed = !name.contains('@') && allows(name);
+            ensure!(is_allowed, "subject alternate name {name} not allowed by this role");
+        }
+        for name in &alt.emails {
+            let is_allowed = name.contains('@') && allows(name);
+            ensure!(is_allowed, "email address {name} not allowed by this role");
+        }
+        ensure!(
+            serial_number.is_empty() || any_glob(&self.allowed_serial_numbers, serial_number),
+            "serial_number {serial_number} not allowed by this role"
+        );
+        for id in user_ids {
+            ensure!(any_glob(&self.allowed_user_ids, id), "user_id {id} not allowed by this role");
+        }
+        self.check_other_kinds(cx, alt)
+    }
+
+    fn check_other_kinds(&self, cx: &mut Context<'_>, alt: &AltNames) -> Result<()> {
+        let networks = fields::networks(&self.allowed_ip_sans_cidr, "allowed_ip_sans_cidr")?;
+        for ip in &alt.ips {
+            ensure!(
+                self.allow_ip_sans,
+                "IP Subject Alternative Names are not allowed in this role"
+            );
+            let is_allowed = networks.is_empty() || networks.iter().any(|net| net.contains(ip));
+            ensure!(is_allowed, "IP address {ip} not allowed by this role");
+        }
+        let uris = render(cx, &self.allowed_uri_sans, self.allowed_uri_sans_template)?;
+        for uri in &alt.uris {
+            ensure!(any_glob(&uris, uri), "URI {uri} not allowed by this role");
+        }
+        for (oid, value) in &alt.others {
+            let is_allowed = self.allowed_other_sans.iter().any(|entry| {
+                let parsed = other_name(entry, "allowed_other_sans");
+                entry == "*"
+                    || parsed.is_ok_and(|(id, pattern)| id == *oid && matches_glob(&pattern, value))
+            });
+            ensure!(is_allowed, "other SAN {value} not allowed for OID {oid} by this role");
+        }
+        Ok(())
+    }
+
+    /// Whether a host name or email address is allowed.
+    fn allows(&self, name: &str, domains: &[String], display_name: &str) -> bool {
+        let name = name.to_ascii_lowercase();
+        let host = name.split_once('@').map_or(&*name, |(_, host)| host);
+        if host.contains('@') || (self.enforce_hostnames && !is_host_name(host)) {
+            return false;
+        }
+        if let Some((before, after)) = host.split_once('*') {
+            let is_well_formed = host == name && !before.contains('.') && !after.contains('*');
+            if !(is_well_formed && self.allow_wildcard_certificates) {
+                return false;
+            }
+        }
+        let is_within = |domain: &str, allow_bare: bool| {
+            let is_below = host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'));
+            let is_bare = host == domain || name == domain;
+            !domain.is_empty() && (allow_bare && is_bare || self.allow_subdomains && is_below)
+        };
+        self.allow_any_name
+            || self.allow_localhost
+                && (is_within("localhost", true) || is_within("localdomain", true))
+            || self.allow_token_displayname && is_within(&display_name.to_ascii_lowercase(), true)
+            || domains.iter().any(|domain| {
+                let domain = to_ascii(domain).to_ascii_lowercase();
+                is_within(&domain, self.allow_bare_domains)
+                    || self.allow_glob_domains
+                        && domain.contains('*')
+                        && matches_glob(&domain, &name)
+            })
+    }
+}
+
+/// Expands identity templates, and drops those for which the caller has no usable value.
+fn render<'a>(
+    cx: &mut Context<'_>,
+    patterns: &'a [String],
+    are_templates: bool,
+) -> Result<Cow<'a, [String]>> {
+    if !are_templates {
+        return Ok(patterns.into());
+    }
+    // IDNA maps some characters outside ASCII to `*`.
+    let is_literal = |value: &str| value.is_ascii() && !value.contains(['*', ',']) && value != "+";
+    patterns.iter().filter_map(|pattern| cx.render_with(pattern, is_literal).transpose()).collect()
+}
+
+fn any_glob(patterns: &[String], text: &str) -> bool {
+    patterns.iter().any(|pattern| matches_glob(pattern, text))
+}

@@ -1,0 +1,190 @@
+//! Roles: what a caller may request, and what the certificate then holds.
+
+mod constraints;
+pub(crate) mod usage;
+
+use std::sync::Arc;
+
+use conclave_mount::Context;
+use conclave_x509::{Name, oid};
+
+use crate::error::{Cause, Result, ensure, invalid};
+use crate::fields;
+use crate::issuance::{Names, keys, names};
+use crate::settings::settings;
+
+settings! {
+    /// The constraints and contents of certificates.
+    Role, RoleUpdate {
+        Text {
+            /// The issuer that signs, unless the path names one.
+            1 issuer_ref = "default",
+            /// `rsa`, `ec`, `ed25519`, or `any` for roles that only sign.
+            2 key_type = "rsa",
+            /// A fixed expiry time, such as `2030-01-31T12:00:00Z`.
+            3 not_after,
+            /// `json-csr` takes the subject's serial number from the CSR if the request has none;
+            /// `json` never does.
+            4 serial_number_source = "json-csr",
+        }
+        Integer {
+            /// The size of generated keys, and the minimum for CSRs.
+            5 key_bits,
+            /// The hash size for an RSA issuer: 256, 384 or 512.
+            6 signature_bits,
+        }
+        Seconds {
+            /// The default lifetime. Defaults to the mount's.
+            7 ttl,
+            /// The longest lifetime. Defaults to the mount's.
+            8 max_ttl,
+            /// How far the start of validity is backdated.
+            9 not_before_duration = 30,
+        }
+        Flag {
+            /// Allow every host name and email address.
+            10 allow_any_name,
+            /// Allow the names in `allowed_domains` themselves.
+            11 allow_bare_domains,
+            /// Let `*` in `allowed_domains` match any text, including dots.
+            12 allow_glob_domains,
+            /// Allow subdomains of `allowed_domains`, at any depth.
+            13 allow_subdomains,
+            /// Allow IP addresses.
+            14 allow_ip_sans = true,
+            /// Allow `localhost` and `localdomain`.
+            15 allow_localhost = true,
+            /// Allow a wildcard in the leftmost label.
+            16 allow_wildcard_certificates = true,
+            /// Allow the display name of the caller's token as a name.
+            17 allow_token_displayname,
+            /// Expand identity templates in `allowed_domains`.
+            18 allowed_domains_template,
+            /// Expand identity templates in `allowed_uri_sans`.
+            19 allowed_uri_sans_template,
+            /// Require valid host names.
+            20 enforce_hostnames = true,
+            /// Require a common name.
+            21 require_cn = true,
+            /// Take the common name from the CSR.
+            22 use_csr_common_name = true,
+            /// Take the alternative names from the CSR.
+            23 use_csr_sans = true,
+            /// Add the TLS server usage.
+            24 server_flag = true,
+            /// Add the TLS client usage.
+            25 client_flag = true,
+            /// Add the code signing usage.
+            26 code_signing_flag,
+            /// Add the email protection usage.
+            27 email_protection_flag,
+            /// Add basic constraints with `CA:FALSE`.
+            28 basic_constraints_valid_for_non_ca,
+            /// Sign with PSS padding if the issuer has an RSA key.
+            29 use_pss,
+            /// Attach a lease whose revocation revokes the certificate.
+            30 generate_lease,
+            /// Do not store certificates. Every node can then issue them.
+            31 no_store,
+        }
+        List {
+            /// The domains for `allow_bare_domains`, `allow_subdomains` and `allow_glob_domains`.
+            32 allowed_domains,
+            /// If set, IP addresses must lie in these networks.
+            33 allowed_ip_sans_cidr,
+            /// Allowed URIs; `*` matches any text.
+            34 allowed_uri_sans,
+            /// Allowed other names as `OID;UTF8:pattern`, or `*` for all.
+            35 allowed_other_sans,
+            /// Allowed serial numbers in the subject; `*` matches any text.
+            36 allowed_serial_numbers,
+            /// Allowed user IDs in the subject; `*` matches any text.
+            37 allowed_user_ids,
+            /// What the common name may be: `email`, `hostname`, or `disabled` for anything.
+            38 cn_validations = ["email", "hostname"],
+            /// Key usages, such as `DigitalSignature`.
+            39 key_usage = ["DigitalSignature", "KeyAgreement", "KeyEncipherment"],
+            /// Extended key usages, such as `TimeStamping`.
+            40 ext_key_usage,
+            /// Extended key usages as OIDs.
+            41 ext_key_usage_oids,
+            /// Policy OIDs, or a JSON list of objects with `oid`, `cps` and `notice`.
+            42 policy_identifiers,
+            /// The subject's countries.
+            43 country,
+            /// The subject's states or provinces.
+            44 province,
+            /// The subject's localities.
+            45 locality,
+            /// The subject's street addresses.
+            46 street_address,
+            /// The subject's postal codes.
+            47 postal_code,
+            /// The subject's organizations.
+            48 organization,
+            /// The subject's organizational units.
+            49 ou,
+        }
+    }
+}
+
+impl Role {
+    pub(crate) fn row(name: &str) -> String {
+        format!("roles/{name}")
+    }
+
+    pub(crate) fn load(cx: &mut Context<'_>, name: &str) -> Result<Arc<Self>> {
+        cx.cached(&Self::row(name), Ok)?.ok_or_else(|| invalid!("unknown role: {name}"))
+    }
+
+    /// Checks the settings and fills in those that depend on others. Returns warnings.
+    pub(crate) fn normalize(&mut self) -> Result<Vec<String>> {
+        let ttl_fits = self.max_ttl == 0 || self.ttl <= self.max_ttl;
+        ensure!(ttl_fits, "\"ttl\" value must be less than \"max_ttl\" value");
+        keys::hash(self.signature_bits)?;
+        if self.key_type != "any" {
+            self.key_bits = keys::key_type(&self.key_type, self.key_bits)?.bits().into();
+        }
+        if self.signature_bits == 0 && matches!(&*self.key_type, "rsa" | "ec") {
+            self.signature_bits = 256;
+        }
+        if !self.not_after.is_empty() {
+            fields::time(&self.not_after, "not_after")?;
+        }
+        let is_source = matches!(&*self.serial_number_source, "" | "json" | "json-csr");
+        ensure!(is_source, "serial_number_source must be json or json-csr");
+        if self.cn_validations.is_empty() {
+            self.cn_validations = Self::initial().cn_validations;
+        }
+        self.cn_validations.iter_mut().for_each(|kind| kind.make_ascii_lowercase());
+        let are_kinds = self.cn_validations == ["disabled"]
+            || self.cn_validations.iter().all(|kind| kind == "email" || kind == "hostname");
+        ensure!(are_kinds, "cn_validations must be email, hostname or both, or only disabled");
+        fields::networks(&self.allowed_ip_sans_cidr, "allowed_ip_sans_cidr")?;
+        for pattern in self.allowed_other_sans.iter().filter(|pattern| *pattern != "*") {
+            names::other_name(pattern, "allowed_other_sans")?;
+        }
+        self.extensions()?;
+        let mut warnings = self.unknown_usages();
+        if self.no_store && std::mem::take(&mut self.generate_lease) {
+            warnings.push("generate_lease was turned off, because no_store is set".into());
+        }
+        Ok(warnings)
+    }
+
+    pub(crate) fn subject(&self, names: &Names) -> Result<Name> {
+        let attributes = [
+            (oid::COUNTRY, &self.country[..]),
+            (oid::PROVINCE, &self.province),
+            (oid::LOCALITY, &self.locality),
+            (oid::STREET_ADDRESS, &self.street_address),
+            (oid::POSTAL_CODE, &self.postal_code),
+            (oid::ORGANIZATION, &self.organization),
+            (oid::ORGANIZATIONAL_UNIT, &self.ou),
+            (oid::COMMON_NAME, std::slice::from_ref(&names.common_name)),
+            (oid::SERIAL_NUMBER, std::slice::from_ref(&names.serial_number)),
+        ];
+        let user_ids = names.user_ids.chunks(1).map(|id| (oid::USER_ID, id));
+        Name::new(attributes.into_iter().chain(user_ids)).field("subject")
+    }
+}

@@ -1,0 +1,122 @@
+//! The mount's defaults, URLs and CRL settings.
+
+use conclave_mount::{Context, Endpoint, Json, Reply, get, post};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::generate::NEXT;
+use crate::catalog::{Catalog, Cluster, ClusterUpdate, Urls, UrlsUpdate};
+use crate::crl::{self, CrlConfig, CrlUpdate};
+use crate::error::Result;
+use crate::fields::{check_url, given};
+
+pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
+    [
+        get("config/issuers", "Read the default issuer.", read_issuers),
+        post("config/issuers", "Set the default issuer.", write_issuers),
+        post("root/replace", "Make the issuer `next`, or another, the default.", replace_root),
+        get("config/keys", "Read the default key.", read_keys),
+        post("config/keys", "Set the default key.", write_keys),
+        get("config/urls", "Read the URLs that certificates point to.", read_urls),
+        post("config/urls", "Set the URLs that certificates point to.", write_urls),
+        get("config/cluster", "Read the mount's public URLs.", read_cluster),
+        post("config/cluster", "Set the mount's public URLs.", write_cluster),
+        get("config/crl", "Read the CRL and OCSP settings.", read_crl),
+        post("config/crl", "Change the CRL and OCSP settings.", write_crl),
+    ]
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct IssuersConfig {
+    /// The default issuer's name or ID.
+    default: Option<String>,
+    /// Make each new issuer that has a key the default.
+    default_follows_latest_issuer: Option<bool>,
+}
+
+async fn read_issuers(mut cx: Context<'_>) -> Result<Json<IssuersConfig>> {
+    let catalog = &Catalog::load(&mut cx)?.record;
+    Ok(Json(IssuersConfig {
+        default: Some(catalog.default_issuer.clone()),
+        default_follows_latest_issuer: Some(catalog.default_follows_latest_issuer),
+    }))
+}
+
+async fn write_issuers(mut cx: Context<'_>, body: IssuersConfig) -> Result<Json<IssuersConfig>> {
+    let mut catalog = Catalog::edit(&mut cx)?;
+    if let Some(reference) = given(&body.default) {
+        catalog.default_issuer = Catalog::load(&mut cx)?.issuer(reference)?.record.id.clone();
+    }
+    if let Some(follows) = body.default_follows_latest_issuer {
+        catalog.default_follows_latest_issuer = follows;
+    }
+    Catalog::save(&mut cx, &catalog)?;
+    read_issuers(cx).await
+}
+
+async fn replace_root(cx: Context<'_>, body: IssuersConfig) -> Result<Json<IssuersConfig>> {
+    let default = Some(given(&body.default).unwrap_or(NEXT).to_owned());
+    write_issuers(cx, IssuersConfig { default, ..body }).await
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct KeysConfig {
+    /// The default key's name or ID.
+    default: String,
+}
+
+async fn read_keys(mut cx: Context<'_>) -> Result<Json<KeysConfig>> {
+    Ok(Json(KeysConfig { default: Catalog::load(&mut cx)?.record.default_key.clone() }))
+}
+
+async fn write_keys(mut cx: Context<'_>, body: KeysConfig) -> Result<Json<KeysConfig>> {
+    let mut catalog = Catalog::edit(&mut cx)?;
+    catalog.default_key = Catalog::load(&mut cx)?.key(&body.default)?.id;
+    Catalog::save(&mut cx, &catalog)?;
+    Ok(Json(KeysConfig { default: catalog.default_key }))
+}
+
+async fn read_urls(mut cx: Context<'_>) -> Result<Json<Urls>> {
+    Ok(Json(Catalog::load(&mut cx)?.record.urls.clone()))
+}
+
+async fn write_urls(mut cx: Context<'_>, body: UrlsUpdate) -> Result<Reply<Urls>> {
+    let mut catalog = Catalog::edit(&mut cx)?;
+    catalog.urls = body.apply(catalog.urls);
+    catalog.urls.check()?;
+    Catalog::save(&mut cx, &catalog)?;
+    let incomplete = catalog.urls.extensions("id", &catalog.cluster).err();
+    Ok(Reply::new(&catalog.urls)?.with_warnings(incomplete.map(|error| error.message)))
+}
+
+async fn read_cluster(mut cx: Context<'_>) -> Result<Json<Cluster>> {
+    Ok(Json(Catalog::load(&mut cx)?.record.cluster.clone()))
+}
+
+async fn write_cluster(mut cx: Context<'_>, body: ClusterUpdate) -> Result<Json<Cluster>> {
+    let mut catalog = Catalog::edit(&mut cx)?;
+    catalog.cluster = body.apply(catalog.cluster);
+    for (url, field) in [(&catalog.cluster.path, "path"), (&catalog.cluster.aia_path, "aia_path")] {
+        if !url.is_empty() {
+            check_url(url, field)?;
+        }
+    }
+    Catalog::save(&mut cx, &catalog)?;
+    Ok(Json(catalog.cluster))
+}
+
+async fn read_crl(mut cx: Context<'_>) -> Result<Json<CrlConfig>> {
+    Ok(Json(crl::State::load(&mut cx)?.config))
+}
+
+async fn write_crl(mut cx: Context<'_>, body: CrlUpdate) -> Result<Reply<CrlConfig>> {
+    let mut state = crl::State::load(&mut cx)?;
+    let entries_max = state.config.max_crl_entries;
+    state.config = body.apply(state.config);
+    state.config.check()?;
+    let warning = (state.config.max_crl_entries != entries_max)
+        .then(|| "max_crl_entries has no effect: a CRL lists every revocation".to_owned());
+    let reply = Reply::new(&state.config)?.with_warnings(warning);
+    state.save(&mut cx)?;
+    Ok(reply)
+}

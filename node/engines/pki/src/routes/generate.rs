@@ -1,0 +1,154 @@
+//! New roots, and CSRs for new intermediates.
+
+use std::sync::Arc;
+
+use conclave_mount::{Context, Endpoint, Reply, post};
+use conclave_x509::{Csr, PrivateKey, Signer, extension};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::ca_fields::{CaFields, Constraints, path_length};
+use super::keys::NewKey;
+use crate::catalog::{self, Catalog, CatalogRecord, IssuerSettings, KeyRecord, authority_of};
+use crate::error::{Cause, Result};
+use crate::fields::{given, make_id};
+use crate::issuance::{Draft, ExportedKey, Issued, keys};
+use crate::store::Stored;
+
+pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
+    const ROOT: &str = "Generate a root CA with an internal, exported or existing key.";
+    const CSR: &str =
+        "Generate an intermediate CA's CSR with an internal, exported or existing key.";
+    [
+        post("root/generate/:exported", ROOT, root),
+        post("issuers/generate/root/:exported", ROOT, root),
+        post("root/rotate/:exported", "Generate a root CA named `next`.", rotate),
+        post("intermediate/generate/:exported", CSR, intermediate),
+        post("issuers/generate/intermediate/:exported", CSR, intermediate),
+        post("intermediate/cross-sign", "Generate a CSR for an existing key.", intermediate),
+    ]
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct KeyChoice {
+    /// The key for the type `existing`. Defaults to the default key.
+    key_ref: Option<String>,
+    #[serde(flatten)]
+    new: NewKey,
+}
+
+impl KeyChoice {
+    async fn obtain(
+        &self,
+        cx: &mut Context<'_>,
+        catalog: &mut CatalogRecord,
+    ) -> Result<(KeyRecord, Arc<PrivateKey>)> {
+        if !matches!(cx.param("exported"), "existing" | "") {
+            return self.new.generate(cx, catalog).await;
+        }
+        let record = Catalog::load(cx)?.key(given(&self.key_ref).unwrap_or_default())?;
+        catalog::private_key(cx, &record.id).map(|key| (record, key))
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct RootRequest {
+    /// A unique name for the issuer.
+    issuer_name: Option<String>,
+    /// How many CAs may follow this one in a chain; -1 for any number.
+    max_path_length: Option<i64>,
+    #[serde(flatten)]
+    key: KeyChoice,
+    #[serde(flatten)]
+    ca: CaFields,
+    #[serde(flatten)]
+    constraints: Constraints,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct RootResponse {
+    issuer_id: String,
+    issuer_name: String,
+    key_id: String,
+    key_name: String,
+    #[serde(flatten)]
+    issued: Issued,
+}
+
+async fn root(mut cx: Context<'_>, body: RootRequest) -> Result<Reply<RootResponse>> {
+    let (mut catalog, issuer_id, role) = (Catalog::edit(&mut cx)?, make_id(&cx), body.ca.role());
+    let mut draft =
+        Draft::new(&cx, &role, &body.ca.names.resolve(&role, None)?, &body.ca.lifetime)?;
+    let path_length = path_length(body.max_path_length)?;
+    draft.set(body.constraints.extensions(path_length, role.key_usage_bits())?);
+    match catalog.urls.extensions(&issuer_id, &catalog.cluster) {
+        Ok(urls) => draft.set(urls),
+        Err(error) => draft.warnings.push(format!("the certificate has no URLs: {error}")),
+    }
+
+    let (key_record, key) = body.key.obtain(&mut cx, &mut catalog).await?;
+    draft.set([extension::authority_key_id(&key.public_key().id()).internal()?]);
+    let (name, algorithm) = (&draft.subject.clone(), keys::algorithm(&key, &role)?);
+    let signer = Signer { name, key: &key, algorithm };
+    let (certificate, warnings) = draft.sign_as(key.public_key(), &signer)?;
+    let issued = body.ca.output.issued(&certificate, None, NewKey::exported(&cx, &key))?;
+
+    let issuer_name = body.issuer_name.unwrap_or_default();
+    let mut settings = IssuerSettings::initial();
+    settings.issuer_name.clone_from(&issuer_name);
+    settings.set_revocation_algorithm(algorithm);
+    catalog.add_issuer(&issuer_id, &certificate, settings);
+    Catalog::save(&mut cx, &catalog)?;
+    let authority = authority_of(&certificate);
+    Stored::new(certificate, authority).save(&mut cx)?;
+
+    let KeyRecord { id: key_id, name: key_name, .. } = key_record;
+    let reply = Reply::new(&RootResponse { issuer_id, issuer_name, key_id, key_name, issued })?;
+    Ok(reply.with_warnings(warnings).with_warnings(role.unknown_usages()))
+}
+
+async fn rotate(mut cx: Context<'_>, mut body: RootRequest) -> Result<Reply<RootResponse>> {
+    if given(&body.issuer_name).is_none() && Catalog::load(&mut cx)?.issuer(NEXT).is_err() {
+        body.issuer_name = Some(NEXT.into());
+    }
+    root(cx, body).await
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct CsrRequest {
+    /// Request `CA:TRUE` in the CSR, which Active Directory Certificate Services require.
+    add_basic_constraints: Option<bool>,
+    #[serde(flatten)]
+    key: KeyChoice,
+    #[serde(flatten)]
+    ca: CaFields,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct CsrResponse {
+    csr: String,
+    key_id: String,
+    #[serde(flatten)]
+    key: Option<ExportedKey>,
+}
+
+async fn intermediate(mut cx: Context<'_>, body: CsrRequest) -> Result<Reply<CsrResponse>> {
+    let (mut catalog, role, output) = (Catalog::edit(&mut cx)?, body.ca.role(), &body.ca.output);
+    let names = body.ca.names.resolve(&role, None)?;
+    let (name, mut extensions) = (&role.subject(&names)?, role.extensions()?);
+    extensions.extend(names.alt.to_extension(name).field("alternative name")?);
+    if body.add_basic_constraints == Some(true) {
+        extensions.push(extension::basic_constraints(true, None).internal()?);
+    }
+    let (record, key) = body.key.obtain(&mut cx, &mut catalog).await?;
+    Catalog::save(&mut cx, &catalog)?;
+    let signer = Signer { name, key: &key, algorithm: keys::algorithm(&key, &role)? };
+    let csr = output.encode("CERTIFICATE REQUEST", &Csr::create(&signer, extensions).internal()?);
+    let key = NewKey::exported(&cx, &key).map(|key| output.key(key)).transpose()?;
+    let response =
+        CsrResponse { csr: output.bundle(key.as_ref(), csr, &[]), key_id: record.id, key };
+    Ok(Reply::new(&response)?.with_warnings(role.unknown_usages()))
+}
+
+/// The name that `root/rotate` gives and `root/replace` looks for.
+pub(super) const NEXT: &str = "next";

@@ -1,0 +1,115 @@
+//! Lists of stored, revoked and expiring certificates.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_mount::fields::DurationMs;
+use conclave_mount::{Context, Endpoint, EngineError, Json, Response, get, list};
+use conclave_x509::{Certificate, colon_hex};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::catalog::Catalog;
+use crate::error::{Cause, Result};
+use crate::fields::{given, now, rfc3339};
+use crate::store::expiry::{self, DAY, Entry};
+use crate::store::{self, Stored, revocations};
+
+const REVOKED_PAGE_MAX: usize = 100_000;
+const EXPIRING_PAGE_MAX: usize = 5000;
+
+pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
+    [
+        list("certs/", "List the serial numbers of stored certificates.", stored),
+        list("certs/revoked/", "List the serial numbers of revoked certificates.", revoked),
+        get("certs/expiring", "List valid certificates and issuers by expiry time.", expiring),
+    ]
+}
+
+async fn stored(mut cx: Context<'_>) -> Result<Response> {
+    cx.list(store::DIRECTORY)
+}
+
+async fn revoked(mut cx: Context<'_>) -> Result<Response> {
+    let (page, shards) = (&cx.request.page, revocations::all(&mut cx)?);
+    let serials = shards.iter().flat_map(|shard| &shard.entries).map(|one| colon_hex(&one.serial));
+    let serials: BTreeSet<_> = serials.filter(|serial| page.reaches(serial)).collect();
+    let keys: Vec<_> = serials.iter().take(page.names(REVOKED_PAGE_MAX)).collect();
+    if keys.is_empty() {
+        return Err(EngineError::not_found());
+    }
+    Ok(Response { has_more: keys.len() < serials.len(), ..Response::json(&json!({"keys": keys}))? })
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct ExpiringQuery {
+    /// How far to look ahead. Defaults to `30d`.
+    within: Option<DurationMs>,
+    /// The `next` value of the previous page.
+    after: Option<String>,
+    /// The page size, up to and by default 5,000.
+    limit: Option<usize>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ExpiringPage {
+    certificates: Vec<Expiring>,
+    /// Pass it as `after` for the next page; empty on the last one.
+    next: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Expiring {
+    serial_number: String,
+    common_name: String,
+    dns_names: Vec<String>,
+    not_after: String,
+    /// `not_after` in Unix seconds.
+    expiration: u64,
+    role: String,
+    is_ca: bool,
+}
+
+async fn expiring(mut cx: Context<'_>, query: ExpiringQuery) -> Result<Json<ExpiringPage>> {
+    let after = given(&query.after).map(|text| Entry::parse(text).ok_or("not a value of next"));
+    let after = after.transpose().field("after")?;
+    let start = after.as_ref().map_or(0, |after| after.not_after).max(now(&cx));
+    let period = start..=now(&cx) + query.within.map_or(30 * DAY, |within| within.0 / 1000);
+    let limit = query.limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX).min(EXPIRING_PAGE_MAX);
+
+    // An imported issuer is not among the stored certificates.
+    let catalog = Catalog::load(&mut cx)?;
+    let issuers: BTreeMap<_, _> =
+        catalog.issuers.iter().map(|one| (Entry::of(&one.own.certificate), one)).collect();
+    let wanted = |entry: &Entry| {
+        period.contains(&entry.not_after)
+            && Some(entry) > after.as_ref()
+            && !entry.is_revoked
+            && issuers.get(entry).is_none_or(|issuer| issuer.record.revoked_ms == 0)
+    };
+    let mut entries = expiry::first(&mut cx, &period, limit + 1, wanted)?;
+    entries.extend(issuers.keys().filter(|entry| wanted(entry)).cloned());
+
+    let mut certificates = Vec::new();
+    for entry in entries.iter().take(limit) {
+        if let Some(issuer) = issuers.get(entry) {
+            certificates.push(describe(&issuer.own.certificate, String::new()));
+        } else if let Some(stored) = Stored::load(&mut cx, &entry.serial)? {
+            certificates.push(describe(&stored.certificate, stored.role));
+        }
+    }
+    let last = entries.iter().nth(limit - 1).filter(|_| entries.len() > limit);
+    Ok(Json(ExpiringPage { certificates, next: last.map(Entry::name).unwrap_or_default() }))
+}
+
+fn describe(certificate: &Certificate, role: String) -> Expiring {
+    Expiring {
+        serial_number: certificate.serial.to_string(),
+        common_name: certificate.subject.common_name(),
+        dns_names: certificate.alt_names().unwrap_or_default().dns,
+        not_after: rfc3339(certificate.not_after),
+        expiration: certificate.not_after,
+        role,
+        is_ca: certificate.is_ca(),
+    }
+}

@@ -1,0 +1,141 @@
+//! The private keys of issuers.
+
+use std::sync::Arc;
+
+use conclave_mount::fields::Whole;
+use conclave_mount::{Context, Endpoint, Json, Reply, Response, delete, get, list, post};
+use conclave_x509::{PrivateKey, colon_hex};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use zeroize::ZeroizeOnDrop;
+
+use super::import::Bundle;
+use crate::catalog::{self, Catalog, CatalogRecord, KeyRecord};
+use crate::error::{Result, ensure, invalid};
+use crate::fields::{given, listing};
+use crate::issuance::{ExportedKey, Output, keys};
+
+pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
+    [
+        list("keys/", "List keys.", names),
+        post("keys/generate/:exported", "Generate an internal or exported key.", generate),
+        post("keys/import", "Import a private key.", import),
+        get("key/:key_ref", "Read a key's name and type.", read),
+        post("key/:key_ref", "Rename a key.", rename),
+        delete("key/:key_ref", "Delete a key that no issuer uses.", remove),
+    ]
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct NewKey {
+    /// A unique name for a new key.
+    key_name: Option<String>,
+    /// The type of a new key: `rsa` (the default), `ec` or `ed25519`.
+    key_type: Option<String>,
+    /// Its size. Defaults to 2048 for RSA and 256 for EC.
+    key_bits: Option<Whole>,
+}
+
+impl NewKey {
+    pub(super) async fn generate(
+        &self,
+        cx: &mut Context<'_>,
+        catalog: &mut CatalogRecord,
+    ) -> Result<(KeyRecord, Arc<PrivateKey>)> {
+        let kind = cx.param("exported");
+        ensure!(kind != "kms", "managed keys are not supported");
+        ensure!(matches!(kind, "internal" | "exported"), "a new key must be internal or exported");
+        let bits = self.key_bits.map_or(0, |bits| bits.0 as i64);
+        let key_type = keys::key_type(given(&self.key_type).unwrap_or("rsa"), bits)?;
+        let key = keys::generate(cx, key_type).await?;
+        Ok((catalog.add_key(cx, &key, given(&self.key_name).unwrap_or_default())?, key))
+    }
+
+    /// The key, if the path allows returning it.
+    pub(super) fn exported<'a>(cx: &Context<'_>, key: &'a PrivateKey) -> Option<&'a PrivateKey> {
+        (cx.param("exported") == "exported").then_some(key)
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+struct KeyView {
+    key_id: String,
+    key_name: String,
+    key_type: &'static str,
+    subject_key_id: String,
+    #[serde(flatten)]
+    exported: Option<ExportedKey>,
+}
+
+fn view(record: KeyRecord, key: &PrivateKey) -> KeyView {
+    let (key_type, subject_key_id) = (key.key_type().name(), colon_hex(&key.public_key().id()));
+    KeyView { key_id: record.id, key_name: record.name, key_type, subject_key_id, exported: None }
+}
+
+async fn names(mut cx: Context<'_>) -> Result<Response> {
+    let catalog = &Catalog::load(&mut cx)?.record;
+    let info = catalog.keys.iter().map(|key| {
+        (key.id.clone(), json!({"key_name": key.name, "is_default": key.id == catalog.default_key}))
+    });
+    listing(info.collect())
+}
+
+async fn generate(mut cx: Context<'_>, body: NewKey) -> Result<Json<KeyView>> {
+    let mut catalog = Catalog::edit(&mut cx)?;
+    let (record, key) = body.generate(&mut cx, &mut catalog).await?;
+    Catalog::save(&mut cx, &catalog)?;
+    let exported = NewKey::exported(&cx, &key).map(|key| Output::default().key(key)).transpose()?;
+    Ok(Json(KeyView { exported, ..view(record, &key) }))
+}
+
+#[derive(Deserialize, JsonSchema, ZeroizeOnDrop)]
+struct ImportRequest {
+    /// One unencrypted private key in PEM.
+    pem_bundle: String,
+    /// A unique name for the key.
+    key_name: Option<String>,
+}
+
+async fn import(mut cx: Context<'_>, body: ImportRequest) -> Result<Reply<KeyView>> {
+    let [key] = &Bundle::parse(&body.pem_bundle, "pem_bundle")?.keys[..] else {
+        return Err(invalid!("pem_bundle must hold exactly one private key"));
+    };
+    let mut catalog = Catalog::edit(&mut cx)?;
+    let warning = catalog.key_for(key.public_key()).map(|_| "the key was already imported".into());
+    let record = catalog.add_key(&mut cx, key, given(&body.key_name).unwrap_or_default())?;
+    Catalog::save(&mut cx, &catalog)?;
+    Ok(Reply::new(&view(record, key))?.with_warnings(warning))
+}
+
+async fn read(mut cx: Context<'_>) -> Result<Json<KeyView>> {
+    let record = Catalog::load(&mut cx)?.key(cx.param("key_ref"))?;
+    catalog::private_key(&mut cx, &record.id).map(|key| Json(view(record, &key)))
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct RenameRequest {
+    /// The new name.
+    key_name: Option<String>,
+}
+
+async fn rename(mut cx: Context<'_>, body: RenameRequest) -> Result<Json<KeyView>> {
+    let mut record = Catalog::load(&mut cx)?.key(cx.param("key_ref"))?;
+    record.name = body.key_name.unwrap_or_default();
+    let mut catalog = Catalog::edit(&mut cx)?;
+    catalog.keys.retain(|key| key.id != record.id);
+    catalog.keys.push(record.clone());
+    Catalog::save(&mut cx, &catalog)?;
+    catalog::private_key(&mut cx, &record.id).map(|key| Json(view(record, &key)))
+}
+
+async fn remove(mut cx: Context<'_>) -> Result<()> {
+    let catalog = Catalog::load(&mut cx)?;
+    let Ok(key) = catalog.key(cx.param("key_ref")) else { return Ok(()) };
+    if let Some(issuer) = catalog.issuers.iter().find(|issuer| issuer.key_id == key.id) {
+        return Err(invalid!("the key is in use by issuer {}", issuer.record.id));
+    }
+    let mut record = catalog.record.clone();
+    record.remove_key(&mut cx, &key.id)?;
+    Catalog::save(&mut cx, &record)
+}

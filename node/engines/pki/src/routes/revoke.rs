@@ -1,0 +1,119 @@
+//! Revoking certificates and rotating CRLs.
+
+use conclave_mount::{Context, Endpoint, Lease, Response, format_time, get, post};
+use conclave_x509::{Certificate, PrivateKey, Serial};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use crate::catalog::Catalog;
+use crate::crl;
+use crate::error::{Cause, Result, ensure, invalid};
+use crate::fields::{given, now, warning};
+use crate::store::{Stored, revocations};
+
+pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
+    [
+        post("revoke", "Revoke a certificate.", revoke).concurrent(),
+        post("revoke-with-key", "Revoke a certificate with its private key.", with_key)
+            .concurrent(),
+        get("crl/rotate", "Reissue all CRLs.", rotate).writes(),
+        get("crl/rotate-delta", "Do nothing: delta CRLs are always current.", rotated),
+    ]
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct Target {
+    /// The serial number of a stored certificate, in hexadecimal.
+    serial_number: Option<String>,
+    /// Instead, a certificate in PEM that one of the mount's issuers signed.
+    certificate: Option<String>,
+}
+
+impl Target {
+    fn find(&self, cx: &mut Context<'_>) -> Result<Stored> {
+        match (given(&self.serial_number), given(&self.certificate)) {
+            (Some(text), None) => {
+                let serial =
+                    Serial::from_hex(text).ok_or("not hexadecimal").field("serial_number")?;
+                let missing = || invalid!("certificate with serial {serial} not found.");
+                Stored::load(cx, &serial)?.ok_or_else(missing)
+            }
+            (None, Some(pem)) => {
+                let certificate = Certificate::from_pem(pem).field("certificate")?;
+                let authority = Catalog::load(cx)?.parent_of(&certificate).map(|ca| ca.authority);
+                let foreign = || invalid!("no issuer of this mount signed the certificate");
+                Ok(Stored::new(certificate, authority.ok_or_else(foreign)?))
+            }
+            _ => Err(invalid!("specify either serial_number or certificate")),
+        }
+    }
+}
+
+async fn revoke(mut cx: Context<'_>, body: Target) -> Result<Response> {
+    let target = body.find(&mut cx)?;
+    respond(&mut cx, &target)
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct WithKeyRequest {
+    /// The certificate's private key in PEM.
+    private_key: String,
+    #[serde(flatten)]
+    target: Target,
+}
+
+async fn with_key(mut cx: Context<'_>, body: WithKeyRequest) -> Result<Response> {
+    let key = PrivateKey::from_pem(&Zeroizing::new(body.private_key)).field("private_key")?;
+    let target = body.target.find(&mut cx)?;
+    let matches = *key.public_key() == target.certificate.public_key;
+    ensure!(matches, "private_key does not match the certificate");
+    respond(&mut cx, &target)
+}
+
+fn respond(cx: &mut Context<'_>, target: &Stored) -> Result<Response> {
+    let Some(ms) = unless_expired(cx, target)? else {
+        return Ok(warning("the certificate has already expired, so no CRL will list it"));
+    };
+    Response::json(&json!({
+        "state": "revoked",
+        "revocation_time": ms / 1000,
+        "revocation_time_rfc3339": format_time(ms),
+    }))
+}
+
+/// Revokes a certificate that is not one of the mount's issuers, and returns the time in milliseconds.
+pub(crate) fn unless_expired(cx: &mut Context<'_>, target: &Stored) -> Result<Option<u64>> {
+    let Stored { certificate, authority, .. } = target;
+    // Not by encoding: anyone can turn an ECDSA signature into a second valid one.
+    for issuer in &Catalog::load(cx)?.issuers {
+        let (own, id) = (&issuer.own.certificate, &issuer.record.id);
+        let is_same = own.serial == certificate.serial && own.issuer == certificate.issuer;
+        ensure!(!is_same, "the certificate is an issuer; use issuer/{id}/revoke");
+    }
+    if certificate.not_after < now(cx) {
+        return revocations::time_of(cx, *authority, &certificate.serial);
+    }
+    revocations::revoke(cx, certificate, *authority).map(Some)
+}
+
+pub(crate) async fn lease(mut cx: Context<'_>, lease: &Lease) -> Result<()> {
+    let Some(stored) = Stored::load(&mut cx, &Serial::new(&lease.private))? else { return Ok(()) };
+    // A lease that expires together with its certificate must not grow the CRL.
+    if stored.certificate.not_after > now(&cx) + LEASE_SKEW_SECONDS {
+        revocations::revoke(&mut cx, &stored.certificate, stored.authority)?;
+    }
+    Ok(())
+}
+
+async fn rotate(mut cx: Context<'_>) -> Result<Response> {
+    crl::rotate(&mut cx)?;
+    rotated(cx).await
+}
+
+async fn rotated(_: Context<'_>) -> Result<Response> {
+    Response::json(&json!({"success": true}))
+}
+
+const LEASE_SKEW_SECONDS: u64 = 2;

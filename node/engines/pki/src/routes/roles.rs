@@ -1,0 +1,50 @@
+//! Reading and writing roles.
+
+use conclave_mount::{Context, Endpoint, EngineError, Json, Operation, Reply, Response};
+use conclave_mount::{delete, get, list, patch, post};
+use serde_json::Value;
+
+use crate::catalog::Catalog;
+use crate::error::Result;
+use crate::role::{Role, RoleUpdate, usage};
+
+pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
+    [
+        list("roles/", "List roles.", names),
+        get("roles/:name", "Read a role.", read),
+        post("roles/:name", "Create or replace a role.", write),
+        patch("roles/:name", "Change some fields of a role.", write),
+        delete("roles/:name", "Delete a role.", remove),
+    ]
+}
+
+async fn names(mut cx: Context<'_>) -> Result<Response> {
+    cx.list("roles")
+}
+
+async fn read(mut cx: Context<'_>) -> Result<Json<Role>> {
+    cx.load(&Role::row(cx.param("name")))?.map(Json).ok_or_else(EngineError::not_found)
+}
+
+async fn write(mut cx: Context<'_>, body: RoleUpdate) -> Result<Reply<Role>> {
+    let name = cx.param("name");
+    let mut role = body.apply(match cx.request.operation {
+        Operation::Patch => Role::clone(&*Role::load(&mut cx, name)?),
+        _ => Role::initial(),
+    });
+    // Policies with qualifiers arrive as JSON inside a string, which must not be split at commas.
+    let sent: Value = cx.request.parse()?;
+    if let Some(policies) = sent["policy_identifiers"].as_str().and_then(usage::split_policies) {
+        role.policy_identifiers = policies;
+    }
+    let mut warnings = role.normalize()?;
+    if let Err(error) = Catalog::load(&mut cx)?.issuer(&role.issuer_ref) {
+        warnings.push(format!("the role cannot issue yet: {error}"));
+    }
+    cx.store(&Role::row(name), &role)?;
+    Ok(Reply::new(&role)?.with_warnings(warnings))
+}
+
+async fn remove(mut cx: Context<'_>) -> Result<()> {
+    cx.delete(&Role::row(cx.param("name")))
+}

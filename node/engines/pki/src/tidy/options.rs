@@ -1,0 +1,141 @@
+//! What tidy deletes, and when.
+
+use std::time::Duration;
+
+use conclave_mount::Context;
+use prost::Message;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::AUTO_JOB;
+use crate::error::{Result, ensure};
+use crate::fields::seconds;
+use crate::settings::settings;
+use crate::store::expiry::DAY;
+
+const ROW: &str = "tidy/config";
+
+settings! {
+    /// What one run deletes.
+    Options, OptionsUpdate {
+        Flag {
+            /// Delete expired certificates.
+            1 tidy_cert_store,
+            /// Delete revoked certificates that have expired, and drop them from CRLs.
+            2 tidy_revoked_certs,
+            /// Delete expired issuers, except the default one.
+            3 tidy_expired_issuers,
+            /// Delete expired ACME orders, and unused accounts and binding keys.
+            4 tidy_acme,
+            /// Finds nothing: a revocation never loses track of its issuer.
+            5 tidy_revoked_cert_issuer_associations,
+            /// Finds nothing: there is no legacy bundle.
+            6 tidy_move_legacy_ca_bundle,
+            /// Finds nothing: there is no revocation queue.
+            7 tidy_revocation_queue,
+            /// Finds nothing: there are no cross-cluster revocations.
+            8 tidy_cross_cluster_revoked_certs,
+            /// Finds nothing: there is no certificate metadata.
+            9 tidy_cert_metadata,
+            /// Finds nothing: there are no CMPv2 nonces.
+            10 tidy_cmpv2_nonce_store,
+        }
+        Seconds {
+            /// How long certificates and ACME orders are kept after they expire.
+            11 safety_buffer = 3 * DAY,
+            /// How long issuers are kept after they expire.
+            12 issuer_safety_buffer = 365 * DAY,
+            /// How long until an unused ACME account is revoked, and again until it is deleted.
+            13 acme_account_safety_buffer = 30 * DAY,
+            /// Stored for Vault's clients: there is no revocation queue.
+            14 revocation_queue_safety_buffer = 2 * DAY,
+        }
+        Text {
+            /// The pause between batches of deletions.
+            15 pause_duration = "0s",
+        }
+    }
+}
+
+impl Options {
+    pub(crate) fn check(&self) -> Result<()> {
+        for (buffer, field) in [
+            (self.safety_buffer, "safety_buffer"),
+            (self.issuer_safety_buffer, "issuer_safety_buffer"),
+            (self.acme_account_safety_buffer, "acme_account_safety_buffer"),
+        ] {
+            ensure!(buffer > 0, "{field} must be greater than zero");
+        }
+        self.pause().map(drop)
+    }
+
+    pub(crate) fn selects_any(&self) -> bool {
+        self.tidy_cert_store
+            || self.tidy_revoked_certs
+            || self.tidy_expired_issuers
+            || self.tidy_acme
+            || self.tidy_revoked_cert_issuer_associations
+            || self.tidy_move_legacy_ca_bundle
+    }
+
+    pub(super) fn pause(&self) -> Result<Duration> {
+        match &*self.pause_duration {
+            "" => Ok(Duration::ZERO),
+            text => seconds(text, "pause_duration").map(Duration::from_secs),
+        }
+    }
+}
+
+settings! {
+    /// When tidy runs by itself.
+    Schedule, ScheduleUpdate {
+        Flag {
+            /// Run tidy periodically.
+            1 enabled,
+            /// Count stored and revoked certificates in `tidy-status`.
+            2 maintain_stored_certificate_counts,
+            /// Publish those counts as metrics.
+            3 publish_stored_certificate_count_metrics,
+        }
+        Seconds {
+            /// The time between runs.
+            4 interval_duration = DAY / 2,
+            /// Stored for Vault's clients: the schedule survives restarts.
+            5 min_startup_backoff_duration = 300,
+            /// Stored for Vault's clients: the schedule survives restarts.
+            6 max_startup_backoff_duration = 900,
+        }
+    }
+}
+
+#[derive(Message, Serialize, JsonSchema)]
+pub(crate) struct AutoTidy {
+    #[prost(message, required, tag = "1")]
+    #[serde(flatten)]
+    pub(crate) schedule: Schedule,
+    #[prost(message, required, tag = "2")]
+    #[serde(flatten)]
+    pub(crate) options: Options,
+}
+
+impl AutoTidy {
+    pub(crate) fn load(cx: &mut Context<'_>) -> Result<Self> {
+        let initial = || Self { schedule: Schedule::initial(), options: Options::initial() };
+        Ok(cx.load(ROW)?.unwrap_or_else(initial))
+    }
+
+    pub(crate) fn save(&self, cx: &mut Context<'_>) -> Result<()> {
+        // A tool that rewrites the same schedule every hour must not keep postponing the run.
+        if Self::load(cx)?.schedule != self.schedule {
+            self.plan(cx)?;
+        }
+        cx.store(ROW, self)
+    }
+
+    pub(super) fn plan(&self, cx: &mut Context<'_>) -> Result<()> {
+        if !self.schedule.enabled {
+            return cx.cancel(AUTO_JOB);
+        }
+        cx.schedule(AUTO_JOB, Duration::from_secs(self.schedule.interval_duration))
+    }
+}

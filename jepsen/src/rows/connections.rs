@@ -102,7 +102,7 @@ pub(super) async fn row_101_answers_are_json_that_nobody_keeps(cell: &Cell) -> a
     for path in ["sys/health", "sys/seal-status", "sys/leader", "sys/init"] {
         replies.push((path, cell.nobody().get(path).await?));
     }
-    for target in ["/", "/ui", "/ui/", "/ui/vault/auth", "/index.html"] {
+    for target in ["/v1/", "/v1/ui/", "/v1/sys/health", "/index.html"] {
         let html = [("Accept", "text/html")];
         replies.push((target, cell.nobody().call_at("GET", target, &html, b"").await?));
     }

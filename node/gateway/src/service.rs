@@ -182,6 +182,11 @@ pub trait Service: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The web console's response to a GET of this path, if the node serves the console.
+    fn page(&self, _path: &str, _: &http::HeaderMap) -> Option<http::Response<&'static str>> {
+        None
+    }
+
     /// Whether web pages of this origin may call; none where the cluster has no rules for any. Must
     /// not wait.
     fn allows_origin(&self, _origin: &str) -> Option<bool> {

@@ -12,11 +12,16 @@ use conclave_seal::{KeyService, KeyServiceConfig};
 pub struct Plugins {
     /// Secrets engines and auth methods, in addition to the built-in ones.
     pub engines: Vec<Arc<dyn Engine>>,
+    /// The web console, which the node serves if its configuration sets `ui`.
+    pub console: Option<Console>,
     /// Without this, only the Shamir and static seals are available.
     pub key_services: Option<KeyServiceFactory>,
     /// Without this, scheduled backups can go only to a directory.
     pub s3_store: Option<crate::backup::S3StoreFactory>,
 }
+
+/// Responds to a GET of a path with these headers, or leaves the request to the API.
+pub(crate) type Console = fn(&str, &http::HeaderMap) -> Option<http::Response<&'static str>>;
 
 /// Validates a `seal` block and creates its client, without contacting the service.
 pub type KeyServiceFactory =

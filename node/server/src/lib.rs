@@ -20,6 +20,7 @@ pub fn engines() -> Vec<Arc<dyn Engine>> {
 /// Everything that `conclaved` adds to the runtime.
 pub fn plugins() -> Plugins {
     let mut plugins = Plugins::default();
+    plugins.console = Some(conclave_ui::page);
     plugins.engines = engines();
     plugins
 }

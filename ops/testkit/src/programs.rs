@@ -132,7 +132,7 @@ fn apt_get(arguments: &[&str]) -> io::Result<()> {
     run(command.args(["DEBIAN_FRONTEND=noninteractive", "apt-get", "-qqy"]).args(arguments))
 }
 
-fn run(command: &mut Command) -> io::Result<()> {
+pub(crate) fn run(command: &mut Command) -> io::Result<()> {
     let output = command.output();
     let output = output.map_err(|error| io::Error::other(format!("{command:?}: {error}")))?;
     if output.status.success() {

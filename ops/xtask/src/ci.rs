@@ -3,7 +3,7 @@
 use crate::clients::Client;
 use crate::conformance::{self, Suite};
 use crate::report::Report;
-use crate::{check, docs, outside, step};
+use crate::{check, docs, outside, scripts, step};
 
 const SIM_SEEDS: &str = "100";
 
@@ -14,6 +14,7 @@ const SIM_SEEDS: &str = "100";
 pub(crate) fn run() -> anyhow::Result<()> {
     let report = Report::new();
     check::format_and_tidy(&report);
+    scripts::lint(&report);
     if report.step("build", step::build_programs) {
         // Tests with real processes mostly wait, so the steps that only compute run beside them.
         std::thread::scope(|scope| {

@@ -9,6 +9,7 @@ mod needs;
 mod outside;
 mod pgo;
 mod report;
+mod scripts;
 mod sim;
 mod soak;
 mod step;

@@ -66,6 +66,19 @@ pub(crate) fn python() -> anyhow::Result<()> {
     Ok(conclave_testkit::install(conclave_testkit::Package::Debian("python3-venv"))?)
 }
 
+/// Ensures that the locked npm packages of a directory are installed.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn node_modules(directory: &std::path::Path) -> anyhow::Result<()> {
+    programs(&["node", "npm"])?;
+    if conclave_testkit::has_node_modules(directory) {
+        return Ok(());
+    }
+    anyhow::ensure!(INSTALL.load(Ordering::Relaxed), Missing("npm packages".into()));
+    Ok(conclave_testkit::install_node_modules(directory)?)
+}
+
 /// Sees to it that all of them are there.
 ///
 /// # Errors

@@ -25,6 +25,9 @@ impl Origin {
     pub(super) fn of(service: &dyn Service, headers: &HeaderMap) -> Self {
         let mut named = headers.get_all(ORIGIN).iter().filter(|origin| !origin.is_empty());
         let Some(origin) = named.next() else { return Self::Unjudged };
+        if is_same_origin(origin, headers) {
+            return Self::Unjudged;
+        }
         let text = origin.to_str().ok().filter(|_| named.next().is_none());
         match (service.allows_origin(text.unwrap_or_default()), text) {
             (None, _) => Self::Unjudged,
@@ -63,6 +66,16 @@ impl Origin {
         if !matches!(self, Self::Unjudged) {
             headers.insert(VARY, HeaderValue::from_static("Origin"));
         }
+    }
+}
+
+/// Whether the request is from this server's own console. Browsers send `Sec-Fetch-Site` only over
+/// HTTPS and to loopback.
+fn is_same_origin(origin: &HeaderValue, headers: &HeaderMap) -> bool {
+    match (headers.get("sec-fetch-site"), headers.get(http::header::HOST)) {
+        (Some(site), _) => site == "same-origin",
+        (None, Some(host)) => origin.as_bytes().strip_prefix(b"http://") == Some(host.as_bytes()),
+        (None, None) => false,
     }
 }
 

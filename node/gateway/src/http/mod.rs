@@ -125,6 +125,12 @@ impl HttpDoor {
         route: &mut &'static str,
         standing: &mut Option<Standing>,
     ) -> Result<Response<AnswerBody>, Refusal> {
+        if matches!(*request.method(), Method::GET | Method::HEAD)
+            && let Some(page) = self.caller.service.page(request.uri().path(), request.headers())
+        {
+            *route = "ui";
+            return Ok(page.map(|content| whole(Bytes::from(content))));
+        }
         self.caller.restrictions.check_header(&request)?;
         let path =
             match (raw::ocsp_path(request.uri()), path::without_repeated_slashes(request.uri())) {

@@ -93,6 +93,8 @@ pub struct Config {
     pub cluster_addr: Address,
     /// Shown to people.
     pub cluster_name: String,
+    /// Whether the listeners serve the web console.
+    pub ui: bool,
     /// How much is logged.
     pub log_level: LogLevel,
     /// How a log line looks.
@@ -182,6 +184,7 @@ impl Config {
             raft: timing::read(&mut root, multiplier, &mut warnings)?,
             join_secret_file: root.path("join_secret_file")?,
             cluster_name: root.string("cluster_name")?.unwrap_or_else(|| "conclave".to_owned()),
+            ui: root.boolean("ui")?.unwrap_or(false),
             log_level: read_log_level(&mut root)?,
             log_format: read_log_format(&mut root)?,
             log_file: root.path("log_file")?,

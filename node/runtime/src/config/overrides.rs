@@ -63,12 +63,13 @@ pub(crate) fn variables() -> impl Iterator<Item = (String, &'static str)> {
 }
 
 /// Keys below `environment.` have no equivalent in a file.
-const VARIABLES: [(&str, &str); 12] = [
+const VARIABLES: [(&str, &str); 13] = [
     ("ADVERTISE_ADDR", "api_addr"),
     ("REDIRECT_ADDR", "api_addr"),
     ("API_ADDR", "api_addr"),
     ("CLUSTER_ADDR", "cluster_addr"),
     ("LOG_LEVEL", "log_level"),
+    ("UI", "ui"),
     ("LOG_FORMAT", "log_format"),
     ("RAFT_PATH", "storage.path"),
     ("RAFT_NODE_ID", "storage.node_id"),

@@ -15,7 +15,7 @@ impl Config {
             "cluster_name": self.cluster_name,
             "default_lease_ttl": self.settings.default_lease_ttl.as_secs(),
             "max_lease_ttl": self.settings.max_lease_ttl.as_secs(),
-            "enable_ui": false,
+            "enable_ui": self.ui,
             "listeners": listeners,
             "log_format": if self.log_format == LogFormat::Json { "json" } else { "standard" },
             "log_level": self.log_level.name(),

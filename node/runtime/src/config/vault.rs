@@ -76,7 +76,6 @@ pub(super) const ROOT: &[Ignored] = &[
         "service_registration",
         Some("the node does not register with Consul or label its pod; probe sys/health instead"),
     ),
-    ("ui", Some("there is no web UI")),
     ("unsafe_cross_namespace_identity", NOT_IMPLEMENTED),
 ];
 

@@ -194,6 +194,7 @@ fn write_node(
         .collect();
     let mut config = json!({
         "cluster_name": "dev",
+        "ui": true,
         "api_addr": node.api_addr(),
         "cluster_addr": node.cluster.to_string(),
         "listener": {"tcp": {

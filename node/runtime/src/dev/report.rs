@@ -88,6 +88,7 @@ impl Ready {
             println!("Unseal Key: {key}");
         }
         println!("Root Token: {}", self.root_token);
+        println!("Console:    {}/ui/", self.nodes[0].api_addr);
         println!("\nTo use this cluster, run:\n");
         let addresses: Vec<_> = self.nodes.iter().map(|node| node.api_addr.as_str()).collect();
         println!("  export CONCLAVE_ADDR={}", addresses.join(","));

@@ -103,6 +103,7 @@ pub struct Node {
     network: Arc<Outbound>,
     /// Beside those that every node has.
     more_engines: Vec<Arc<dyn Engine>>,
+    console: Option<crate::plugins::Console>,
     audit: Arc<AuditDevices>,
     phase: RwLock<Phase>,
     /// Counts changes of phase.
@@ -209,6 +210,7 @@ impl Node {
             key_workers,
             network,
             more_engines: plugins.engines,
+            console: plugins.console,
             audit,
             backups,
             phase: RwLock::new(Phase::Alone),

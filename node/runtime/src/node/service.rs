@@ -106,6 +106,10 @@ impl Service for Node {
     }
 
     /// A node without keys knows no rules.
+    fn page(&self, path: &str, headers: &http::HeaderMap) -> Option<http::Response<&'static str>> {
+        self.console.filter(|_| self.config.ui)?(path, headers)
+    }
+
     fn allows_origin(&self, origin: &str) -> Option<bool> {
         let Phase::Unsealed(_, core) = self.phase() else { return None };
         let rules = core.cors();

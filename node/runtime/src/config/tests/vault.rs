@@ -98,7 +98,6 @@ fn a_full_configuration_of_vault_is_read_key_by_key() {
         config.warnings,
         [
             "`disable_mlock` has no effect: keys are locked in memory whenever the system permits it",
-            "`ui` has no effect: there is no web UI",
             "`storage.raft.autopilot_reconcile_interval` has no effect: autopilot runs every second, without zones or upgrade migration",
             "`telemetry.statsd_address` has no effect: metrics are not pushed; scrape sys/metrics",
         ]

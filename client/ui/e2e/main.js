@@ -1,0 +1,6 @@
+// All browser tests, in one browser. The last file kills a node.
+import "./sign-in.js";
+import "./secrets.js";
+import "./engines.js";
+import "./access.js";
+import "./cluster.js";

@@ -1,0 +1,114 @@
+import assert from "node:assert/strict";
+import { address, api, createUser, flow, servers } from "./support.js";
+
+flow("initialize and unseal", async (tab) => {
+  await tab.open("", servers.uninitialized);
+  await tab.see("Initialize the cluster");
+  await tab.audit("initialize");
+  await tab.submit({ "Key shares": "3", Threshold: "2" }, "Initialize");
+  const [token, first, second] = [
+    await tab.value("Root token"),
+    await tab.value("Share 1"),
+    await tab.value("Share 3"),
+  ];
+  await tab.audit("keys");
+  await tab.press("Continue");
+  await tab.press("Leave this page");
+  await tab.submit({ "Key share": first }, "Unseal");
+  await tab.see("1 of 2 shares");
+  await tab.audit("unseal");
+  await tab.submit({ "Key share": second }, "Unseal");
+  await tab.submit({ Token: token }, "Sign in");
+  await tab.see("cubbyhole/");
+});
+
+flow("token sign-in, headers and namespaces", async (tab) => {
+  await api("sys/namespaces/team", {});
+  await api("team/sys/mounts/team-only", { type: "kv" });
+  // Rules for other origins must not lock the console out.
+  await api("sys/config/cors", { allowed_origins: "https://app.example.com" });
+  const headers = (await tab.page.goto(address)).headers();
+  assert.equal(headers["cache-control"], "no-store");
+  assert.match(headers["content-security-policy"], /^default-src 'none'(?!.*unsafe-)/);
+  await tab.submit({ Token: "wrong" }, "Sign in");
+  await tab.see("invalid or has expired");
+  await tab.audit("sign-in");
+  await tab.submit({ Token: servers.token }, "Sign in");
+  await tab.press("Namespace: root");
+  await tab.follow("team", "team-only/", "New secret");
+  await tab.submit({ Path: "a", Key: "k", Value: "v" }, "Save");
+  await tab.see("Reveal");
+  assert.deepEqual(await api("team/team-only/a"), { k: "v" });
+  await tab.page.reload();
+  await tab.see("Namespace: team");
+  await tab.press("Sign out");
+  await tab.see("Method");
+  assert.ok(
+    !(await tab.page.evaluate(() => JSON.stringify([sessionStorage, localStorage]))).includes(servers.token),
+  );
+});
+
+flow("password sign-in with MFA", async (tab) => {
+  const { entity_id } = await createUser("guarded");
+  const { method_id } = await api("identity/mfa/method/totp", { method_name: "phone", issuer: "Conclave" });
+  const { url } = await api("identity/mfa/method/totp/admin-generate", { method_id, entity_id });
+  await api("identity/mfa/login-enforcement/guarded", {
+    mfa_method_ids: method_id,
+    identity_entity_ids: entity_id,
+  });
+  await api("sys/mounts/phone", { type: "totp" });
+  await api("phone/keys/guarded", { url });
+  await tab.open("tokens");
+  await tab.choose("userpass", "guarded");
+  await tab.submit({ Username: "guarded", Password: "pw" }, "Sign in");
+  await tab.see("Verify your identity");
+  await tab.audit("mfa");
+  await tab.submit({ "Code from phone": (await api("phone/code/guarded")).code }, "Verify");
+  const token = await tab.value("Token");
+  await tab.confirm("Sign out");
+  await tab.see("Method");
+  await assert.rejects(api("auth/token/lookup-self", undefined, token), /403/);
+});
+
+flow("LDAP sign-in", async (tab) => {
+  await api("sys/auth/directory", { type: "ldap" });
+  await api("auth/directory/config", servers.ldap.config);
+  await tab.open("");
+  await tab.choose("ldap", "directory");
+  await tab.submit({ Username: servers.ldap.username, Password: servers.ldap.password }, "Sign in");
+  await tab.see(`directory-${servers.ldap.username}`);
+});
+
+flow("OIDC sign-in through the provider's login page", async (tab) => {
+  const { entity_id } = await createUser("staff");
+  const callback = `${address}/ui/vault/auth/sso/oidc/callback`;
+  await api("identity/oidc/client/console", { redirect_uris: callback, assignments: "allow_all" });
+  const { client_id, client_secret } = await api("identity/oidc/client/console");
+  await api("identity/oidc/provider/company", { issuer: address, allowed_client_ids: client_id });
+  const provider = `${address}/v1/identity/oidc/provider/company`;
+  await api("sys/auth/sso", { type: "oidc" });
+  await api("auth/sso/config", {
+    oidc_discovery_url: provider,
+    oidc_client_id: client_id,
+    oidc_client_secret: client_secret,
+    default_role: "all",
+  });
+  await api("auth/sso/role/all", { user_claim: "sub", allowed_redirect_uris: callback });
+  await tab.open("");
+  await tab.choose("oidc", "sso");
+  const [page] = await Promise.all([tab.page.waitForEvent("popup"), tab.press("Sign in")]);
+  const popup = new tab.constructor(page);
+  await popup.choose("userpass", "staff");
+  await popup.audit("provider-login");
+  await popup.submit({ Username: "staff", Password: "pw" }, "Sign in");
+  await tab.see(`sso-${entity_id}`);
+
+  const query = new URLSearchParams({
+    client_id,
+    redirect_uri: `${address}/unregistered`,
+    scope: "openid",
+    response_type: "code",
+  });
+  await tab.page.goto(`${provider}/authorize?${query}`);
+  await tab.see("redirect_uri is not allowed");
+});

@@ -1,0 +1,155 @@
+// What the browser tests share. ops/e2e/tests/console starts the servers and describes them in
+// CONSOLE_TEST. docs/console.md lists the other variables.
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import axe from "axe-core";
+import { chromium } from "playwright-core";
+
+export const servers = JSON.parse(process.env.CONSOLE_TEST);
+export const { address } = servers;
+export const MARKUP = `<img src=x onerror="alert(1)"> & 'é' #?%41`;
+
+const browser = await chromium.launch({
+  executablePath: servers.chromium,
+  args: ["--disable-gpu", "--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
+});
+after(() => browser.close());
+
+/** Calls the API as root: a POST if there is a body, else a GET. */
+export async function api(path, body, token = servers.token) {
+  const response = await fetch(`${address}/v1/${path}`, {
+    method: body ? "POST" : "GET",
+    headers: { "X-Vault-Token": token },
+    body: typeof body === "string" ? body : JSON.stringify(body),
+  });
+  const text = await response.text();
+  assert.ok(response.ok, `${path}: ${response.status} ${text}`);
+  const parsed = JSON.parse(text || "{}");
+  return parsed.auth ?? parsed.data ?? parsed;
+}
+
+/** Creates a user on a userpass mount of the same name, and logs in. */
+export async function createUser(name, policy) {
+  await api(`sys/auth/${name}`, { type: "userpass" });
+  if (policy) await api(`sys/policies/acl/${name}`, { policy });
+  await api(`auth/${name}/users/${name}`, { password: "pw", token_policies: name });
+  return api(`auth/${name}/login/${name}`, { password: "pw" });
+}
+
+/** A test in a new browser profile. Script errors and policy violations fail it. */
+export function flow(name, run, options = {}) {
+  test(name, async () => {
+    const context = await browser.newContext({
+      viewport: { width: 1280, height: 760 },
+      permissions: ["clipboard-read", "clipboard-write"],
+      ...options,
+    });
+    context.setDefaultTimeout(Number(process.env.CONSOLE_TIMEOUT_MS ?? 60_000));
+    const faults = [];
+    context.on("weberror", (event) => faults.push(event.error().stack));
+    context.on(
+      "console",
+      (message) => /Content Security|Trusted/.test(message.text()) && faults.push(message.text()),
+    );
+    if (process.env.CONSOLE_FROM_SOURCES) {
+      await context.route(/\/ui\/.*\.(js|css)$/, (route) =>
+        route.fulfill({ path: `web/${route.request().url().split("/ui/")[1]}` }),
+      );
+    }
+    const tab = new Tab(await context.newPage());
+    try {
+      await run(tab);
+      assert.deepEqual(faults, []);
+    } catch (error) {
+      console.log(faults, (await tab.page.locator("body").innerText()).replace(/\s+/g, " ").slice(-900));
+      throw error;
+    } finally {
+      await context.close();
+    }
+  });
+}
+
+/** Acts as a user does: by label, and only in the top dialog if one is open. */
+class Tab {
+  constructor(page) {
+    this.page = page;
+    this.top = page.locator(".app:not(:has([inert])), dialog").last();
+  }
+
+  async another() {
+    return new Tab(await this.page.context().newPage());
+  }
+
+  async open(route, origin = address) {
+    const main = await this.page.$("main");
+    await this.page.goto(`${origin}/ui/#/${route}`);
+    await main?.waitForElementState("hidden");
+  }
+
+  async signIn(route = "", token = servers.token) {
+    await this.open(route);
+    await this.submit({ Token: token }, "Sign in");
+    await this.page.locator("aside").waitFor();
+  }
+
+  async choose(method, mount) {
+    await this.field("Method").selectOption(method);
+    await this.top.getByText("More options").click();
+    await this.field("Mount path").fill(mount);
+  }
+
+  field(label) {
+    return this.top.getByLabel(label, { exact: true }).last();
+  }
+
+  async submit(values, button) {
+    for (const [label, value] of Object.entries(values)) await this.field(label).fill(value);
+    await this.press(button);
+  }
+
+  press(name, scope = this.top) {
+    return scope.getByRole("button", { name, exact: true }).first().click();
+  }
+
+  async confirm(name, scope) {
+    await this.press(name, scope);
+    await this.press(name, this.page.locator("dialog"));
+  }
+
+  async follow(...names) {
+    for (const name of names) {
+      const link = await this.top.getByRole("link", { name, exact: true }).last().elementHandle();
+      await link.click();
+      await link.waitForElementState("hidden");
+    }
+  }
+
+  see(text) {
+    return this.top.getByText(text).filter({ visible: true }).first().waitFor();
+  }
+
+  /** The value of a property, revealed if it is masked. */
+  async value(name) {
+    const row = this.top.locator("dl > div", {
+      has: this.page.locator("dt").getByText(name, { exact: true }),
+    });
+    await row.waitFor();
+    if (await row.getByText("Reveal").count()) await this.press("Reveal", row);
+    return row.locator("code").textContent();
+  }
+
+  /** Checks accessibility, and that the page fits the screen's width. */
+  async audit(name) {
+    await this.top.waitFor();
+    if (process.env.CONSOLE_SCREENSHOTS)
+      await this.page.screenshot({ path: `${process.env.CONSOLE_SCREENSHOTS}/${name}.png` });
+    if (!(await this.page.evaluate(() => "axe" in window))) await this.page.evaluate(axe.source);
+    const { violations } = await this.page.evaluate(() => window.axe.run({ resultTypes: ["violations"] }));
+    const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
+    assert.deepEqual(
+      serious.map(({ id, nodes }) => `${name}: ${id}: ${nodes[0].html}`),
+      [],
+    );
+    assert.ok(await this.page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), name);
+  }
+}

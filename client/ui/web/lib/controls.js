@@ -1,0 +1,159 @@
+// Buttons, forms, dialogs and messages.
+
+import { ApiError } from "./api.js";
+import { div, fill, h } from "./dom.js";
+import { href } from "./route.js";
+import { randomId } from "./text.js";
+
+/** @import {Content} from "./dom.js" */
+/** @typedef {Parameters<typeof h>[1]} Attributes */
+
+/** Spell checkers and form history must not see secrets. */
+const PRIVATE = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
+
+/** @type {(attributes?: Attributes) => HTMLInputElement} */
+export const input = (attributes) => h("input", { ...PRIVATE, ...attributes });
+
+/** @type {(value?: string, attributes?: Attributes) => HTMLTextAreaElement} */
+export const textarea = (value, attributes) => h("textarea", { ...PRIVATE, rows: 1, ...attributes }, value);
+
+/** `options` are values, or labels by value. @type {(options: string[] | Record<string, string>, chosen?: string) => HTMLSelectElement} */
+export function select(options, chosen) {
+  const pairs = Array.isArray(options) ? options.map((value) => [value, value]) : Object.entries(options);
+  return h(
+    "select",
+    {},
+    pairs.map(([value, label]) => h("option", { value, selected: value === chosen }, label)),
+  );
+}
+
+/** A labelled control. @type {(label: string, control: HTMLElement, hint?: string, suggestions?: string[]) => HTMLElement} */
+export function field(label, control, hint, suggestions) {
+  const id = (control.id = `field-${randomId()}`);
+  if (hint) control.setAttribute("aria-describedby", `${id}-hint`);
+  if (suggestions?.length) control.setAttribute("list", `${id}-list`);
+  return div(
+    "field",
+    h("label", { for: id }, label),
+    control,
+    hint && h("small", { id: `${id}-hint` }, withCode(hint)),
+    suggestions &&
+      h(
+        "datalist",
+        { id: `${id}-list` },
+        suggestions.slice(0, 500).map((value) => h("option", { value })),
+      ),
+  );
+}
+
+/** Shows spans between backticks as code. @type {(text: string) => Content} */
+export const withCode = (text) =>
+  text.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
+
+/** A button that shows its action's error in a dialog. @type {(label: string, action: () => unknown, style?: string) => HTMLButtonElement} */
+export function button(label, action, style = "") {
+  const failed = (/** @type {unknown} */ error) => dialog(`${label} failed`, () => problem(error));
+  const element = h("button", { type: "button", class: style }, label);
+  element.onclick = () => whileBusy(element, action).catch(failed);
+  return element;
+}
+
+/** @type {(label: string, link: string, style?: string) => HTMLElement} */
+export const linkButton = (label, link, style = "") =>
+  h("a", { href: link, class: `button ${style}` }, label);
+
+/** Ignores further clicks without taking the focus away. @type {(element: Element, action: () => unknown) => Promise<void>} */
+async function whileBusy(element, action) {
+  if (element.ariaBusy) return;
+  element.ariaBusy = "true";
+  try {
+    await action();
+  } finally {
+    element.ariaBusy = null;
+  }
+}
+
+/**
+ * A form that keeps its input when `submit` fails. With a `cancel` link it is an editor, and
+ * leaving it with unsaved changes needs confirmation.
+ * @type {(label: string, content: Content, submit: () => unknown, options?: {style?: string, cancel?: string}) => HTMLFormElement}
+ */
+export function form(label, content, submit, { style = "primary", cancel } = {}) {
+  const [message, send] = [div("slot"), h("button", { class: style }, label)];
+  const element = h(
+    "form",
+    { class: "stack" },
+    content,
+    message,
+    div("row", send, cancel && linkButton("Cancel", cancel)),
+  );
+  element.oninput = () => element.toggleAttribute("data-unsaved", Boolean(cancel));
+  element.onkeydown = (event) => {
+    if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) element.requestSubmit();
+  };
+  element.onsubmit = (event) => {
+    event.preventDefault();
+    fill(message);
+    whileBusy(send, submit).catch((error) => fill(message, problem(error)));
+  };
+  return element;
+}
+
+/**
+ * Opens a modal dialog, and resolves to what its content passes to `close`.
+ * @type {(heading: string, content: (close: (result?: unknown) => void) => Content) => Promise<unknown>}
+ */
+export function dialog(heading, content) {
+  return new Promise((resolve) => {
+    const element = h("dialog", { "aria-label": heading, onclose: () => close() });
+    /** @type {(result?: unknown) => void} */
+    function close(result) {
+      element.close();
+      element.remove();
+      resolve(result);
+    }
+    fill(element, div("stack", h("h2", {}, heading), content(close)), button("Close", close, "quiet close"));
+    document.body.append(element);
+    element.showModal();
+  });
+}
+
+/** @type {(verb: string, consequence: string) => Promise<unknown>} */
+export function confirmed(verb, consequence) {
+  return dialog(`${verb}?`, (close) => [
+    h("p", {}, consequence),
+    div(
+      "row",
+      button("Cancel", close),
+      button(verb, () => close(true), "danger solid"),
+    ),
+  ]);
+}
+
+/** A button that needs confirmation. @type {(verb: string, consequence: string, action: () => unknown) => HTMLElement} */
+export const destructive = (verb, consequence, action) =>
+  button(verb, async () => (await confirmed(verb, consequence)) && action(), "danger");
+
+/** @type {(style: "info" | "good" | "warning" | "bad", ...content: Content[]) => HTMLElement} */
+export const notice = (style, ...content) =>
+  h("div", { class: `notice ${style}`, role: style === "bad" ? "alert" : "status" }, ...content);
+
+/** @type {(error: unknown) => HTMLElement} */
+export function problem(error) {
+  const message = notice("bad", error instanceof Error ? error.message : `${error}`);
+  if (error instanceof ApiError && error.status === 403 && document.querySelector("aside")) {
+    const operation = { GET: "read", POST: "update" }[error.method] ?? error.method.toLowerCase();
+    message.append("\n", h("a", { href: href("explain", error.path, { operation }) }, "Why is this denied?"));
+  }
+  return message;
+}
+
+/** The live region for short confirmations. */
+export const toasts = h("div", { class: "toasts", role: "status" });
+
+/** @type {(message: string) => void} */
+export function toast(message) {
+  const element = div("toast", message);
+  fill(toasts, element);
+  setTimeout(() => element.remove(), 4000);
+}

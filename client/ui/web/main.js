@@ -1,0 +1,98 @@
+// The console's entry point: chooses a page for the URL and frames it.
+
+import { grantedPaths, prompts, request, session } from "./lib/api.js";
+import { button, confirmed, problem, toasts } from "./lib/controls.js";
+import { div, fill, h } from "./lib/dom.js";
+import { currentRoute, go } from "./lib/route.js";
+import { empty, header } from "./lib/views.js";
+import { approvals, awaitApproval } from "./pages/approvals.js";
+import { authorize } from "./pages/authorize.js";
+import { cluster } from "./pages/cluster.js";
+import { leases } from "./pages/leases.js";
+import { auth, identity, secrets } from "./pages/mounts.js";
+import { explain, policies } from "./pages/policies.js";
+import { initialize, unseal } from "./pages/seal.js";
+import { shared } from "./pages/share.js";
+import { brand, sidebar } from "./pages/sidebar.js";
+import { oidcCallback, signInAgain, signInForm } from "./pages/sign-in.js";
+import { tokens } from "./pages/tokens.js";
+
+/** @import {Content} from "./lib/dom.js" */
+
+const PAGES = new Map(
+  Object.entries({ secrets, policies, explain, auth, identity, tokens, leases, approvals, cluster }),
+);
+const root = div("app");
+let renders = 0;
+
+/** @type {(content: Content) => Content} */
+const standalone = (content) => h("main", { class: "standalone" }, brand(), div("card stack", content));
+
+/** @type {(error: unknown) => Content} */
+const failure = (error) => [
+  header("This page cannot be shown"),
+  problem(error),
+  div("row", button("Try again", go)),
+];
+
+/** @type {() => Promise<Content>} */
+async function screen() {
+  if (location.pathname.endsWith("/oidc/callback")) return standalone(oidcCallback());
+  const route = currentRoute();
+  const status = await request("GET", "sys/seal-status", { token: "", namespace: "" });
+  if (!status.initialized) return standalone(initialize(status));
+  if (status.sealed) return standalone(unseal(status));
+  if (location.pathname.endsWith("/authorize")) return standalone(await authorize());
+  if (route.page === "shared") return standalone(shared(route.path));
+  if (!session.get()) return standalone([header("Sign in"), signInForm(go)]);
+  const [granted, content] = await Promise.all([
+    grantedPaths().catch(() => []),
+    PAGES.get(route.page)?.(route).catch(failure),
+  ]);
+  const missing = [
+    header("Page not found"),
+    empty("This link leads nowhere", "Choose a page from the menu."),
+  ];
+  return [sidebar(route.page, granted), h("main", { class: "stack" }, content ?? missing)];
+}
+
+/** @type {() => Promise<void>} */
+async function render() {
+  const turn = ++renders;
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+  // The old page's buttons must not act in the new page's namespace.
+  root.querySelector("main")?.setAttribute("inert", "");
+  root.querySelector("[data-unsaved]")?.removeAttribute("data-unsaved");
+  const content = await screen().catch((error) => standalone(failure(error)));
+  if (turn !== renders) return;
+  fill(root, content);
+  const heading = root.querySelector("h1");
+  document.title = `${heading?.textContent} · Conclave`;
+  (root.querySelector(/** @type {"input"} */ ("input[autofocus]")) ?? heading)?.focus();
+  scrollTo(0, 0);
+}
+
+/** @type {() => boolean} */
+const hasUnsaved = () => Boolean(root.querySelector("[data-unsaved]"));
+
+addEventListener("render", render);
+addEventListener("hashchange", async ({ oldURL, newURL }) => {
+  if (hasUnsaved()) {
+    history.replaceState(null, "", oldURL);
+    if (!(await confirmed("Discard changes", "Your changes on this page are not saved."))) return;
+    history.replaceState(null, "", newURL);
+  }
+  render();
+});
+addEventListener("beforeunload", (event) => hasUnsaved() && event.preventDefault());
+addEventListener("keydown", (event) => {
+  const filter = root.querySelector(/** @type {"input"} */ ("input[type=search]"));
+  if (event.key !== "/" || !filter || document.activeElement?.matches("input, textarea")) return;
+  event.preventDefault();
+  filter.focus();
+});
+
+Object.assign(prompts, { signIn: signInAgain, approval: awaitApproval });
+document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "";
+fill(document.body, root, toasts);
+render();

@@ -1,0 +1,45 @@
+// Sharing a secret once. The link's fragment holds a wrapping token.
+
+import { ignore, request } from "../lib/api.js";
+import { dialog, field, form, notice, select } from "../lib/controls.js";
+import { div, fill } from "../lib/dom.js";
+import { href } from "../lib/route.js";
+import { copyable, header, muted, secretFields } from "../lib/views.js";
+
+/** @type {(data: import("../lib/text.js").Json) => Promise<unknown>} */
+export function share(data) {
+  const ttl = select({ "10m": "10 minutes", "1h": "1 hour", "24h": "1 day", "168h": "7 days" }, "1h");
+  const content = div(
+    "stack",
+    form("Create link", field("Expires after", ttl), async () => {
+      const { wrap_info } = await request("POST", "sys/wrapping/wrap", { body: data, wrap: ttl.value });
+      fill(content, copyable(`${location.origin}/ui/${href("shared", wrap_info.token)}`));
+    }),
+  );
+  return dialog("Share once", () => [
+    muted("Anyone with the link can open a copy of this secret, one time."),
+    content,
+  ]);
+}
+
+/** Unwraps only on a click, so that a link preview does not use the token. @type {(token: string) => HTMLElement} */
+export function shared(token) {
+  const content = div(
+    "stack",
+    form("Open secret", muted("You can open it only once."), async () => {
+      const response = await request("POST", "sys/wrapping/unwrap", { token, exact: true }).catch(
+        ignore(400, 403),
+      );
+      if (!response)
+        throw new Error(
+          "This link has expired or was already opened. If you did not open it, tell the sender.",
+        );
+      fill(
+        content,
+        notice("warning", "Copy what you need now. The link no longer works."),
+        secretFields(response.data),
+      );
+    }),
+  );
+  return div("stack", header("A secret was shared with you"), content);
+}

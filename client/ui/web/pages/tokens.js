@@ -1,0 +1,75 @@
+// Tokens, addressed by their accessors.
+
+import { ignore, list, lookup, read, request, session, write } from "../lib/api.js";
+import { button, destructive, linkButton } from "../lib/controls.js";
+import { div, fill, h } from "../lib/dom.js";
+import { go, href } from "../lib/route.js";
+import { time } from "../lib/text.js";
+import { details, entry, filtered, header, muted } from "../lib/views.js";
+
+/** @import {Json} from "../lib/text.js" */
+
+/** @type {import("../lib/route.js").Page} */
+export async function tokens({ path: accessor }) {
+  if (accessor) {
+    const token = await lookup("auth/token/lookup-accessor", { accessor });
+    return [
+      header(
+        token.display_name,
+        [["Tokens", href("tokens")]],
+        token.renewable &&
+          button("Renew", () => write("auth/token/renew-accessor", { accessor }).then(() => go())),
+        destructive("Revoke", "The token is revoked, with its child tokens and leases.", () =>
+          write("auth/token/revoke-accessor", { accessor }).then(() => go(href("tokens"))),
+        ),
+      ),
+      details(token),
+    ];
+  }
+  const home = { namespace: session.get()?.namespace };
+  const [self, all] = await Promise.all([
+    read("auth/token/lookup-self", home),
+    list("auth/token/accessors").catch(ignore(403)),
+  ]);
+  /** @type {Record<string, HTMLElement[]>} */
+  const rows = {};
+  return [
+    header(
+      "Tokens",
+      [],
+      self.renewable &&
+        button("Renew my token", () => request("POST", "auth/token/renew-self", home).then(() => go())),
+      linkButton(
+        "Create token",
+        href("auth", "token/", { tab: "All operations", operation: "POST create" }),
+        "primary",
+      ),
+    ),
+    h("h2", {}, "Your token"),
+    details({
+      token: self.id,
+      policies: self.policies,
+      identity_policies: self.identity_policies,
+      expires: self.expire_time ?? "Never",
+    }),
+    h("h2", {}, "All tokens"),
+    all
+      ? filtered(all.keys, ["Accessor", "Name", "Policies", "Expires"], (one) => (rows[one] ??= row(one)))
+      : muted("Listing tokens needs list and sudo on auth/token/accessors."),
+  ];
+}
+
+/** The cells are filled when the lookup returns. @type {(accessor: string) => HTMLElement[]} */
+function row(accessor) {
+  const cells = [div(""), div(""), div("")];
+  /** @type {(token: Json) => string[]} */
+  const columns = (token) => [
+    token.display_name,
+    token.policies.join(", "),
+    token.expire_time ? time(token.expire_time) : "Never",
+  ];
+  lookup("auth/token/lookup-accessor", { accessor })
+    .then(columns, () => ["Unavailable"])
+    .then((values) => values.forEach((value, index) => fill(cells[index], value)));
+  return [entry(accessor, href("tokens", accessor)), ...cells];
+}

@@ -1,0 +1,56 @@
+//! Starts the servers for the console's browser tests, which are in `client/ui/e2e`, and runs them.
+
+use std::collections::BTreeMap;
+
+use conclave_e2e::{Cluster, built, repository};
+use conclave_testkit::{
+    Postgres, Service, free_port, has_node_modules, install_node_modules, program,
+};
+use serde_json::json;
+
+#[test]
+fn every_flow_works_in_chromium() {
+    let directory = repository("client/ui");
+    if !has_node_modules(&directory) {
+        assert!(std::env::var_os("CONCLAVE_TEST_INSTALL").is_some(), "set CONCLAVE_TEST_INSTALL=1");
+        install_node_modules(&directory).expect("the npm packages are installed");
+    }
+    let chromium = program("chromium");
+    let (cluster, postgres) = (Cluster::start(3), Postgres::start());
+    let (_node, uninitialized) = uninitialized_node(&cluster);
+    let pids: BTreeMap<_, _> =
+        cluster.nodes.iter().map(|node| (&node.api.address, node.pid)).collect();
+    let servers = json!({
+        "chromium": chromium,
+        "address": cluster.follower().address,
+        "token": Cluster::TOKEN,
+        "pids": pids,
+        "uninitialized": uninitialized,
+        "postgres": {
+            "Connection URL": postgres.connection_url(),
+            "Username": Postgres::SUPERUSER,
+            "Password": Postgres::PASSWORD,
+        },
+    });
+    let mut node = cluster.command(program("node"));
+    node.envs(std::env::vars().filter(|(name, _)| name.starts_with("CONSOLE_")));
+    node.args(std::env::var("CONSOLE_ONLY").map(|only| format!("--test-name-pattern={only}")));
+    node.current_dir(directory).env("CONSOLE_TEST", servers.to_string());
+    let status = node.args(["--test-reporter=spec", "e2e/main.js"]).status();
+    assert!(status.expect("node starts").success());
+}
+
+fn uninitialized_node(cluster: &Cluster) -> (Service, String) {
+    let port = free_port();
+    let [api, peer] = [port, free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let config = json!({
+        "ui": true,
+        "listener": {"tcp": {"address": api, "cluster_address": peer, "tls_disable": true}},
+        "storage": {"raft": {"path": "new", "node_id": "new"}},
+    });
+    std::fs::write(cluster.directory().join("new.json"), config.to_string()).expect("written");
+    let mut server = cluster.command(built("conclaved"));
+    server.args(["server", "--config", "new.json"]);
+    let service = Service::start(&mut server, port, &cluster.directory().join("new.log"));
+    (service, format!("http://{api}"))
+}

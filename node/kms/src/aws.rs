@@ -37,7 +37,7 @@ impl AwsKms {
             Source::Keys(Credentials::new(&access?, &secret?, get("session_token")))
         } else if let Some(path) = settings.optional("web_identity_token_file", &[]) {
             let (role_arn, session_name) = role.take().ok_or("`role_arn` is missing")?;
-            let token = Assertion::File(path.into());
+            let token = Assertion::File(path);
             Source::WebIdentity { role_arn, session_name, token, endpoint: String::new() }
         } else if !file.is_empty() || !profile.is_empty() {
             Source::Profile { file: file.to_owned(), name: profile.to_owned() }

@@ -63,7 +63,7 @@ impl Transit {
         let read = |index: usize| {
             let Some(path) = &self.tls_files[index] else { return Ok(String::new()) };
             let unreadable = |error| Error::other(format!("`{}`: {error}", TLS_FILES[index].0));
-            std::fs::read_to_string(path).map(|pem| pem.replace('\u{feff}', "")).map_err(unreadable)
+            std::fs::read_to_string(path).map_err(unreadable)
         };
         Ok(TlsOptions {
             ca_pem: read(0)?,

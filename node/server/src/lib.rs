@@ -22,6 +22,7 @@ pub fn plugins() -> Plugins {
     let mut plugins = Plugins::default();
     plugins.console = Some(conclave_ui::page);
     plugins.engines = engines();
+    plugins.key_services = Some(conclave_kms::key_service);
     plugins
 }
 

@@ -211,7 +211,7 @@ impl Node {
                 status.shares = recipient.shares;
                 status.threshold = recipient.threshold;
             }
-            status.seal_migration = self.is_migrating(&record);
+            status.seal_migration = !self.seal.all().is_empty() && self.is_migrating(&record);
             status.cluster_name = record.cluster_name;
         }
         let progress = self.ceremony().progress();

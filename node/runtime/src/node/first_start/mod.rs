@@ -62,7 +62,14 @@ impl Node {
         let is_new = || matches!(self.phase(), Phase::Alone) && self.identities.load().is_none();
         let mut logged = String::new();
         while is_new() {
-            let Err(reason) = self.check_peers_are_new().await else {
+            let is_ready = async {
+                self.check_peers_are_new().await?;
+                if self.seal.has_key_service() {
+                    self.seal.make_keys().await?;
+                }
+                anyhow::Ok(())
+            };
+            let Err(reason) = is_ready.await else {
                 let _one = self.transition.lock().await;
                 let chosen = is_new();
                 self.initializing.store(chosen, Ordering::Release);

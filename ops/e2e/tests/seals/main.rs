@@ -1,0 +1,8 @@
+//! Auto-unseal, combined seals and seal migration, with real server processes.
+#![cfg(test)]
+
+mod fakes;
+mod migration;
+mod providers;
+mod server;
+mod services;

@@ -1,0 +1,160 @@
+//! Each key service on its own.
+
+use std::process::Command;
+
+use conclave_e2e::{Api, Cluster};
+use conclave_testkit::{Moto, Service, free_port, program, wait_for};
+use serde_json::{Value, json};
+
+use crate::fakes::{CLIENT_SECRET, Clouds};
+use crate::server::{MIGRATED, Server, disabled, shares, with};
+use crate::services::{PIN, aws, softhsm, static_key, transit};
+
+#[test]
+fn aws_kms_unseals_rekeys_and_restores() {
+    let mut server = Server::new();
+    let moto = Moto::start(server.directory());
+    let seal = aws(&moto);
+    let forged = seal.replace(&moto.secret_key, "wrong");
+    let (status, refusal) = server.restart(&forged).api.request("POST", "sys/init", json!({}));
+    assert!(status == 400 && refusal.to_string().contains("SignatureDoesNotMatch"), "{refusal}");
+    let shares = server.restart(&seal).init(2);
+    assert_eq!(server.status()["type"], "awskms");
+    let backup = server.backup();
+    server.rekey("sys/rekey-recovery-key", &shares);
+    server.restart(&forged).stays_sealed("SignatureDoesNotMatch");
+    server.restart(&seal).serves();
+    server.restart(&aws(&moto)).logs(MIGRATED);
+    let shown = server.api.get("sys/config/state/sanitized").to_string() + &server.log();
+    assert!(shown.contains("awskms") && !shown.contains(&moto.secret_key));
+
+    let mut replacement = Server::new();
+    replacement.restart(&seal).init(0);
+    replacement.restore("snapshot-force", &backup).unwrap();
+    replacement.log_in(&server.token);
+    replacement.serves();
+}
+
+#[test]
+fn azure_and_google_cloud_follow_key_versions() {
+    let mut server = Server::new();
+    let clouds = Clouds::start(&mut server);
+    let both = format!("seal_mode = \"all\"\n{}{}", clouds.azure, clouds.gcp);
+    clouds.state().throttled = 2;
+    server.restart(&both).init(1);
+    server.restart(&both.replace(CLIENT_SECRET, "wrong")).stays_sealed("invalid_client");
+    clouds.state().version = 1;
+    server.restart(&both).logs(MIGRATED);
+    clouds.state().oldest_version = 1;
+    server.restart(&both).serves();
+    clouds.state().oldest_version = 2;
+    server.restart(&both).stays_sealed("do not decrypt");
+}
+
+#[test]
+fn an_hsm_unseals_with_aes_and_rsa_keys() {
+    let mut server = Server::new();
+    let aes = softhsm(&mut server);
+    server.restart(&aes).init(0);
+    server.api.post("sys/rotate/root", json!({}));
+    // With nothing that an operator could enter, a restart unseals.
+    server.api.post("sys/seal", json!({}));
+    server.until("the seal", |status| status["sealed"] == true);
+    server.restart(&aes).serves();
+    let rsa = with(&aes.replace("first", "second"), r#"rsa_oaep_hash = "sha1""#);
+    server.restart(&with(&rsa, "mechanism = 0x0009")).logs(MIGRATED);
+    server.restart(&rsa).serves();
+    server.environment.push(("VAULT_HSM_PIN", format!("{PIN}-wrong")));
+    server.restart(&rsa).stays_sealed("rejected the PIN");
+    assert!(!server.log().contains(PIN));
+    // Another token, with other keys under the same labels.
+    let mut other = Server::new();
+    softhsm(&mut other);
+    other.restart(&with(&rsa, "mechanism = 0x0009")).init(0);
+    server.environment.clone_from(&other.environment);
+    server.restart(&rsa).stays_sealed("do not decrypt");
+}
+
+#[test]
+fn transit_verifies_tls_and_migrates_to_vault() {
+    let (cluster, mut server) = (Cluster::start_with(1, &[], ""), Server::new());
+    let (untrusted, token) = transit(&cluster.api());
+    let seal = with(&untrusted, &format!("tls_ca_cert = {:?}", cluster.ca_file.as_ref().unwrap()));
+    server.restart(&seal).init(1);
+    server.restart(&untrusted).stays_sealed("certificate");
+    server.restart(&seal.replace(&token, "wrong")).stays_sealed("403");
+
+    let port = free_port();
+    let mut vault = Command::new(program("vault"));
+    vault.env_clear().env("HOME", cluster.directory());
+    vault.args(["server", "-dev", "-dev-no-store-token", "-dev-root-token-id=root"]);
+    vault.arg(format!("-dev-listen-address=127.0.0.1:{port}"));
+    let _vault = Service::start(&mut vault, port, &cluster.directory().join("vault.log"));
+    let api = Api::new(&format!("http://127.0.0.1:{port}"), "root", None);
+    wait_for("Vault", || (api.request("GET", "secret/config", Value::Null).0 == 200).then_some(()));
+    let (other, token) = transit(&api);
+    server.restart(&(disabled(&seal) + &other)).logs(MIGRATED);
+    let lookup = || api.with_token(&token).get("auth/token/lookup-self");
+    wait_for("a renewal", || lookup()["data"]["last_renewal_time"].as_u64());
+    server.environment = vec![
+        ("VAULT_SEAL_TYPE", "transit".into()),
+        ("VAULT_ADDR", api.address.clone()),
+        ("VAULT_TOKEN", token),
+        ("VAULT_TRANSIT_SEAL_MOUNT_PATH", "transit".into()),
+        ("VAULT_TRANSIT_SEAL_KEY_NAME", "unseal".into()),
+    ];
+    server.restart("").serves();
+}
+
+#[test]
+fn the_first_start_waits_for_its_kms() {
+    let mut server = Server::new();
+    let clouds = Clouds::start(&mut server);
+    let initialize = r#"initialize "access" {
+        request "enable" { operation = "update" path = "sys/auth/userpass" data = { type = "userpass" } }
+    }"#;
+    clouds.state().gcp_is_down = true;
+    server.restart(&format!("{}{initialize}", clouds.gcp)).logs("not initializing a cluster");
+    clouds.state().gcp_is_down = false;
+    server.logs("the cluster is initialized");
+}
+
+#[test]
+fn only_sudo_creates_the_first_recovery_shares() {
+    let (mut server, path) = (Server::new(), "sys/rotate/recovery/init");
+    server.restart(&static_key('a')).init(0);
+    server.restart(&disabled(&static_key('a'))).logs("this cluster has none");
+    server.restart(&(static_key('a') + "compat = \"vault\"")).serves();
+    let policy = format!(r#"path "{path}" {{ capabilities = ["update"] }}"#);
+    server.write("sys/policies/acl/rekey", json!({"policy": policy}));
+    let created = server.write("auth/token/create", json!({"policies": ["rekey"]}));
+    let plan = json!({"secret_shares": 2, "secret_threshold": 2});
+    for token in ["", created["auth"]["client_token"].as_str().unwrap()] {
+        assert_eq!(server.api.with_token(token).request("POST", path, plan.clone()).0, 403);
+    }
+    let shares = shares(&server.write(path, plan.clone())["data"]["keys"]);
+    let again = server.write(path, plan);
+    assert!(again["data"]["required"] == 2 && again["data"]["keys"].is_null(), "{again}");
+    server.restart("").unseal(&shares, &[]);
+    server.serves();
+}
+
+#[test]
+fn invalid_blocks_are_refused_by_name() {
+    for (seals, expected) in [
+        (r#"seal "awskms" {}"#, "`kms_key_id` is missing"),
+        (r#"seal "awskms" { kms_keyy_id = "a" }"#, "kms_key_id"),
+        (r#"seal "awskms" { kms_key_id = "a" access_key = "a" }"#, "`secret_key` is missing"),
+        (r#"seal "azurekeyvault" { key_name = "a" }"#, "`vault_name` is missing"),
+        (r#"seal "gcpckms" { credentials = "{\"a\": 1}" }"#, "not its content"),
+        (r#"seal "transit" { address = "ftp://127.0.0.1" }"#, "`address` must be"),
+        (r#"seal "pkcs11" { mechanism = "0x1085" }"#, "padding oracle"),
+        (r#"seal "pkcs11" { pin = "file://absent" }"#, "seal.pkcs11.pin"),
+        (r#"seal "pkcs11" { lib = "./absent.so" slot = 0 pin = "1" key_label = "a" }"#, "`lib`"),
+        (&(static_key('a') + &static_key('b')), "seal_mode"),
+    ] {
+        let output = Server::new().command(&["server", "--verify-only"], seals).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains(expected), "{seals}: {error}");
+    }
+}

@@ -31,9 +31,10 @@ async fn a_node_describes_its_services_and_their_health() -> Result<(), Box<dyn 
     };
     let services = ask(MessageRequest::ListServices(String::new())).await;
     assert!(services.contains("conclave.v1.Kv") && services.contains("grpc.health.v1.Health"));
+    assert!(!services.contains("Peer"), "{services}");
     let symbol = |name: &str| MessageRequest::FileContainingSymbol(format!("conclave.v1.{name}"));
     assert!(ask(symbol("Kv.Get")).await.contains("file_descriptor_proto"));
-    assert!(ask(symbol("ForwardRequest")).await.contains("NotFound"));
+    assert!(ask(symbol("Missing")).await.contains("NotFound"));
 
     let mut health = HealthClient::new(channel);
     let of = |service: &str| HealthCheckRequest { service: service.into() };

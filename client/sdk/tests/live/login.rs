@@ -30,14 +30,14 @@ async fn a_wrapped_secret_id_is_checked_once_and_serves_later_logins() -> Result
     assert!(first.is_new && !file.exists());
 
     // After a revocation, the source logs in again.
-    cluster.api().post("auth/approle/role/app", json!({"token_max_ttl": 2}));
+    cluster.api().post("auth/approle/role/app", json!({"token_explicit_max_ttl": 2}));
     cluster.api().post("auth/token/revoke-accessor", json!({"accessor": first.accessor}));
     source.check();
     let second = soon(source.changed()).await?;
     assert_ne!(second.accessor, first.accessor);
 
     // It does so too when the token nears its maximum TTL.
-    cluster.api().post("auth/approle/role/app", json!({"token_max_ttl": "1h"}));
+    cluster.api().post("auth/approle/role/app", json!({"token_explicit_max_ttl": "1h"}));
     while soon(source.changed()).await?.ttl == second.ttl {}
     assert!(source.client().await?.read("auth/token/lookup-self").await?.is_some());
     Ok(())

@@ -1,6 +1,7 @@
 //! The standard gRPC services: health checking and server reflection. They need no token, and
 //! reveal only what `sys/health` and the published `.proto` file do.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,18 +48,15 @@ impl Services {
             let deadline = self.ports.clock.sleep(REQUEST_TIME_MAX);
             Body::new(StreamBody::new(BodyStream::new(body).take_until(deadline)))
         });
-        let reflection = Builder::configure()
-            .register_encoded_file_descriptor_set(conclave_proto::CLIENT_DESCRIPTORS)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
         let invalid = |_| Refusal::internal("the gRPC descriptors are invalid");
         let limit = MESSAGE_BYTES_MAX;
         let response = match request.uri().path().split('/').nth(1) {
-            Some("grpc.reflection.v1.ServerReflection") => reflection
+            Some("grpc.reflection.v1.ServerReflection") => reflection()
                 .build_v1()
                 .map_err(invalid)?
                 .max_decoding_message_size(limit)
                 .call(request),
-            Some("grpc.reflection.v1alpha.ServerReflection") => reflection
+            Some("grpc.reflection.v1alpha.ServerReflection") => reflection()
                 .build_v1alpha()
                 .map_err(invalid)?
                 .max_decoding_message_size(limit)
@@ -121,6 +119,16 @@ impl Health for Services {
         });
         Ok(Response::new(changes.boxed()))
     }
+}
+
+/// Names the services explicitly, because the schema also imports those of the cluster port.
+fn reflection() -> Builder<'static> {
+    let builder = Builder::configure()
+        .register_encoded_file_descriptor_set(conclave_proto::CLIENT_DESCRIPTORS)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+        .with_service_name(tonic_health::pb::health_server::SERVICE_NAME);
+    let names = super::CALLS.iter().map(|(_, service)| format!("conclave.v1.{service}"));
+    BTreeSet::from_iter(names).into_iter().fold(builder, Builder::with_service_name)
 }
 
 const STREAMS_MAX: usize = 1024;

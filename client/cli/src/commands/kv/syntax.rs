@@ -74,12 +74,12 @@ fn parse_yaml(text: &str) -> Result<Map<String, Value>, String> {
             non_finite_float_policy: NonFiniteFloatPolicy::AsString,
         }
     };
-    let parsed = serde_saphyr::from_str_with_options(text, options()).and_then(|shape: Value| {
+    let pass = |shape: Option<&Value>| {
         serde_saphyr::with_deserializer_from_str_with_options(text, options(), |yaml| {
-            Verbatim(&shape).deserialize(yaml)
+            Verbatim(shape).deserialize(yaml)
         })
-    });
-    match parsed {
+    };
+    match pass(None).and_then(|shape| pass(Some(&shape))) {
         Ok(Value::Object(fields)) => Ok(fields),
         Ok(_) => Err("expected a YAML mapping".into()),
         // The parser's own message quotes the file.
@@ -91,19 +91,28 @@ fn parse_yaml(text: &str) -> Result<Map<String, Value>, String> {
     }
 }
 
-/// Deserializes a value of a known structure. A number that JSON cannot spell becomes a string.
-struct Verbatim<'a>(&'a Value);
+/// Deserializes a value, given the result of the first pass. A number that JSON cannot spell becomes
+/// a string.
+struct Verbatim<'a>(Option<&'a Value>);
+
+/// The first pass records only that a scalar is a number or a string.
+macro_rules! placeholders {
+    ($placeholder:literal for $($visit:ident($scalar:ty)),*) => {
+        $(fn $visit<E>(self, _: $scalar) -> Result<Value, E> {
+            Ok($placeholder.into())
+        })*
+    };
+}
 
 impl<'de> DeserializeSeed<'de> for Verbatim<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, yaml: D) -> Result<Value, D::Error> {
         match self.0 {
-            Value::Object(_) | Value::Array(_) => yaml.deserialize_any(self),
-            Value::Null | Value::Bool(_) => Value::deserialize(yaml),
-            Value::String(_) => String::deserialize(yaml).map(Value::from),
-            Value::Number(_) => String::deserialize(yaml)
+            Some(Value::String(_)) => String::deserialize(yaml).map(Value::from),
+            Some(Value::Number(_)) => String::deserialize(yaml)
                 .map(|text| numbers::parse(text.as_bytes()).unwrap_or(Value::from(text))),
+            _ => yaml.deserialize_any(self),
         }
     }
 }
@@ -112,13 +121,24 @@ impl<'de> Visitor<'de> for Verbatim<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a mapping or a sequence")
+        f.write_str("a YAML value")
+    }
+
+    placeholders!(0 for visit_i64(i64), visit_u64(u64), visit_i128(i128), visit_u128(u128), visit_f64(f64));
+    placeholders!("" for visit_str(&str));
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
+        Ok(value.into())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut mapping: A) -> Result<Value, A::Error> {
         let mut fields = Map::new();
         while let Some(name) = mapping.next_key::<String>()? {
-            let value = mapping.next_value_seed(Verbatim(&self.0[&name]))?;
+            let value = mapping.next_value_seed(Verbatim(self.0.map(|shape| &shape[&name])))?;
             fields.insert(name, value);
         }
         Ok(fields.into())
@@ -126,7 +146,9 @@ impl<'de> Visitor<'de> for Verbatim<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Value, A::Error> {
         let mut items = Vec::new();
-        while let Some(item) = sequence.next_element_seed(Verbatim(&self.0[items.len()]))? {
+        while let Some(item) =
+            sequence.next_element_seed(Verbatim(self.0.map(|shape| &shape[items.len()])))?
+        {
             items.push(item);
         }
         Ok(items.into())
@@ -145,6 +167,9 @@ mod tests {
         let fields = parse_yaml(text).unwrap();
         assert_eq!(Exact(&fields["a"]).to_string(), list);
         assert_eq!(fields["1"]["b"], fields["a"]);
+        for digits in ["9".repeat(30), "9".repeat(60)] {
+            assert_eq!(dotenv::text_of(&parse_yaml(&format!("a: {digits}")).unwrap()["a"]), digits);
+        }
     }
 
     #[test]

@@ -23,6 +23,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["gpg", "gpgconf"], Package::Debian("gnupg")),
     (&["openssl"], Package::Debian("openssl")),
     (&["jq"], Package::Debian("jq")),
+    (&["osslsigncode"], Package::Debian("osslsigncode")),
     (&["rsyslogd"], Package::Debian("rsyslog")),
     (&["node"], Package::Debian("nodejs")),
     (&["npm"], Package::Debian("npm")),

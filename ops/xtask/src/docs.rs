@@ -43,12 +43,14 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/engines/kv.md",
     "docs/http-api.md",
     "docs/identity.md",
+    "docs/integrations/README.md",
     "docs/mfa.md",
     "docs/namespaces.md",
     "docs/oidc-provider.md",
     "docs/policies.md",
     "docs/quotas.md",
     "docs/response-wrapping.md",
+    "docs/run.md",
     "docs/tokens-and-leases.md",
 ];
 

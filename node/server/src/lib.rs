@@ -1,5 +1,7 @@
 //! `conclaved` as a library: the node runtime with every engine that Conclave ships.
 
+mod s3;
+
 pub use conclave_runtime::*;
 
 use std::sync::Arc;
@@ -21,6 +23,7 @@ pub fn engines() -> Vec<Arc<dyn Engine>> {
 pub fn plugins() -> Plugins {
     let mut plugins = Plugins::default();
     plugins.console = Some(conclave_ui::page);
+    plugins.s3_store = Some(s3::open);
     plugins.engines = engines();
     plugins.key_services = Some(conclave_kms::key_service);
     plugins

@@ -169,4 +169,5 @@ const SETTINGS: &[&str] = &[
     "server_stabilization_time",
     "min_quorum",
     "max_trailing_logs",
+    "disable_upgrade_migration",
 ];

@@ -118,6 +118,11 @@ impl Cluster {
         Ok(Door { nodes, pids })
     }
 
+    /// The first node's configuration, in JSON.
+    pub(crate) fn config_file(&self) -> &Path {
+        &self.ready.nodes[0].config
+    }
+
     /// Processes of the nodes.
     pub(crate) fn pids(&self) -> Vec<u32> {
         self.ready.nodes.iter().map(|node| node.pid).collect()
@@ -129,7 +134,7 @@ impl Cluster {
     }
 
     /// A client with the root token and one connection, to the node at `address`.
-    async fn client(&self, address: &str) -> anyhow::Result<Client> {
+    pub(crate) async fn client(&self, address: &str) -> anyhow::Result<Client> {
         self.client_with(address, &self.ready.root_token).await
     }
 

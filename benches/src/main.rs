@@ -24,6 +24,7 @@ mod pace;
 mod plot;
 mod process;
 mod programs;
+mod replica;
 mod sdk;
 mod token;
 mod turns;
@@ -68,6 +69,8 @@ enum Command {
     Memory(memory::Arguments),
     /// Plot the measured memory use and failover times.
     Plot(plot::Arguments),
+    /// Time from the start of a new read replica until it serves every secret.
+    Replica(replica::Arguments),
 }
 
 #[derive(clap::Args)]
@@ -109,6 +112,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Logins(arguments)) => logins::run(arguments).await,
         Some(Command::Memory(arguments)) => memory::run(arguments).await,
         Some(Command::Plot(arguments)) => plot::run(&arguments),
+        Some(Command::Replica(arguments)) => replica::run(arguments).await,
         None => measure_load(arguments.load).await,
     }
 }

@@ -1,0 +1,6 @@
+//! Clusters that manage themselves: first start, autopilot, read replicas and scheduled backups.
+
+mod autopilot;
+mod backups;
+mod deployment;
+mod first_start;

@@ -13,7 +13,9 @@ use crate::identity::Holder;
 use crate::mounts::Target;
 use crate::namespaces::{self, NamespaceRecord, Place, Reach};
 use crate::policies::{Below, Standing};
-use crate::policy::{Acl, Capability, Decision, PageLimit, Question, RuleId};
+use crate::policy::{
+    Acl, Capability, Decision, Denial, Factor, PageLimit, Question, RuleId, Usage,
+};
 use crate::shown::Shown;
 use crate::sys::EXPLAIN_PATH;
 use crate::token::{self, Caller, TokenRecord};
@@ -42,6 +44,8 @@ pub(crate) struct Permit {
     pub(crate) sudo: bool,
     /// How many and which names of a list the caller is shown.
     pub(crate) shown: Shown,
+    /// Present if the caller's policies have usage conditions.
+    pub(crate) usage: Option<Arc<Usage>>,
     /// Fields of the body that nothing reads.
     ignored: Vec<String>,
     /// Whether the request takes none of its token's uses.
@@ -58,12 +62,23 @@ enum Ground {
     Policy { capability: Capability, acl: Arc<Acl>, rule: Option<RuleId> },
     /// It may have run before, and may have that answer alone. Where there is none it is told `refusal`.
     Replay { refusal: String },
+    /// It lacks only these approvals, so it is stored instead of run.
+    Held(Vec<Factor>),
 }
 
 impl Permit {
     fn bare(rights: Standing, ground: Ground) -> Self {
         let (shown, ignored) = (Shown::default(), Vec::new());
-        Self { caller: None, sudo: false, shown, ignored, is_free: false, rights, ground }
+        Self {
+            caller: None,
+            sudo: false,
+            shown,
+            usage: None,
+            ignored,
+            is_free: false,
+            rights,
+            ground,
+        }
     }
 
     /// Whether a handler may run. Where none may, apply has the answer of an earlier run stand in place of
@@ -71,10 +86,17 @@ impl Permit {
     pub(crate) fn may_run(&self) -> Result<(), Error> {
         match &self.ground {
             Ground::Open | Ground::Policy { .. } => Ok(()),
+            Ground::Held(_) => Err(errors::permission_denied()),
             Ground::Replay { refusal } => {
                 Err(Error::new(ErrorCode::PermissionDenied, refusal.clone()))
             }
         }
+    }
+
+    /// The approvals that the request must wait for.
+    pub(crate) fn awaited(&self) -> Option<&[Factor]> {
+        let Ground::Held(factors) = &self.ground else { return None };
+        Some(factors)
     }
 
     /// What the caller may do, for routes and engines that ask about other paths.
@@ -149,6 +171,7 @@ impl Core {
         request: &Request,
         place: &Place<'_>,
         target: Result<&Target, &Error>,
+        approved: &[Factor],
         now_ms: u64,
         tx: &mut Transaction,
     ) -> Result<Permit, Error> {
@@ -163,7 +186,11 @@ impl Core {
         let acl = self.deciding_acl(&asked, &caller.record, &rights, now_ms, tx)?;
         let parameters = acl.reads_parameters().then(|| parameters(request)).transpose()?;
         let path = letter_case::for_policy(&acl, place.path.as_str(), target.ok(), capability, tx)?;
+        let usage = acl.has_conditions.then(|| self.usage(request, &caller.record, tx));
+        let usage = usage.transpose()?.map(Arc::new);
         let question = |capability| Question {
+            usage: usage.as_deref(),
+            approved,
             needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
             parameters: parameters.as_ref(),
             wrap_ttl_ms: request.wrap.map(|wrap| wrap.ttl_ms),
@@ -171,6 +198,12 @@ impl Core {
             ..Question::new(&path, capability)
         };
         let decision = acl.decide(&question(capability));
+        if let (Some(Denial::Approval(_)), Some(rule)) = (decision.denied_because, decision.rule)
+            && target.is_ok_and(|target| can_be_held(request, target))
+        {
+            let ground = Ground::Held(acl.rule(rule).grant.factors(capability).cloned().collect());
+            return Ok(Permit { caller: Some(caller), ..Permit::bare(rights, ground) });
+        }
         if !decision.allowed {
             let refusal = denied(&acl, &decision);
             if !may_have_created(request, target, capability)
@@ -188,7 +221,22 @@ impl Core {
             Err(_) => Vec::new(),
         };
         let is_free = caller.record.uses_left > 0 && is_free(request, target, &caller);
-        Ok(Permit { caller: Some(caller), sudo, shown, ignored, is_free, rights, ground })
+        Ok(Permit { caller: Some(caller), sudo, shown, usage, ignored, is_free, rights, ground })
+    }
+
+    /// What usage conditions test, for this request with this token.
+    pub(crate) fn usage(
+        &self,
+        request: &Request,
+        token: &TokenRecord,
+        tx: &mut Transaction,
+    ) -> Result<Usage, Error> {
+        let mounts = self.at_home(tx, token.namespace()?, |tx| self.mounts.at(tx))?;
+        let auth_method = token::method_of(&mounts, token).map_or(["token", "token/"], |mount| {
+            [&*mount.kind, mount.path.strip_prefix("auth/").unwrap_or_default()]
+        });
+        let auth_method = auth_method.map(String::from);
+        Ok(Usage { address: request.client, wall_ms: self.wall_ms(), auth_method })
     }
 
     /// The policies that decide a request. A token manages itself from a child namespace with the
@@ -345,6 +393,14 @@ impl Core {
     }
 }
 
+/// An approved request runs on the leader, and its response is that of an unwrap. The typed KV
+/// calls have no field for a wrapping token.
+fn can_be_held(request: &Request, target: &Target) -> bool {
+    request.kv_mount.is_empty()
+        && !target.is_for_this_node()
+        && !matches!(target, Target::System { route, .. } if route.streams())
+}
+
 /// Whether what is there may be what this very request made, when it was sent first. It needed `create` then,
 /// and needs no more to be told so again.
 fn may_have_created(request: &Request, target: Result<&Target, &Error>, needs: Capability) -> bool {
@@ -413,6 +469,7 @@ fn parameters(request: &Request) -> Result<Map<String, Value>, Error> {
 /// What a caller may do below one mount.
 pub(crate) struct MountRights {
     pub(crate) acl: Arc<Acl>,
+    pub(crate) usage: Option<Arc<Usage>>,
     /// With its slash.
     pub(crate) mount: String,
 }
@@ -430,7 +487,9 @@ impl Rights for MountRights {
         let path = [self.mount.as_str(), path].concat();
         let sent = fields.iter().map(|&(name, value)| (name.into(), value.into())).collect();
         let question = Question::new(&path, Capability::Update);
-        self.acl.decide(&Question { parameters: Some(&sent), ..question }).allowed
+        self.acl
+            .decide(&Question { parameters: Some(&sent), usage: self.usage.as_deref(), ..question })
+            .allowed
     }
 
     fn is_denied(&self, path: &str) -> bool {
@@ -447,6 +506,7 @@ impl Rights for MountRights {
 impl MountRights {
     fn allows(&self, capability: Capability, path: &str) -> bool {
         let path = [self.mount.as_str(), path].concat();
-        self.acl.decide(&Question::new(&path, capability)).allowed
+        let usage = self.usage.as_deref();
+        self.acl.decide(&Question { usage, ..Question::new(&path, capability) }).allowed
     }
 }

@@ -55,7 +55,11 @@ impl Call<'_> {
         let Some(caller) = &self.permit.caller else {
             return conclave_mount::Caller { address, ..conclave_mount::Caller::default() };
         };
-        let rights = MountRights { acl: self.permit.acl().clone(), mount: mount.path.clone() };
+        let rights = MountRights {
+            acl: self.permit.acl().clone(),
+            usage: self.permit.usage.clone(),
+            mount: mount.path.clone(),
+        };
         conclave_mount::Caller {
             accessor: caller.record.accessor.clone(),
             display_name: caller.record.display_name.clone(),

@@ -53,6 +53,7 @@ mod node_routes;
 mod openapi;
 mod reply;
 
+mod control_group;
 mod wrapping;
 
 mod auth_token;

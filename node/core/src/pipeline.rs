@@ -13,6 +13,7 @@
 
 mod start;
 
+mod approved;
 mod dispatch;
 mod issue;
 mod settle;
@@ -28,6 +29,7 @@ use crate::call::{self, Call, Progress};
 use crate::canonical::CanonicalPath;
 use crate::mounts::Target;
 use crate::namespaces::Place;
+use crate::policy::Factor;
 use crate::turns::Turn;
 use crate::update::ATTEMPTS_MAX;
 use crate::{Access, Client, Core, Error, Request, Response};
@@ -43,9 +45,13 @@ impl Core {
     /// Whatever the caller is to be told. `OutcomeUnknown` and `Internal` are the only errors after
     /// which a write may have been executed.
     pub async fn handle(&self, request: &Request) -> Result<Response, Error> {
+        self.handle_with(request, &[]).await
+    }
+
+    async fn handle_with(&self, request: &Request, approved: &[Factor]) -> Result<Response, Error> {
         self.check_role_quota(request)?;
         let (progress, trail) = (Progress::default(), Trail::new(self, request));
-        let serve = Box::pin(self.serve(request, &progress, &trail));
+        let serve = Box::pin(self.serve(request, approved, &progress, &trail));
         let answer = match self.ports.within(idempotency::time_limit(request), serve).await {
             Ok(answer) => answer,
             Err(Elapsed) => Err(progress.out_of_time()),
@@ -57,6 +63,7 @@ impl Core {
     async fn serve(
         &self,
         request: &Request,
+        approved: &[Factor],
         progress: &Progress,
         trail: &Trail<'_>,
     ) -> Result<Response, Error> {
@@ -66,9 +73,12 @@ impl Core {
             return Box::pin(self.help(request, &path)).await;
         }
         let (unique, computed) = (self.ports.random(), &Computed::default());
-        let run = Run { request, path: &path, unique, computed, progress, trail };
+        let run = Run { request, approved, path: &path, unique, computed, progress, trail };
         // What is done outside takes its time, and nobody waits for that to write to the path.
-        let Done { mut answer, lent } = self.carry_out(&run).await?;
+        let Done { mut answer, lent, released } = self.carry_out(&run).await?;
+        if let Some(held) = released {
+            return self.run_approved(&held, request, progress).await;
+        }
         if let Some(lent) = lent {
             Box::pin(lent.fulfil(self, progress, &mut answer)).await?;
         }
@@ -105,10 +115,10 @@ impl Core {
         turn: &mut Option<Turn<'a>>,
         start: Start,
     ) -> Result<Option<Done>, Error> {
-        let &Run { request, path, unique, computed, progress, trail } = run;
+        let &Run { request, approved, path, unique, computed, progress, trail } = run;
         let mut tx = self.barrier.transaction(self.barrier.ledger().view());
         let now_ms = call::now_ms(start.point(), &tx);
-        let decided = self.decide(request, path, now_ms, &mut tx);
+        let decided = self.decide(request, path, approved, now_ms, &mut tx);
         let speculates = |(_, target, permit): &_| may_be_tried(request.operation, target, permit);
         if start.is_unconfirmed() && !decided.as_ref().is_ok_and(speculates) {
             return Ok(None);
@@ -167,6 +177,7 @@ impl Core {
         &self,
         request: &Request,
         path: &'a CanonicalPath,
+        approved: &[Factor],
         now_ms: u64,
         tx: &mut Transaction,
     ) -> Result<(Place<'a>, Target, Permit), Error> {
@@ -179,7 +190,7 @@ impl Core {
         if let Ok(target) = &mut target {
             letter_case::fold(&mut place, target, request.operation, tx)?;
         }
-        let permit = self.authorise(request, &place, target.as_ref(), now_ms, tx)?;
+        let permit = self.authorise(request, &place, target.as_ref(), approved, now_ms, tx)?;
         let target = target?;
         if !place.namespace.is_root() && target.is_of_cluster() {
             return Err(errors::only_in_root());
@@ -191,6 +202,8 @@ impl Core {
 /// What all attempts at one request share.
 struct Run<'a> {
     request: &'a Request,
+    /// Empty unless the request was held and approved.
+    approved: &'a [Factor],
     path: &'a CanonicalPath,
     unique: [u8; 16],
     /// So that who loses a race need not compute for long again.

@@ -460,6 +460,11 @@ path "sys/renew" {
   capabilities = ["update"]
 }
 
+# Check the status of a request that needs approval.
+path "sys/control-group/request" {
+  capabilities = ["update"]
+}
+
 # Pass things on.
 path "sys/wrapping/wrap" {
   capabilities = ["update"]

@@ -130,6 +130,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) token: &'a Token,
     /// What the caller's policies allow.
     pub(crate) acl: &'a Arc<Acl>,
+    /// Set by an unwrap: the approved request that runs after the commit.
+    pub(crate) released: Option<Box<crate::control_group::HeldRequest>>,
     /// Whether the caller has `sudo` on this path.
     pub(crate) sudo: bool,
     /// With its whole path.
@@ -151,7 +153,7 @@ impl<'a> Ask<'a> {
         let caller = call.permit.caller.as_ref().ok_or_else(errors::permission_denied)?;
         let token = call.request.token.as_ref().ok_or_else(errors::permission_denied)?;
         let (acl, sudo) = (call.permit.acl(), call.permit.sudo);
-        Ok(Self { core, call, caller, token, acl, sudo, request, tx, route })
+        Ok(Self { core, call, caller, token, acl, released: None, sudo, request, tx, route })
     }
 
     /// What stands in the path where the pattern has `*…` or its last `:…`.
@@ -358,6 +360,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static CoreRoute> {
         sys::AUTOPILOT_ROUTES,
         sys::DIAGNOSTIC_ROUTES,
         sys::NAMESPACE_ROUTES,
+        crate::control_group::ROUTES,
         auth_token::ROUTES,
         identity::ROUTES,
         mfa::ROUTES,

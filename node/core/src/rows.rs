@@ -76,6 +76,14 @@ pub(crate) fn accessor(hash: &[u8; 32]) -> Path {
     cluster(&["accessors", &encode(hash)], true)
 }
 
+pub(crate) fn held_requests() -> Path {
+    path(&["held-requests"], false)
+}
+
+pub(crate) fn held_request(accessor: &str) -> Path {
+    path(&["held-requests", accessor], false)
+}
+
 /// All namespaces.
 pub(crate) fn namespaces() -> Path {
     cluster(&["namespaces"], false)

@@ -41,6 +41,7 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/autopilot.md",
     "docs/engines/cubbyhole.md",
     "docs/engines/kv.md",
+    "docs/conditions.md",
     "docs/http-api.md",
     "docs/identity.md",
     "docs/integrations/README.md",

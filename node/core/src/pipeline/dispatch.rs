@@ -8,7 +8,7 @@ use crate::call::{Call, Progress};
 use crate::host::MountHost;
 use crate::mounts::Target;
 use crate::routes::{Anybody, Ask};
-use crate::{Core, Error, Request, Response, errors, leases, login};
+use crate::{Core, Error, Request, Response, control_group, errors, leases, login};
 
 impl Core {
     /// Runs the engine or the core's own route. The call's permit is the only way in.
@@ -20,6 +20,9 @@ impl Core {
         progress: &Progress,
         sequel: &mut Sequel,
     ) -> Result<Response, Error> {
+        if let Some(factors) = call.permit.awaited() {
+            return Box::pin(control_group::hold(self, call, factors, tx)).await;
+        }
         call.permit.may_run()?;
         check_kv_mount(call.request, target)?;
         match target {
@@ -36,7 +39,9 @@ impl Core {
                     return answer.await;
                 }
                 let mut ask = Ask::new(self, call, route, &request, tx)?;
-                route.serve(&mut ask).await
+                let response = route.serve(&mut ask).await?;
+                sequel.released = ask.released;
+                Ok(response)
             }
             // A follower gets here with a GET to a mount that it had not loaded yet. What the handler
             // does on other systems, such as exchanging a one-time code, would repeat on the leader.

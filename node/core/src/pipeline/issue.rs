@@ -12,7 +12,7 @@ impl Core {
     pub(super) async fn finish_issue(
         &self,
         call: &Call<'_>,
-        Done { mut answer, lent }: Done,
+        Done { mut answer, lent, .. }: Done,
         progress: &Progress,
     ) -> Result<Done, Error> {
         if let Some(lent) = lent {

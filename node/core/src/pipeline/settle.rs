@@ -5,6 +5,7 @@ use conclave_barrier::{CommitOutcome, Transaction};
 use crate::authority::Permit;
 use crate::built_in::BuiltIn;
 use crate::call::{Call, Progress};
+use crate::control_group::HeldRequest;
 use crate::jobs::{self, JobId};
 use crate::leases::{self, Lent};
 use crate::mounts::Target;
@@ -28,8 +29,9 @@ impl Core {
         progress: &Progress,
         sequel: Sequel,
     ) -> Result<Option<Done>, Error> {
-        let is_incomplete = sequel.effect.is_some() || sequel.awaits_data();
-        let Sequel { lent, effect, commits_error, .. } = sequel;
+        let is_incomplete =
+            sequel.effect.is_some() || sequel.released.is_some() || sequel.awaits_data();
+        let Sequel { lent, effect, released, commits_error, .. } = sequel;
         let tag = match is_incomplete && answer.is_ok() {
             true => idempotency::tag(&self.barrier, call, &Err(effect_not_recorded())),
             false => idempotency::tag(&self.barrier, call, &answer),
@@ -70,7 +72,7 @@ impl Core {
             })?;
             answer.data = reply.filter(|_| call.request.wrap.is_none()).or(answer.data);
         }
-        Ok(Some(Done { answer, lent }))
+        Ok(Some(Done { answer, lent, released }))
     }
 
     /// Takes a use off the caller's token, where it counts them, in an entry of its own before the
@@ -122,6 +124,8 @@ fn effect_not_recorded() -> Error {
 #[derive(Default)]
 pub(super) struct Sequel {
     pub(super) lent: Option<Lent>,
+    /// The approved request that runs after the commit.
+    pub(super) released: Option<Box<HeldRequest>>,
     /// The job that runs after the commit.
     pub(super) effect: Option<JobId>,
     /// Whether the writes are committed although the engine failed.
@@ -142,6 +146,8 @@ impl Sequel {
 /// What a request has come to.
 pub(super) struct Done {
     pub(super) answer: Response,
+    /// The approved request that runs after the commit.
+    pub(super) released: Option<Box<HeldRequest>>,
     /// What is still to be made real before anybody is answered.
     pub(super) lent: Option<Lent>,
 }
@@ -162,6 +168,6 @@ impl Done {
 
 impl From<Response> for Done {
     fn from(answer: Response) -> Self {
-        Self { answer, lent: None }
+        Self { answer, lent: None, released: None }
     }
 }

@@ -67,7 +67,7 @@ impl Core {
         let point = ledger.read_barrier().await.map_err(errors::from_ledger)?;
         let mut tx = self.barrier.transaction(ledger.view());
         let now_ms = call::now_ms(&point, &tx);
-        let (place, target, permit) = self.decide(request, &path, now_ms, &mut tx)?;
+        let (place, target, permit) = self.decide(request, &path, &[], now_ms, &mut tx)?;
         trail.request(&place, &target, &permit, &mut tx).await?;
         if !matches!(target, Target::System { route, serves: true, .. } if route.streams()) {
             return Err(errors::unsupported_operation());

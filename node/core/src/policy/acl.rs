@@ -35,6 +35,8 @@ pub(crate) struct Acl {
     withheld: Trie,
     valid_until_ms: Option<u64>,
     reads_parameters: bool,
+    /// Whether any rule needs the `usage` of a [`Question`].
+    pub(crate) has_conditions: bool,
     /// The rules whose patterns have capitals.
     pub(super) capitalized: Vec<RuleId>,
     /// What stands before each path that is asked about: see [`Acl::seen_from`].
@@ -181,6 +183,7 @@ impl Acl {
         let (valid_until_ms, base) = (None, Box::default());
         Self {
             root: false,
+            has_conditions: rules.iter().any(|rule| !rule.grant.conditions.is_empty()),
             rules,
             by_rank,
             trie,
@@ -307,12 +310,16 @@ impl Acl {
         }
     }
 
-    /// Whether the rule that decides about `path` says `deny`, or might if it could be rendered.
+    /// Whether the rule that decides about `path` says `deny`, might if it could be rendered, or has
+    /// usage conditions.
     pub(crate) fn denies(&self, path: &str) -> bool {
         match self.find(path, false) {
             Found::Nothing => false,
             Found::Withheld(_) => true,
-            Found::Rule(id) => self.rule(id).grant.denies(),
+            Found::Rule(id) => {
+                let grant = &self.rule(id).grant;
+                grant.denies() || !grant.conditions.is_empty()
+            }
         }
     }
 

@@ -1,10 +1,12 @@
 //! What a rule gives, and under which conditions.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
 use super::capability::{Capabilities, Capability};
+use super::conditions::{Conditions, Factor};
 use super::list_filter::ListFilter;
 use super::parameters::{ParameterRules, Permitted};
 use super::question::{Denial, PageLimit, Question};
@@ -31,6 +33,8 @@ pub(crate) struct Grant {
     pub(crate) page_max: Option<u64>,
     /// Which names a LIST or SCAN shows.
     pub(crate) list_filter: Option<ListFilter>,
+    /// The usage conditions of every merged rule. All must hold.
+    pub(crate) conditions: Vec<Arc<Conditions>>,
     /// Of rules that give nothing here: the conditions that would widen those above if they were merged with them.
     /// They hold beside them; the filter where there is no other.
     pub(crate) beside: Option<Box<Grant>>,
@@ -77,6 +81,7 @@ impl Grant {
             return;
         }
         self.capabilities = self.capabilities.union(other.capabilities);
+        self.conditions.extend_from_slice(&other.conditions);
         self.allowed.merge(&other.allowed);
         self.denied.merge(&other.denied);
         for name in &other.required {
@@ -113,7 +118,19 @@ impl Grant {
         if question.capability.takes_parameters() {
             self.check_parameters(question.parameters)?;
         }
-        if question.capability.lists() { self.page(question.limit) } else { Ok(None) }
+        let page = if question.capability.lists() { self.page(question.limit)? } else { None };
+        self.conditions.iter().try_for_each(|conditions| conditions.check(question.usage))?;
+        // Last, so that only a request that lacks nothing else waits for approval.
+        match self.factors(question.capability).find(|one| !question.approved.contains(one)) {
+            Some(factor) => Err(Denial::Approval(&factor.name)),
+            None => Ok(page),
+        }
+    }
+
+    /// The approvals that a capability needs.
+    pub(crate) fn factors(&self, capability: Capability) -> impl Iterator<Item = &Factor> {
+        let all = self.conditions.iter().flat_map(|conditions| &conditions.factors);
+        all.filter(move |factor| factor.controls(capability))
     }
 
     /// Whether an answer that it gives may be wrapped for so long.

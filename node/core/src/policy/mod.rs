@@ -26,6 +26,7 @@ mod question;
 
 // What the above stands on.
 mod capability;
+mod conditions;
 mod grant;
 mod identity;
 mod list_filter;
@@ -33,6 +34,7 @@ mod parameters;
 mod pattern;
 mod spelling;
 mod template;
+mod time_window;
 mod trie;
 pub(crate) mod weight;
 
@@ -41,9 +43,10 @@ mod tests;
 
 pub(crate) use acl::{Acl, MergedRule, RuleId};
 pub(crate) use capability::{Capabilities, Capability};
+pub(crate) use conditions::{Factor, Usage};
 pub(crate) use identity::{AliasView, GroupView, IdentityView};
 pub(crate) use list_filter::ListFilter;
-pub(crate) use question::{Decision, PageLimit, Question};
+pub(crate) use question::{Decision, Denial, PageLimit, Question};
 pub(crate) use written::Policy;
 
 // What tests look at beside.
@@ -52,6 +55,5 @@ use self::{
     explain::{Explanation, Loss},
     lint::{Doubt, Warning},
     parse::PolicyError,
-    question::Denial,
     written::Position,
 };

@@ -3,6 +3,8 @@
 //! Everything that is not understood is an error, a key written twice among it: a rule that says
 //! something other than its author thinks must not be stored.
 
+mod conditions;
+
 use std::collections::BTreeSet;
 
 use conclave_hcl::{Body, Element, Item, Value};
@@ -24,7 +26,9 @@ const VALUE_DEPTH_MAX: usize = 32;
 const WRONG_KEYS_MAX: usize = 16;
 
 /// What a rule may say.
-const RULE_KEYS: [&str; 12] = [
+const RULE_KEYS: [&str; 14] = [
+    "conditions",
+    "control_group",
     "comment",
     "policy",
     "capabilities",
@@ -174,6 +178,8 @@ impl Draft {
             "required_parameters" => {
                 strings(field)?.into_iter().for_each(|(name, _)| grant.require(name));
             }
+            "conditions" => grant.conditions.push(conditions::conditions(field)?.into()),
+            "control_group" => grant.conditions.push(conditions::control_group(field)?.into()),
             "min_wrapping_ttl" => grant.wrap_ttl_ms_min = duration_ms(field)?,
             "max_wrapping_ttl" => grant.wrap_ttl_ms_max = duration_ms(field)?,
             "pagination_limit" => grant.page_max = whole(field)?,
@@ -199,6 +205,10 @@ impl Draft {
             && max < min
         {
             let rule = "max_wrapping_ttl cannot be less than min_wrapping_ttl";
+            return Err(error_at(rule, position));
+        }
+        if denies && !grant.conditions.is_empty() {
+            let rule = "a rule that denies cannot have conditions or a control_group";
             return Err(error_at(rule, position));
         }
         if denies {
@@ -344,7 +354,7 @@ fn known_keys(items: &[&Item], known: &[&str]) -> Result<()> {
         let key = item.keys[0].text.as_str();
         if !known.contains(&key) {
             wrong.push(error_at(format!("invalid key {key:?}"), place(item)).message);
-        } else if key != "path" && !seen.insert(key) {
+        } else if !["path", "factor"].contains(&key) && !seen.insert(key) {
             wrong.push(error_at(format!("duplicate key {key:?}"), place(item)).message);
         }
     }

@@ -4,6 +4,7 @@ use serde_json::{Map, Value};
 
 use super::acl::RuleId;
 use super::capability::Capability;
+use super::conditions::{Factor, Usage};
 use super::list_filter::ListFilter;
 
 /// May the caller do this?
@@ -21,6 +22,10 @@ pub(crate) struct Question<'a> {
     pub(crate) wrap_ttl_ms: Option<u64>,
     /// How many names a LIST or SCAN asks for.
     pub(crate) limit: PageLimit,
+    /// Without it, a rule with usage conditions allows nothing.
+    pub(crate) usage: Option<&'a Usage>,
+    /// The approvals that this request has received.
+    pub(crate) approved: &'a [Factor],
 }
 
 impl<'a> Question<'a> {
@@ -33,6 +38,8 @@ impl<'a> Question<'a> {
             parameters: None,
             wrap_ttl_ms: None,
             limit: PageLimit::Absent,
+            usage: None,
+            approved: &[],
         }
     }
 }
@@ -127,6 +134,14 @@ pub(crate) enum Denial<'a> {
     /// More names than the policy lets through, or a limit that is no positive number.
     #[error("the rule lists at most {0} names at once; send a limit from 1 to {0}, or 'max'")]
     PageLimit(u64),
+    #[error("the client's address is not in the rule's source_cidrs")]
+    SourceNetwork,
+    #[error("the time is outside the rule's time_windows")]
+    TimeWindow,
+    #[error("the token was not issued by one of the rule's auth_methods")]
+    AuthMethod,
+    #[error("the rule's control_group requires approval by the factor '{0}'")]
+    Approval(&'a str),
 }
 
 /// Why a templated rule could not be rendered.

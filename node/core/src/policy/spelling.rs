@@ -19,7 +19,7 @@ impl Acl {
     }
 
     /// The spelling whose rule decides. Equally specific rules act as if they were merged: a deny wins,
-    /// and otherwise one that grants the capability.
+    /// then one with usage conditions, then one that grants the capability.
     pub(crate) fn deciding_spelling(
         &self,
         spellings: impl IntoIterator<Item = String>,
@@ -33,6 +33,7 @@ impl Acl {
                 let mut precedence = rule.pattern.precedence();
                 precedence.text = "";
                 let grants = rule.grant.capabilities.contains(capability);
+                let grants = (rule.grant.conditions.len(), grants);
                 (false, Some((rule.pattern.is_exact(), precedence, rule.grant.denies(), grants)))
             }
         })

@@ -30,7 +30,8 @@ impl Grant {
         let filter = self.list_filter.iter().flat_map(|filter| filter.parts()).map(of_text);
         let beside = self.beside.as_ref().map_or(0, |beside| size_of::<Self>() + beside.weight());
         let required = of_map(self.required.iter().map(|name| of_text(name)));
-        parameters.chain(filter).sum::<usize>() + required + beside
+        let conditions = self.conditions.iter().map(|one| size_of_val(&**one) + one.weight);
+        parameters.chain(filter).chain(conditions).sum::<usize>() + required + beside
     }
 }
 

@@ -82,6 +82,11 @@ impl Policy {
         self
     }
 
+    /// Whether a rule has usage conditions, which version 0.1.0 cannot parse.
+    pub(crate) fn has_conditions(&self) -> bool {
+        self.rules.iter().any(|rule| !rule.grant.conditions.is_empty())
+    }
+
     /// Whether a path in it depends on who asks.
     pub(crate) fn is_personal(&self) -> bool {
         self.rules.iter().any(|rule| matches!(rule.path, RulePath::Template(_)))

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::canonical::CanonicalPath;
-use crate::policy::{Capability, PageLimit, Question};
+use crate::policy::{Capability, PageLimit, Question, Usage};
 use crate::routes::Ask;
 use crate::token::TokenRecord;
 use crate::{Error, ErrorCode, Operation, Response, auth_token, namespaces, token};
@@ -24,7 +24,9 @@ pub(super) fn explain(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let acl = core.acl_in(&record, &namespace, call.now_ms, ask.tx)?;
     let mounts = core.at_home(ask.tx, namespace.id()?, |tx| core.mounts.at(tx))?;
     let target = mounts.route(&path, operation, &core.engines);
+    let usage = usage(core.usage(call.request, &record, ask.tx)?, &body)?;
     let question = Question {
+        usage: Some(&usage),
         needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
         parameters: body.parameters.as_ref(),
         wrap_ttl_ms: body.wrap_ttl.map(|DurationMs(ms)| ms).filter(|ms| *ms > 0),
@@ -34,6 +36,23 @@ pub(super) fn explain(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let mut explanation = acl.explain(&question);
     explanation.path.insert_str(0, &asked[..asked.len() - own.len()]);
     Response::json(&explanation)
+}
+
+/// The actual facts, replaced by those that the body specifies.
+fn usage(mut usage: Usage, body: &Body) -> Result<Usage, Error> {
+    if let Some(address) = &body.source_address {
+        let invalid = |_| Error::invalid("'source_address' must be an IP address");
+        usage.address = Some(address.parse().map_err(invalid)?);
+    }
+    if let Some(time) = &body.time {
+        let invalid = |_| Error::invalid("'time' must be a time like 2030-01-02T15:04:05Z");
+        let time: jiff::Timestamp = time.parse().map_err(invalid)?;
+        usage.wall_ms = time.as_millisecond().cast_unsigned();
+    }
+    if let Some(method) = &body.auth_method {
+        usage.auth_method = [method.clone(), String::new()];
+    }
+    Ok(usage)
 }
 
 /// The token in the body, that of its accessor, or one of this namespace that has its policies.
@@ -89,6 +108,9 @@ pub(super) const EXPLAIN: BodyFields = BodyFields::of::<Body>(&[
     word("parameters", "The request body to evaluate."),
     word("limit", "The `limit` of the list request to evaluate."),
     word("wrap_ttl", "The wrap TTL of the request to evaluate."),
+    word("source_address", "The client address to evaluate. Defaults to the caller's."),
+    word("time", "The time to evaluate, in RFC 3339. Defaults to now."),
+    word("auth_method", "The auth method's type or mount path. Defaults to the token's."),
 ]);
 
 #[derive(Deserialize)]
@@ -101,4 +123,7 @@ struct Body {
     parameters: Option<Map<String, Value>>,
     limit: Option<Value>,
     wrap_ttl: Option<DurationMs>,
+    source_address: Option<String>,
+    time: Option<String>,
+    auth_method: Option<String>,
 }

@@ -115,6 +115,9 @@ fn change(
     let base = base(known)?;
     let text = if body.has_text() || base.text.is_empty() { body.text()? } else { base.text };
     let parsed = Policy::parse(&name, &text).map_err(|error| Error::invalid(error.to_string()))?;
+    if parsed.has_conditions() {
+        ask.core.require_feature_level(1, "usage conditions")?;
+    }
     let record = PolicyRecord {
         text,
         modified_ms: now_ms,

@@ -38,7 +38,10 @@ pub(super) fn start<'a>(mut ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, 
         if ask.route.pattern == FIRST_SHARES && step(&ask, RekeyStep::Look).await?.required == 0 {
             // No share holder can approve, and the result unseals the cluster.
             let granted = ask.acl()?.capabilities(FIRST_SHARES);
-            if !granted.iter().any(|capability| matches!(*capability, "sudo" | "root")) {
+            let has_unchecked_conditions = ask.caller.is_none() && ask.acl()?.denies(FIRST_SHARES);
+            if has_unchecked_conditions
+                || !granted.iter().any(|capability| matches!(*capability, "sudo" | "root"))
+            {
                 let why = "permission denied: the first recovery shares need a token with sudo";
                 return Err(Error::new(ErrorCode::PermissionDenied, why));
             }

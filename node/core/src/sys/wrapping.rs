@@ -8,6 +8,7 @@ use futures::future::{BoxFuture, ready};
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::control_group::{self, HeldRequest};
 use crate::routes::{Anybody, Ask};
 use crate::wrapping::{self, Closed};
 use crate::{Error, Response, Token};
@@ -41,6 +42,7 @@ fn look(ask: Anybody<'_>) -> Result<Response, Error> {
 pub(super) fn unwrap<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
     async move {
         let closed = find(ask)?;
+        control_group::release(ask, &closed.record.accessor)?;
         closed.open(ask.core, ask.tx).await
     }
     .boxed()
@@ -50,6 +52,10 @@ pub(super) fn unwrap<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response,
 pub(super) fn rewrap<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
     async move {
         let closed = find(ask)?;
+        if HeldRequest::load(ask.core, ask.tx, &closed.record.accessor, ask.call.now_ms)?.is_some()
+        {
+            return Err(Error::invalid("a request that needs approval cannot be rewrapped"));
+        }
         wrapping::rewrap(ask.core, ask.call, closed, ask.tx).await
     }
     .boxed()

@@ -45,7 +45,7 @@ pub(crate) use store::{
 pub(crate) use sweep::{
     TokenSweep, ask as ask_for_sweep, finish as finish_sweep, step as sweep_step,
 };
-pub(crate) use terms::{check_networks, is_given_now, refresh};
+pub(crate) use terms::{check_networks, is_given_now, method_of, refresh};
 pub(crate) use text::{make_base62, make_text};
 pub(crate) use wrapping_jwt::{Claims as JwtClaims, seal as seal_jwt};
 

@@ -142,7 +142,7 @@ fn gives_policies(fields: &TokenFields, token: &TokenRecord) -> bool {
 }
 
 /// The auth method at which a login gave the token.
-fn method_of<'t>(table: &'t MountTable, token: &TokenRecord) -> Option<&'t MountRecord> {
+pub(crate) fn method_of<'t>(table: &'t MountTable, token: &TokenRecord) -> Option<&'t MountRecord> {
     table.mounts().find(|mount| !token.parent.is_empty() && mount.token_parent == token.parent)
 }
 

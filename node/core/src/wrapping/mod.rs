@@ -16,7 +16,7 @@ mod seal;
 mod wish;
 
 pub(crate) use open::{Closed, in_its_words, not_valid};
-pub(crate) use seal::{WrapInfo, check_target, conclude, rewrap};
+pub(crate) use seal::{WrapInfo, check_target, conclude, placeholder, rewrap};
 pub use wish::{Wrap, WrapFormat};
 
 use bytes::Bytes;

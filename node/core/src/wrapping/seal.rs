@@ -121,6 +121,23 @@ pub(crate) async fn rewrap(
     seal(core, call, sealing, tx).await
 }
 
+/// A wrapping token for a response that does not exist yet.
+pub(crate) async fn placeholder(
+    core: &Core,
+    call: &Call<'_>,
+    ttl_ms: u64,
+    tx: &mut Transaction,
+) -> Result<Response, Error> {
+    let sealing = Sealing {
+        wish: Wrap { ttl_ms, format: WrapFormat::Token },
+        path: call.place.path.as_str(),
+        wrapped_accessor: "",
+        lease_id: "",
+        answer: &answer::write(&call.request.id, &Response::empty())?,
+    };
+    seal(core, call, sealing, tx).await
+}
+
 async fn seal(
     core: &Core,
     call: &Call<'_>,

@@ -19,6 +19,15 @@ pub(crate) struct Explain {
     /// Operation to evaluate
     #[arg(long, value_enum, default_value = "read", value_name = "OPERATION")]
     operation: Operation,
+    /// Client address for the rule's conditions [default: this client's]
+    #[arg(long, value_name = "IP")]
+    source_address: Option<String>,
+    /// Time for the rule's conditions, in RFC 3339 [default: now]
+    #[arg(long, value_name = "TIME")]
+    time: Option<String>,
+    /// Auth method for the rule's conditions [default: the token's]
+    #[arg(long, value_name = "METHOD")]
+    auth_method: Option<String>,
     /// API path, without /v1/
     #[arg(value_name = "PATH")]
     path: String,
@@ -60,6 +69,12 @@ impl Explain {
         let mut body = json!({
             "path": self.path.trim_start_matches('/'), "operation": operation,
         });
+        let facts = [&self.source_address, &self.time, &self.auth_method];
+        for (name, value) in ["source_address", "time", "auth_method"].into_iter().zip(facts) {
+            if let Some(value) = value {
+                body[name] = value.as_str().into();
+            }
+        }
         if self.policy.is_empty() {
             body["token"] = self.of_token.as_deref().or(own).into();
         } else {
@@ -149,7 +164,15 @@ mod tests {
     fn explain(policy: &[&str]) -> Explain {
         let policy = policy.iter().map(|name| (*name).to_owned()).collect();
         let operation = Operation::Update;
-        Explain { policy, of_token: None, operation, path: "/secret/data/a".into() }
+        Explain {
+            policy,
+            of_token: None,
+            source_address: None,
+            time: None,
+            auth_method: None,
+            operation,
+            path: "/secret/data/a".into(),
+        }
     }
 
     #[test]

@@ -111,8 +111,10 @@ fn as_body(value: &Value) -> Option<&Body> {
 }
 
 const START: Position = Position { line: 1, column: 1 };
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 14] = [
     "capabilities",
+    "conditions",
+    "control_group",
     "policy",
     "comment",
     "allowed_parameters",

@@ -343,6 +343,8 @@ pub(super) fn question(ask: &Ask) -> Question<'_> {
         parameters: ask.sent.as_ref(),
         wrap_ttl_ms: ask.wrap_s.map(|s| s * 1000),
         limit: PageLimit::of(ask.limit.as_ref()),
+        usage: None,
+        approved: &[],
     }
 }
 

@@ -1,0 +1,73 @@
+//! Requests that wait for approval.
+//!
+//! A request whose rule has a `control_group` is stored instead of run, and its caller gets a wrapping
+//! token. Approvers refer to it by that token's accessor. Unwrapping the token deletes the stored
+//! request in one log entry, and only then runs it, so an approval is used at most once. The request
+//! is authorized and audited again, with the requester's token.
+
+mod record;
+mod routes;
+
+use conclave_barrier::Transaction;
+
+pub(crate) use record::HeldRequest;
+pub(crate) use routes::ROUTES;
+
+use crate::call::Call;
+use crate::policy::Factor;
+use crate::routes::Ask;
+use crate::wrapping::{self, WrapInfo};
+use crate::{Core, Error, ErrorCode, Response, errors, rows};
+
+/// Stores the request, and responds with the token that will run it.
+pub(crate) async fn hold(
+    core: &Core,
+    call: &Call<'_>,
+    factors: &[Factor],
+    tx: &mut Transaction,
+) -> Result<Response, Error> {
+    let held = HeldRequest::new(call, factors)?;
+    if prost::Message::encoded_len(&held) > REQUEST_BYTES_MAX {
+        return Err(Error::invalid("a request that needs approval is limited to 128 KiB"));
+    }
+    let (mut all, mut own) = (0, 0);
+    for accessor in record::accessors(tx)? {
+        match HeldRequest::load(core, tx, &accessor, call.now_ms)? {
+            Some(other) => {
+                all += 1;
+                own += usize::from(other.entity_id == held.entity_id);
+            }
+            None => tx.delete(&rows::held_request(&accessor)).map_err(errors::from_barrier)?,
+        }
+    }
+    if all >= PENDING_MAX || own >= PENDING_PER_ENTITY_MAX {
+        return Err(Error::invalid(format!(
+            "too many requests wait for approval: the limits are {PENDING_PER_ENTITY_MAX} per \
+             entity and {PENDING_MAX} per namespace"
+        )));
+    }
+    let ttl_ms = factors.iter().map(|factor| factor.ttl_ms).min().unwrap_or_default();
+    let response = wrapping::placeholder(core, call, ttl_ms, tx).await?;
+    held.store(tx, &WrapInfo::read(&response.wrap_info.clone().unwrap_or_default()).accessor)?;
+    Ok(response)
+}
+
+/// If this wrapping token belongs to a held request, removes the request for the pipeline to run.
+pub(crate) fn release(ask: &mut Ask<'_>, accessor: &str) -> Result<(), Error> {
+    let Some(held) = HeldRequest::load(ask.core, ask.tx, accessor, ask.call.now_ms)? else {
+        return Ok(());
+    };
+    if !held.review(ask.core, ask.tx)?.approved {
+        return Err(Error::invalid("request needs further authorization"));
+    }
+    ask.released = Some(Box::new(held));
+    ask.tx.delete(&rows::held_request(accessor)).map_err(errors::from_barrier)
+}
+
+fn denied(reason: &str) -> Error {
+    Error::new(ErrorCode::PermissionDenied, format!("permission denied: {reason}"))
+}
+
+const PENDING_MAX: usize = 256;
+const PENDING_PER_ENTITY_MAX: usize = 16;
+const REQUEST_BYTES_MAX: usize = 128 << 10;

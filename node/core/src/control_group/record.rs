@@ -1,0 +1,207 @@
+//! A held request, stored at `held-requests/ACCESSOR`, and the approvals that count for it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use conclave_barrier::Transaction;
+use prost::Message;
+
+use super::{PENDING_MAX, denied};
+use crate::call::Call;
+use crate::canonical::fold_name;
+use crate::policy::{Factor, IdentityView};
+use crate::token::{self, TokenRecord};
+use crate::{Core, Error, ErrorCode, Operation, Request, Token, Wrap, WrapFormat};
+use crate::{errors, identity, rows};
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub(crate) struct HeldRequest {
+    #[prost(uint32, tag = "1")]
+    operation: u32,
+    /// Relative to the namespace that stores it.
+    #[prost(string, tag = "2")]
+    pub(super) path: String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(super) body: Bytes,
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub(super) query: BTreeMap<String, String>,
+    #[prost(uint64, optional, tag = "5")]
+    wrap_ttl_ms: Option<u64>,
+    /// The requester's token.
+    #[prost(string, tag = "6")]
+    token: String,
+    /// That token's namespace, which has the entities and groups.
+    #[prost(bytes = "vec", tag = "7")]
+    pub(super) home: Vec<u8>,
+    #[prost(string, tag = "8")]
+    pub(super) entity_id: String,
+    #[prost(message, repeated, tag = "9")]
+    pub(crate) factors: Vec<Factor>,
+    #[prost(string, repeated, tag = "10")]
+    pub(super) approver_ids: Vec<String>,
+    /// The path of the namespace that stores it.
+    #[prost(string, tag = "11")]
+    namespace: String,
+}
+
+/// A request's approvals, by the current entities and groups.
+pub(super) struct Review {
+    /// Empty if the entity is disabled or deleted.
+    pub(super) requester: IdentityView,
+    pub(super) approvers: Vec<IdentityView>,
+    pub(super) approved: bool,
+}
+
+impl HeldRequest {
+    pub(super) fn new(call: &Call<'_>, factors: &[Factor]) -> Result<Self, Error> {
+        // Without an entity, nothing would show that an approver is someone else.
+        let (Some(entity), Some(caller), Some(token)) =
+            (call.permit.holder(), &call.permit.caller, &call.request.token)
+        else {
+            return Err(denied("this request needs approval, so its token needs an entity"));
+        };
+        let (body, query) = call.request.parameters();
+        Ok(Self {
+            operation: call.request.operation as u32,
+            namespace: call.place.namespace.path.clone(),
+            path: call.place.path.as_str().into(),
+            body,
+            query,
+            wrap_ttl_ms: call.request.wrap.map(|wrap| wrap.ttl_ms),
+            token: token.expose().into(),
+            home: caller.record.namespace.clone(),
+            entity_id: entity.id().into(),
+            factors: factors.to_vec(),
+            approver_ids: Vec::new(),
+        })
+    }
+
+    /// Returns `None` once the wrapping token is expired, revoked or used.
+    pub(crate) fn load(
+        core: &Core,
+        tx: &mut Transaction,
+        accessor: &str,
+        now_ms: u64,
+    ) -> Result<Option<Self>, Error> {
+        let wrapping = token::find_by_accessor(&core.barrier, tx, accessor)?;
+        if !wrapping.is_some_and(|(_, token)| token.lives(now_ms)) {
+            return Ok(None);
+        }
+        let row = tx.get(&rows::held_request(accessor)).map_err(errors::from_barrier)?;
+        row.map(|row| Self::decode(row.value).map_err(|_| corrupt())).transpose()
+    }
+
+    pub(super) fn store(&self, tx: &mut Transaction, accessor: &str) -> Result<(), Error> {
+        let row = self.encode_to_vec().into();
+        tx.put(&rows::held_request(accessor), row).map_err(errors::from_barrier)
+    }
+
+    pub(super) fn operation(&self) -> Result<Operation, Error> {
+        Operation::from_wire(self.operation).ok_or_else(corrupt)
+    }
+
+    /// The request to run. It comes from where `unwrap` came from, and shares its ID.
+    pub(crate) fn request(&self, unwrap: &Request) -> Result<Request, Error> {
+        let wrap = self.wrap_ttl_ms.map(|ttl_ms| Wrap { ttl_ms, format: WrapFormat::Token });
+        Ok(Request {
+            id: unwrap.id.clone(),
+            operation: self.operation()?,
+            path: self.path.clone(),
+            namespace: self.namespace.clone(),
+            token: Some(Token::new(self.token.clone())),
+            body: self.body.clone(),
+            query: self.query.clone(),
+            client: unwrap.client,
+            headers: BTreeMap::new(),
+            forwarded_from: unwrap.forwarded_from.clone(),
+            idempotency: None,
+            read_level: Default::default(),
+            wrap: wrap.or(unwrap.wrap),
+            codes: Default::default(),
+            kv_mount: String::new(),
+            time_limit: unwrap.time_limit,
+        })
+    }
+
+    /// Entities that have been merged count as one. An approver who has left the group does not count.
+    pub(super) fn review(&self, core: &Core, tx: &mut Transaction) -> Result<Review, Error> {
+        let home = TokenRecord { namespace: self.home.clone(), ..TokenRecord::default() };
+        core.at_home(tx, home.namespace()?, |tx| {
+            let requester = entity(tx, &self.entity_id)?;
+            let mut approvers = Vec::new();
+            for id in &self.approver_ids {
+                let one = entity(tx, id)?;
+                if one.id != requester.id && self.accepts(&one) && !approvers.contains(&one) {
+                    approvers.push(one);
+                }
+            }
+            let approved = self.factors.iter().all(|factor| {
+                let members = approvers.iter().filter(|one| is_member(one, factor));
+                members.count() as u64 >= factor.approvals
+            });
+            Ok(Review { requester, approvers, approved })
+        })
+    }
+
+    /// Whether an entity of the requester's namespace is in one of the approving groups.
+    pub(super) fn accepts(&self, entity: &IdentityView) -> bool {
+        self.factors.iter().any(|factor| is_member(entity, factor))
+    }
+}
+
+/// The accessors of the namespace's stored requests, including expired ones.
+pub(super) fn accessors(tx: &mut Transaction) -> Result<Vec<String>, Error> {
+    Ok(tx.list(&rows::held_requests(), None, PENDING_MAX).map_err(errors::from_barrier)?.names)
+}
+
+fn entity(tx: &mut Transaction, id: &str) -> Result<IdentityView, Error> {
+    match identity::holder(tx, id) {
+        Err(error) if error.code == ErrorCode::PermissionDenied => Ok(IdentityView::default()),
+        found => Ok(found?.map(|entity| entity.view).unwrap_or_default()),
+    }
+}
+
+fn is_member(entity: &IdentityView, factor: &Factor) -> bool {
+    entity.groups.iter().any(|group| {
+        factor.group_ids.contains(&group.id)
+            || factor.group_names.iter().any(|name| *name == fold_name(&group.name))
+    })
+}
+
+fn corrupt() -> Error {
+    Error::internal("a held request is corrupt")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let factor = Factor {
+            name: "f".into(),
+            group_names: vec!["g".into()],
+            group_ids: vec!["i".into()],
+            approvals: 2,
+            capabilities: vec!["c".into()],
+            ttl_ms: 3,
+        };
+        let held = HeldRequest {
+            operation: 2,
+            path: "p".into(),
+            body: "b".into(),
+            query: [("k".into(), "v".into())].into(),
+            wrap_ttl_ms: Some(5),
+            token: "t".into(),
+            home: b"h".into(),
+            entity_id: "e".into(),
+            factors: vec![factor],
+            approver_ids: vec!["a".into()],
+            namespace: "n".into(),
+        };
+        let golden = b"\x08\x02\x12\x01p\x1a\x01b\x22\x06\x0a\x01k\x12\x01v\x28\x05\x32\x01t\x3a\x01h\
+            \x42\x01e\x4a\x10\x0a\x01f\x12\x01g\x1a\x01i\x20\x02\x2a\x01c\x30\x03\x52\x01a\x5a\x01n";
+        assert_eq!(held.encode_to_vec(), golden);
+    }
+}

@@ -143,6 +143,11 @@ pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
             words.push(word);
             break;
         }
+        // From the destination on, the words belong to ssh.
+        if command.get_name() == "ssh" && !word.as_encoded_bytes().starts_with(b"-") {
+            words.extend(["--".into(), word]);
+            break;
+        }
         command = command.find_subcommand(&word).unwrap_or(command);
         let word = with_two_dashes(word);
         let find = |word: &OsStr| {

@@ -11,10 +11,13 @@ use conclave_mount::Engine;
 /// The engines and auth methods that `conclaved` adds to those built into the runtime.
 pub fn engines() -> Vec<Arc<dyn Engine>> {
     vec![
+        Arc::new(conclave_cert::auth()),
         Arc::new(conclave_database::engine()),
         Arc::new(conclave_jwt::jwt()),
         Arc::new(conclave_jwt::oidc()),
         Arc::new(conclave_pki::engine()),
+        Arc::new(conclave_ssh::engine()),
+        Arc::new(conclave_totp::engine()),
         Arc::new(conclave_transit::engine()),
     ]
 }

@@ -30,6 +30,7 @@ mod second_factor;
 mod secrets;
 pub(crate) mod server;
 mod sibling;
+mod ssh;
 mod status;
 mod token;
 mod unwrap;
@@ -128,6 +129,9 @@ pub(crate) enum Command {
   conclave operator unseal")]
     #[command(subcommand)]
     Operator(operator::Operator),
+    /// Connect to a host with an SSH certificate or a one-time password
+    #[command(after_help = "Example:\n  conclave ssh -mode=ca -role=admin deploy@web-1 uptime")]
+    Ssh(Box<ssh::Ssh>),
     /// Show a node's seal and HA status; exits with 0 if unsealed, 1 on error, 2 if sealed
     #[command(after_help = "Example:\n  conclave status -address=https://node-1:8200")]
     Status(status::Status),
@@ -177,6 +181,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Audit(audit) => audit.run(context).await,
         Command::PathHelp(path_help) => path_help.run(context).await,
         Command::Operator(operator) => operator.run(context).await,
+        Command::Ssh(ssh) => ssh.run(context).await,
         Command::Status(status) => status.run(context).await,
         Command::Monitor(monitor) => monitor.run(context).await,
         Command::Debug(debug) => debug.run(context).await,

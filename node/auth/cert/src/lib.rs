@@ -1,1 +1,69 @@
 //! The TLS certificate auth method.
+//!
+//! The listener proves only that the client holds a certificate's key. This crate decides whether a role
+//! trusts that certificate. Roles and CRLs are read in the login's own transaction, so a revocation
+//! applies on every node once it is acknowledged.
+
+mod config;
+mod crls;
+mod roles;
+
+mod login;
+
+mod chain;
+mod constraints;
+mod ocsp;
+
+use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
+
+/// The most roles or CRLs that a login reads.
+const NAMES_MAX: usize = 10_000;
+
+/// The auth method of type `cert`.
+pub fn auth() -> Router {
+    Router::auth("cert")
+        .serving([
+            post("login", "Log in with the TLS client certificate.", login::login)
+                .public()
+                .concurrent(),
+            get("config", "Read the configuration.", config::read),
+            post("config", "Update the configuration.", config::write),
+            list("certs/", "List the roles.", roles::list),
+            get("certs/:name", "Read a role.", roles::read).lowercase(),
+            post("certs/:name", "Create or update a role.", roles::write),
+            delete("certs/:name", "Delete a role.", roles::delete),
+            list("crls/", "List the CRLs.", crls::list),
+            get("crls/:name", "Read a CRL's serial numbers.", crls::read).lowercase(),
+            post("crls/:name", "Store a CRL, or follow one at a URL.", crls::write),
+            delete("crls/:name", "Delete a CRL.", crls::delete),
+        ])
+        .job("crls/:name", crls::refresh)
+        .on_renew_login(login::renew)
+        .with_login_role(login::role_name)
+        .with_token_fields(roles::token_fields)
+}
+
+fn names(cx: &mut Context<'_>, directory: &str) -> Result<Vec<String>, EngineError> {
+    let page = cx.storage().list(directory, None, NAMES_MAX)?;
+    if page.more {
+        return Err(EngineError::invalid(format!(
+            "the mount has more than {NAMES_MAX} {directory}"
+        )));
+    }
+    Ok(page.names)
+}
+
+/// Reports an X.509 error as a fault in `field`.
+fn invalid(field: &'static str) -> impl Fn(conclave_x509::Error) -> EngineError {
+    move |error| EngineError::invalid(format!("invalid {field}: {error}"))
+}
+
+/// Replaces `field` if the request has a value for it.
+fn update<T>(field: &mut T, value: Option<T>) {
+    if let Some(value) = value {
+        *field = value;
+    }
+}
+
+#[cfg(test)]
+mod tests;

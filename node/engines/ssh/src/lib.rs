@@ -1,1 +1,54 @@
-//! The SSH secrets engine.
+//! The SSH secrets engine: OpenSSH certificates and one-time passwords.
+//!
+//! The CA's private key is never returned. Certificates are not stored, so every node signs them. A
+//! one-time password is stored as a hash, and the log entry that verifies it also deletes it.
+
+mod ca;
+mod roles;
+
+mod otp;
+mod sign;
+
+mod certificate;
+mod keys;
+
+use conclave_mount::{Router, delete, get, list, post};
+
+/// The secrets engine of type `ssh`.
+pub fn engine() -> Router {
+    Router::secrets("ssh")
+        .serving([
+            get("config/ca", "Read the CA's public key.", ca::read),
+            post("config/ca", "Generate or import the CA key.", ca::write),
+            delete("config/ca", "Delete the CA key.", ca::delete),
+            get("public_key", "Read the CA's public key as text.", ca::public_key).public(),
+            list("roles/", "List the roles.", roles::list),
+            get("roles/:role", "Read a role.", roles::read),
+            post("roles/:role", "Create or replace a role.", roles::write),
+            delete("roles/:role", "Delete a role.", roles::delete),
+            post("sign/:role", "Sign a public key.", sign::sign).read_only(),
+            post("issue/:role", "Generate a key pair and sign it.", sign::issue).read_only(),
+            post("creds/:role", "Generate a one-time password.", otp::generate).concurrent(),
+            post("verify", "Verify and spend a one-time password.", otp::verify)
+                .public()
+                .concurrent(),
+            post("lookup", "List the OTP roles that allow an address.", otp::lookup).read_only(),
+            get("config/zeroaddress", "Read which roles allow any address.", otp::read_open_roles),
+            post("config/zeroaddress", "Set which roles allow any address.", otp::write_open_roles),
+            delete(
+                "config/zeroaddress",
+                "Restrict all roles to their CIDR blocks.",
+                otp::delete_open_roles,
+            ),
+            delete("tidy/dynamic-keys", "Remove keys of Vault's former dynamic mode.", roles::tidy),
+        ])
+        .on_revoke(otp::revoke)
+}
+
+/// The entries of a comma-separated list.
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
+}
+
+#[cfg(test)]
+mod tests;

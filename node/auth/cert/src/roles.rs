@@ -1,0 +1,269 @@
+//! Roles, which the API calls `certs`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use conclave_mount::fields::{DurationMs, Flag, Pairs, TextList, Whole};
+use conclave_mount::{
+    Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields, TokenFieldsBody,
+};
+use conclave_x509::{Certificate, Oid, oid};
+use prost::Message;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::constraints::RequiredExtension;
+use crate::ocsp::SERVERS_MAX;
+use crate::{invalid, update};
+
+/// The metadata key that holds a login's role.
+pub(crate) const METADATA_KEY: &str = "cert_name";
+
+const ANY_PURPOSE: Oid = Oid::new_unwrap("2.5.29.37.0");
+
+/// A role with its certificates parsed.
+pub(crate) struct Role {
+    pub(crate) record: RoleRecord,
+    pub(crate) certificates: Vec<Certificate>,
+    pub(crate) ocsp_cas: Vec<Certificate>,
+}
+
+/// A stored role; [`RoleRequest`] describes the fields. Tags are never reused.
+#[derive(Serialize, Message)]
+pub(crate) struct RoleRecord {
+    #[prost(message, required, tag = "1")]
+    #[serde(skip)]
+    pub(crate) token: TokenFields,
+    #[prost(string, repeated, tag = "2")]
+    #[serde(skip)]
+    deprecated_fields: Vec<String>,
+    #[prost(string, tag = "3")]
+    pub(crate) certificate: String,
+    #[prost(string, tag = "4")]
+    pub(crate) display_name: String,
+    #[prost(string, repeated, tag = "5")]
+    pub(crate) allowed_names: Vec<String>,
+    #[prost(string, repeated, tag = "6")]
+    pub(crate) allowed_common_names: Vec<String>,
+    #[prost(string, repeated, tag = "7")]
+    pub(crate) allowed_dns_sans: Vec<String>,
+    #[prost(string, repeated, tag = "8")]
+    pub(crate) allowed_email_sans: Vec<String>,
+    #[prost(string, repeated, tag = "9")]
+    pub(crate) allowed_uri_sans: Vec<String>,
+    #[prost(string, repeated, tag = "10")]
+    pub(crate) allowed_organizations: Vec<String>,
+    #[prost(string, repeated, tag = "11")]
+    pub(crate) allowed_organizational_units: Vec<String>,
+    #[prost(string, repeated, tag = "12")]
+    pub(crate) required_extensions: Vec<String>,
+    #[prost(string, repeated, tag = "13")]
+    pub(crate) allowed_metadata_extensions: Vec<String>,
+    #[prost(btree_map = "string, string", tag = "14")]
+    pub(crate) alias_metadata: BTreeMap<String, String>,
+    #[prost(bool, tag = "15")]
+    pub(crate) ocsp_enabled: bool,
+    #[prost(string, tag = "16")]
+    pub(crate) ocsp_ca_certificates: String,
+    #[prost(string, repeated, tag = "17")]
+    pub(crate) ocsp_servers_override: Vec<String>,
+    #[prost(bool, tag = "18")]
+    pub(crate) ocsp_fail_open: bool,
+    #[prost(bool, tag = "19")]
+    pub(crate) ocsp_query_all_servers: bool,
+    #[prost(uint64, tag = "20")]
+    pub(crate) ocsp_this_update_max_age: u64,
+    #[prost(uint64, tag = "21")]
+    pub(crate) ocsp_max_retries: u64,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct RoleRequest {
+    /// The trusted CA certificates, or a single client's certificate, in PEM.
+    certificate: Option<String>,
+    /// The display name of tokens. Defaults to the role's name.
+    display_name: Option<String>,
+    /// Deprecated: globs for the common name, or a DNS or email name.
+    allowed_names: Option<TextList>,
+    /// Globs for the common name.
+    allowed_common_names: Option<TextList>,
+    /// Globs, of which one must match a DNS name.
+    allowed_dns_sans: Option<TextList>,
+    /// Globs, of which one must match an email address.
+    allowed_email_sans: Option<TextList>,
+    /// Globs, of which one must match a URI.
+    allowed_uri_sans: Option<TextList>,
+    /// Globs, of which one must match an organization.
+    allowed_organizations: Option<TextList>,
+    /// Globs, of which one must match an organizational unit.
+    allowed_organizational_units: Option<TextList>,
+    /// Extensions that must all match, as `OID:GLOB` or `hex:OID:GLOB`.
+    required_extensions: Option<TextList>,
+    /// OIDs of extensions to copy into the token's metadata.
+    allowed_metadata_extensions: Option<TextList>,
+    /// Metadata for the entity alias.
+    alias_metadata: Option<Pairs>,
+    /// Check the client's certificate with OCSP.
+    ocsp_enabled: Option<Flag>,
+    /// Additional certificates that may sign OCSP responses, in PEM.
+    ocsp_ca_certificates: Option<String>,
+    /// Responder URLs to use instead of those in the certificate.
+    ocsp_servers_override: Option<TextList>,
+    /// Allow the login if the status cannot be determined.
+    ocsp_fail_open: Option<Flag>,
+    /// Require a good status from every responder instead of one.
+    ocsp_query_all_servers: Option<Flag>,
+    /// The maximum age of a response; 0 means no limit.
+    ocsp_this_update_max_age: Option<DurationMs>,
+    /// Retries per responder. Defaults to 4.
+    ocsp_max_retries: Option<Whole>,
+    /// Deprecated: use `token_ttl`.
+    lease: Option<DurationMs>,
+    #[serde(flatten)]
+    deprecated: DeprecatedTokenFields,
+    #[serde(flatten)]
+    token: TokenFieldsBody,
+}
+
+pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    cx.list("certs")
+}
+
+pub(crate) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let role: RoleRecord = cx.load(&row(cx.param("name")))?.ok_or_else(EngineError::not_found)?;
+    let mut data = json!(role);
+    // Vault returns `null` for an unset list.
+    let values = data.as_object_mut().into_iter().flat_map(|fields| fields.values_mut());
+    values
+        .filter(|value| value.as_array().is_some_and(Vec::is_empty))
+        .for_each(|value| *value = Value::Null);
+    role.token.extend_response(&mut data, &role.deprecated_fields);
+    Response::json(&data)
+}
+
+pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), EngineError> {
+    let name = cx.param("name");
+    let new = || RoleRecord { ocsp_max_retries: 4, ..RoleRecord::default() };
+    let mut record = cx.load(&row(name))?.unwrap_or_else(new);
+    body.apply(&mut record)?;
+    if record.display_name.is_empty() {
+        record.display_name = name.into();
+    }
+    let mut role = Role::parse(record)?;
+    role.check().map_err(EngineError::invalid)?;
+    // A pasted bundle may hold a private key, which readers of the role must not get.
+    for (text, parsed) in [
+        (&mut role.record.certificate, &role.certificates),
+        (&mut role.record.ocsp_ca_certificates, &role.ocsp_cas),
+    ] {
+        if text.contains("PRIVATE KEY") {
+            *text = parsed.iter().map(|certificate| certificate.to_pem() + "\n").collect();
+        }
+    }
+    cx.store(&row(name), &role.record)
+}
+
+pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    cx.delete(&row(cx.param("name")))
+}
+
+pub(crate) fn load(cx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, EngineError> {
+    cx.cached(&row(name), Role::parse)
+}
+
+/// The current token settings of a login's role.
+pub(crate) fn token_fields(
+    metadata: &BTreeMap<String, String>,
+    storage: &mut dyn Storage,
+) -> Result<Option<TokenFields>, EngineError> {
+    let Some(name) = metadata.get(METADATA_KEY) else { return Ok(None) };
+    let role = storage.get(&row(name))?.map(|row| RoleRecord::decode(row.value)).transpose();
+    Ok(role.map_err(|_| EngineError::internal("cannot decode a role"))?.map(|role| role.token))
+}
+
+fn row(name: &str) -> String {
+    format!("certs/{name}")
+}
+
+impl RoleRequest {
+    fn apply(self, role: &mut RoleRecord) -> Result<(), EngineError> {
+        for (field, list) in [
+            (&mut role.allowed_names, self.allowed_names),
+            (&mut role.allowed_common_names, self.allowed_common_names),
+            (&mut role.allowed_dns_sans, self.allowed_dns_sans),
+            (&mut role.allowed_email_sans, self.allowed_email_sans),
+            (&mut role.allowed_uri_sans, self.allowed_uri_sans),
+            (&mut role.allowed_organizations, self.allowed_organizations),
+            (&mut role.allowed_organizational_units, self.allowed_organizational_units),
+            (&mut role.required_extensions, self.required_extensions),
+            (&mut role.allowed_metadata_extensions, self.allowed_metadata_extensions),
+            (&mut role.ocsp_servers_override, self.ocsp_servers_override),
+        ] {
+            update(field, list.map(|list| list.0));
+        }
+        update(&mut role.certificate, self.certificate);
+        update(&mut role.display_name, self.display_name);
+        update(&mut role.alias_metadata, self.alias_metadata.map(|pairs| pairs.0));
+        update(&mut role.ocsp_enabled, self.ocsp_enabled.map(|flag| flag.0));
+        update(&mut role.ocsp_ca_certificates, self.ocsp_ca_certificates);
+        update(&mut role.ocsp_fail_open, self.ocsp_fail_open.map(|flag| flag.0));
+        update(&mut role.ocsp_query_all_servers, self.ocsp_query_all_servers.map(|flag| flag.0));
+        update(
+            &mut role.ocsp_this_update_max_age,
+            self.ocsp_this_update_max_age.map(|ms| ms.0.div_ceil(1000)),
+        );
+        update(&mut role.ocsp_max_retries, self.ocsp_max_retries.map(|count| count.0));
+        update(&mut role.token.ttl_ms, self.lease.map(|ms| ms.0));
+        self.deprecated.apply(&mut role.token, &mut role.deprecated_fields)?;
+        self.token.apply(&mut role.token)
+    }
+}
+
+impl Role {
+    fn parse(record: RoleRecord) -> Result<Self, EngineError> {
+        let certificates =
+            Certificate::all_from_pem(&record.certificate).map_err(invalid("'certificate'"))?;
+        let ocsp_cas = match record.ocsp_ca_certificates.trim() {
+            "" => Vec::new(),
+            text => Certificate::all_from_pem(text).map_err(invalid("'ocsp_ca_certificates'"))?,
+        };
+        Ok(Self { record, certificates, ocsp_cas })
+    }
+
+    fn check(&self) -> Result<(), String> {
+        for pinned in self.certificates.iter().filter(|certificate| !certificate.is_ca()) {
+            let purposes = pinned.extended_key_usage();
+            if !(purposes.is_empty()
+                || purposes.contains(&oid::CLIENT_AUTH)
+                || purposes.contains(&ANY_PURPOSE))
+            {
+                return Err(
+                    "'certificate' is not a CA and does not allow client authentication".into()
+                );
+            }
+        }
+        if self
+            .record
+            .required_extensions
+            .iter()
+            .any(|text| RequiredExtension::parse(text).is_none())
+        {
+            return Err("'required_extensions' must list OID:VALUE or hex:OID:VALUE".into());
+        }
+        if self.record.allowed_metadata_extensions.iter().any(|id| Oid::new(id).is_err()) {
+            return Err("'allowed_metadata_extensions' must list OIDs".into());
+        }
+        let servers = &self.record.ocsp_servers_override;
+        let is_url = |url: &String| {
+            url.parse()
+                .is_ok_and(|url: http::Uri| matches!(url.scheme_str(), Some("http" | "https")))
+        };
+        if servers.len() > SERVERS_MAX || !servers.iter().all(is_url) {
+            return Err(format!(
+                "'ocsp_servers_override' must list at most {SERVERS_MAX} HTTP URLs"
+            ));
+        }
+        Ok(())
+    }
+}

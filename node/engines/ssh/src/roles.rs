@@ -1,0 +1,270 @@
+//! Roles. A write replaces the whole role, so one type is the request, the record and the response.
+
+use std::collections::BTreeMap;
+
+use conclave_mount::fields::{DurationMs, Pairs, WholeList};
+use conclave_mount::{Context, EngineError, Networks, Response};
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
+
+use crate::{entries, otp};
+
+/// The constraints on certificates or one-time passwords. Durations are in seconds.
+#[derive(Deserialize, Serialize, JsonSchema, prost::Message)]
+#[serde(default)]
+pub(crate) struct Role {
+    /// `ca` or `otp`.
+    #[prost(string, tag = "1")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) key_type: String,
+    /// The user if a request names none.
+    #[prost(string, tag = "2")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) default_user: String,
+    /// Whether `default_user` is an identity template.
+    #[prost(bool, tag = "3")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) default_user_template: bool,
+    /// Comma-separated users, or `*`. If empty, only `default_user` is allowed.
+    #[prost(string, tag = "4")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allowed_users: String,
+    /// Whether `allowed_users` holds identity templates.
+    #[prost(bool, tag = "5")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allowed_users_template: bool,
+    /// Comma-separated domains of host certificates, or `*`.
+    #[prost(string, tag = "6")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allowed_domains: String,
+    /// Whether `allowed_domains` holds identity templates.
+    #[prost(bool, tag = "7")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allowed_domains_template: bool,
+    /// Let one identity value supply several comma-separated names.
+    #[prost(bool, tag = "8")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allow_commas_in_identity_templates: bool,
+    /// Sign user certificates.
+    #[prost(bool, tag = "9")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allow_user_certificates: bool,
+    /// Sign host certificates.
+    #[prost(bool, tag = "10")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allow_host_certificates: bool,
+    /// Allow the names in `allowed_domains` themselves.
+    #[prost(bool, tag = "11")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allow_bare_domains: bool,
+    /// Allow names below `allowed_domains`.
+    #[prost(bool, tag = "12")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allow_subdomains: bool,
+    /// Sign certificates without principals, which may be valid for any name.
+    #[prost(bool, tag = "13")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allow_empty_principals: bool,
+    /// Let requests set `key_id`.
+    #[prost(bool, tag = "14")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allow_user_key_ids: bool,
+    /// The key ID, with `{{token_display_name}}`, `{{role_name}}` and `{{public_key_hash}}`.
+    #[prost(string, tag = "15")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) key_id_format: String,
+    /// Comma-separated critical options that requests may set. Empty allows all.
+    #[prost(string, tag = "16")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allowed_critical_options: String,
+    /// The critical options if a request sets none.
+    #[prost(btree_map = "string, string", tag = "17")]
+    #[serde(deserialize_with = "pairs")]
+    pub(crate) default_critical_options: BTreeMap<String, String>,
+    /// Comma-separated extensions that requests may set, or `*`. Empty allows none.
+    #[prost(string, tag = "18")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allowed_extensions: String,
+    /// The extensions if a request sets none.
+    #[prost(btree_map = "string, string", tag = "19")]
+    #[serde(deserialize_with = "pairs")]
+    pub(crate) default_extensions: BTreeMap<String, String>,
+    /// Whether the values of `default_extensions` are identity templates.
+    #[prost(bool, tag = "20")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) default_extensions_template: bool,
+    /// The allowed sizes in bits, by key type. Empty allows any key.
+    #[prost(btree_map = "string, message", tag = "21")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) allowed_user_key_lengths: BTreeMap<String, Sizes>,
+    /// The signature algorithm of an RSA CA: `rsa-sha2-256` (the default) or `rsa-sha2-512`.
+    #[prost(string, tag = "22")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) algorithm_signer: String,
+    /// The default lifetime. Defaults to the mount's.
+    #[prost(uint64, tag = "23")]
+    #[serde(deserialize_with = "seconds")]
+    #[schemars(with = "DurationMs")]
+    pub(crate) ttl: u64,
+    /// The longest lifetime. Defaults to the mount's.
+    #[prost(uint64, tag = "24")]
+    #[serde(deserialize_with = "seconds")]
+    #[schemars(with = "DurationMs")]
+    pub(crate) max_ttl: u64,
+    /// How far certificates are backdated. Defaults to 30 seconds.
+    #[prost(uint64, tag = "25", default = "30")]
+    #[serde(deserialize_with = "seconds")]
+    #[schemars(with = "DurationMs")]
+    pub(crate) not_before_duration: u64,
+    /// Comma-separated CIDR blocks of the hosts that passwords are issued for.
+    #[prost(string, tag = "26")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) cidr_list: String,
+    /// Comma-separated exceptions to `cidr_list`.
+    #[prost(string, tag = "27")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) exclude_cidr_list: String,
+    /// The SSH port that is returned with a password. Defaults to 22.
+    #[prost(uint64, tag = "28")]
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) port: u64,
+}
+
+/// The allowed sizes of one key type.
+#[derive(PartialEq, Deserialize, Serialize, JsonSchema, prost::Message)]
+#[serde(transparent)]
+pub(crate) struct Sizes {
+    #[prost(uint64, repeated, tag = "1")]
+    #[serde(deserialize_with = "integers")]
+    pub(crate) bits: Vec<u64>,
+}
+
+pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let page = cx.list("roles")?;
+    let mut data: Value =
+        serde_json::from_slice(page.data.as_deref().unwrap_or_default()).unwrap_or_default();
+    for name in Vec::<String>::deserialize(data["keys"].clone()).unwrap_or_default() {
+        let role: Role = cx.load(&row(&name))?.unwrap_or_default();
+        data["key_info"][name] = json!({"key_type": role.key_type});
+    }
+    Ok(Response { has_more: page.has_more, ..Response::json(&data)? })
+}
+
+pub(crate) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let role: Role = cx.load(&row(cx.param("role")))?.ok_or_else(EngineError::not_found)?;
+    let (mut data, is_otp) = (json!(role), role.key_type == "otp");
+    if let Some(fields) = data.as_object_mut() {
+        fields.retain(|name, value| match name.as_str() {
+            "key_type" | "default_user" | "allowed_users" => true,
+            "cidr_list" | "exclude_cidr_list" | "port" => is_otp,
+            "ttl" | "max_ttl" => !is_otp || *value != 0,
+            _ => !is_otp,
+        });
+    }
+    Response::json(&data)
+}
+
+pub(crate) async fn write(mut cx: Context<'_>, mut role: Role) -> Result<(), EngineError> {
+    role.key_type.make_ascii_lowercase();
+    if role.port == 0 {
+        role.port = 22;
+    }
+    if role.algorithm_signer.is_empty() {
+        role.algorithm_signer = "default".into();
+    }
+    role.check().map_err(EngineError::invalid)?;
+    role.networks()?;
+    cx.store(&row(cx.param("role")), &role)
+}
+
+pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let name = cx.param("role");
+    otp::forget_role(&mut cx, name)?;
+    cx.delete(&row(name))
+}
+
+/// This engine never had the dynamic mode, so there are no such keys.
+pub(crate) async fn tidy(_: Context<'_>) -> Result<Response, EngineError> {
+    Response::json(&json!({"message": "Removed 0 of 0 host keys."}))
+}
+
+/// The role in the path, which must be of this `key_type`.
+pub(crate) fn load(cx: &mut Context<'_>, key_type: &str) -> Result<Role, EngineError> {
+    let name = cx.param("role");
+    match cx.load::<Role>(&row(name))? {
+        Some(role) if role.key_type == key_type => Ok(role),
+        Some(_) => {
+            Err(EngineError::invalid(format!("this path needs a role with key_type={key_type}")))
+        }
+        None => Err(EngineError::invalid(format!("unknown role: {name}"))),
+    }
+}
+
+pub(crate) fn row(name: &str) -> String {
+    format!("roles/{name}")
+}
+
+impl Role {
+    /// Fills `text` with the caller's identity if it is a template.
+    pub(crate) fn render(
+        &self,
+        cx: &mut Context<'_>,
+        text: &str,
+        is_template: bool,
+    ) -> Result<Option<String>, EngineError> {
+        match (is_template, self.allow_commas_in_identity_templates) {
+            (false, _) => Ok(Some(text.to_owned())),
+            (true, false) => cx.render(text),
+            (true, true) => cx.render_with(text, |value| !value.contains('*')),
+        }
+    }
+
+    /// The allowed and the excluded networks.
+    pub(crate) fn networks(&self) -> Result<(Networks, Networks), EngineError> {
+        let parse = |field: &str, list: &str| {
+            let networks = Networks::parse(&entries(list).map(str::to_owned).collect::<Vec<_>>());
+            networks.map_err(|_| EngineError::invalid(format!("'{field}' must list CIDR blocks")))
+        };
+        Ok((
+            parse("cidr_list", &self.cidr_list)?,
+            parse("exclude_cidr_list", &self.exclude_cidr_list)?,
+        ))
+    }
+
+    fn check(&self) -> Result<(), &'static str> {
+        if self.max_ttl > 0 && self.ttl > self.max_ttl {
+            return Err("'ttl' must not exceed 'max_ttl'");
+        }
+        if !["default", "rsa-sha2-256", "rsa-sha2-512"].contains(&self.algorithm_signer.as_str()) {
+            return Err("'algorithm_signer' must be default, rsa-sha2-256 or rsa-sha2-512");
+        }
+        match self.key_type.as_str() {
+            "otp" if self.default_user.is_empty() => Err("an OTP role needs 'default_user'"),
+            "otp" if u16::try_from(self.port).is_err() => Err("'port' must be at most 65535"),
+            "ca" if !self.allow_user_certificates && !self.allow_host_certificates => {
+                Err("set 'allow_user_certificates' or 'allow_host_certificates'")
+            }
+            "otp" | "ca" => Ok(()),
+            _ => Err("'key_type' must be ca or otp"),
+        }
+    }
+}
+
+fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    field: D,
+) -> Result<T, D::Error> {
+    Ok(Option::deserialize(field)?.unwrap_or_default())
+}
+
+fn seconds<'de, D: Deserializer<'de>>(field: D) -> Result<u64, D::Error> {
+    Ok(Option::<DurationMs>::deserialize(field)?.map_or(0, |ms| ms.0.div_ceil(1000)))
+}
+
+fn pairs<'de, D: Deserializer<'de>>(field: D) -> Result<BTreeMap<String, String>, D::Error> {
+    nullable(field).map(|Pairs(pairs)| pairs)
+}
+
+fn integers<'de, D: Deserializer<'de>>(field: D) -> Result<Vec<u64>, D::Error> {
+    nullable(field).map(|WholeList(integers)| integers)
+}

@@ -1,0 +1,266 @@
+//! The `sign` and `issue` endpoints, which apply a role's constraints alike.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_mount::fields::{DurationMs, Pairs, TextList};
+use conclave_mount::{Context, EngineError, Json};
+use conclave_x509::{Hash, PrivateKey};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use ssh_key::certificate::CertType;
+use ssh_key::{LineEnding, PublicKey};
+
+use crate::certificate::Claims;
+use crate::keys::{self, internal};
+use crate::roles::{self, Role};
+use crate::{ca, entries};
+
+/// OpenSSH rejects a certificate with more.
+const PRINCIPALS_MAX: usize = 256;
+
+type Options = BTreeMap<String, String>;
+
+#[derive(Deserialize, JsonSchema)]
+struct ClaimsRequest {
+    /// `user` (the default) or `host`.
+    cert_type: Option<String>,
+    /// User or host names. Defaults to the role's `default_user`.
+    valid_principals: Option<TextList>,
+    /// The ID that sshd logs. Needs the role's `allow_user_key_ids`.
+    key_id: Option<String>,
+    /// The certificate's lifetime. Defaults to the role's.
+    ttl: Option<DurationMs>,
+    /// Replaces the role's default critical options.
+    critical_options: Option<Pairs>,
+    /// Replaces the role's default extensions.
+    extensions: Option<Pairs>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct SignRequest {
+    /// The SSH public key to sign.
+    public_key: String,
+    #[serde(flatten)]
+    claims: ClaimsRequest,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct IssueRequest {
+    /// `rsa` (the default), `ec` or `ed25519`.
+    key_type: Option<String>,
+    /// Defaults to 4096 for RSA and 256 for EC.
+    key_bits: Option<u32>,
+    #[serde(flatten)]
+    claims: ClaimsRequest,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Signed {
+    /// The serial number, in hexadecimal.
+    serial_number: String,
+    /// The certificate.
+    signed_key: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct KeyPair {
+    /// The private key, in OpenSSH format.
+    private_key: String,
+    /// `rsa`, `ec` or `ed25519`.
+    private_key_type: &'static str,
+    #[serde(flatten)]
+    signed: Signed,
+}
+
+pub(crate) async fn sign(
+    mut cx: Context<'_>,
+    body: SignRequest,
+) -> Result<Json<Signed>, EngineError> {
+    let role = roles::load(&mut cx, "ca")?;
+    let claims = body.claims.check(&mut cx, &role)?;
+    certify(&mut cx, &role, claims, &keys::parse_public(&body.public_key)?).map(Json)
+}
+
+pub(crate) async fn issue(
+    mut cx: Context<'_>,
+    body: IssueRequest,
+) -> Result<Json<KeyPair>, EngineError> {
+    let role = roles::load(&mut cx, "ca")?;
+    let claims = body.claims.check(&mut cx, &role)?;
+    let key_type = keys::key_type(body.key_type.as_deref(), body.key_bits)?;
+    let generate = move || {
+        keys::to_openssh(&PrivateKey::generate(key_type).map_err(internal)?).map_err(internal)
+    };
+    let key = cx.once((), cx.blocking(generate)).await?;
+    Ok(Json(KeyPair {
+        signed: certify(&mut cx, &role, claims, key.public_key())?,
+        private_key: key.to_openssh(LineEnding::LF).map_err(internal)?.to_string(),
+        private_key_type: key_type.name(),
+    }))
+}
+
+fn certify(
+    cx: &mut Context<'_>,
+    role: &Role,
+    mut claims: Claims,
+    key: &PublicKey,
+) -> Result<Signed, EngineError> {
+    if !allows_key(role, key) {
+        return Err(EngineError::invalid(
+            "the key's type or size is not in the role's 'allowed_user_key_lengths'",
+        ));
+    }
+    if claims.key_id.is_empty() {
+        let format = match role.key_id_format.as_str() {
+            "" => "vault-{{token_display_name}}-{{public_key_hash}}",
+            format => format,
+        };
+        let hash = hex::encode(Hash::Sha256.digest(&key.to_bytes().map_err(internal)?));
+        claims.key_id = format
+            .replace("{{public_key_hash}}", &hash)
+            .replace("{{role_name}}", cx.param("role"))
+            .replace("{{token_display_name}}", &cx.request.caller.display_name);
+    }
+    let signed_key = claims.sign(key, &*ca::load(cx)?, &role.algorithm_signer).map_err(internal)?;
+    Ok(Signed { serial_number: format!("{:x}", claims.serial), signed_key })
+}
+
+fn allows_key(role: &Role, key: &PublicKey) -> bool {
+    let (names, bits) = keys::family(key);
+    role.allowed_user_key_lengths.is_empty()
+        || role.allowed_user_key_lengths.iter().any(|(name, sizes)| {
+            let is_named = name == key.algorithm().as_str() || names.contains(&name.as_str());
+            // The name of a curve implies its size.
+            is_named
+                && (name.contains("nistp") || bits.is_none_or(|bits| sizes.bits.contains(&bits)))
+        })
+}
+
+impl ClaimsRequest {
+    fn check(self, cx: &mut Context<'_>, role: &Role) -> Result<Claims, EngineError> {
+        let kind = match self.cert_type.as_deref().unwrap_or_default() {
+            "" | "user" if role.allow_user_certificates => CertType::User,
+            "host" if role.allow_host_certificates => CertType::Host,
+            _ => return Err(EngineError::invalid("the role does not allow this 'cert_type'")),
+        };
+        let key_id = self.key_id.unwrap_or_default();
+        if !key_id.is_empty() && !role.allow_user_key_ids {
+            return Err(EngineError::invalid("the role does not allow setting 'key_id'"));
+        }
+        let now_s = cx.wall_time_ms() / 1000;
+        Ok(Claims {
+            nonce: cx.random(),
+            serial: u64::from_be_bytes(cx.random()),
+            kind,
+            key_id,
+            principals: principals(cx, role, kind, self.valid_principals)?,
+            valid_after: now_s.saturating_sub(role.not_before_duration),
+            valid_before: now_s + ttl_s(cx, role, self.ttl.map_or(0, |ttl| ttl.0.div_ceil(1000)))?,
+            critical_options: critical_options(role, self.critical_options.unwrap_or_default().0)?
+                .into(),
+            extensions: extensions(cx, role, self.extensions.unwrap_or_default().0)?.into(),
+        })
+    }
+}
+
+fn principals(
+    cx: &mut Context<'_>,
+    role: &Role,
+    kind: CertType,
+    requested: Option<TextList>,
+) -> Result<BTreeSet<String>, EngineError> {
+    // OpenSSH splits some principals at commas, so the entries of a JSON list are split too.
+    let requested = match requested.filter(|list| !list.0.is_empty() || role.allow_empty_principals)
+    {
+        Some(TextList(list)) => list.join(","),
+        None if kind == CertType::Host => String::new(),
+        None => role
+            .render(cx, &role.default_user, role.default_user_template)?
+            .ok_or_else(|| unrendered("default_user"))?,
+    };
+    let principals: BTreeSet<_> = entries(&requested).map(str::to_owned).collect();
+    // Such a certificate can be valid for every user or host.
+    if principals.is_empty() && !role.allow_empty_principals {
+        return Err(EngineError::invalid("empty valid principals not allowed by role"));
+    }
+    if principals.len() > PRINCIPALS_MAX
+        || principals.iter().any(|name| name.contains(char::is_control))
+    {
+        return Err(EngineError::invalid(format!(
+            "'valid_principals' must be at most {PRINCIPALS_MAX} printable names"
+        )));
+    }
+    let (list, is_template) = match kind {
+        CertType::Host => (&role.allowed_domains, role.allowed_domains_template),
+        _ if role.allowed_users.is_empty() => (&role.default_user, role.default_user_template),
+        _ => (&role.allowed_users, role.allowed_users_template),
+    };
+    let rendered =
+        entries(list).filter_map(|entry| role.render(cx, entry, is_template).transpose());
+    let allowed = rendered.collect::<Result<Vec<_>, _>>()?.join(",");
+    let matches = |name: &str, entry: &str| match kind {
+        CertType::Host if name == entry => role.allow_bare_domains,
+        CertType::Host => {
+            role.allow_subdomains
+                && name.strip_suffix(entry).is_some_and(|start| start.ends_with('.'))
+        }
+        _ => name == entry,
+    };
+    let is_allowed =
+        |name: &str| list == "*" || entries(&allowed).any(|entry| matches(name, entry));
+    match principals.iter().find(|name| !is_allowed(name)) {
+        Some(name) => {
+            Err(EngineError::invalid(format!("{name} is not a valid value for valid_principals")))
+        }
+        None => Ok(principals),
+    }
+}
+
+fn ttl_s(cx: &Context<'_>, role: &Role, requested_s: u64) -> Result<u64, EngineError> {
+    let or_mount = |own_s: u64, mount_ms: u64| if own_s == 0 { mount_ms / 1000 } else { own_s };
+    let max_s = or_mount(role.max_ttl, cx.request.mount.max_lease_ttl_ms);
+    match requested_s {
+        0 => Ok(or_mount(role.ttl, cx.request.mount.default_lease_ttl_ms).min(max_s)),
+        _ if requested_s > max_s => {
+            Err(EngineError::invalid(format!("ttl is larger than maximum allowed {max_s}")))
+        }
+        _ => Ok(requested_s),
+    }
+}
+
+fn critical_options(role: &Role, requested: Options) -> Result<Options, EngineError> {
+    match role.allowed_critical_options.as_str() {
+        _ if requested.is_empty() => Ok(role.default_critical_options.clone()),
+        "" => Ok(requested),
+        allowed => check_names("critical options", requested, allowed),
+    }
+}
+
+fn extensions(
+    cx: &mut Context<'_>,
+    role: &Role,
+    requested: Options,
+) -> Result<Options, EngineError> {
+    if !requested.is_empty() {
+        return check_names("extensions", requested, &role.allowed_extensions);
+    }
+    let rendered = role.default_extensions.iter().map(|(name, value)| {
+        let value = role.render(cx, value, role.default_extensions_template)?;
+        Ok((name.clone(), value.ok_or_else(|| unrendered("default_extensions"))?))
+    });
+    rendered.collect()
+}
+
+fn check_names(what: &str, options: Options, allowed: &str) -> Result<Options, EngineError> {
+    let is_allowed = |name: &str| allowed == "*" || entries(allowed).any(|entry| entry == name);
+    match options.keys().find(|name| !is_allowed(name)) {
+        Some(name) => Err(EngineError::invalid(format!("{what} [{name}] are not on allowed list"))),
+        None => Ok(options),
+    }
+}
+
+fn unrendered(field: &str) -> EngineError {
+    EngineError::invalid(format!(
+        "the caller's identity has no usable value for the template in '{field}'"
+    ))
+}

@@ -1,0 +1,137 @@
+//! The engine through its API. The end-to-end tests check signatures with OpenSSH.
+
+use std::time::Duration;
+
+use conclave_mount::testing::{Harness, block_on};
+use conclave_mount::{Operation, Router};
+use prost::Message;
+use serde_json::{Value, json};
+use ssh_key::Certificate;
+
+const KEY: &str =
+    "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAICyfXaQWKmM7mU2xxe2OGfl3b4BEiN57pdF45ao68fGu";
+
+fn mount(mut role: Value) -> Harness<Router> {
+    let mut mount = Harness::new(crate::engine());
+    (role["key_type"], role["allow_user_certificates"]) = (json!("ca"), json!("true"));
+    block_on(mount.write("config/ca", &json!({"key_type": "ed25519"}))).unwrap();
+    block_on(mount.write("roles/r", &role)).unwrap();
+    mount
+}
+
+/// Sends the request to `sign` and `issue`, which must agree.
+fn sign(mount: &mut Harness<Router>, mut body: Value) -> Result<Certificate, String> {
+    (body["public_key"], body["key_type"]) = (json!(KEY), json!("ed25519"));
+    let [signed, issued] = ["sign/r", "issue/r"]
+        .map(|path| block_on(mount.write(path, &body)).map_err(|error| error.message));
+    assert_eq!(signed.as_ref().err(), issued.as_ref().err());
+    Ok(Certificate::from_openssh(signed?["signed_key"].as_str().unwrap()).unwrap())
+}
+
+#[test]
+fn a_role_supplies_defaults_and_names_what_it_refuses() {
+    let mut mount = mount(json!({
+        "default_user": "app", "ttl": "5m", "max_ttl": 600, "key_id_format": "{{role_name}}",
+        "default_extensions": {"permit-pty": ""}, "allowed_critical_options": "source-address",
+        "allowed_user_key_lengths": {"ed25519": 0, "ec": [384]}, "allowed_users": null,
+    }));
+    let signed = sign(&mut mount, json!({})).unwrap();
+    assert_eq!((signed.key_id(), signed.valid_before() - signed.valid_after()), ("r", 330));
+    assert!(signed.valid_principals() == ["app"] && signed.extensions().contains_key("permit-pty"));
+    for (field, value) in [
+        ("valid_principals", "app,root"),
+        ("cert_type", "host"),
+        ("key_id", "x"),
+        ("ttl", "601"),
+        ("extensions", "x="),
+        ("critical_options", "x="),
+    ] {
+        let error = sign(&mut mount, json!({field: value})).unwrap_err();
+        assert!(error.replace(' ', "_").contains(field), "{error}");
+    }
+    let mut issue =
+        |bits: u32| block_on(mount.write("issue/r", &json!({"key_type": "ec", "key_bits": bits})));
+    assert!(issue(384).is_ok() && issue(256).is_err());
+    assert_eq!(mount.undocumented_fields(), [""; 0]);
+}
+
+#[test]
+fn a_certificate_without_principals_needs_explicit_permission() {
+    for is_allowed in [false, true] {
+        let mut mount = mount(json!({"allowed_users": "*", "allow_empty_principals": is_allowed}));
+        for principals in [json!(null), json!(""), json!(" , "), json!([","])] {
+            assert_eq!(
+                sign(&mut mount, json!({"valid_principals": principals})).is_ok(),
+                is_allowed
+            );
+        }
+    }
+}
+
+#[test]
+fn host_names_must_be_below_an_allowed_domain() {
+    let mut mount = mount(
+        json!({"allow_host_certificates": true, "allowed_domains": "a.test", "allow_subdomains": true}),
+    );
+    for name in ["web.a.test", "a.test", "weba.test", "*,web.a.test", "*"] {
+        let signed = sign(&mut mount, json!({"cert_type": "host", "valid_principals": [name]}));
+        assert_eq!(signed.is_ok(), name == "web.a.test", "{name}");
+    }
+}
+
+#[test]
+fn an_identity_value_cannot_widen_the_allowed_users() {
+    let mut mount =
+        mount(json!({"allowed_users": "{{identity.entity.name}}", "allowed_users_template": true}));
+    for name in ["root", "app", "app,root", "*"] {
+        mount.identity.insert("identity.entity.name".into(), name.into());
+        assert_eq!(sign(&mut mount, json!({"valid_principals": "root"})).is_ok(), name == "root");
+    }
+}
+
+#[test]
+fn public_keys_are_read_as_people_save_them() {
+    let (start, end) = KEY[12..].split_at(40);
+    for text in [
+        format!("\u{feff}{KEY} my laptop\r\n"),
+        format!("# work\nno-pty {KEY}"),
+        format!("---- BEGIN SSH2 PUBLIC KEY ----\r\nComment: x\r\n{start}\r\n{end}\r\n---- END"),
+    ] {
+        assert_eq!(crate::keys::parse_public(&text).unwrap().to_openssh().unwrap(), KEY);
+    }
+    assert!(crate::keys::parse_public(&KEY[..60]).is_err());
+}
+
+#[test]
+fn a_password_is_limited_to_its_role_and_ends_with_its_lease() {
+    let mut mount = Harness::new(crate::engine());
+    let role = json!({"key_type": "otp", "default_user": "u", "cidr_list": "::/64", "exclude_cidr_list": "::2/128"});
+    block_on(mount.write("roles/r", &role)).unwrap();
+    for body in
+        [json!({"ip": "::2"}), json!({"ip": "10.0.0.1"}), json!({"ip": "::1", "username": "root"})]
+    {
+        assert!(block_on(mount.write("creds/r", &body)).is_err(), "{body}");
+    }
+    let response =
+        block_on(mount.respond(Operation::Write, "creds/r", &json!({"ip": "::1"}))).unwrap();
+    let stored = mount.mount.rows.rows.values().next().unwrap();
+    assert_eq!(hex::encode(stored), "0a017512033a3a311a0172", "the stored layout");
+    let data: Value = serde_json::from_slice(&response.data.unwrap()).unwrap();
+    let lease = mount.lease("creds/r", response.lease.unwrap().private, Duration::ZERO);
+    block_on(mount.revoke(&lease)).unwrap();
+    assert!(block_on(mount.write("verify", &json!({"otp": data["key"]}))).is_err());
+}
+
+#[test]
+fn golden_layouts() {
+    let ca = crate::ca::CaRecord { pkcs8: vec![1], public_key: "p".into() };
+    assert_eq!(hex::encode(ca.encode_to_vec()), "0a0101120170");
+    let stored = "0a014112014218012201442801320146380140014801500158016001680170017a014f82010150\
+        8a01030a0151920101529a01030a0153a00101aa01080a015512030a0101b2010156b80117c001\
+        18c80119d201015ada01017ae0011c";
+    let role = crate::roles::Role::decode(&*hex::decode(stored).unwrap()).unwrap();
+    assert_eq!(
+        json!(role),
+        serde_json::from_str::<Value>(include_str!("golden_role.json")).unwrap()
+    );
+}

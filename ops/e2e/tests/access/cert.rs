@@ -1,0 +1,158 @@
+//! Certificate login.
+
+use conclave_e2e::Cluster;
+use conclave_testkit::{Service, free_port, wait_for};
+use serde_json::Value;
+
+use crate::{command, output, save};
+
+/// Trusts a new CA, and makes the certificates `a` and `b` with these `openssl x509` options.
+fn set_up(cluster: &Cluster, options: &str) {
+    let request = "openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+    output(cluster, &format!("{request} -x509 -subj /CN=ca -keyout ca.key -out ca.pem"));
+    for name in ["a", "b"] {
+        output(cluster, &format!("{request} -subj /CN={name} -keyout {name}.key -out csr"));
+        output(
+            cluster,
+            &format!(
+                "openssl x509 -req -in csr -CA ca.pem -CAkey ca.key -CAcreateserial \
+                 {options} -out {name}.pem"
+            ),
+        );
+    }
+    output(cluster, "conclave auth enable cert");
+    output(cluster, "conclave write auth/cert/certs/web certificate=@ca.pem");
+}
+
+/// Posts with the certificate of `name`, and returns the response body.
+fn post(cluster: &Cluster, address: &str, name: &str, path_and_options: &str) -> String {
+    let ca = cluster.ca_file.as_ref().unwrap().display();
+    output(
+        cluster,
+        &format!(
+            "curl -sS -XPOST --cacert {ca} --cert {name}.pem --key {name}.key {address}/v1/{path_and_options}"
+        ),
+    )
+}
+
+fn revoke_a(cluster: &Cluster) {
+    save(cluster, "index", "");
+    save(cluster, "ca.cnf", "[ca]\ndefault_ca=c\n[c]\ndatabase=index\ndefault_md=sha256\n");
+    for action in ["-revoke a.pem", "-valid b.pem", "-gencrl -crldays 1 -out crl.pem"] {
+        output(
+            cluster,
+            &format!("openssl ca -config ca.cnf -cert ca.pem -keyfile ca.key {action}"),
+        );
+    }
+}
+
+#[test]
+fn logins_renewals_and_revocations_hold_on_every_node() {
+    let mut cluster = Cluster::start_with(3, &[], "");
+    save(&cluster, "extensions", "extendedKeyUsage=clientAuth");
+    set_up(&cluster, "-extfile extensions");
+    let follower = cluster.follower().address;
+    let login = format!(
+        "conclave login -address={follower} -method=cert -client-cert=a.pem -client-key=a.key -token-only name=web"
+    );
+    let renew =
+        format!("auth/token/renew-self --tls-max 1.2 -HX-Vault-Token:{}", output(&cluster, &login));
+    for node in &cluster.nodes {
+        assert!(post(&cluster, &node.api.address, "a", &renew).contains(r#""common_name":"a""#));
+        assert!(
+            post(&cluster, &node.api.address, "b", &renew).contains("another client certificate")
+        );
+        assert_eq!(node.api.request("POST", "auth/cert/login", Value::Null).0, 400);
+    }
+
+    save(&cluster, "agent.hcl", AGENT);
+    output(&cluster, "conclave agent -config=agent.hcl");
+    let token = std::fs::read_to_string(cluster.directory().join("token")).unwrap();
+    assert_eq!(
+        cluster.api().with_token(&token).get("auth/token/lookup-self")["data"]["meta"]["common_name"],
+        "b"
+    );
+
+    revoke_a(&cluster);
+    output(&cluster, "conclave write auth/cert/crls/ca crl=@crl.pem");
+    cluster.kill_leader();
+    for node in &cluster.nodes {
+        wait_for("the node to find the leader", || {
+            (node.api.request("GET", "sys/mounts", Value::Null).0 == 200).then_some(())
+        });
+        assert!(post(&cluster, &node.api.address, "a", "auth/cert/login").contains("revoked"));
+        assert!(post(&cluster, &node.api.address, "b", "auth/cert/login").contains("client_token"));
+    }
+}
+
+#[test]
+fn only_a_listed_proxy_can_pass_on_a_certificate() {
+    let (port, proxy_port) = (free_port(), free_port());
+    let listener = format!(
+        r#"listener "tcp" {{
+            address = "127.0.0.1:{port}"
+            tls_disable = true
+            x_forwarded_for_authorized_addrs = "127.0.0.2"
+            x_forwarded_for_reject_not_present = false
+            x_forwarded_for_client_cert_header = "X-Cert"
+        }}"#
+    );
+    let cluster = Cluster::start_with(1, &[], &listener);
+    // Before OpenSSL 3.2, these are version 1 certificates.
+    set_up(&cluster, "");
+    let pem = output(&cluster, "openssl x509 -in a.pem");
+    let der: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
+    let send = |source: &str, value: &str| {
+        output(
+            &cluster,
+            &format!(
+                "curl -sS -XPOST --interface {source} -HX-Cert:{value} http://127.0.0.1:{port}/v1/auth/cert/login"
+            ),
+        )
+    };
+    for value in [&der, &format!(":{der}:"), &output(&cluster, "openssl base64 -A -in a.pem")] {
+        assert!(send("127.0.0.2", value).contains("client_token"), "{value}");
+        assert!(send("127.0.0.1", value).contains("must be supplied"));
+    }
+    assert!(send("127.0.0.2", &format!("{der} -HX-Cert:{der}")).contains("must occur once"));
+
+    let config = NGINX.replace("FRONT", &proxy_port.to_string()).replace("BACK", &port.to_string());
+    save(&cluster, "nginx.conf", &config);
+    let mut nginx = command(&cluster, "nginx -e stderr -c nginx.conf -p");
+    let _nginx = Service::start(
+        nginx.arg(cluster.directory()),
+        proxy_port,
+        &cluster.directory().join("nginx.log"),
+    );
+    let response =
+        post(&cluster, &format!("https://127.0.0.1:{proxy_port}"), "b", "auth/cert/login -k");
+    assert!(response.contains(r#""common_name":"b""#), "{response}");
+}
+
+const AGENT: &str = r#"
+exit_after_auth = true
+auto_auth {
+  method "cert" {
+    exit_on_err = true
+    config = { client_cert = "b.pem", client_key = "b.key" }
+  }
+  sink "file" { config = { path = "token" } }
+}
+"#;
+
+const NGINX: &str = "
+daemon off; master_process off; pid nginx.pid; events {}
+http {
+  access_log off;
+  client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t;
+  server {
+    listen 127.0.0.1:FRONT ssl;
+    ssl_certificate ca.pem; ssl_certificate_key ca.key; ssl_verify_client optional_no_ca;
+    location / {
+      proxy_bind 127.0.0.2;
+      proxy_set_header X-Cert $ssl_client_escaped_cert;
+      proxy_pass http://127.0.0.1:BACK;
+    }
+  }
+}
+";

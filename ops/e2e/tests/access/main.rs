@@ -1,0 +1,28 @@
+//! SSH certificates, one-time passwords and certificate login, against OpenSSH, OpenSSL and curl.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod cert;
+mod ssh;
+
+use std::process::Command;
+
+use conclave_e2e::{Cluster, run};
+use conclave_testkit::program;
+
+/// A command line without quoting, to run in the cluster's scratch directory.
+fn command(cluster: &Cluster, line: &str) -> Command {
+    let (name, arguments) = line.split_once(' ').unwrap();
+    let mut command =
+        if name == "conclave" { cluster.cli(&[]) } else { cluster.command(program(name)) };
+    command.args(arguments.split_whitespace());
+    command
+}
+
+#[track_caller]
+fn output(cluster: &Cluster, line: &str) -> String {
+    run(&mut command(cluster, line))
+}
+
+fn save(cluster: &Cluster, name: &str, text: &str) {
+    std::fs::write(cluster.directory().join(name), text).unwrap();
+}

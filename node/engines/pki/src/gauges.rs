@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_mount::Context;
-use metrics::{Gauge, gauge};
+use metrics::{Gauge, describe_gauge, gauge};
 
 use crate::catalog::{self, Catalog};
 use crate::error::Result;
@@ -71,13 +71,23 @@ async fn scan(cx: &mut Context<'_>) -> Result<Vec<(Gauge, usize)>> {
     let (mount, mut values) = (("mount_accessor", cx.request.mount.accessor.clone()), Vec::new());
     for (index, days) in WINDOW_DAYS.iter().enumerate() {
         let labels = [mount.clone(), ("within", format!("{days}d"))];
-        values.push((gauge!("conclave_pki_certificates_expiring", &labels), stored[index]));
-        values.push((gauge!("conclave_pki_issuers_expiring", &labels), issuers[index]));
+        values.push((described(EXPIRING, &labels), stored[index]));
+        values.push((described(ISSUERS, &labels), issuers[index]));
     }
     if tidy::AutoTidy::load(cx)?.schedule.publish_stored_certificate_count_metrics {
         let ((stored, revoked), labels) = (store::count(cx)?, [mount]);
-        values.push((gauge!("conclave_pki_certificates_stored", &labels), stored));
-        values.push((gauge!("conclave_pki_certificates_revoked", &labels), revoked));
+        values.push((described(STORED, &labels), stored));
+        values.push((described(REVOKED, &labels), revoked));
     }
     Ok(values)
 }
+
+fn described([name, help]: [&'static str; 2], labels: &[(&'static str, String)]) -> Gauge {
+    describe_gauge!(name, help);
+    gauge!(name, &labels.to_vec())
+}
+
+const EXPIRING: [&str; 2] = ["conclave_pki_certificates_expiring", "Certificates that expire soon"];
+const ISSUERS: [&str; 2] = ["conclave_pki_issuers_expiring", "Issuers that expire soon"];
+const STORED: [&str; 2] = ["conclave_pki_certificates_stored", "Stored certificates"];
+const REVOKED: [&str; 2] = ["conclave_pki_certificates_revoked", "Revoked certificates"];

@@ -144,6 +144,13 @@ impl CatalogRecord {
         if self.default_key.is_empty() {
             self.default_key.clone_from(&record.id);
         }
+        if self.default_issuer.is_empty() {
+            let owner = self.issuers.iter().find(|issuer| {
+                Certificate::from_der(&issuer.der)
+                    .is_ok_and(|ca| ca.public_key == *key.public_key())
+            });
+            self.default_issuer = owner.map(|issuer| issuer.id.clone()).unwrap_or_default();
+        }
         self.keys.push(record.clone());
         Ok(record)
     }

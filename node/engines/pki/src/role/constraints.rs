@@ -21,7 +21,7 @@ impl Role {
             ensure!(key.name() == key_type, "role requires keys of type {key_type}");
             let bits = i64::from(key.bits());
             ensure!(
-                bits >= *key_bits,
+                bits >= *key_bits || key == KeyType::Ed25519,
                 "role requires a minimum of a {key_bits}-bit key, but CSR's key is {bits} bits"
             );
         }

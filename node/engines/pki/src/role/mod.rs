@@ -142,10 +142,10 @@ impl Role {
         let ttl_fits = self.max_ttl == 0 || self.ttl <= self.max_ttl;
         ensure!(ttl_fits, "\"ttl\" value must be less than \"max_ttl\" value");
         keys::hash(self.signature_bits)?;
-        if self.key_type != "any" {
+        if !matches!(&*self.key_type, "any" | "ed25519") {
             self.key_bits = keys::key_type(&self.key_type, self.key_bits)?.bits().into();
         }
-        if self.signature_bits == 0 && matches!(&*self.key_type, "rsa" | "ec") {
+        if self.signature_bits == 0 {
             self.signature_bits = 256;
         }
         if !self.not_after.is_empty() {

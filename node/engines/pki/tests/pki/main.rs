@@ -1,0 +1,9 @@
+//! The PKI engine on an in-memory mount. `ops/e2e/tests/pki` tests it with real clients.
+
+mod acme;
+mod acme_client;
+mod format;
+mod issuers;
+mod revocation;
+mod roles;
+mod support;

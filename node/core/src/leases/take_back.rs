@@ -24,7 +24,7 @@ use super::store::{self, read};
 use super::{LeaseId, outbox};
 use crate::host::MountHost;
 use crate::mounts::MountRecord;
-use crate::update::update;
+use crate::update::{ATTEMPTS_MAX, update};
 use crate::{Core, Error, ErrorCode, call, errors, rows, sweep};
 
 /// How long an engine may take for one lease.
@@ -80,10 +80,7 @@ pub(super) async fn take_back(
     names: &[String],
 ) -> Result<Vec<Error>, Error> {
     let (_, now_ms) = call::look(&core.barrier).await?;
-    let asks = names.iter().map(|name| async move {
-        let tx = core.barrier.transaction(core.barrier.ledger().view());
-        (name, ask(core, tx, mount, name, now_ms).await)
-    });
+    let asks = names.iter().map(|name| async move { (name, ask(core, mount, name, now_ms).await) });
     let asks: Vec<_> = asks.collect();
     let (tell, told) = mpsc::unbounded();
     let asking = async move {
@@ -139,30 +136,30 @@ enum Asked {
     Failed(Error),
 }
 
-async fn ask(
-    core: &Core,
-    mut tx: Transaction,
-    mount: &[u8; 16],
-    name: &str,
-    now_ms: u64,
-) -> Result<Asked, Error> {
-    let Some(outgoing) = read::<OutgoingRecord>(&mut tx, &rows::lease_outgoing(mount, name))?
-    else {
-        return Ok(Asked::Gone);
-    };
-    let id = outbox::parse_id(&outgoing)?;
-    if let Err(error) = revoke(core, &mut tx, &id, &outgoing.lease, now_ms).await {
-        return Ok(Asked::Failed(error));
+/// A hook that writes can lose a race against another lease's, or against the background task. That
+/// is not a failed revocation, so it runs again at once.
+async fn ask(core: &Core, mount: &[u8; 16], name: &str, now_ms: u64) -> Result<Asked, Error> {
+    for _ in 0..ATTEMPTS_MAX {
+        let mut tx = core.barrier.transaction(core.barrier.ledger().view());
+        let Some(outgoing) = read::<OutgoingRecord>(&mut tx, &rows::lease_outgoing(mount, name))?
+        else {
+            return Ok(Asked::Gone);
+        };
+        let id = outbox::parse_id(&outgoing)?;
+        if let Err(error) = revoke(core, &mut tx, &id, &outgoing.lease, now_ms).await {
+            return Ok(Asked::Failed(error));
+        }
+        if tx.is_empty() {
+            return Ok(Asked::Back);
+        }
+        conclude(&mut tx, mount, name, now_ms)?;
+        if let CommitOutcome::Applied { .. } =
+            tx.commit(None).await.map_err(errors::from_barrier)?
+        {
+            return Ok(Asked::Gone);
+        }
     }
-    if tx.is_empty() {
-        return Ok(Asked::Back);
-    }
-    conclude(&mut tx, mount, name, now_ms)?;
-    match tx.commit(None).await.map_err(errors::from_barrier)? {
-        CommitOutcome::Applied { .. } => Ok(Asked::Gone),
-        // What it wrote did not come to be, so it is asked again.
-        _ => Ok(Asked::Failed(errors::lost_too_many_races())),
-    }
+    Ok(Asked::Failed(errors::lost_too_many_races()))
 }
 
 /// Has the engine take back what a lease stands for, in bounded time.

@@ -22,6 +22,7 @@ mod operator;
 mod patch;
 mod path;
 mod path_help;
+mod pki;
 mod policy;
 mod print;
 mod read;
@@ -101,6 +102,10 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  conclave policy write dev dev.hcl")]
     #[command(subcommand)]
     Policy(policy::Policy),
+    /// Find certificates that expire soon
+    #[command(after_help = "Example:\n  conclave pki expiring -within=30d")]
+    #[command(subcommand)]
+    Pki(pki::Pki),
     /// Manage secrets engines
     #[command(after_help = "Example:\n  conclave secrets enable -path=team kv-v2")]
     #[command(subcommand)]
@@ -174,6 +179,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Kv(kv) => kv.run(context).await,
         Command::Token(token) => token.run(context).await,
         Command::Lease(lease) => lease.run(context).await,
+        Command::Pki(pki) => pki.run(context).await,
         Command::Policy(policy) => policy.run(context).await,
         Command::Secrets(secrets) => secrets.run(context).await,
         Command::Auth(auth) => auth.run(context).await,

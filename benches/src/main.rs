@@ -21,6 +21,7 @@ mod memory;
 mod metrics;
 mod openbao;
 mod pace;
+mod pki;
 mod plot;
 mod process;
 mod programs;
@@ -67,6 +68,10 @@ enum Command {
     Logins(logins::Arguments),
     /// The leader's memory use per secret and per token.
     Memory(memory::Arguments),
+    /// Issuing P-256 certificates, stored and unstored.
+    Pki(pki::Arguments),
+    /// Issuing, failover and memory with many stored and revoked certificates.
+    PkiLarge(pki::LargeArguments),
     /// Plot the measured memory use and failover times.
     Plot(plot::Arguments),
     /// Time from the start of a new read replica until it serves every secret.
@@ -111,6 +116,8 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Leases(arguments)) => leases::run(arguments).await,
         Some(Command::Logins(arguments)) => logins::run(arguments).await,
         Some(Command::Memory(arguments)) => memory::run(arguments).await,
+        Some(Command::Pki(arguments)) => pki::run(arguments).await,
+        Some(Command::PkiLarge(arguments)) => pki::run_large(arguments).await,
         Some(Command::Plot(arguments)) => plot::run(&arguments),
         Some(Command::Replica(arguments)) => replica::run(arguments).await,
         None => measure_load(arguments.load).await,

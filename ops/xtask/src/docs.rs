@@ -45,6 +45,8 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/conditions.md",
     "docs/engines/ssh.md",
     "docs/engines/totp.md",
+    "docs/engines/pki.md",
+    "docs/engines/pki-acme.md",
     "docs/http-api.md",
     "docs/identity.md",
     "docs/integrations/README.md",

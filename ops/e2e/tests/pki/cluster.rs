@@ -27,7 +27,7 @@ fn every_node_issues_and_reports_a_revocation_even_after_tidy_and_failover() {
     api.post("pki/roles/lease", json!({"allow_any_name": true, "generate_lease": true}));
     let leased = api.post("pki/issue/lease", json!({"common_name": "b.example.test", "ttl": "1h"}));
     save(&cluster, "leaf.pem", &leased["data"]["certificate"]);
-    api.post("sys/leases/revoke", json!({"lease_id": leased["lease_id"]}));
+    api.post("sys/leases/revoke", json!({"lease_id": leased["lease_id"], "sync": true}));
     expect_revoked(&cluster);
 
     wait_for("tidy to delete the expired certificate", || {
@@ -40,6 +40,7 @@ fn every_node_issues_and_reports_a_revocation_even_after_tidy_and_failover() {
         (api.request("GET", &path, Value::Null).0 == 404).then_some(())
     });
     api.get("pki/crl/rotate");
+    leases_that_race_are_all_revoked(&api);
     only_reading_an_issuer_is_public(&api);
     cluster.kill_leader();
     for node in &cluster.nodes {
@@ -61,6 +62,19 @@ fn expect_revoked(cluster: &Cluster) {
     for node in &cluster.nodes {
         expect_status(cluster, &node.api, "revoked", "certificate revoked");
     }
+}
+
+/// Among this many serial numbers, some almost surely share a row of revocations.
+fn leases_that_race_are_all_revoked(api: &Api) {
+    let revoked =
+        || api.get("pki/certs/revoked?list=true")["data"]["keys"].as_array().map_or(0, Vec::len);
+    let before = revoked();
+    api.post("pki/roles/lease", json!({"key_type": "ec", "generate_lease": true, "ttl": "1h"}));
+    for _ in 0..64 {
+        api.post("pki/issue/lease", json!({"common_name": "localhost"}));
+    }
+    api.post("sys/leases/revoke-prefix/pki/issue/lease", json!({"sync": true}));
+    assert_eq!(revoked(), before + 64);
 }
 
 fn only_reading_an_issuer_is_public(api: &Api) {

@@ -1,6 +1,6 @@
 //! Reading, changing, revoking and deleting issuers.
 
-use conclave_mount::{Context, Endpoint, Operation, Response, format_time};
+use conclave_mount::{Context, Endpoint, EngineError, ErrorCode, Operation, Response, format_time};
 use conclave_mount::{delete, get, list, patch, post};
 use conclave_x509::{Algorithm, KeyType, extension};
 use serde_json::json;
@@ -38,7 +38,9 @@ async fn names(mut cx: Context<'_>) -> Result<Response> {
 }
 
 async fn read(mut cx: Context<'_>) -> Result<Response> {
-    view(&*Catalog::load(&mut cx)?.issuer(cx.param("issuer_ref"))?)
+    let issuer = Catalog::load(&mut cx)?.issuer(cx.param("issuer_ref"));
+    // Vault's clients recognize a deleted issuer by the status 500.
+    view(&*issuer.map_err(|error| EngineError::new(ErrorCode::Internal, error.message))?)
 }
 
 fn view(issuer: &Issuer) -> Result<Response> {

@@ -15,6 +15,8 @@ pub fn engines() -> Vec<Arc<dyn Engine>> {
         Arc::new(conclave_database::engine()),
         Arc::new(conclave_jwt::jwt()),
         Arc::new(conclave_jwt::oidc()),
+        Arc::new(conclave_kubernetes::auth()),
+        Arc::new(conclave_kubernetes::engine()),
         Arc::new(conclave_pki::engine()),
         Arc::new(conclave_ssh::engine()),
         Arc::new(conclave_totp::engine()),

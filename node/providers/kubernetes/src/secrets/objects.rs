@@ -1,0 +1,149 @@
+//! The service account, role and binding that belong to a lease.
+//!
+//! A name template can yield the name of an object that already exists. Objects are therefore deleted
+//! by UID. After a failure or crash the UID is unknown, and a random annotation identifies them.
+
+use conclave_mount::{Context, EngineError, Lease};
+use http::{Method, StatusCode};
+use prost::Message;
+use serde_json::{Value, json};
+
+use super::config;
+use super::role::Role;
+use crate::api::{Api, is_name};
+
+/// What a lease stores.
+#[derive(Message)]
+pub(super) struct LeaseRecord {
+    /// The name of the service account, and of every other object.
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    /// The value of each object's [`OWNER`] annotation.
+    #[prost(string, tag = "2")]
+    owner: String,
+    /// In order of creation.
+    #[prost(message, repeated, tag = "3")]
+    objects: Vec<Object>,
+}
+
+#[derive(Message)]
+struct Object {
+    /// The URL path of the object's collection.
+    #[prost(string, tag = "1")]
+    collection: String,
+    /// Empty until the token has been issued.
+    #[prost(string, tag = "2")]
+    uid: String,
+}
+
+/// Objects that have not been created yet.
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) record: LeaseRecord,
+    manifests: Vec<Value>,
+}
+
+impl Plan {
+    pub(super) fn new(
+        cx: &Context<'_>,
+        role: &Role,
+        namespace: &str,
+        cluster_wide: bool,
+    ) -> Result<Self, EngineError> {
+        let mut plan = Self::default();
+        if !role.service_account.is_empty() {
+            plan.record.name.clone_from(&role.service_account);
+            return Ok(plan);
+        }
+        let name = role.make_name(cx)?;
+        if !is_name(&name) {
+            return Err(EngineError::invalid("name_template must yield a lowercase DNS name"));
+        }
+        plan.record.name.clone_from(&name);
+        plan.record.owner = hex::encode(cx.random::<16>());
+        let rbac = |resource: &str, is_cluster: bool| match is_cluster {
+            true => format!("/apis/{RBAC}/v1/cluster{resource}"),
+            false => format!("/apis/{RBAC}/v1/namespaces/{namespace}/{resource}"),
+        };
+        plan.add(role, format!("/api/v1/namespaces/{namespace}/serviceaccounts"), json!({}));
+        let mut role_name = &role.role_name;
+        if let Some(rules) = role.rules()? {
+            plan.add(role, rbac("roles", role.is_cluster_role), rules);
+            role_name = &name;
+        }
+        let binding = json!({
+            "subjects": [{ "kind": "ServiceAccount", "name": name, "namespace": namespace }],
+            "roleRef": { "apiGroup": RBAC, "kind": role.kind(), "name": role_name },
+        });
+        plan.add(role, rbac("rolebindings", cluster_wide), binding);
+        Ok(plan)
+    }
+
+    pub(super) async fn create(mut self, api: &Api) -> Result<LeaseRecord, EngineError> {
+        for (object, manifest) in self.record.objects.iter_mut().zip(&self.manifests) {
+            let created = api.create(&object.collection, manifest).await?;
+            object.uid = created["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
+        }
+        Ok(self.record)
+    }
+
+    fn add(&mut self, role: &Role, collection: String, mut manifest: Value) {
+        let mut metadata = json!({ "name": self.record.name, "labels": role.labels, "annotations": role.annotations });
+        metadata["labels"]["app.kubernetes.io/managed-by"] = "conclave".into();
+        metadata["annotations"][OWNER] = json!(self.record.owner);
+        manifest["metadata"] = metadata;
+        self.manifests.push(manifest);
+        self.record.objects.push(Object { collection, uid: String::new() });
+    }
+}
+
+/// Deletes the binding first, because the API server caches authentications for ten seconds.
+pub(super) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
+    let record = LeaseRecord::decode(lease.private.clone());
+    let record = record.map_err(|_| EngineError::internal("cannot decode a lease"))?;
+    if record.objects.is_empty() {
+        return Ok(());
+    }
+    let api = config::connect(&mut cx)?;
+    for object in record.objects.into_iter().rev() {
+        let path = format!("{}/{}", object.collection, record.name);
+        let uid = match object.uid.is_empty() {
+            true => owned_uid(&api, &path, &record.owner).await?,
+            false => Some(object.uid),
+        };
+        let Some(uid) = uid else { continue };
+        let options = json!({ "preconditions": { "uid": uid } });
+        let response = api.send(Method::DELETE, &path, Some(&options)).await?;
+        if !matches!(response.status, StatusCode::NOT_FOUND | StatusCode::CONFLICT) {
+            response.success()?;
+        }
+    }
+    Ok(())
+}
+
+/// The object's UID, if this lease created it.
+async fn owned_uid(api: &Api, path: &str, owner: &str) -> Result<Option<String>, EngineError> {
+    let response = api.send(Method::GET, path, None).await?;
+    // A request for a namespace to which the engine has no access must not leave a lease behind.
+    if matches!(response.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) {
+        return Ok(None);
+    }
+    let metadata = &response.success()?["metadata"];
+    let uid = metadata["uid"].as_str().map(str::to_owned);
+    Ok(uid.filter(|_| metadata["annotations"][OWNER] == owner))
+}
+
+const RBAC: &str = "rbac.authorization.k8s.io";
+const OWNER: &str = "conclave/lease";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_keeps_its_encoding() {
+        let objects = vec![Object { collection: "c".into(), uid: "u".into() }];
+        let record = LeaseRecord { name: "n".into(), owner: "o".into(), objects };
+        assert_eq!(hex::encode(record.encode_to_vec()), "0a016e12016f1a060a0163120175");
+    }
+}

@@ -1,1 +1,33 @@
-//! The Kubernetes webhook that adds the agent to pods.
+//! The Kubernetes admission webhook that adds the agent to pods.
+//!
+//! The webhook translates a pod's `vault.hashicorp.com/` annotations into a JSON patch. It holds no
+//! credentials and calls neither Kubernetes nor Conclave: the agent logs in as the pod's own service
+//! account. The agent's configuration travels in an annotation, which a downward API volume turns
+//! into a file, so no shell or variable expansion touches a template.
+
+mod server;
+
+mod review;
+
+mod agent;
+mod annotations;
+mod pod;
+
+use std::path::PathBuf;
+
+pub use server::Webhook;
+
+/// The settings of an agent whose pod does not override them.
+pub struct Defaults {
+    /// The container image.
+    pub image: String,
+    /// The cluster's URL.
+    pub address: String,
+    /// The CA certificate for that URL. It is read for each pod, so it can be rotated.
+    pub ca_file: Option<PathBuf>,
+    /// The mount path of the auth method.
+    pub auth_path: String,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,6 +1,7 @@
 //! `conclaved`: a Conclave node.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
@@ -40,6 +41,9 @@ enum Command {
     /// Verify audit logs
     #[command(subcommand, after_help = "Example:\n  conclaved audit verify audit.log.1 audit.log")]
     Audit(audit::Command),
+    /// Write the man pages to a directory, for packaging
+    #[command(hide = true)]
+    Man { directory: PathBuf },
 }
 
 const EXAMPLES: &str = "\
@@ -67,6 +71,9 @@ fn main() -> ExitCode {
         Command::Dev(arguments) => dev::run(arguments),
         Command::Snapshot(command) => snapshot::run(command),
         Command::Audit(command) => return finish(audit::run(command)),
+        Command::Man { directory } => {
+            clap_mangen::generate_to(Arguments::command(), directory).map_err(Into::into)
+        }
     };
     finish(outcome.map(|()| ExitCode::SUCCESS))
 }

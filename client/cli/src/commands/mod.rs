@@ -10,10 +10,12 @@ mod debug;
 mod delete;
 mod dev_server;
 mod failure;
+mod injector;
 mod kv;
 mod lease;
 mod list;
 mod login;
+mod man;
 mod monitor;
 mod mount;
 mod namespace;
@@ -152,6 +154,11 @@ pub(crate) enum Command {
     /// Serve the API locally, with automatic login and a cache of tokens and leases
     #[command(after_help = "Example:\n  conclave proxy -config=/etc/conclave/proxy.hcl")]
     Proxy(agent::Agent),
+    /// Serve the Kubernetes webhook that adds the agent to annotated pods
+    #[command(after_help = "Example:
+  conclave injector -tls-cert-file=tls.crt -tls-key-file=tls.key \\
+    -image=conclave:latest -server-address=https://conclave.conclave.svc:8200")]
+    Injector(injector::Injector),
     /// Print runtime configuration
     #[command(subcommand)]
     Print(print::Print),
@@ -160,6 +167,9 @@ pub(crate) enum Command {
     Server(server::Server),
     /// Print a shell completion script
     Completion(completion::Completion),
+    /// Write the man pages of all commands to a directory
+    #[command(after_help = "Example:\n  conclave man ~/.local/share/man/man1")]
+    Man(man::Man),
     /// Show the version of this program
     Version(version::Version),
 }
@@ -193,9 +203,11 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Debug(debug) => debug.run(context).await,
         Command::Agent(agent) => agent.run(conclave_agent::Mode::Agent, context).await,
         Command::Proxy(proxy) => proxy.run(conclave_agent::Mode::Proxy, context).await,
+        Command::Injector(injector) => injector.run().await,
         Command::Print(print) => print.run(context),
         Command::Server(server) => server::replace_process(&server.arguments),
         Command::Completion(completion) => Ok(completion.run(context)),
+        Command::Man(man) => man.run(),
         Command::Version(version) => version.run(context),
     }
 }

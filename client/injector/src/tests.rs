@@ -1,0 +1,128 @@
+//! Annotations and their patches. `ops/e2e/tests/deploy` runs the webhook behind an API server.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::{Value, json};
+
+use crate::annotations::PREFIX;
+use crate::{Defaults, review};
+
+fn pod(annotations: &[(&str, &str)]) -> Value {
+    let all = [("agent-inject", "true"), ("role", "web")].iter().chain(annotations);
+    let all = Value::from_iter(all.map(|(name, value)| (format!("{PREFIX}{name}"), *value)));
+    let token =
+        json!({"name": "api", "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount"});
+    json!({
+        "metadata": {"annotations": all},
+        "spec": {
+            "initContainers": [{"name": "migrate"}],
+            "containers": [{"name": "app", "volumeMounts": [token]}, {"name": "logs"}],
+            "volumes": [
+                {"name": "api"},
+                {"name": "own", "projected": {"sources": [{"serviceAccountToken": {"path": "jwt"}}]}},
+            ],
+        },
+    })
+}
+
+fn respond(pod: &Value) -> Value {
+    let defaults = Defaults {
+        image: "conclave".into(),
+        address: "https://conclave:8200".into(),
+        ca_file: None,
+        auth_path: "auth/kubernetes".into(),
+    };
+    let review = json!({"request": {"uid": "1", "object": pod}});
+    review::respond(&review, &defaults).unwrap()["response"].take()
+}
+
+fn mutated(annotations: &[(&str, &str)]) -> Value {
+    let mut pod = pod(annotations);
+    let response = respond(&pod);
+    assert_eq!(response["warnings"], json!([]), "{response}");
+    let patch = BASE64_STANDARD.decode(response["patch"].as_str().unwrap()).unwrap();
+    for step in serde_json::from_slice::<Vec<Value>>(&patch).unwrap() {
+        *pod.pointer_mut(step["path"].as_str().unwrap()).unwrap() = step["value"].clone();
+    }
+    pod
+}
+
+fn config(pod: &Value) -> Value {
+    pod["metadata"]["annotations"]["conclave-agent/config.json"].as_str().unwrap().parse().unwrap()
+}
+
+fn names(list: &Value) -> Vec<&str> {
+    list.as_array().unwrap().iter().map(|item| item["name"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn other_pods_and_injected_pods_are_not_changed() {
+    for pod in [json!({}), Value::Null, pod(&[("agent-inject", "False")]), mutated(&[])] {
+        assert_eq!(respond(&pod), json!({"uid": "1", "allowed": true}));
+    }
+}
+
+#[test]
+fn annotations_choose_the_containers_and_their_order() {
+    let spec = &mutated(&[("agent-inject-containers", "logs")])["spec"];
+    assert_eq!(names(&spec["initContainers"]), ["migrate", "vault-agent-init"]);
+    assert_eq!(names(&spec["containers"]), ["app", "logs", "vault-agent"]);
+    assert_eq!(names(&spec["containers"][0]["volumeMounts"]), ["api"]);
+    assert_eq!(names(&spec["containers"][1]["volumeMounts"]), ["vault-secrets"]);
+
+    let spec = &mutated(&[("agent-init-first", "true"), ("agent-pre-populate-only", "1")])["spec"];
+    assert_eq!(names(&spec["initContainers"]), ["vault-agent-init", "migrate"]);
+    assert_eq!(names(&spec["containers"]), ["app", "logs"]);
+}
+
+#[test]
+fn each_secret_has_its_own_file_and_options() {
+    let pod = mutated(&[
+        ("agent-inject-secret-DB", "secret/a\"b"),
+        ("agent-inject-default-template", "json"),
+        ("agent-inject-template-file-tls", "/templates/tls"),
+        ("agent-inject-file-tls", "Key.pem"),
+        ("agent-inject-perms-tls", "0400"),
+        ("secret-volume-path-tls", "/etc/tls/"),
+    ]);
+    let contents = "{{ with secret \"secret/a\\\"b\" }}{{ .Data | toJSON }}\n{{ end }}";
+    let expected = json!([
+        {"destination": "/vault/secrets/db", "perms": "0644", "contents": contents},
+        {"destination": "/etc/tls/Key.pem", "perms": "0400", "source": "/templates/tls"},
+    ]);
+    assert_eq!(config(&pod)["template"], expected);
+    assert_eq!(pod["spec"]["containers"][1]["volumeMounts"][0]["mountPath"], "/etc/tls");
+}
+
+#[test]
+fn a_projected_token_replaces_the_default_one() {
+    let pod = mutated(&[("agent-service-account-token-volume-name", "own")]);
+    let path = "/var/run/secrets/vault.hashicorp.com/serviceaccount/jwt";
+    assert_eq!(config(&pod)["auto_auth"]["method"]["config"]["token_path"], path);
+    assert!(names(&pod["spec"]["containers"][2]["volumeMounts"]).contains(&"own"));
+}
+
+#[test]
+fn an_empty_limit_removes_the_default() {
+    let pod = mutated(&[("agent-limits-cpu", ""), ("agent-limits-mem", "1Gi")]);
+    assert_eq!(pod["spec"]["containers"][2]["resources"]["limits"], json!({"memory": "1Gi"}));
+}
+
+#[test]
+fn mistakes_name_their_annotation() {
+    for (name, value) in [
+        ("agent-inject", "yes"),
+        ("role", ""),
+        ("agent-inject-secret-db", ""),
+        ("agent-inject-containers", "app,typo"),
+        ("agent-run-as-user", "-1"),
+        ("agent-run-as-same-user", "true"),
+        ("secret-volume-path", "secrets"),
+    ] {
+        let response = respond(&pod(&[(name, value)]));
+        assert_eq!(response["allowed"], false, "{name}");
+        assert!(response["status"]["message"].as_str().unwrap().contains(name), "{response}");
+    }
+    let warning = "the annotation vault.hashicorp.com/agent-typo has no effect";
+    assert_eq!(respond(&pod(&[("agent-typo", "x")]))["warnings"], json!([warning]));
+}

@@ -4,6 +4,7 @@ mod check;
 mod ci;
 mod clients;
 mod conformance;
+mod dist;
 mod docs;
 mod needs;
 mod outside;
@@ -50,6 +51,8 @@ enum Task {
     Outside,
     /// Test client libraries for Node, Java and Go against three-node clusters.
     Clients(clients::Arguments),
+    /// Build a tarball and a Debian package, with checksums.
+    Dist(dist::Arguments),
     /// Build `conclaved` with profile-guided optimisation.
     Pgo,
 }
@@ -67,6 +70,7 @@ fn main() -> ExitCode {
         Task::Docs(arguments) => docs::run(&arguments),
         Task::Outside => outside::run(),
         Task::Clients(arguments) => clients::run(&arguments),
+        Task::Dist(arguments) => dist::run(&arguments),
         Task::Pgo => pgo::run(),
     };
     match outcome {

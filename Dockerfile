@@ -1,0 +1,21 @@
+# docker build -t conclave .
+# To use programs that are already built, see docs/deploy/docker.md.
+
+FROM rust:1.95-bookworm AS build
+RUN apt-get update && apt-get install -y --no-install-recommends busybox
+WORKDIR /source
+COPY . .
+RUN cargo build --locked --profile dist -p conclave-server -p conclave-cli \
+    && ops/docker/rootfs.sh target/dist /rootfs
+
+FROM scratch
+LABEL org.opencontainers.image.title="Conclave" org.opencontainers.image.licenses="Apache-2.0"
+COPY --from=build /rootfs /
+ENV PATH=/bin HOME=/home/vault
+RUN mkdir -p /tmp /home/vault /vault/config /vault/data /vault/file /vault/logs \
+    && chmod 1777 /tmp && chown -R 100:1000 /home/vault /vault
+USER 100:1000
+VOLUME ["/vault/file", "/vault/logs"]
+EXPOSE 8200 8201
+ENTRYPOINT ["docker-entrypoint.sh"]
+CMD ["server", "-dev"]

@@ -38,6 +38,8 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["lego"], Package::Debian("lego")),
     (&["chromium"], Package::Debian("chromium")),
     (&["buildah"], Package::Debian("buildah")),
+    (&["busybox"], Package::Debian("busybox")),
+    (&["systemd-analyze"], Package::Debian("systemd")),
     (&["shellcheck"], Package::Debian("shellcheck")),
     (&["promtool"], Package::Debian("prometheus")),
     (&["curl"], Package::Debian("curl")),

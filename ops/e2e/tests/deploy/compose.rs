@@ -1,0 +1,46 @@
+//! The services of the Compose file, as processes on loopback.
+
+use std::process::Command;
+
+use conclave_e2e::{Api, built};
+use conclave_testkit::Service;
+use serde_json::json;
+
+use crate::{reserved_port, source, text, wait_for_members, wait_for_path, yaml};
+
+#[test]
+fn three_nodes_form_a_cluster_without_a_manual_step() {
+    let directory = tempfile::tempdir().unwrap();
+    let compose = yaml(&source("ops/docker/compose.yaml"));
+    let services = compose["services"].as_object().unwrap();
+    let ports =
+        Vec::from_iter(services.keys().map(|name| (name, reserved_port(), reserved_port())));
+    let on_loopback = |text: &str| {
+        ports.iter().fold(text.to_owned(), |text, (name, api, cluster)| {
+            text.replace(&format!("{name}:8200"), &format!("127.0.0.1:{api}"))
+                .replace(&format!("{name}:8201"), &format!("127.0.0.1:{cluster}"))
+        })
+    };
+    let start = |&(name, port, _): &(&String, u16, u16)| {
+        let file = directory.path().join(name).with_extension("hcl");
+        let config = source("ops/docker/conclave.hcl").replace("0.0.0.0", name);
+        std::fs::write(&file, on_loopback(&config).replace("/vault/file", name)).unwrap();
+        let variables = services[name]["environment"].as_object().unwrap().iter();
+        let mut node = Command::new(built("conclaved"));
+        node.args(["server", "--config"]).arg(&file).env_clear();
+        node.envs(variables.map(|(name, value)| (name, on_loopback(text(value)))));
+        node.env("SEAL_KEY", "5e".repeat(32)).env("ADMIN_PASSWORD", "correct horse");
+        let api = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
+        (api, Service::start(&mut node, port, &file.with_extension("log")))
+    };
+    let (nodes, _running): (Vec<_>, Vec<_>) = ports.iter().map(start).unzip();
+    for node in &nodes {
+        wait_for_path(node, "sys/health?standbyok=true");
+    }
+
+    let login = nodes[0].post("auth/userpass/login/admin", json!({"password": "correct horse"}));
+    let admin = |node: usize| nodes[node].with_token(text(&login["auth"]["client_token"]));
+    wait_for_members(&admin(0), 3, 0);
+    admin(1).post("secret/data/app", json!({"data": {"a": "b"}}));
+    assert_eq!(admin(2).get("secret/data/app")["data"]["data"]["a"], "b");
+}

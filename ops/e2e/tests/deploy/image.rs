@@ -1,0 +1,68 @@
+//! The container image, built and run by buildah without a registry.
+
+use std::path::Path;
+use std::process::Command;
+
+use conclave_e2e::{Api, built, repository, run};
+use conclave_testkit::{Service, program};
+use serde_json::{Value, json};
+
+use crate::{items, reserved_port, text, wait_for_path};
+
+#[test]
+fn the_image_runs_without_root_from_the_variables_of_vault() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path();
+    let context = root.join("build");
+    std::fs::create_dir(&context).unwrap();
+    program("busybox");
+    run(Command::new(repository("ops/docker/rootfs.sh")).args([built(""), context.join("rootfs")]));
+    let mut build = buildah(root, "build --pull-never --tag conclave --file");
+    build.arg(repository("Dockerfile")).arg(format!("--build-context=build={}", context.display()));
+    run(build.arg(&context));
+    run(&mut buildah(root, "from --pull-never --name node localhost/conclave"));
+    let image: Value = run(&mut buildah(root, "inspect node")).parse().unwrap();
+    let image = &image["OCIv1"]["config"];
+    let container = |variables: &[String], arguments: &Value| {
+        let mut command = buildah(root, "run --cap-drop=all");
+        command.args(variables.iter().map(|variable| format!("--env={variable}"))).arg("node");
+        command.args(items(&image["Entrypoint"]).iter().chain(items(arguments)).map(text));
+        command
+    };
+    assert_eq!(run(&mut container(&[], &json!(["sh", "-c", "id -u"]))), "100");
+
+    // The development server also takes the next port.
+    let has_next = |port: &u16| crate::reserve(port + 1).is_ok();
+    let port = std::iter::repeat_with(reserved_port).find(has_next).unwrap();
+    let variables = [
+        format!("VAULT_DEV_LISTEN_ADDRESS=127.0.0.1:{port}"),
+        "VAULT_DEV_ROOT_TOKEN_ID=dev".into(),
+    ];
+    let _dev = Service::start(&mut container(&variables, &image["Cmd"]), port, &root.join("dev"));
+    let api = Api::new(&format!("http://127.0.0.1:{port}"), "dev", None);
+    wait_for_path(&api, "secret/config");
+    let put = json!(["vault", "kv", "put", "secret/app", "a=b"]);
+    run(&mut container(&[format!("VAULT_ADDR={}", api.address)], &put));
+    assert_eq!(api.get("secret/data/app")["data"]["data"]["a"], "b");
+
+    let port = reserved_port();
+    let config = json!({
+        "storage": {"file": {"path": "/vault/file"}},
+        "listener": [{"tcp": {"address": format!("127.0.0.1:{port}"), "tls_disable": true}}],
+    });
+    let variables = [format!("VAULT_LOCAL_CONFIG={config}")];
+    let mut server = container(&variables, &json!(["server"]));
+    let _server = Service::start(&mut server, port, &root.join("server"));
+    let api = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
+    api.post("sys/init", json!({"secret_shares": 1, "secret_threshold": 1}));
+    assert_eq!(api.get("sys/init")["initialized"], true);
+}
+
+/// Needs neither an overlay file system nor cgroups.
+fn buildah(root: &Path, arguments: &str) -> Command {
+    let mut command = Command::new(program("buildah"));
+    command.env("BUILDAH_ISOLATION", "chroot").env("TMPDIR", root).arg("--storage-driver=vfs");
+    command.arg("--root").arg(root.join("storage")).arg("--runroot").arg(root.join("state"));
+    command.args(arguments.split(' '));
+    command
+}

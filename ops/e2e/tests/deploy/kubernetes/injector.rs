@@ -1,0 +1,74 @@
+//! The webhook behind the API server, and the agent that it injects.
+
+use conclave_e2e::{Api, run};
+use conclave_testkit::{Service, wait_for};
+use serde_json::{Value, json};
+
+use super::kubelet::named;
+use super::{ApiServer, Release};
+use crate::{items, manual, reserved_port, text, wait_for_path, yaml};
+
+const PODS: &str = "/api/v1/namespaces/shop/pods";
+
+pub(super) fn the_injected_agent_writes_and_updates_secrets(release: &Release) {
+    let Release { admin, kube, kubelet, .. } = release;
+    route_to_webhook(kube, kubelet.ports["conclave-injector-0:8080"]);
+    wait_for("the webhook to reject a pod without a role", || {
+        let (_, reply) = kube.request(ApiServer::ADMIN, "POST", PODS, example(&[("role", "")]));
+        text(&reply["message"]).contains("vault.hashicorp.com/role is required").then_some(())
+    });
+    let port = reserved_port();
+    let manifest = example(&[
+        ("agent-inject-secret-plain", "secret/data/shop/database"),
+        ("agent-inject-token", "true"),
+        ("agent-cache-enable", "true"),
+        ("agent-cache-listener-port", &port.to_string()),
+        ("agent-revoke-on-shutdown", "true"),
+        ("agent-revoke-grace", "0"),
+        ("template-static-secret-render-interval", "1s"),
+    ]);
+    let pod = kubelet.pod(kube, kube.create(PODS, manifest));
+    let spec = &pod.object["spec"];
+    assert_eq!(named(&spec["volumes"], "vault-secrets")["emptyDir"]["medium"], "Memory");
+    let mount = named(&spec["containers"][0]["volumeMounts"], "vault-secrets");
+    let secrets = pod.root.join(&text(&mount["mountPath"])[1..]);
+    let read = |name| std::fs::read_to_string(secrets.join(name)).unwrap();
+
+    run(&mut pod.command(named(&spec["initContainers"], "vault-agent-init")));
+    assert_eq!(read("database"), "PASSWORD=correct-horse\n");
+    assert!(read("plain").starts_with("data: map[password:correct-horse]\nmetadata: "));
+    admin.with_token(&read("token")).get("secret/data/shop/database");
+
+    let sidecar = named(&spec["containers"], "vault-agent");
+    let _sidecar = Service::start(&mut pod.command(sidecar), port, &pod.root.join("log"));
+    let proxy = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
+    let accessor = &wait_for_path(&proxy, "auth/token/lookup-self")["data"]["accessor"];
+    admin.post("secret/data/shop/database", json!({"data": {"password": "rotated"}}));
+    wait_for("the new password", || (read("database") == "PASSWORD=rotated\n").then_some(()));
+
+    run(&mut pod.exec(sidecar, items(&sidecar["lifecycle"]["preStop"]["exec"]["command"])));
+    let lookup = admin.request("POST", "auth/token/lookup-accessor", json!({"accessor": accessor}));
+    assert_eq!(lookup.0, 403, "{lookup:?}");
+}
+
+/// The manual's pod with more annotations.
+fn example(annotations: &[(&str, &str)]) -> Value {
+    let mut pod = yaml(&manual::blocks("deploy/injector", "yaml")[0]);
+    for (name, value) in annotations {
+        pod["metadata"]["annotations"][format!("vault.hashicorp.com/{name}")] = json!(value);
+    }
+    pod
+}
+
+/// Points the Service at loopback. The API server still verifies the Service's name and the CA.
+fn route_to_webhook(kube: &ApiServer, port: u16) {
+    let path = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/\
+        conclave-injector.conclave.svc";
+    let mut configuration = kube.get(path);
+    configuration["webhooks"][0]["clientConfig"]["service"]["port"] = port.into();
+    kube.ok("PUT", path, configuration);
+    let path = "/api/v1/namespaces/conclave/services/conclave-injector";
+    let mut service = kube.get(path);
+    service["spec"] = json!({"type": "ExternalName", "externalName": "127.0.0.1"});
+    kube.ok("PUT", path, service);
+}

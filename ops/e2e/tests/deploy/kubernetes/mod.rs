@@ -1,0 +1,42 @@
+//! The Helm chart and everything that uses it, against one real API server.
+
+mod api_server;
+mod kubelet;
+
+mod chart;
+mod engine;
+mod injector;
+mod login;
+mod operators;
+
+use serde_json::json;
+
+use api_server::ApiServer;
+use chart::Release;
+
+#[test]
+fn the_chart_serves_logins_tokens_pods_and_operators() {
+    let kube = ApiServer::start();
+    for (name, tier) in [("shop", "web"), ("billing", "internal")] {
+        kube.create(
+            "/api/v1/namespaces",
+            json!({"metadata": {"name": name, "labels": {"tier": tier}}}),
+        );
+        kube.create_account(name, "default");
+    }
+    let release = Release::install(kube);
+
+    login::each_namespace_reads_only_its_own_secrets(&release);
+    login::roles_bind_names_namespaces_and_labels(&release);
+    login::invalid_tokens_are_denied(&release);
+    login::the_configuration_selects_the_reviewer_and_further_checks(&release);
+
+    engine::a_generated_role_works_until_it_is_revoked(&release);
+    engine::existing_accounts_and_cluster_roles_can_be_used(&release);
+    engine::a_failed_request_removes_only_its_own_objects(&release);
+
+    operators::external_secrets(&release);
+    operators::csi_provider(&release);
+    injector::the_injected_agent_writes_and_updates_secrets(&release);
+    operators::cert_manager(&release);
+}

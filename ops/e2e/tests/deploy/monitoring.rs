@@ -1,0 +1,54 @@
+//! The alert rules and the dashboard.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use conclave_e2e::{Cluster, repository, run};
+use conclave_testkit::{program, wait_for};
+use serde_json::{Value, json};
+
+use crate::{items, source, text};
+
+#[test]
+fn promtool_accepts_the_alerts_and_the_dashboard_queries() {
+    let promtool =
+        |verb, file| run(Command::new(program("promtool")).args([verb, "rules"]).arg(file));
+    promtool("test", repository("ops/monitoring/alerts.test.yaml"));
+
+    let dashboard = source("ops/monitoring/dashboard.json").replace("$__rate_interval", "1m");
+    let dashboard: Value = dashboard.parse().unwrap();
+    let rules = Vec::from_iter(items(&dashboard["panels"]).iter().map(|panel| {
+        json!({"record": format!("panel{}", panel["id"]), "expr": text(&panel["targets"][0]["expr"])})
+    }));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    serde_json::to_writer(&file, &json!({"groups": [{"name": "panels", "rules": rules}]})).unwrap();
+    assert!(promtool("check", file.path().into()).contains(&format!("{} rules", rules.len())));
+}
+
+#[test]
+fn a_node_exports_every_metric_that_they_use() {
+    let files = source("ops/monitoring/alerts.yaml") + &source("ops/monitoring/dashboard.json");
+    let mut expected = metric_names(&files);
+    // A healthy node has not counted these events, so the source must name them instead.
+    for event in ["alarms", "audit_missed_records", "audit_refusals", "engine_job_failures"] {
+        let name = expected.take(&*format!("conclave_{event}_total")).unwrap();
+        run(Command::new("grep").args(["-rqF", &format!("!(\"{name}\"")]).arg(repository("node")));
+    }
+    let config = r#"
+        audit "file" "log" { options { file_path = "discard" } }
+        backup "local" { interval = "1h"  storage_type = "local"  path_prefix = "backups" }"#;
+    let cluster = Cluster::start_with(1, &["--plain-http"], config);
+    wait_for("every metric", || {
+        let response = cluster.api().raw("GET", "sys/metrics?format=prometheus", &[], b"").ok()?;
+        let exported = metric_names(str::from_utf8(response.body()).unwrap());
+        if expected.extract_if(.., |name| exported.contains(name)).count() > 0 {
+            println!("not exported yet: {expected:?}");
+        }
+        expected.is_empty().then_some(())
+    });
+}
+
+fn metric_names(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    words.filter(|word| word.starts_with("conclave_")).collect()
+}

@@ -1,0 +1,126 @@
+{{- $name := include "conclave.name" . }}
+{{- $server := .Values.server }}
+{{- range $role, $count := dict "voter" .Values.voters "replica" .Values.readReplicas }}
+{{- if int $count }}
+{{- $isVoter := eq $role "voter" }}
+{{- $labels := set (include "conclave.serverLabels" $ | fromYaml) "conclave/role" $role }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "conclave.metadata" (list $ (ternary "" "-replica" $isVoter)) | nindent 2 }}
+spec:
+  replicas: {{ $count }}
+  serviceName: {{ $name }}-internal
+  # No node is ready until a quorum runs.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels: {{ toJson $labels }}
+  template:
+    metadata:
+      labels: {{ merge dict $labels $server.podLabels | toJson }}
+      annotations:
+        checksum/config: {{ include (print $.Template.BasePath "/config.yaml") $ | sha256sum | quote }}
+        {{- with $server.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      serviceAccountName: {{ $name }}
+      enableServiceLinks: false
+      securityContext: {{ toJson $.Values.podSecurityContext }}
+      imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
+      nodeSelector: {{ toJson $server.nodeSelector }}
+      tolerations: {{ toJson $server.tolerations }}
+      priorityClassName: {{ quote $server.priorityClassName }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: { matchLabels: {{ toJson $labels }} }
+      {{- if and $isVoter $server.antiAffinity }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector: { matchLabels: {{ toJson $labels }} }
+      {{- end }}
+      containers:
+        - name: conclave
+          {{- include "conclave.container" $ | nindent 10 }}
+          command: [conclaved, server, --config=/vault/config/conclave.hcl]
+          env:
+            - name: CONCLAVE_RAFT_NODE_ID
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: CONCLAVE_API_ADDR
+              value: https://$(CONCLAVE_RAFT_NODE_ID).{{ include "conclave.domain" $ }}:8200
+            - name: CONCLAVE_CLUSTER_ADDR
+              value: https://$(CONCLAVE_RAFT_NODE_ID).{{ include "conclave.domain" $ }}:8201
+            - name: CONCLAVE_RAFT_RETRY_JOIN_AS_NON_VOTER
+              value: {{ not $isVoter | quote }}
+            # For `kubectl exec`.
+            - { name: CONCLAVE_ADDR, value: $(CONCLAVE_API_ADDR) }
+            - { name: CONCLAVE_CACERT, value: /vault/tls/ca.crt }
+            - { name: HOME, value: /home/vault }
+            # Backups are staged in temporary files, and the root file system is read-only.
+            - { name: TMPDIR, value: /vault/tmp }
+            {{- with $server.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - { name: https, containerPort: 8200 }
+            - { name: cluster, containerPort: 8201 }
+            {{- if $.Values.serviceMonitor.enabled }}
+            - { name: metrics, containerPort: 9102 }
+            {{- end }}
+          readinessProbe:
+            httpGet: { scheme: HTTPS, port: https, path: "/v1/sys/health?standbyok=true" }
+            periodSeconds: 5
+            timeoutSeconds: 3
+          # A restart does not help a node that is sealed or has no quorum, so these accept both.
+          startupProbe:
+            httpGet: { scheme: HTTPS, port: https, path: /v1/sys/seal-status }
+            periodSeconds: 2
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: { scheme: HTTPS, port: https, path: /v1/sys/seal-status }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # Keep serving until the Service has stopped sending connections.
+          lifecycle:
+            preStop: { sleep: { seconds: 5 } }
+          resources: {{ toJson $server.resources }}
+          volumeMounts:
+            - { name: data, mountPath: /vault/data }
+            - { name: config, mountPath: /vault/config }
+            - { name: tls, mountPath: /vault/tls }
+            - { name: tmp, mountPath: /vault/tmp }
+            - { name: home, mountPath: /home/vault }
+            {{- if not $.Values.seal.config }}
+            - { name: seal, mountPath: /vault/seal }
+            {{- end }}
+            {{- with $server.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+      volumes:
+        - { name: config, configMap: { name: {{ $name }} } }
+        - { name: tls, secret: { secretName: {{ include "conclave.tlsSecret" $ }} } }
+        - { name: tmp, emptyDir: {} }
+        - { name: home, emptyDir: { medium: Memory } }
+        {{- if not $.Values.seal.config }}
+        - { name: seal, secret: { secretName: {{ include "conclave.sealSecret" $ }} } }
+        {{- end }}
+        {{- with $server.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+  volumeClaimTemplates:
+    - metadata: { name: data }
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: { requests: { storage: {{ $server.storage.size }} } }
+        {{- with $server.storage.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+{{- if gt (int $count) 1 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "conclave.metadata" (list $ (print "-" $role)) | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{ toJson $labels }}
+{{- end }}
+{{- end }}
+{{- end }}

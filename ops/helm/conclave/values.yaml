@@ -1,0 +1,85 @@
+image:
+  # Required: where you pushed the image that the Dockerfile builds.
+  repository: ""
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# Voting nodes: 1, 3, 5 or 7.
+voters: 3
+# Nodes that serve reads and never vote.
+readReplicas: 0
+
+seal:
+  # A Secret whose entry `key` holds 32 random bytes, raw or in hex or base64. Generated if empty.
+  existingSecret: ""
+  # A `seal` block in HCL, such as for a cloud KMS. It replaces the static key.
+  config: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. Generated, for ten years, if empty.
+  existingSecret: ""
+  # More host names for the generated certificate.
+  extraNames: []
+
+# The first start enables Kubernetes login, an administrator role and KV version 2 at secret/.
+# If this is disabled, run `conclave operator init` in the first pod.
+initialize:
+  enabled: true
+  # More `request` blocks in HCL.
+  extraRequests: ""
+
+server:
+  # Set to "[::]" if pods have IPv6 addresses. It also applies to the injector.
+  listenHost: 0.0.0.0
+  # More configuration in HCL, such as `audit` and `backup` blocks.
+  extraConfig: ""
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  podAnnotations: {}
+  podLabels: {}
+  serviceAccountAnnotations: {}
+  resources:
+    requests: { cpu: 250m, memory: 256Mi }
+  storage:
+    size: 10Gi
+    className: ""
+  # Run each voter on its own Kubernetes node. Disable this on a single-node test cluster.
+  antiAffinity: true
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+# Namespaces in which the Kubernetes secrets engine may issue tokens and grant any role.
+secretsEngine:
+  namespaces: []
+
+injector:
+  enabled: true
+  replicas: 2
+  # Only pods with the agent-inject annotation depend on the webhook.
+  failurePolicy: Fail
+  namespaceSelector: {}
+  resources:
+    requests: { cpu: 10m, memory: 16Mi }
+
+# Needs the Prometheus Operator. Metrics are then served on port 9102 without a token or TLS.
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+
+# On OpenShift, set the three IDs to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 100
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }

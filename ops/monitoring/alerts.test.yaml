@@ -1,0 +1,27 @@
+# promtool test rules ops/monitoring/alerts.test.yaml
+rule_files: [alerts.yaml]
+tests:
+  # Healthy for 20 minutes. Then the leader is sealed, auditing fails once, and backups stop.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_raft_leader{job="conclave", instance="a"}', values: 1x20 0x20 }
+      - { series: 'conclave_raft_leader{job="conclave", instance="b"}', values: 0x40 }
+      - { series: 'conclave_raft_leader{job="other-conclave", instance="c"}', values: 1x40 }
+      - { series: 'conclave_core_sealed{job="conclave", instance="a"}', values: 0x20 1x20 }
+      - { series: 'conclave_audit_refusals_total{job="conclave", instance="a"}', values: _x21 1x20 }
+      - { series: 'conclave_backup_interval_seconds{job="conclave", name="local"}', values: 300x40 }
+      - { series: 'conclave_backup_age_seconds{job="conclave", name="local"}', values: 0x20 0+60x20 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 20m, exp_samples: [] }
+      - expr: &firing count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="ConclaveAuditFailing"}', value: 1 }
+          - { labels: '{alertname="ConclaveNoLeader"}', value: 1 }
+          - { labels: '{alertname="ConclaveSealed"}', value: 1 }
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="ConclaveBackupOverdue"}', value: 1 }
+          - { labels: '{alertname="ConclaveNoLeader"}', value: 1 }
+          - { labels: '{alertname="ConclaveSealed"}', value: 1 }

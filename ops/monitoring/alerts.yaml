@@ -1,0 +1,107 @@
+# Prometheus alert rules. Each cluster must be one scrape job with "conclave" in its name.
+groups:
+  - name: conclave
+    rules:
+      - alert: ConclaveNodeDown
+        expr: up{job=~".*conclave.*"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped."
+      - alert: ConclaveSealed
+        expr: conclave_core_sealed == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} is sealed."
+      - alert: ConclaveNoLeader
+        expr: max by (job) (conclave_raft_leader) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has no leader."
+      - alert: ConclaveNoFailureTolerance
+        expr: >-
+          max by (job) (conclave_autopilot_failure_tolerance) == 0
+          and max by (job) (conclave_autopilot_healthy) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} loses its quorum if another voter fails."
+      - alert: ConclaveFrequentElections
+        expr: delta((max by (job) (conclave_raft_term))[15m:1m]) > 5
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} held more than five elections in 15 minutes."
+      - alert: ConclaveDiskFull
+        expr: conclave_disk_full == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has no disk space for writes."
+      - alert: ConclaveDiskFilling
+        expr: predict_linear(conclave_disk_free_bytes[6h], 24 * 3600) < 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will run out of disk space within a day."
+      - alert: ConclaveSlowDisk
+        expr: histogram_quantile(0.99, rate(conclave_log_fsync_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} needs more than 250 ms to sync its log."
+      - alert: ConclaveServerErrors
+        expr: >-
+          sum by (job) (rate(conclave_http_requests_total{status=~"5.."}[5m]))
+          / sum by (job) (rate(conclave_http_requests_total[5m])) > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "More than 5% of the requests to {{ $labels.job }} fail."
+      - alert: ConclaveClockSkew
+        expr: abs(conclave_clock_skew_seconds) > 5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the cluster time."
+      - alert: ConclaveBackupOverdue
+        expr: max by (job, name) (conclave_backup_age_seconds / conclave_backup_interval_seconds) > 2
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The backup {{ $labels.name }} of {{ $labels.job }} is overdue."
+      - alert: ConclaveKeysNotLocked
+        expr: conclave_mlock_failures_total > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot lock its keys in memory. Raise its memlock limit."
+      # The following counters appear with their first event, which increase() alone would miss.
+      - alert: ConclaveAuditFailing
+        expr: >-
+          increase(conclave_audit_refusals_total[10m]) > 0
+          or (conclave_audit_refusals_total > 0 unless conclave_audit_refusals_total offset 10m)
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects requests because no audit device accepts them."
+      - alert: ConclaveAuditRecordsMissed
+        expr: >-
+          increase(conclave_audit_missed_records_total[10m]) > 0
+          or (conclave_audit_missed_records_total > 0 unless conclave_audit_missed_records_total offset 10m)
+        labels: { severity: warning }
+        annotations:
+          summary: "An audit device of {{ $labels.instance }} missed records."
+      - alert: ConclaveJobFailing
+        expr: >-
+          increase(conclave_engine_job_failures_total[10m]) > 0
+          or (conclave_engine_job_failures_total > 0 unless conclave_engine_job_failures_total offset 10m)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A rotation or another background job keeps failing on {{ $labels.instance }}."
+      - alert: ConclaveSecurityAlarm
+        expr: >-
+          increase(conclave_alarms_total[10m]) > 0
+          or (conclave_alarms_total > 0 unless conclave_alarms_total offset 10m)
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} raised the alarm {{ $labels.alarm }}."

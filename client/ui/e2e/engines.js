@@ -28,7 +28,7 @@ flow("encrypt, decrypt and sign", async (tab) => {
 
 flow("database credentials and their lease", async (tab) => {
   await enable(tab, "database");
-  await tab.follow("Configs", "Create");
+  await tab.follow("Connections", "Create");
   await tab.submit(
     {
       Name: "shop",
@@ -44,7 +44,7 @@ flow("database credentials and their lease", async (tab) => {
   await tab.submit(
     {
       Name: "reader",
-      "Db name": "shop",
+      "DB name": "shop",
       "Default TTL": "1h",
       "Creation statements": `CREATE ROLE "{{name}}"\nLOGIN PASSWORD '{{password}}'`,
     },

@@ -12,6 +12,10 @@ flow("initialize and unseal", async (tab) => {
     await tab.value("Share 3"),
   ];
   await tab.audit("keys");
+  await fetch(`${servers.uninitialized}/v1/sys/seal`, {
+    method: "POST",
+    headers: { "X-Vault-Token": token },
+  });
   await tab.press("Continue");
   await tab.press("Leave this page");
   await tab.submit({ "Key share": first }, "Unseal");

@@ -11,7 +11,8 @@ import { isSensitive } from "./views.js";
 const COMMON =
   `type common_name alt_names allowed_domains allow_subdomains plaintext ciphertext input signature csr
   public_key serial_number plugin_name connection_url url username password allowed_roles db_name creation_statements
-  display_name token_policies policies token_ttl ttl default_ttl max_ttl`.split(/\s+/);
+  display_name token_policies policies token_ttl ttl default_ttl max_ttl description default_lease_ttl
+  max_lease_ttl`.split(/\s+/);
 const SHORT_FORM_FIELDS_MAX = 6;
 
 /**
@@ -24,7 +25,9 @@ export function schemaFields(schema, current = {}) {
   const required = new Set(schema.required);
   // `policies` beside `token_policies` is its deprecated alias.
   const names = Object.keys(properties).filter((name) => !properties[`token_${name}`] || name === "type");
-  const first = [...required, ...COMMON].filter((name) => names.includes(name));
+  const first = [...required, ...COMMON].filter(
+    (name) => names.includes(name) && !/^Ignored/.test(properties[name].description),
+  );
   const fields = [...new Set([...first, ...names])].map((name) =>
     generate(name, properties[name], current[name]),
   );

@@ -3,7 +3,7 @@
 /** A value from the API. @typedef {any} Json */
 
 const ACRONYMS =
-  /\b(acme|arn|aws|ca|cidr|crl|csr|dn|dns|iam|id|ip|jwks|jwt|mfa|ocsp|oidc|pem|san|sts|tls|totp|ttl|uri|url)(?=s?\b)/g;
+  /\b(acme|arn|aws|ca|cidr|crl|csr|db|dn|dns|iam|id|ip|jwks|jwt|mfa|ocsp|oidc|pem|san|sts|tls|totp|ttl|uri|url)(?=s?\b)/g;
 
 /** `token_ttl` becomes "Token TTL". @type {(name: string) => string} */
 export function title(name) {

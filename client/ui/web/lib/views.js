@@ -167,6 +167,8 @@ export function details(data, isSecret = isSensitive) {
       return value > 1e9 && /(time|expiration|not_before)$/.test(name) ? time(value * 1000) : value;
     if (isSecret(name)) return masked(value);
     if (/^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(text(value))) return time(value);
+    if (name === "aliases")
+      return value.map((/** @type {Json} */ alias) => div("row", alias.name, badge(alias.mount_path)));
     const isNames = Array.isArray(value) && value.every((item) => typeof item === "string");
     const plain = isNames ? value.join("\n") : text(value);
     return plain.length > 20 ? copyable(plain) : h("code", {}, plain);

@@ -16,7 +16,7 @@ export async function expiring({ endpoints: { base }, query: { within = "30d", a
   const period = select({ "7d": "7 days", "30d": "30 days", "90d": "90 days", "365d": "1 year" }, within);
   period.onchange = () => go(link({ within: period.value }));
   const rows = certificates.map(({ common_name, serial_number, not_after, role, is_ca }) => [
-    entry(common_name || serial_number, link({ tab: "Certs", item: serial_number })),
+    entry(common_name || serial_number, link({ tab: "Certificates", item: serial_number })),
     time(not_after),
     is_ca ? badge("CA", "warning") : role,
     !is_ca && revokeButton(base, serial_number),

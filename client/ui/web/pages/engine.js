@@ -28,6 +28,14 @@ import { operationForm, tasks } from "./operation.js";
  * @property {(query?: Record<string, string>) => string} link A link to this tab, unless the query names another.
  */
 
+/** For lists whose path makes a poor label. @type {Record<string, string>} */
+const LIST_LABELS = {
+  "acme/mgmt/account/keyid": "ACME accounts",
+  certs: "Certificates",
+  config: "Connections",
+  library: "Library",
+};
+
 /** @type {(route: import("../lib/route.js").Route, mount: Mount) => Promise<Content>} */
 export async function engine({ page, path, query }, mount) {
   const endpoints = await Endpoints.load(mount.base);
@@ -39,7 +47,7 @@ export async function engine({ page, path, query }, mount) {
   const lists = endpoints.collections();
   for (const [path, label] of mount.lists
     ? Object.entries(mount.lists)
-    : lists.map(({ path }) => [path, title(path).replace(/s?$/, "s")])) {
+    : lists.map(({ path }) => [path, LIST_LABELS[path] ?? title(path).replace(/s?$/, "s")])) {
     const list = lists.find((one) => one.path === path);
     if (list) views.set(label, (tab) => collection(list, tab));
   }

@@ -55,6 +55,8 @@ export async function operationForm({ base }, { method, path, summary, schema },
   const encoded = ENCODED.filter((name) => task && properties[name]);
   for (const name of encoded)
     properties[name] = { type: "string", description: "Text. For base64 input, use All operations." };
+  // Encrypting can create a key of this type, which is not what the task is for.
+  if (encoded.length) delete properties.type;
   const fields = schemaFields({ ...schema, properties });
   const result = div("slot");
   const hint = names?.length === 0 ? `None found. Create one under ${title(task?.names ?? "")}.` : undefined;

@@ -246,3 +246,43 @@ resource "vault_database_secret_backend_role" "reader" {
   creation_statements = ["CREATE ROLE \"{{name}}\""]
   default_ttl         = 3600
 }
+
+resource "vault_mount" "pki" {
+  path = "pki"
+  type = "pki"
+}
+
+resource "vault_pki_secret_backend_root_cert" "root" {
+  backend     = vault_mount.pki.path
+  type        = "internal"
+  common_name = "Root"
+  key_type    = "ec"
+  key_bits    = 256
+}
+
+resource "vault_pki_secret_backend_issuer" "root" {
+  backend     = vault_mount.pki.path
+  issuer_ref  = vault_pki_secret_backend_root_cert.root.issuer_id
+  issuer_name = "root"
+}
+
+resource "vault_pki_secret_backend_role" "web" {
+  backend          = vault_mount.pki.path
+  name             = "web"
+  issuer_ref       = vault_pki_secret_backend_issuer.root.issuer_name
+  allowed_domains  = ["example.com"]
+  allow_subdomains = true
+  ttl              = 3600
+
+  policy_identifier {
+    oid = "1.2.3.4"
+    cps = "https://example.com/cps"
+  }
+}
+
+resource "vault_pki_secret_backend_cert" "app" {
+  backend     = vault_mount.pki.path
+  name        = vault_pki_secret_backend_role.web.name
+  common_name = "app.example.com"
+  revoke      = true
+}

@@ -116,7 +116,8 @@ impl<'a> Session<'a> {
         for (name, pointer) in &step.saves {
             let value = response.body.pointer(pointer).and_then(|value| value.as_str());
             let value = value.with_context(|| format!("no {pointer} in {}", response.body))?;
-            self.saved.insert(format!("${name}"), value.to_owned());
+            // PEM goes into JSON bodies.
+            self.saved.insert(format!("${name}"), value.replace('\n', "\\n"));
         }
         Ok(response)
     }

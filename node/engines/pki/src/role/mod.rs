@@ -145,9 +145,6 @@ impl Role {
         if !matches!(&*self.key_type, "any" | "ed25519") {
             self.key_bits = keys::key_type(&self.key_type, self.key_bits)?.bits().into();
         }
-        if self.signature_bits == 0 {
-            self.signature_bits = 256;
-        }
         if !self.not_after.is_empty() {
             fields::time(&self.not_after, "not_after")?;
         }

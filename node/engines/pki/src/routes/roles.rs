@@ -2,6 +2,7 @@
 
 use conclave_mount::{Context, Endpoint, EngineError, Json, Operation, Reply, Response};
 use conclave_mount::{delete, get, list, patch, post};
+use conclave_x509::KeyType;
 use serde_json::Value;
 
 use crate::catalog::Catalog;
@@ -38,7 +39,12 @@ async fn write(mut cx: Context<'_>, body: RoleUpdate) -> Result<Reply<Role>> {
         role.policy_identifiers = policies;
     }
     let mut warnings = role.normalize()?;
-    if let Err(error) = Catalog::load(&mut cx)?.issuer(&role.issuer_ref) {
+    let issuer = Catalog::load(&mut cx)?.issuer(&role.issuer_ref);
+    let issuer_key = issuer.as_ref().ok().and_then(|one| one.own.certificate.public_key.key_type());
+    if role.signature_bits == 0 && matches!(issuer_key, None | Some(KeyType::Rsa(_))) {
+        role.signature_bits = 256;
+    }
+    if let Err(error) = issuer {
         warnings.push(format!("the role cannot issue yet: {error}"));
     }
     cx.store(&Role::row(name), &role)?;

@@ -6,7 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::task::Poll;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getpgrp, kill_process};
 use tokio::process::Child;
 use tokio::signal::unix::{self, SignalKind};
 
@@ -41,7 +41,9 @@ pub async fn wait(child: &mut Child, signals: &mut Signals) -> io::Result<u8> {
     loop {
         tokio::select! {
             status = child.wait() => return status.map(exit_code),
-            signal = signals.next() => send(child, signal),
+            signal = signals.next() => if !is_from_terminal(signal) {
+                send(child, signal);
+            },
         }
     }
 }
@@ -49,6 +51,13 @@ pub async fn wait(child: &mut Child, signals: &mut Signals) -> io::Result<u8> {
 /// The exit code as a shell reports it: 128 plus the signal's number for a killed process.
 pub fn exit_code(status: ExitStatus) -> u8 {
     status.code().or(status.signal().map(|signal| 128 + signal)).map_or(1, |code| code as u8)
+}
+
+/// A terminal signals the command too, and many programs skip their cleanup on a second Ctrl-C.
+pub(crate) fn is_from_terminal(signal: Signal) -> bool {
+    [Signal::INT, Signal::QUIT, Signal::WINCH].contains(&signal)
+        && std::fs::File::open("/dev/tty")
+            .is_ok_and(|tty| rustix::termios::tcgetpgrp(tty) == Ok(getpgrp()))
 }
 
 /// Signals a child, unless it has exited.

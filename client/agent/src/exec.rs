@@ -83,7 +83,9 @@ impl Exec {
                 signal = signals.next() => {
                     // A child that is shutting down must not be restarted.
                     self.restarts &= !matches!(signal, Signal::INT | Signal::TERM);
-                    self.send(child, signal);
+                    if self.command.uses_shell() || !child::is_from_terminal(signal) {
+                        self.send(child, signal);
+                    }
                 }
                 Ok(()) = variables.changed(), if self.restarts => {
                     info!("restarting the child process because a secret changed");

@@ -17,6 +17,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -111,6 +112,20 @@ async fn serve(
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).keep_alive(is_allowed);
     builder.header_read_timeout(if is_allowed { IDLE_TIME_MAX } else { READ_TIME_MAX });
+    let mut stream = BufReader::new(stream);
+    let is_http2 = tokio::select! {
+        start = time::within(READ_TIME_MAX, stream.fill_buf()) => match start {
+            Some(Ok(start)) => start.starts_with(b"PRI "),
+            _ => return,
+        },
+        () = closing(&state) => return,
+    };
+    if is_http2 {
+        // hyper would close silently. A response makes the SDK fall back from gRPC.
+        let _ = stream.write_all(b"HTTP/1.1 505 HTTP Version Not Supported\r\n\r\n").await;
+        let _ = stream.shutdown().await;
+        return;
+    }
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
         _ = connection.as_mut() => return,

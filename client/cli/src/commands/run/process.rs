@@ -5,9 +5,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use conclave_agent::child::{self, Signals};
-use rustix::process::{Pid, Signal, getpgrp, kill_process};
+use rustix::process::Signal;
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 use tokio::sync::watch;
 
 use super::mask::Mask;
@@ -30,7 +30,7 @@ pub(super) async fn supervise(
     let stdout = relay(child.stdout.take().zip(mask.clone()), io::stdout, stopped.clone());
     let stderr = relay(child.stderr.take().zip(mask), io::stderr, stopped);
     let exit = async move {
-        let code = wait(&mut child, signals).await;
+        let code = child::wait(&mut child, signals).await;
         #[expect(clippy::disallowed_methods, reason = "the CLI runs in real time")]
         let _ = tokio::time::timeout(OUTPUT_GRACE, stop.closed()).await;
         drop(stop);
@@ -55,25 +55,6 @@ pub(super) async fn interruption(signals: &mut Signals) -> u8 {
             return 128 + signal.as_raw() as u8;
         }
     }
-}
-
-async fn wait(child: &mut Child, signals: &mut Signals) -> io::Result<u8> {
-    let pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
-    loop {
-        tokio::select! {
-            status = child.wait() => return status.map(child::exit_code),
-            signal = signals.next() => if let Some(pid) = pid.filter(|_| !is_from_terminal(signal)) {
-                let _ = kill_process(pid, signal);
-            },
-        }
-    }
-}
-
-/// A terminal signals the command too, and many programs skip their cleanup on a second Ctrl-C.
-fn is_from_terminal(signal: Signal) -> bool {
-    [Signal::INT, Signal::QUIT, Signal::WINCH].contains(&signal)
-        && std::fs::File::open("/dev/tty")
-            .is_ok_and(|tty| rustix::termios::tcgetpgrp(tty) == Ok(getpgrp()))
 }
 
 /// Copies a pipe until it closes, or until it is empty after `stopped` has closed.

@@ -1,0 +1,49 @@
+//! `pkiCert`, and a TLS listener that uses its result.
+
+use conclave_e2e::Api;
+
+use super::*;
+
+fn certificate(parameters: &str) -> String {
+    let call = format!("pkiCert `pki/issue/web` `ip_sans=127.0.0.1` {parameters}");
+    let contents = "{{ with CALL }}{{ .Cert }}{{ .Data.Key }}{{ .CA }}{{ end }}";
+    AUTH.to_owned() + &template("../web.pem", &contents.replace("CALL", &call), "")
+}
+
+#[test]
+fn a_certificate_survives_a_restart_and_is_renewed() {
+    let cluster = cluster(1);
+    let api = cluster.api();
+    api.post("sys/mounts/pki", json!({"type": "pki"}));
+    let root = json!({"common_name": "root", "key_type": "ec", "ttl": "24h"});
+    let root = api.post("pki/root/generate/internal", root)["data"]["certificate"].take();
+    api.post("pki/roles/web", json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"}));
+    let render = |program: PathBuf, parameters| {
+        let config = certificate(parameters) + "exit_after_auth = true";
+        let mut agent = Agent::new(&cluster, &program, "agent", &config).spawn();
+        assert_eq!(agent.exit_code(), 0);
+        agent.read("../web.pem")
+    };
+    let theirs = render(program("vault"), "`common_name=a`");
+    assert_eq!(render(built("conclave"), "`common_name=a`"), theirs);
+    let ours = render(built("conclave"), "`common_name=b`");
+    assert_ne!(ours, theirs);
+    assert_eq!(render(program("vault"), "`common_name=b`"), ours);
+
+    let ca_file = cluster.directory().join("ca.pem");
+    fs::write(&ca_file, root.as_str().unwrap()).unwrap();
+    let listener = r#"listener "tcp" {
+        address = "127.0.0.1:0" tls_cert_file = "../web.pem" tls_key_file = "../web.pem"
+        tls_require_and_verify_client_cert = true tls_client_ca_file = "../ca.pem"
+    }"#;
+    let proxy = Agent::start(&cluster, listener);
+    let address = format!("https://{}", proxy.address());
+    let anonymous = Api::new(&address, "", Some(&ca_file));
+    assert_eq!(anonymous.request("GET", "sys/health", Value::Null).0, 0);
+    let tls = ["-ca-cert=ca.pem", "-client-cert=web.pem", "-client-key=web.pem"];
+    run(cluster.cli(&["token", "lookup", "-address", &address]).args(tls));
+
+    let agent = Agent::start(&cluster, &certificate("`common_name=c` `ttl=3s`"));
+    let first = agent.next("../web.pem", &ours);
+    assert_eq!(agent.next("../web.pem", &first).matches("-----BEGIN").count(), 3);
+}

@@ -128,6 +128,11 @@ impl Cluster {
         self.ready.nodes.iter().map(|node| node.pid).collect()
     }
 
+    /// The CA of the nodes' listeners.
+    pub(crate) fn ca_file(&self) -> &Path {
+        &self.ready.ca_file
+    }
+
     /// Where the nodes are asked.
     pub(crate) fn addresses(&self) -> Vec<&str> {
         self.ready.nodes.iter().map(|node| node.api_addr.as_str()).collect()

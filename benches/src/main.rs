@@ -5,6 +5,7 @@
 //! `big-state` watches the nodes' memory while a large state is moved about, and `plot` draws what
 //! it and the fault tests measured.
 
+mod agent;
 mod big_state;
 mod cluster;
 mod engines;
@@ -54,6 +55,8 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// The agent's time to its first render and its memory, beside `vault agent`.
+    Agent(agent::Arguments),
     /// Memory use and write pauses during snapshots of a large state, under a memory limit.
     BigState(big_state::Arguments),
     /// Transit, JWT login and PostgreSQL credentials.
@@ -109,6 +112,7 @@ struct LoadArguments {
 async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     match arguments.command {
+        Some(Command::Agent(arguments)) => agent::run(arguments).await,
         Some(Command::BigState(arguments)) => big_state::run(arguments).await,
         Some(Command::Engines(arguments)) => engines::run(arguments).await,
         Some(Command::FailOver(arguments)) => fail_over::run(arguments).await,

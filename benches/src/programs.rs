@@ -7,6 +7,11 @@ pub(crate) fn conclaved() -> anyhow::Result<PathBuf> {
     sibling("conclaved", "cargo build --release -p conclave-server")
 }
 
+/// The command-line client.
+pub(crate) fn conclave() -> anyhow::Result<PathBuf> {
+    sibling("conclave", "cargo build --release -p conclave-cli")
+}
+
 /// A node with an engine that lends.
 pub(crate) fn lender() -> anyhow::Result<PathBuf> {
     sibling("examples/lender", "cargo build --release -p conclave-server --example lender")

@@ -1,0 +1,113 @@
+//! Starts `conclave agent` and `vault agent` in turn, with one configuration and one cluster.
+//! Each logs in with AppRole over TLS and renders one KV secret per template.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::ensure;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, Tuning};
+use crate::pace::{now, pause};
+use crate::process::Memory;
+use crate::programs;
+
+/// `conclave-benches agent`
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// The Vault program to compare with.
+    #[arg(long, value_name = "PATH")]
+    vault: PathBuf,
+    /// Measured starts of each agent, after one that warms the page cache.
+    #[arg(long, default_value = "9")]
+    rounds: std::num::NonZeroUsize,
+    /// Number of templates.
+    #[arg(long, default_value_t = 10)]
+    templates: usize,
+    /// Milliseconds between the render and the memory sample.
+    #[arg(long, default_value_t = 1000)]
+    settle_ms: u64,
+}
+
+/// Prints the medians and their ratios.
+pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
+    let programs = [programs::conclave()?, arguments.vault.canonicalize()?];
+    let cluster = Cluster::start(Tuning::default()).await?;
+    let config = prepare(&cluster, arguments.templates).await?;
+    let mut samples = [Vec::new(), Vec::new()];
+    for _ in 0..=arguments.rounds.get() {
+        for (program, samples) in programs.iter().zip(&mut samples) {
+            samples.push(measure(program, &config, &arguments).await?);
+        }
+    }
+    println!("{:28}{:>10}{:>10}{:>8}", "median", "conclave", "vault", "ratio");
+    let rows = ["first render, ms", "resident memory, MiB", "anonymous memory, MiB"];
+    for (index, name) in rows.into_iter().enumerate() {
+        let [ours, theirs] = samples.each_ref().map(|samples| {
+            let mut values: Vec<f64> = samples[1..].iter().map(|sample| sample[index]).collect();
+            values.sort_by(f64::total_cmp);
+            values[values.len() / 2]
+        });
+        println!("{name:28}{ours:>10.1}{theirs:>10.1}{:>8.2}", ours / theirs);
+    }
+    cluster.stop().await
+}
+
+/// Creates the role and the secrets, and returns the agents' configuration.
+async fn prepare(cluster: &Cluster, count: usize) -> anyhow::Result<Value> {
+    let address = cluster.address_of(true).await?;
+    let put = async |path: &str, body: Value| {
+        let (status, body) = cluster.http(&address)?.put(path, &body).await?;
+        ensure!(matches!(status, 200 | 204), "{path}: {status} {body:?}");
+        Ok(())
+    };
+    let policy = r#"path "secret/*" { capabilities = ["read"] }"#;
+    put("sys/policies/acl/app", json!({"policy": policy})).await?;
+    put("sys/auth/approle", json!({"type": "approle"})).await?;
+    put("auth/approle/role/app", json!({"role_id": "role", "token_policies": "app"})).await?;
+    put("auth/approle/role/app/custom-secret-id", json!({"secret_id": "secret"})).await?;
+    let mut templates = Vec::new();
+    for name in (0..count).map(|index| index.to_string()) {
+        put(&format!("secret/data/{name}"), json!({"data": {"key": name}})).await?;
+        let contents = format!("{{{{ (secret `secret/data/{name}`).Data.data.key }}}}");
+        templates.push(json!({"destination": name, "contents": contents}));
+    }
+    let files = json!({"role_id_file_path": "role", "secret_id_file_path": "secret"});
+    Ok(json!({
+        "vault": {"address": address, "ca_cert": cluster.ca_file()},
+        "auto_auth": {"method": [{"type": "approle", "config": files}]},
+        "template": templates,
+    }))
+}
+
+/// The milliseconds until every file is correct, then resident and anonymous memory.
+async fn measure(
+    program: &Path,
+    config: &Value,
+    arguments: &Arguments,
+) -> anyhow::Result<[f64; 3]> {
+    let directory = tempfile::tempdir()?;
+    for (name, text) in
+        [("role", "role"), ("secret", "secret"), ("agent.json", &config.to_string())]
+    {
+        std::fs::write(directory.path().join(name), text)?;
+    }
+    let mut command = tokio::process::Command::new(program);
+    command.args(["agent", "-config=agent.json", "-log-level=error"]).current_dir(&directory);
+    command.env_clear().env("HOME", directory.path()).stdout(Stdio::null()).kill_on_drop(true);
+    let started = now();
+    let mut agent = command.spawn()?;
+    for name in (0..arguments.templates).map(|index| index.to_string()) {
+        while !std::fs::read_to_string(directory.path().join(&name)).is_ok_and(|it| it == name) {
+            let is_working = agent.try_wait()?.is_none() && started.elapsed().as_secs() < 30;
+            ensure!(is_working, "{} did not render its templates", program.display());
+            pause(Duration::from_millis(1)).await;
+        }
+    }
+    let elapsed = started.elapsed();
+    pause(Duration::from_millis(arguments.settle_ms)).await;
+    let memory = Memory::of(agent.id().unwrap_or_default())?;
+    agent.kill().await?;
+    Ok([elapsed.as_secs_f64() * 1000.0, memory.resident, memory.anonymous])
+}

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use conclave_jwt::DeprecatedTokenFields;
 use conclave_mount::fields::{Pairs, TextList};
-use conclave_mount::{Context, EngineError, Response, Storage, TokenFields, TokenFieldsBody};
+use conclave_mount::{
+    Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields, TokenFieldsBody,
+};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::Deserialize;

@@ -37,17 +37,20 @@ pub(super) fn the_injected_agent_writes_and_updates_secrets(release: &Release) {
     run(&mut pod.command(named(&spec["initContainers"], "vault-agent-init")));
     assert_eq!(read("database"), "PASSWORD=correct-horse\n");
     assert!(read("plain").starts_with("data: map[password:correct-horse]\nmetadata: "));
-    admin.with_token(&read("token")).get("secret/data/shop/database");
+    let init_token = read("token");
+    admin.with_token(&init_token).get("secret/data/shop/database");
 
     let sidecar = named(&spec["containers"], "vault-agent");
     let _sidecar = Service::start(&mut pod.command(sidecar), port, &pod.root.join("log"));
     let proxy = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
-    let accessor = &wait_for_path(&proxy, "auth/token/lookup-self")["data"]["accessor"];
+    wait_for_path(&proxy, "secret/data/shop/database");
+    let token =
+        wait_for("the sidecar's token", || Some(read("token")).filter(|t| *t != init_token));
     admin.post("secret/data/shop/database", json!({"data": {"password": "rotated"}}));
     wait_for("the new password", || (read("database") == "PASSWORD=rotated\n").then_some(()));
 
     run(&mut pod.exec(sidecar, items(&sidecar["lifecycle"]["preStop"]["exec"]["command"])));
-    let lookup = admin.request("POST", "auth/token/lookup-accessor", json!({"accessor": accessor}));
+    let lookup = admin.with_token(&token).request("GET", "auth/token/lookup-self", Value::Null);
     assert_eq!(lookup.0, 403, "{lookup:?}");
 }
 

@@ -15,7 +15,14 @@ use futures::channel::oneshot;
 use crate::Settings;
 
 /// Initialization and login are global to a library, so all seals use it in turn.
-type Library = Arc<futures::lock::Mutex<Pkcs11>>;
+type Library = Arc<futures::lock::Mutex<Loaded>>;
+
+struct Loaded {
+    context: Pkcs11,
+    /// The last session of each slot, which keeps it logged in. A login writes to the token's
+    /// storage, and a crash at that moment can destroy a software token.
+    sessions: BTreeMap<u64, Session>,
+}
 
 pub(super) struct Token {
     library: Library,
@@ -53,13 +60,18 @@ impl Token {
         self: Arc<Self>,
         work: impl FnOnce(&Session) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
-        let library = self.library.clone().lock_owned().await;
+        let mut library = self.library.clone().lock_owned().await;
         let (sender, receiver) = oneshot::channel();
         let run = move || {
-            let outcome = self.log_in(&library).and_then(|session| work(&session));
+            let outcome = self.log_in(&library.context).and_then(|(slot, session)| {
+                let outcome = work(&session);
+                library.sessions.insert(slot.id(), session);
+                outcome
+            });
             if outcome.is_err() {
                 // The next call initializes the library again, which reconnects to the device.
-                let _ = library.clone().finalize();
+                library.sessions.clear();
+                let _ = library.context.clone().finalize();
             }
             let _ = sender.send(outcome);
         };
@@ -68,7 +80,7 @@ impl Token {
         receiver.await.map_err(|_| "the PKCS#11 call ended without a result")?
     }
 
-    fn log_in(&self, library: &Pkcs11) -> Result<Session, String> {
+    fn log_in(&self, library: &Pkcs11) -> Result<(Slot, Session), String> {
         if self.pin_rejected.load(Ordering::Relaxed) {
             return Err(PIN_REJECTED.to_owned());
         }
@@ -91,7 +103,7 @@ impl Token {
         };
         let session = session.map_err(describe)?;
         match session.login(UserType::User, Some(&self.pin)) {
-            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(session),
+            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok((slot, session)),
             Err(Error::Pkcs11(
                 RvError::PinIncorrect | RvError::PinInvalid | RvError::PinLenRange,
                 _,
@@ -108,7 +120,8 @@ fn load(name: &str) -> Result<Library, String> {
     static LOADED: Mutex<BTreeMap<PathBuf, Library>> = Mutex::new(BTreeMap::new());
     let path = std::fs::canonicalize(name).unwrap_or_else(|_| name.into());
     let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
-    let library = Pkcs11::new(name).map_err(|error| format!("cannot load `lib`: {error}"))?;
+    let context = Pkcs11::new(name).map_err(|error| format!("cannot load `lib`: {error}"))?;
+    let library = Loaded { context, sessions: BTreeMap::new() };
     Ok(loaded.entry(path).or_insert_with(|| Arc::new(library.into())).clone())
 }
 

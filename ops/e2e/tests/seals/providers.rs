@@ -56,7 +56,12 @@ fn an_hsm_unseals_with_aes_and_rsa_keys() {
     let mut server = Server::new();
     let aes = softhsm(&mut server);
     server.restart(&aes).init(0);
+    // SoftHSM rewrites this file in place at each login, so the node must stay logged in.
+    let token = server.directory().join("tokens").read_dir().unwrap().next().unwrap().unwrap();
+    let modified = || token.path().join("token.object").metadata().unwrap().modified().unwrap();
+    let before = modified();
     server.api.post("sys/rotate/root", json!({}));
+    assert_eq!(modified(), before);
     // With nothing that an operator could enter, a restart unseals.
     server.api.post("sys/seal", json!({}));
     server.until("the seal", |status| status["sealed"] == true);

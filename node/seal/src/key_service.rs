@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
 /// An external service that encrypts 32-byte keys. An error is a message for the operator, and
@@ -41,7 +42,7 @@ pub struct Ciphertext {
 }
 
 /// The content of a key service's `seal` block.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct KeyServiceConfig {
     kind: &'static str,
     settings: BTreeMap<&'static str, Zeroizing<String>>,
@@ -68,6 +69,17 @@ impl KeyServiceConfig {
         self.settings.get(key).map_or("", |value| value)
     }
 }
+
+impl PartialEq for KeyServiceConfig {
+    fn eq(&self, other: &Self) -> bool {
+        let mut values = self.settings.values().zip(other.settings.values());
+        self.kind == other.kind
+            && self.settings.keys().eq(other.settings.keys())
+            && values.all(|(one, other)| one.as_bytes().ct_eq(other.as_bytes()).into())
+    }
+}
+
+impl Eq for KeyServiceConfig {}
 
 /// Omits the values, which include credentials.
 impl fmt::Debug for KeyServiceConfig {

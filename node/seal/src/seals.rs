@@ -5,6 +5,7 @@ use conclave_ports::Ports;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
+use subtle::ConstantTimeEq as _;
 
 use crate::auto_seal::{AutoSeal, Backend};
 use crate::config::{self, KIND as STATIC, read_key};
@@ -166,7 +167,9 @@ impl Seals {
             let key = RootKey::make(&*self.ports.rng);
             let part = seal.encrypt(&key, &self.ports).await?;
             let decrypted = seal.decrypt(&part, &self.ports).await?;
-            if decrypted.is_none_or(|other| other.danger_expose() != key.danger_expose()) {
+            if decrypted
+                .is_none_or(|other| !bool::from(other.danger_expose().ct_eq(key.danger_expose())))
+            {
                 return Err(seal.error("the key does not decrypt what it encrypted"));
             }
             keys.push(key);

@@ -213,7 +213,7 @@ pub fn text<'a>(object: &'a Value, field: &str) -> Result<&'a str, Error> {
 
 pub(crate) fn post_form(url: &str, fields: &[(&str, &str)]) -> Result<Request<Bytes>, Error> {
     let request = Request::post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    Ok(request.body(form(fields).into())?)
+    Ok(request.body(form(fields).replace("%20", "+").into())?)
 }
 
 pub(crate) fn parse_json(body: &[u8]) -> Result<Value, Error> {

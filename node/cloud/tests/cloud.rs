@@ -1,0 +1,228 @@
+//! Credential chains, signatures, retries and errors, against scripted responses.
+
+#![expect(clippy::unwrap_used, reason = "test helpers")]
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_cloud::{Cloud, Exchange, Transport, aws, azure, gcp};
+use futures::future::{BoxFuture, FutureExt, ready};
+use http::{Method, Request, Response};
+use serde_json::json;
+
+/// A transport without sockets, whose clock moves only while it sleeps.
+#[derive(Clone, Default)]
+struct Script(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    responses: VecDeque<(u16, String)>,
+    requests: Vec<String>,
+    slept: Duration,
+}
+
+impl Script {
+    fn new(responses: &[(u16, &str)], environment: &[(&str, &str)]) -> (Self, Cloud) {
+        let responses = responses.iter().map(|(status, body)| (*status, body.to_string()));
+        let script = Self::default();
+        script.0.lock().unwrap().responses = responses.collect();
+        (script.clone(), Cloud::over(script).with_environment(environment.iter().copied()))
+    }
+
+    fn respond(&self, path: &str, request: &Request<Bytes>) -> Exchange<'_> {
+        let mut state = self.0.lock().unwrap();
+        state.requests.push(format!("{path}: {request:?}"));
+        let (status, body) = state.responses.pop_front().expect("no further request");
+        let response = Response::builder().status(status).header("retry-after", "1");
+        ready(Ok(response.body(body.into()).unwrap())).boxed()
+    }
+
+    #[track_caller]
+    fn assert_sent(&self, index: usize, parts: &[&str]) {
+        let request = &self.0.lock().unwrap().requests[index];
+        assert!(parts.iter().all(|part| request.contains(part)), "{request}");
+    }
+}
+
+impl Transport for Script {
+    fn http(&self, request: Request<Bytes>) -> Exchange<'_> {
+        self.respond("api", &request)
+    }
+
+    fn metadata(&self, request: Request<Bytes>) -> Exchange<'_> {
+        self.respond("metadata", &request)
+    }
+
+    fn now_ms(&self) -> u64 {
+        START_MS + self.0.lock().unwrap().slept.as_millis() as u64
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
+        self.0.lock().unwrap().slept += duration;
+        ready(()).boxed()
+    }
+}
+
+fn file(contents: &[u8]) -> (tempfile::NamedTempFile, String) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, contents).unwrap();
+    let path = file.path().display().to_string();
+    (file, path)
+}
+
+async fn ambient_key(cloud: &Cloud) -> String {
+    let credentials = aws::Identity::new(aws::Source::Ambient).credentials(cloud).await;
+    credentials.map_or_else(|error| error.message, |credentials| credentials.access_key)
+}
+
+fn session(action: &str) -> String {
+    format!(
+        "<{action}Response><{action}Result><Credentials><AccessKeyId>SESSION</AccessKeyId>\
+         <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>\
+         <Expiration>2015-08-30T13:36:00Z</Expiration></Credentials></{action}Result></{action}Response>"
+    )
+}
+
+#[test]
+fn signs_get_vanilla_of_the_aws_test_suite() {
+    let service = aws::Service::new(&Script::new(&[], &[]).1, "service", "", LOCAL);
+    let key = aws::Credentials::new("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", "");
+    let mut request = Request::get("https://example.amazonaws.com/").body(Bytes::new()).unwrap();
+    service.sign(&key, &mut request).unwrap();
+    let signature = "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31";
+    assert!(request.headers()["authorization"].to_str().unwrap().ends_with(signature));
+    assert!(service.sign(&aws::Credentials::new("a\n", "b", ""), &mut request).is_err());
+}
+
+#[test]
+fn endpoints_follow_the_partition() {
+    let cloud = Script::new(&[], &[]).1;
+    for (name, region, expected) in [
+        ("kms", "eu-west-1", "eu-west-1 https://kms.eu-west-1.amazonaws.com"),
+        ("iam", "eu-west-1", "us-east-1 https://iam.amazonaws.com"),
+        ("iam", "us-gov-east-1", "us-gov-west-1 https://iam.us-gov.amazonaws.com"),
+        ("iam", "cn-northwest-1", "cn-north-1 https://iam.cn-north-1.amazonaws.com.cn"),
+    ] {
+        let service = aws::Service::new(&cloud, name, region, "");
+        assert_eq!(format!("{} {}", service.region, service.endpoint), expected);
+    }
+}
+
+#[tokio::test]
+async fn instance_credentials_are_cached_until_they_near_expiry() {
+    let responses =
+        ["imds-token", "web\n", "imds-token", ROLE_CREDENTIALS].map(|body| (200, body)).repeat(2);
+    let (script, cloud) = Script::new(&responses, &[("AWS_EC2_METADATA_SERVICE_ENDPOINT", LOCAL)]);
+    let identity = aws::Identity::new(aws::Source::Ambient);
+    for (minutes, requests) in [(0, 4), (50, 4), (9, 8)] {
+        script.sleep(Duration::from_mins(minutes)).await;
+        assert_eq!(identity.credentials(&cloud).await.unwrap().access_key, "ROLE");
+        assert_eq!(script.0.lock().unwrap().requests.len(), requests);
+    }
+    script.assert_sent(3, &["metadata:", "security-credentials/web,", "imds-token"]);
+}
+
+#[tokio::test]
+async fn pods_use_their_token_files() {
+    let (_file, path) = file(b"pod-token\n");
+    let container = [
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", LOCAL),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &path),
+    ];
+    let (script, cloud) = Script::new(&[(200, ROLE_CREDENTIALS)], &container);
+    assert_eq!(ambient_key(&cloud).await, "ROLE");
+    script.assert_sent(0, &["metadata:", "\"pod-token\""]);
+
+    let web = [("AWS_WEB_IDENTITY_TOKEN_FILE", &*path), ("AWS_ROLE_ARN", "r"), ENDPOINT];
+    let (script, cloud) = Script::new(&[(200, &session("AssumeRoleWithWebIdentity"))], &web);
+    assert_eq!(ambient_key(&cloud).await, "SESSION");
+    script.assert_sent(0, &["api:", "WebIdentityToken=pod-token\""]);
+
+    let (script, cloud) = Script::new(&[(200, TOKEN)], &[("AZURE_FEDERATED_TOKEN_FILE", &path)]);
+    let identity = azure::Identity::new(LOCAL, "tenant", "app", azure::Source::Ambient);
+    identity.token(&cloud, "api").await.unwrap();
+    script.assert_sent(0, &["/tenant/oauth2/v2.0/token", "client_assertion=pod-token"]);
+
+    let account = json!({"type": "external_account", "audience": "pool", "token_url": LOCAL,
+        "credential_source": {"file": path}});
+    let environment = [("GOOGLE_CREDENTIALS", &*account.to_string())];
+    let (script, cloud) = Script::new(&[(200, TOKEN)], &environment);
+    gcp::Identity::new(gcp::Source::Ambient).token(&cloud).await.unwrap();
+    script.assert_sent(0, &["subject_token=pod-token&audience=pool"]);
+}
+
+#[tokio::test]
+async fn profiles_are_read_in_every_encoding() {
+    let text = "\u{feff}[default]\r\n; old\r\naws_access_key_id = BASE # mine\r\n\
+        aws_secret_access_key=s\r\n[profile admin]\nrole_arn = r\nsource_profile = default\n\
+        [loop]\nsource_profile = loop";
+    for bytes in [text.into(), Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))] {
+        let (_file, path) = file(&bytes);
+        for (name, expected) in
+            [("", "BASE"), ("admin", "SESSION"), ("loop", "cycle"), ("typo", "does not exist")]
+        {
+            let environment = [("AWS_CONFIG_FILE", &*path), ("AWS_PROFILE", name), ENDPOINT];
+            let (_, cloud) = Script::new(&[(200, &session("AssumeRole"))], &environment);
+            assert!(ambient_key(&cloud).await.ends_with(expected), "{name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn one_variable_switches_every_metadata_service_off() {
+    for switch in ["on", "off"] {
+        let environment = [
+            ("CONCLAVE_CLOUD_METADATA", switch),
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI", LOCAL),
+            ("AZURE_POD_IDENTITY_AUTHORITY_HOST", LOCAL),
+            ("GCE_METADATA_HOST", "localhost"),
+        ];
+        let responses = [(200, ROLE_CREDENTIALS), (200, TOKEN), (200, TOKEN)];
+        let (script, cloud) = Script::new(&responses, &environment);
+        let azure = azure::Identity::new(LOCAL, "", "", azure::Source::Ambient);
+        let found = [
+            ambient_key(&cloud).await == "ROLE",
+            azure.token(&cloud, "api").await.is_ok(),
+            gcp::Identity::new(gcp::Source::Ambient).token(&cloud).await.is_ok(),
+            !script.0.lock().unwrap().requests.is_empty(),
+        ];
+        assert_eq!(found, [switch == "on"; 4]);
+    }
+}
+
+#[tokio::test]
+async fn throttling_is_retried_but_a_failed_post_is_not() {
+    let throttled = (400, "<Error><Code>Throttling</Code></Error>");
+    let (_, cloud) = Script::new(&[throttled, (429, ""), (200, "7"), (500, "")], &[]);
+    assert_eq!(cloud.json(Method::POST, LOCAL, "", None).await, Ok(json!(7)));
+    assert_eq!(cloud.now_ms() - START_MS, 2000);
+    assert_eq!(cloud.json(Method::POST, LOCAL, "", None).await.unwrap_err().status, 500);
+    let (_, cloud) = Script::new(&[(503, ""); 5], &[]);
+    assert_eq!(cloud.json(Method::GET, LOCAL, "", None).await.unwrap_err().status, 503);
+}
+
+#[tokio::test]
+async fn errors_have_the_code_and_no_secret() {
+    let secret = "a-bearer-token/of+some.length";
+    for body in [
+        "<Error><Code>Denied</Code><Message>bad SECRET.\nx-token:SECRET</Message></Error>",
+        r#"{"__type": "kms#Denied", "message": "bad SECRET."}"#,
+        r#"{"error": {"code": "Denied", "message": "bad SECRET."}}"#,
+        r#"{"error": {"code": 403, "status": "Denied", "message": "bad SECRET."}}"#,
+        r#"{"error": "Denied", "error_description": "bad SECRET."}"#,
+    ] {
+        let (_, cloud) = Script::new(&[(403, &body.replace("SECRET", secret))], &[]);
+        let error = cloud.json(Method::GET, LOCAL, secret, None).await.unwrap_err();
+        assert_eq!(error.to_string(), "localhost returned 403 Denied: bad [redacted].");
+    }
+}
+
+/// 2015-08-30T12:36:00Z.
+const START_MS: u64 = 1_440_938_160_000;
+const LOCAL: &str = "http://localhost";
+const ENDPOINT: (&str, &str) = ("AWS_ENDPOINT_URL", LOCAL);
+const TOKEN: &str = r#"{"access_token": "token", "expires_in": "3600"}"#;
+const ROLE_CREDENTIALS: &str = r#"{"AccessKeyId": "ROLE", "SecretAccessKey": "s", "Token": "t",
+    "Expiration": "2015-08-30T13:36:00Z"}"#;

@@ -6,6 +6,7 @@
 //! it and the fault tests measured.
 
 mod agent;
+mod aws_login;
 mod big_state;
 mod cluster;
 mod engines;
@@ -57,6 +58,8 @@ struct Arguments {
 enum Command {
     /// The agent's time to its first render and its memory, beside `vault agent`.
     Agent(agent::Arguments),
+    /// AWS IAM logins against a loopback STS.
+    AwsLogin(aws_login::Arguments),
     /// Memory use and write pauses during snapshots of a large state, under a memory limit.
     BigState(big_state::Arguments),
     /// Transit, JWT login and PostgreSQL credentials.
@@ -113,6 +116,7 @@ async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     match arguments.command {
         Some(Command::Agent(arguments)) => agent::run(arguments).await,
+        Some(Command::AwsLogin(arguments)) => aws_login::run(arguments).await,
         Some(Command::BigState(arguments)) => big_state::run(arguments).await,
         Some(Command::Engines(arguments)) => engines::run(arguments).await,
         Some(Command::FailOver(arguments)) => fail_over::run(arguments).await,

@@ -42,6 +42,20 @@ impl OpenBao {
     /// Starts three nodes of `program` on free ports.
     /// `multiplier` lengthens the time until somebody campaigns: 1 is the least, 5 the default.
     pub(crate) async fn start(program: &Path, multiplier: u8) -> anyhow::Result<Self> {
+        Self::launch(program, multiplier, false).await
+    }
+
+    /// Starts Vault instead, if a program is given. It lacks the static seal and declared audit devices.
+    pub(crate) async fn start_vault_if(program: Option<&Path>) -> anyhow::Result<Option<Self>> {
+        let Some(program) = program else { return Ok(None) };
+        let vault = Self::launch(program, 5, true).await?;
+        let audit = json!({"type": "file", "options": {"file_path": "audit.log"}});
+        let (status, body) = vault.clients[0].put("sys/audit/bench", &audit).await?;
+        ensure!(status == 204, "Vault's audit device: {status} {body:?}");
+        Ok(Some(vault))
+    }
+
+    async fn launch(program: &Path, multiplier: u8, is_vault: bool) -> anyhow::Result<Self> {
         // Each node runs in its own directory. A bare name is looked up in `PATH`.
         let program = program.canonicalize().unwrap_or_else(|_| program.to_owned());
         let directory = tempfile::tempdir()?;
@@ -59,13 +73,25 @@ impl OpenBao {
             let mut config =
                 config(&place, &files, ports, addresses.first().filter(|_| number > 0));
             config["storage"]["raft"]["performance_multiplier"] = multiplier.to_string().into();
+            if is_vault && let Value::Object(config) = &mut config {
+                config.retain(|key, _| key != "seal" && key != "audit");
+                config.insert("disable_mlock".into(), true.into());
+            }
             std::fs::write(place.join(CONFIG), config.to_string())?;
             nodes.push(Node { process: spawn(&program, &place)?, place });
         }
         let nobody = Http::new(&files.ca, &addresses[0], "")?;
-        let root_token = initialise(&nobody).await?;
-        let clients = addresses.iter().map(|address| Http::new(&files.ca, address, &root_token));
+        let keys = initialise(&nobody, if is_vault { "secret" } else { "recovery" }).await?;
+        let root_token = keys["root_token"].as_str().context("no root token")?;
+        let clients = addresses.iter().map(|address| Http::new(&files.ca, address, root_token));
         let clients = clients.collect::<anyhow::Result<Vec<_>>>()?;
+        for client in clients.iter().filter(|_| is_vault) {
+            until(START_MAX, "Vault to accept its key share", async || {
+                let response = client.put("sys/unseal", &json!({"key": keys["keys"][0]})).await;
+                Ok(response.is_ok_and(|(status, _)| status == 200))
+            })
+            .await?;
+        }
         wait_for_all(&clients).await?;
         mount_kv(&clients[0]).await?;
         Ok(Self { program, nodes, clients, multiplier, _directory: directory })
@@ -162,6 +188,7 @@ fn spawn(program: &Path, place: &Path) -> anyhow::Result<Child> {
     Command::new(program)
         .args(["server", "-config"])
         .arg(CONFIG)
+        .env("AWS_EC2_METADATA_DISABLED", "true")
         .current_dir(place)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -173,18 +200,17 @@ fn spawn(program: &Path, place: &Path) -> anyhow::Result<Child> {
         })
 }
 
-/// The root token.
-async fn initialise(node: &Http) -> anyhow::Result<String> {
+/// The root token, and one key share of this `kind`.
+async fn initialise(node: &Http, kind: &str) -> anyhow::Result<Value> {
     let mut answer = None;
     until(START_MAX, "the initialisation of OpenBao", async || {
-        let shares = json!({"recovery_shares": 1, "recovery_threshold": 1});
+        let shares = json!({format!("{kind}_shares"): 1, format!("{kind}_threshold"): 1});
         answer = node.put("sys/init", &shares).await.ok().filter(|(status, _)| *status == 200);
         Ok(answer.is_some())
     })
     .await?;
     let (_, body) = answer.context("no response")?;
-    let answer: Value = serde_json::from_slice(&body)?;
-    Ok(answer["root_token"].as_str().context("no root token")?.to_owned())
+    Ok(serde_json::from_slice(&body)?)
 }
 
 /// Until the first leads, the others serve beside it, and all have a vote.

@@ -135,6 +135,7 @@ class Cluster:
             process = subprocess.Popen(
                 [self._conclaved, "server", "--exit-with-parent", "--config", file],
                 stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=words,
+                env={**os.environ, "CONCLAVE_CLOUD_METADATA": "off"},
             )
         return Node(place, api_port, peer_port, process)
 

@@ -11,8 +11,14 @@ use conclave_mount::Engine;
 /// The engines and auth methods that `conclaved` adds to those built into the runtime.
 pub fn engines() -> Vec<Arc<dyn Engine>> {
     vec![
+        Arc::new(conclave_aws::auth()),
+        Arc::new(conclave_aws::engine()),
+        Arc::new(conclave_azure::auth()),
+        Arc::new(conclave_azure::engine()),
         Arc::new(conclave_cert::auth()),
         Arc::new(conclave_database::engine()),
+        Arc::new(conclave_gcp::auth()),
+        Arc::new(conclave_gcp::engine()),
         Arc::new(conclave_jwt::jwt()),
         Arc::new(conclave_jwt::oidc()),
         Arc::new(conclave_kubernetes::auth()),

@@ -40,13 +40,19 @@ impl Cluster {
     }
 
     /// Starts nodes with extra `flags` for `conclaved dev`, and extra HCL `config` for each node.
+    pub fn start_with(nodes: u8, flags: &[&str], config: &str) -> Self {
+        Self::start_in(&[], nodes, flags, config)
+    }
+
+    /// Like [`start_with`](Self::start_with), with extra environment variables.
     ///
     /// # Panics
     /// If the cluster does not start.
-    pub fn start_with(nodes: u8, flags: &[&str], config: &str) -> Self {
+    pub fn start_in(environment: &[(&str, &str)], nodes: u8, flags: &[&str], config: &str) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = |name| directory.path().join(name);
         let mut dev = Command::new(built("conclaved"));
+        dev.env("CONCLAVE_CLOUD_METADATA", "off").envs(environment.iter().copied());
         dev.args(["dev", "--nodes", &nodes.to_string(), "--root-token", Self::TOKEN]).args(flags);
         dev.arg("--data-dir").arg(file("cluster")).arg("--ready-file").arg(file("ready.json"));
         dev.arg("--log-file").arg(file(LOG));
@@ -109,7 +115,7 @@ impl Cluster {
         let programs = built("conclaved").with_file_name("");
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
         let mut command = Command::new(program.as_ref());
-        command.current_dir(self.directory()).env_clear();
+        command.current_dir(self.directory()).env_clear().env("CONCLAVE_CLOUD_METADATA", "off");
         command.env("HOME", self.directory()).env("PATH", path);
         command.env("VAULT_ADDR", self.api().address).env("VAULT_TOKEN", Self::TOKEN);
         command.envs(self.ca_file.iter().map(|file| ("VAULT_CACERT", file)));

@@ -5,6 +5,7 @@
 
 mod approle;
 mod cert;
+mod cloud;
 mod http;
 mod jwt;
 mod password;
@@ -24,7 +25,10 @@ pub(crate) use source::read_secret;
 
 const METHODS: &[(&str, Configure)] = &[
     ("approle", approle::configure),
+    ("aws", cloud::aws::configure),
+    ("azure", cloud::azure::configure),
     ("cert", cert::configure),
+    ("gcp", cloud::gcp::configure),
     ("github", token::configure_github),
     ("jwt", jwt::configure),
     ("kubernetes", jwt::configure_kubernetes),

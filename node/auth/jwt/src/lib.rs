@@ -16,8 +16,11 @@ mod groups;
 pub mod jose;
 mod key_source;
 mod provider;
+mod remote_keys;
 
 use conclave_mount::{Router, delete, get, list, post};
+
+pub use remote_keys::RemoteKeys;
 
 pub use conclave_mount::DeprecatedTokenFields;
 

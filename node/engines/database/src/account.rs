@@ -11,9 +11,7 @@ use std::time::Duration;
 
 use conclave_mount::fields::DurationMs;
 use conclave_mount::{Context, EngineError};
-use croner::parser::{CronParser, Seconds, Year};
-use jiff::Timestamp;
-use jiff::tz::TimeZone;
+use conclave_provider::next_occurrence;
 
 use crate::driver::{Action, Change};
 use crate::fields::ScheduleFields;
@@ -157,33 +155,6 @@ pub(crate) fn make_password(
             return Ok(password);
         }
     }
-}
-
-fn next_occurrence(schedule: &str, after_ms: u64) -> Result<u64, EngineError> {
-    let unusable = || invalid("could not parse rotation_schedule; expected five cron fields");
-    let schedule = schedule.trim();
-    let zoned = schedule.strip_prefix("CRON_TZ=").or_else(|| schedule.strip_prefix("TZ="));
-    let (zone, pattern) =
-        zoned.map_or(Some(("UTC", schedule)), |rest| rest.split_once(' ')).ok_or_else(unusable)?;
-    let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
-    let cron = parser.sloppy_ranges(true).build().parse(pattern).map_err(|_| unusable())?;
-    let after = Timestamp::from_second(i64::try_from(after_ms / 1000).unwrap_or(i64::MAX));
-    let after = after.map_err(|_| unusable())?.to_zoned_datetime(time_zone(zone)?);
-    let next = cron.find_next_occurrence(&after, false);
-    let next = next.map_err(|_| invalid("'rotation_schedule' never occurs"))?;
-    u64::try_from(next.timestamp().as_millisecond()).map_err(|_| unusable())
-}
-
-fn time_zone(name: &str) -> Result<TimeZone, EngineError> {
-    if name == "UTC" {
-        return Ok(TimeZone::UTC);
-    }
-    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "/_+-".contains(c));
-    let rules = is_plain.then(|| std::fs::read(format!("/usr/share/zoneinfo/{name}")).ok());
-    let zone = rules.flatten().and_then(|rules| TimeZone::tzif(name, &rules).ok());
-    zone.ok_or_else(|| {
-        invalid("the time zone of 'rotation_schedule' is not in /usr/share/zoneinfo")
-    })
 }
 
 fn invalid(message: &str) -> EngineError {

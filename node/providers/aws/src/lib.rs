@@ -1,1 +1,17 @@
 //! The AWS auth method and secrets engine.
+//!
+//! A login trusts only what AWS itself returns or has signed. An IAM user's lease is committed
+//! before the user is created, so a crash leaves no user behind.
+
+mod auth;
+mod secrets;
+
+mod access;
+mod iam;
+mod keys;
+
+pub use auth::auth;
+pub use secrets::engine;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,51 @@
+//! The secrets engine's routes.
+
+pub(crate) mod config;
+pub(crate) mod roles;
+
+mod credentials;
+mod sessions;
+pub(crate) mod static_roles;
+mod users;
+
+use conclave_mount::{Router, delete, get, list, post};
+use conclave_provider::rotation::{ROOT, run, start};
+use conclave_provider::{delete_row, list_rows, read_row};
+
+use crate::keys::RootKey;
+use config::Config;
+use static_roles::{StaticKey, StaticRole};
+
+/// The secrets engine of type `aws`.
+pub fn engine() -> Router {
+    let issuing = ["creds/:name", "sts/:name"].into_iter().flat_map(|path| {
+        let help = "Generate credentials from a role.";
+        [get(path, help, credentials::issue).writes(), post(path, help, credentials::issue)]
+    });
+    Router::secrets("aws")
+        .serving(issuing.map(|endpoint| endpoint.concurrent()))
+        .serving([
+            get("config/root", "Read the configuration.", read_row::<Config>),
+            post("config/root", "Configure access to AWS.", config::write).creates("config/root"),
+            post("config/rotate-root", "Rotate the mount's access key.", start::<RootKey<Config>>),
+            get("config/lease", "Read the TTLs of IAM users.", config::read_lease),
+            post("config/lease", "Set the TTLs of IAM users.", config::write_lease),
+            list("roles/", "List the roles.", list_rows),
+            get("roles/:name", "Read a role.", read_row::<roles::Role>),
+            post("roles/:name", "Create or update a role.", roles::write),
+            delete("roles/:name", "Delete a role.", delete_row),
+            list("static-roles/", "List the static roles.", list_rows),
+            get("static-roles/:name", "Read a static role.", read_row::<StaticRole>),
+            post("static-roles/:name", "Manage an IAM user's access key.", static_roles::write),
+            delete(
+                "static-roles/:name",
+                "Delete a static role and its keys.",
+                static_roles::delete,
+            ),
+            get("static-creds/:name", "Read a static role's key.", static_roles::credentials),
+        ])
+        .job(ROOT, run::<RootKey<Config>>)
+        .job("rotation/static/:name", run::<StaticKey>)
+        .job("delete-keys/:user/:ids", static_roles::delete_keys)
+        .on_revoke(users::revoke)
+}

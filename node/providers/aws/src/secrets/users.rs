@@ -1,0 +1,97 @@
+//! IAM users that exist for the duration of a lease. The lease's private data is the user's name.
+
+use conclave_cloud::Error;
+use conclave_mount::{Context, EFFECT_LIMIT_MAX, EngineError, Issued, Lease, NewLease, Reply};
+use conclave_provider::rotation::PATIENCE;
+
+use super::config::{Config, LEASE_ROW, LeaseConfig, Root, sanitized};
+use super::credentials::CredentialsResponse;
+use super::roles::{Role, tag_parameters};
+use crate::access::Client;
+use crate::iam::AccessKey;
+use crate::keys::RootConfig;
+
+pub(crate) async fn issue(
+    mut cx: Context<'_>,
+    role: Role,
+) -> Result<Reply<CredentialsResponse>, EngineError> {
+    let name = Root::load(&mut cx)?.make_name(&cx, "IAM")?;
+    let client = Config::client(&mut cx).await?;
+    check_is_new(&client, &name).await?;
+    let ttls: LeaseConfig = cx.load(LEASE_ROW)?.unwrap_or_default();
+    let lease = NewLease {
+        ttl_ms: ttls.lease.ms(),
+        max_ttl_ms: ttls.lease_max.ms(),
+        renewable: true,
+        private: name.clone().into(),
+        ..NewLease::default()
+    };
+    let policy_name: String = sanitized(cx.param("name")).chars().take(128).collect();
+    Ok(cx.issue(lease, EFFECT_LIMIT_MAX, async move {
+        let AccessKey { access_key_id: access_key, secret_access_key: secret_key } =
+            create(&client, &name, &role, &policy_name).await?;
+        Ok(Issued::new(CredentialsResponse { access_key, secret_key, ..Default::default() }))
+    }))
+}
+
+/// IAM deletes only a user that has nothing attached. The keys go first, which ends its access.
+pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
+    let name = String::from_utf8_lossy(&lease.private);
+    if name.is_empty() {
+        // STS credentials cannot be revoked.
+        return Ok(());
+    }
+    let client = Config::client(&mut cx).await?;
+    let (iam, user) = (client.iam(), ("UserName", &*name));
+    for (list, remove, parameter) in [
+        ("ListAccessKeys", "DeleteAccessKey", "AccessKeyId"),
+        ("ListAttachedUserPolicies", "DetachUserPolicy", "PolicyArn"),
+        ("ListUserPolicies", "DeleteUserPolicy", "PolicyName"),
+        ("ListGroupsForUser", "RemoveUserFromGroup", "GroupName"),
+    ] {
+        for entry in iam.list(list, user).await.or_else(Error::ignore_not_found)? {
+            iam.remove(remove, &[user, (parameter, &entry)]).await?;
+        }
+    }
+    Ok(iam.remove("DeleteUser", &[user]).await?)
+}
+
+/// A failed creation is revoked, which would delete an existing user of the same name.
+async fn check_is_new(client: &Client, name: &str) -> Result<(), EngineError> {
+    match client.iam().call("ListAccessKeys", &[("UserName", name)]).await {
+        Ok(()) => Err(EngineError::invalid(
+            "the IAM user already exists; 'username_template' must produce unique names",
+        )),
+        // A policy that is limited to a path denies this call for a missing user. Revocation
+        // starts with the same call, so it cannot harm a user for whom it is denied.
+        Err(error) if error.is_not_found() || error.code == "AccessDenied" => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn create(
+    client: &Client,
+    name: &str,
+    role: &Role,
+    policy: &str,
+) -> Result<AccessKey, Error> {
+    let (iam, user, tags) = (client.iam(), ("UserName", name), tag_parameters(&role.iam_tags));
+    let boundary = ("PermissionsBoundary", role.permissions_boundary_arn.as_str());
+    let mut parameters = vec![user, ("Path", &role.user_path), boundary];
+    parameters.extend(tags.iter().map(|(name, value)| (name.as_str(), *value)));
+    iam.call("CreateUser", &parameters).await?;
+    let parameters = [user];
+    let create_key = || iam.get("CreateAccessKey", &parameters);
+    let key = client.cloud.retry(PATIENCE, Error::is_not_found, create_key).await?;
+    for arn in role.policy_arns.iter() {
+        iam.call("AttachUserPolicy", &[user, ("PolicyArn", arn)]).await?;
+    }
+    if !role.policy_document.is_empty() {
+        let document = ("PolicyDocument", role.policy_document.as_str());
+        iam.call("PutUserPolicy", &[user, ("PolicyName", policy), document]).await?;
+    }
+    for group in role.iam_groups.iter() {
+        iam.call("AddUserToGroup", &[user, ("GroupName", group)]).await?;
+    }
+    Ok(key)
+}

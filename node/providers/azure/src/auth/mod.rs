@@ -1,0 +1,32 @@
+//! The auth method's routes.
+
+pub(crate) mod settings;
+
+mod login;
+mod resource;
+
+use conclave_mount::{Router, delete, get, list, post};
+use conclave_provider::rotation::{ROOT, delete_config, run, start};
+use conclave_provider::{delete_row, list_rows, login_role, read_row, role_of_token};
+
+use crate::root::RootSecret;
+use settings::{AuthConfig, Role, write_config, write_role};
+
+/// The auth method of type `azure`.
+pub fn auth() -> Router {
+    Router::auth("azure")
+        .serving([
+            post("login", "Log in with an Entra ID token.", login::login).public().concurrent(),
+            get("config", "Read the configuration.", read_row::<AuthConfig>),
+            post("config", "Configure the tenant and its access.", write_config).creates("config"),
+            delete("config", "Delete the configuration.", delete_config),
+            post("rotate-root", "Rotate the client secret.", start::<RootSecret<AuthConfig>>),
+            list("role/", "List the roles.", list_rows),
+            get("role/:name", "Read a role.", read_row::<Role>).lowercase(),
+            post("role/:name", "Create or update a role.", write_role).creates("role/:name"),
+            delete("role/:name", "Delete a role.", delete_row),
+        ])
+        .job(ROOT, run::<RootSecret<AuthConfig>>)
+        .with_login_role(login_role)
+        .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
+}

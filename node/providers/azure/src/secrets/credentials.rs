@@ -1,0 +1,57 @@
+//! `creds/`. A lease's private data is its grant's row, followed by the application's ID once known.
+
+use conclave_cloud::text;
+use conclave_mount::{Context, EFFECT_LIMIT_MAX, EngineError, Issued, Lease, NewLease, Reply};
+use conclave_provider::{existing, require};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::EngineConfig;
+use super::grant::Grant;
+use super::roles::Role;
+use crate::access::connect;
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Credentials {
+    client_id: String,
+    client_secret: String,
+}
+
+pub(crate) async fn issue(mut cx: Context<'_>) -> Result<Reply<Credentials>, EngineError> {
+    let row = format!("roles/{}", cx.param("name"));
+    let role: Role = existing(&mut cx, &row)?;
+    let client = connect::<EngineConfig>(&mut cx).await?;
+    // Wrong credentials must not pile up leases that cannot be revoked.
+    client.identity.token(&client.cloud, &client.environment.graph).await?;
+    let mut grant = Grant::new(&cx);
+    if role.persist_app {
+        grant.application = existing::<Grant>(&mut cx, &role.persistent)?.application;
+        require!(!grant.application.is_empty(), "the role's application has not been created yet");
+    } else if role.application_object_id.is_empty() {
+        grant.assign(&cx, &role)?;
+    } else {
+        grant.application = role.application_object_id;
+    }
+    cx.store(&grant.row(), &grant)?;
+    let limits = [role.max_ttl.ms(), role.explicit_max_ttl.ms()].into_iter().filter(|ms| *ms > 0);
+    let max_ttl_ms = limits.fold(cx.request.mount.max_lease_ttl_ms, u64::min);
+    let (ttl_ms, private) = (role.ttl.ms(), grant.row().into());
+    let lease = NewLease { ttl_ms, max_ttl_ms, renewable: true, private, ..NewLease::default() };
+    Ok(cx.issue(lease, EFFECT_LIMIT_MAX, async move {
+        let client_id = grant.provision(&client).await?;
+        let password = client.add_password(&grant.application, &grant.name, max_ttl_ms).await?;
+        let client_secret = text(&password, "secretText")?.to_owned();
+        let private = format!("{} {}", grant.row(), grant.application);
+        Ok(Issued::new(Credentials { client_id, client_secret }).with_private(private))
+    }))
+}
+
+pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
+    let private = String::from_utf8_lossy(&lease.private);
+    let (row, application) = private.split_once(' ').unwrap_or((&private, ""));
+    let Some(mut grant) = cx.load::<Grant>(row)? else { return Ok(()) };
+    if !application.is_empty() {
+        application.clone_into(&mut grant.application);
+    }
+    grant.revoke(&mut cx).await
+}

@@ -1,0 +1,209 @@
+//! What a lease or a persistent role owns in Azure. The record is committed before any of it exists.
+
+use std::time::Duration;
+
+use conclave_cloud::{Error, text};
+use conclave_mount::{Context, EngineError};
+use conclave_provider::make_uuid;
+use http::Method;
+use prost::Message;
+use serde_json::{Value, json};
+
+use super::EngineConfig;
+use super::roles::Role;
+use crate::access::connect;
+use crate::client::Client;
+
+/// An application with its permissions, or only a password of another application.
+#[derive(Message)]
+pub(crate) struct Grant {
+    /// The display name of the application and of the password.
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    /// The application's object ID, once it is known.
+    #[prost(string, tag = "2")]
+    pub(crate) application: String,
+    /// Set if the grant owns the application.
+    #[prost(message, optional, tag = "3")]
+    template: Option<Template>,
+    #[prost(message, repeated, tag = "4")]
+    permissions: Vec<Permission>,
+    #[prost(bool, tag = "5")]
+    pub(crate) is_revoked: bool,
+    /// Whether the first of the two deletions is done.
+    #[prost(bool, tag = "6")]
+    is_deleted: bool,
+}
+
+#[derive(Message)]
+struct Template {
+    /// The application's properties, in JSON.
+    #[prost(string, tag = "1")]
+    properties: String,
+    #[prost(bool, tag = "2")]
+    permanently_delete: bool,
+}
+
+/// A role assignment, or a group membership if it has no `assignment`.
+#[derive(Message)]
+struct Permission {
+    /// The ID of the role definition or group.
+    #[prost(string, tag = "1")]
+    target: String,
+    /// The assignment's path and query in Resource Manager.
+    #[prost(string, tag = "2")]
+    assignment: String,
+    /// Whether the role no longer has it.
+    #[prost(bool, tag = "3")]
+    is_stale: bool,
+}
+
+/// The job, which has the name of the grant's row.
+pub(crate) async fn reconcile(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let Some(mut grant) = cx.load::<Grant>(&cx.request.path)? else { return Ok(()) };
+    if grant.is_revoked {
+        return grant.revoke(&mut cx).await;
+    }
+    grant.provision(&connect::<EngineConfig>(&mut cx).await?).await?;
+    cx.store(&grant.row(), &grant)
+}
+
+impl Grant {
+    pub(crate) fn new(cx: &Context<'_>) -> Self {
+        Self { name: format!("conclave-{}", make_uuid(cx)), ..Self::default() }
+    }
+
+    pub(crate) fn row(&self) -> String {
+        format!("grants/{}", self.name)
+    }
+
+    /// Plans an application with exactly the role's permissions.
+    pub(crate) fn assign(&mut self, cx: &Context<'_>, role: &Role) -> Result<(), EngineError> {
+        let audience = Some(&*role.sign_in_audience).filter(|audience| !audience.is_empty());
+        let audience = audience.unwrap_or("AzureADMyOrg");
+        let properties =
+            json!({"displayName": self.name, "signInAudience": audience, "tags": role.tags});
+        let permanently_delete = role.permanently_delete;
+        self.template = Some(Template { properties: properties.to_string(), permanently_delete });
+        self.permissions.iter_mut().for_each(|permission| permission.is_stale = true);
+        for azure_role in &role.azure_roles.0 {
+            let prefix = format!("{}{AUTHORIZATION}/roleAssignments/", azure_role.scope_path()?);
+            let assignment = format!("{prefix}{}?{AUTHORIZATION_VERSION}", make_uuid(cx));
+            self.keep(&azure_role.role_id, &prefix, assignment);
+        }
+        for group in &role.azure_groups.0 {
+            self.keep(&group.object_id, "", String::new());
+        }
+        Ok(())
+    }
+
+    /// Creates whatever is missing, and returns the application's client ID.
+    pub(crate) async fn provision(&mut self, client: &Client) -> Result<String, Error> {
+        let graph = client.graph();
+        let known = match self.application.as_str() {
+            "" => client.find("applications", "displayName", &self.name).await?.pop(),
+            id => Some(graph.get(&format!("/applications/{id}")).await?),
+        };
+        let Some(template) = &self.template else {
+            return Ok(text(&known.unwrap_or_default(), "appId")?.to_owned());
+        };
+        let properties: Value = template.properties.parse().unwrap_or_default();
+        let application = match known {
+            Some(known) => {
+                let path = format!("/applications/{}", text(&known, "id")?);
+                graph.change(Method::PATCH, &path, &properties).await.map(|_| known)?
+            }
+            None => graph.change(Method::POST, "/applications", &properties).await?,
+        };
+        self.application = text(&application, "id")?.to_owned();
+        let app_id = text(&application, "appId")?;
+        let principal = match client.find("servicePrincipals", "appId", app_id).await?.pop() {
+            Some(principal) => principal,
+            None => {
+                graph.change(Method::POST, "/servicePrincipals", &json!({"appId": app_id})).await?
+            }
+        };
+        for permission in &self.permissions {
+            permission.apply(client, text(&principal, "id")?).await?;
+        }
+        self.permissions.retain(|permission| !permission.is_stale);
+        Ok(app_id.to_owned())
+    }
+
+    /// Deletes everything now and again later, because Graph may not show a new object yet.
+    pub(crate) async fn revoke(self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+        self.delete(&connect::<EngineConfig>(cx).await?).await?;
+        if self.is_deleted {
+            return cx.delete(&self.row());
+        }
+        cx.schedule(&self.row(), REPLICATION_TIME_MAX)?;
+        cx.store(&self.row(), &Self { is_revoked: true, is_deleted: true, ..self })
+    }
+
+    async fn delete(&self, client: &Client) -> Result<(), Error> {
+        let Some(template) = &self.template else {
+            return client.remove_passwords(&self.application, "displayName", &self.name).await;
+        };
+        let found = client.find("applications", "displayName", &self.name).await?;
+        let mut ids = Vec::from_iter(found.iter().filter_map(|found| found["id"].as_str()));
+        ids.extend(Some(&*self.application).filter(|id| !id.is_empty() && !ids.contains(id)));
+        for id in ids {
+            // This also deletes the service principal and its group memberships.
+            client.graph().delete(&format!("/applications/{id}")).await?;
+            if template.permanently_delete {
+                client.graph().delete(&format!("/directory/deletedItems/{id}")).await?;
+            }
+        }
+        for Permission { assignment, .. } in &self.permissions {
+            if !assignment.is_empty() {
+                client.arm().delete(assignment).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn keep(&mut self, target: &str, prefix: &str, assignment: String) {
+        let mut permissions = self.permissions.iter_mut();
+        match permissions.find(|old| old.target == target && old.assignment.starts_with(prefix)) {
+            Some(old) => old.is_stale = false,
+            None => self.permissions.push(Permission {
+                target: target.into(),
+                assignment,
+                is_stale: false,
+            }),
+        }
+    }
+}
+
+impl Permission {
+    async fn apply(&self, client: &Client, principal: &str) -> Result<(), Error> {
+        let (graph, members) = (client.graph(), format!("/groups/{}/members", self.target));
+        let outcome = match (self.assignment.as_str(), self.is_stale) {
+            ("", true) => return graph.delete(&format!("{members}/{principal}/$ref")).await,
+            (assignment, true) => return client.arm().delete(assignment).await,
+            ("", false) => {
+                let member =
+                    json!({"@odata.id": graph.url(&format!("/directoryObjects/{principal}"))});
+                graph.change(Method::POST, &format!("{members}/$ref"), &member).await
+            }
+            (assignment, false) => {
+                // With the type given, Resource Manager accepts a principal that it cannot see yet.
+                let body = json!({"properties": {
+                    "roleDefinitionId": self.target,
+                    "principalId": principal,
+                    "principalType": "ServicePrincipal",
+                }});
+                client.arm().change(Method::PUT, assignment, &body).await
+            }
+        };
+        match outcome {
+            // Graph has no error code for an existing membership.
+            Err(error) if !error.message.contains("already exist") => Err(error),
+            _ => Ok(()),
+        }
+    }
+}
+
+pub(crate) const AUTHORIZATION: &str = "/providers/Microsoft.Authorization";
+pub(crate) const AUTHORIZATION_VERSION: &str = "api-version=2022-04-01";
+const REPLICATION_TIME_MAX: Duration = Duration::from_secs(300);

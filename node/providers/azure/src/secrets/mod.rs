@@ -1,0 +1,71 @@
+//! The secrets engine's routes and configuration.
+
+pub(crate) mod roles;
+
+mod credentials;
+pub(crate) mod grant;
+
+use conclave_mount::{Context, EngineError, Response, Router, delete, get, list, post};
+use conclave_provider::rotation::{ROOT, delete_config, run, start};
+use conclave_provider::{Setting, list_rows, read_row, settings};
+use serde_json::json;
+
+use crate::access::{Access, Config, ROW};
+use crate::root::RootSecret;
+
+/// The secrets engine of type `azure`.
+pub fn engine() -> Router {
+    Router::secrets("azure")
+        .serving([
+            get("creds/:name", "Generate a client secret from a role.", credentials::issue)
+                .writes()
+                .concurrent()
+                .lowercase(),
+            get("config", "Read the configuration.", read_config),
+            post("config", "Configure access to Azure.", write_config).creates("config"),
+            delete("config", "Delete the configuration.", delete_config),
+            post("rotate-root", "Rotate the client secret.", start::<RootSecret<EngineConfig>>),
+            list("roles/", "List the roles.", list_rows),
+            get("roles/:name", "Read a role.", read_row::<roles::Role>).lowercase(),
+            post("roles/:name", "Create or update a role.", roles::write).creates("roles/:name"),
+            delete("roles/:name", "Delete a role and its persistent application.", roles::delete),
+        ])
+        .job(ROOT, run::<RootSecret<EngineConfig>>)
+        .job("grants/:name", grant::reconcile)
+        .on_revoke(credentials::revoke)
+}
+
+settings! {
+    pub(crate) struct EngineConfig, ConfigRequest {
+        /// The subscription in which a bare `role_id` is looked up.
+        subscription_id: String = 1,
+    }
+    flatten {
+        access: Access = 2,
+    }
+}
+
+impl Config for EngineConfig {
+    fn access(&mut self) -> &mut Access {
+        &mut self.access
+    }
+}
+
+async fn read_config(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    match cx.load::<EngineConfig>(ROW)? {
+        Some(config) => Response::json(&config),
+        // Clients expect exactly these fields instead of a 404.
+        None => Response::json(&json!({
+            "client_id": "", "environment": "", "subscription_id": "", "tenant_id": "",
+            "root_password_ttl": 0,
+        })),
+    }
+}
+
+async fn write_config(mut cx: Context<'_>, body: ConfigRequest) -> Result<(), EngineError> {
+    let old: EngineConfig = cx.load(ROW)?.unwrap_or_default();
+    let mut config = old.clone();
+    config.update(body)?;
+    config.access.accept(&mut cx, &old.access).await?;
+    cx.store(ROW, &config)
+}

@@ -1,0 +1,222 @@
+//! Roles, which define a service principal's permissions or name an existing application.
+
+use conclave_cloud::{escape, text};
+use conclave_mount::{Context, EngineError};
+use conclave_provider::{List, Seconds, Setting, existing, require, settings};
+use prost::Message;
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::EngineConfig;
+use super::grant::{AUTHORIZATION, AUTHORIZATION_VERSION, Grant};
+use crate::access::{ROW, connect};
+use crate::client::{Client, filter, resource_path};
+
+settings! {
+    pub(crate) struct Role, RoleRequest {
+        /// A JSON list of Azure roles, each with `role_name` or `role_id`, and `scope`.
+        azure_roles: AzureRoles = 1,
+        /// A JSON list of groups, each with `group_name` or `object_id`.
+        azure_groups: Groups = 2,
+        /// Add secrets to this existing application instead of creating applications.
+        application_object_id: String = 3,
+        /// Create one application for the role instead of one for each lease.
+        persist_app: bool = 4,
+        /// Purge deleted applications, which otherwise count towards the quota for 30 days.
+        permanently_delete: bool = 5,
+        /// The account types of created applications, such as `AzureADMyOrg`.
+        sign_in_audience: String = 6,
+        /// The tags of created applications.
+        tags: List = 7,
+        /// The initial TTL of a lease.
+        ttl: Seconds = 8,
+        /// The maximum TTL of a lease.
+        max_ttl: Seconds = 9,
+        /// A further limit on a lease and its secret's lifetime.
+        explicit_max_ttl: Seconds = 10,
+    }
+    state {
+        /// The row of the persistent application's grant.
+        #[serde(skip)]
+        persistent: String = 11,
+    }
+}
+
+#[derive(Clone, PartialEq, Message, Serialize, JsonSchema)]
+pub(crate) struct AzureRoles(#[prost(message, repeated, tag = "1")] pub(crate) Vec<AzureRole>);
+
+#[derive(Clone, PartialEq, Message, Serialize, JsonSchema)]
+pub(crate) struct Groups(#[prost(message, repeated, tag = "1")] pub(crate) Vec<Group>);
+
+/// Unknown fields are refused, because a dropped `condition` would widen the assignment.
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct AzureRole {
+    #[prost(string, tag = "1")]
+    role_name: String,
+    #[prost(string, tag = "2")]
+    pub(crate) role_id: String,
+    #[prost(string, tag = "3")]
+    pub(crate) scope: String,
+}
+
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct Group {
+    #[prost(string, tag = "1")]
+    group_name: String,
+    #[prost(string, tag = "2")]
+    pub(crate) object_id: String,
+}
+
+pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), EngineError> {
+    let mut role: Role = cx.load(&cx.request.path)?.unwrap_or_default();
+    role.update(body)?;
+    role.check()?;
+    let client = connect::<EngineConfig>(&mut cx).await?;
+    let config: EngineConfig = existing(&mut cx, ROW)?;
+    for azure_role in &mut role.azure_roles.0 {
+        azure_role.resolve(&client, &config.subscription_id).await?;
+    }
+    for group in &mut role.azure_groups.0 {
+        group.resolve(&client).await?;
+    }
+    if !role.application_object_id.is_empty() {
+        let path = format!("/applications/{}", escape(&role.application_object_id));
+        role.application_object_id = text(&client.graph().get(&path).await?, "id")?.to_owned();
+    }
+    role.update_persistent_application(&mut cx)?;
+    cx.store(&cx.request.path, &role)
+}
+
+pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let role: Role = cx.load(&cx.request.path)?.unwrap_or_default();
+    Role { persist_app: false, ..role }.update_persistent_application(&mut cx)?;
+    cx.delete(&cx.request.path)
+}
+
+impl Role {
+    fn check(&self) -> Result<(), EngineError> {
+        let creates = !self.azure_roles.0.is_empty() || !self.azure_groups.0.is_empty();
+        require!(
+            creates == self.application_object_id.is_empty(),
+            "set either 'application_object_id', or 'azure_roles' and 'azure_groups'"
+        );
+        require!(creates || !self.persist_app, "'persist_app' excludes 'application_object_id'");
+        require!(
+            self.ttl.0 <= self.max_ttl.or(u64::MAX).min(self.explicit_max_ttl.or(u64::MAX)),
+            "'ttl' cannot be greater than 'max_ttl' or 'explicit_max_ttl'"
+        );
+        require!(
+            self.sign_in_audience.is_empty() || AUDIENCES.contains(&&*self.sign_in_audience),
+            "'sign_in_audience' must be one of {}",
+            AUDIENCES.join(", ")
+        );
+        Ok(())
+    }
+
+    fn update_persistent_application(&mut self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+        let mut grant = match std::mem::take(&mut self.persistent).as_str() {
+            "" if self.persist_app => Grant::new(cx),
+            "" => return Ok(()),
+            row => existing(cx, row)?,
+        };
+        if self.persist_app {
+            grant.assign(cx, self)?;
+            self.persistent = grant.row();
+        }
+        grant.is_revoked = !self.persist_app;
+        cx.store(&grant.row(), &grant)?;
+        cx.effect(&grant.row())
+    }
+}
+
+impl AzureRole {
+    async fn resolve(&mut self, client: &Client, subscription: &str) -> Result<(), EngineError> {
+        require!(!self.scope.is_empty(), "each of 'azure_roles' needs a 'scope'");
+        let scope = self.scope_path()?;
+        let path = match self.role_id.as_str() {
+            "" => {
+                let named = filter("roleName", &self.role_name);
+                format!("{scope}{AUTHORIZATION}/roleDefinitions?{AUTHORIZATION_VERSION}&{named}")
+            }
+            id if id.contains('/') => {
+                format!("{}?{AUTHORIZATION_VERSION}", resource_path(id).unwrap_or_default())
+            }
+            id => {
+                let base = format!("/subscriptions/{}{AUTHORIZATION}", escape(subscription));
+                format!("{base}/roleDefinitions/{}?{AUTHORIZATION_VERSION}", escape(id))
+            }
+        };
+        let definition = match self.role_id.is_empty() {
+            true => only(client.arm().list(&path).await?, "role_name")?,
+            false => client.arm().get(&path).await?,
+        };
+        self.role_id = text(&definition, "id")?.to_owned();
+        self.role_name = text(&definition["properties"], "roleName")?.to_owned();
+        Ok(())
+    }
+
+    pub(crate) fn scope_path(&self) -> Result<String, EngineError> {
+        resource_path(&self.scope).ok_or_else(|| EngineError::invalid("'scope' is malformed"))
+    }
+}
+
+impl Group {
+    async fn resolve(&mut self, client: &Client) -> Result<(), EngineError> {
+        let group = match self.object_id.as_str() {
+            "" => {
+                only(client.find("groups", "displayName", &self.group_name).await?, "group_name")?
+            }
+            id => client.graph().get(&format!("/groups/{}", escape(id))).await?,
+        };
+        self.object_id = text(&group, "id")?.to_owned();
+        self.group_name = text(&group, "displayName")?.to_owned();
+        Ok(())
+    }
+}
+
+impl Setting for AzureRoles {
+    type Input = Value;
+
+    fn update(&mut self, input: Value) -> Result<(), EngineError> {
+        parse_list(input, "azure_roles", "role_name, role_id and scope").map(|list| self.0 = list)
+    }
+}
+
+impl Setting for Groups {
+    type Input = Value;
+
+    fn update(&mut self, input: Value) -> Result<(), EngineError> {
+        parse_list(input, "azure_groups", "group_name and object_id").map(|list| self.0 = list)
+    }
+}
+
+/// Most clients send the list as a string that contains JSON.
+fn parse_list<T: DeserializeOwned>(
+    input: Value,
+    field: &str,
+    keys: &str,
+) -> Result<Vec<T>, EngineError> {
+    let list = match input.as_str().map(|text| text.trim_start_matches('\u{feff}')) {
+        Some("" | "null") => Ok(Vec::new()),
+        Some(text) => serde_json::from_str(text),
+        None => serde_json::from_value(input),
+    };
+    let message = format!("'{field}' must be a JSON list of objects with the keys {keys}");
+    list.map_err(|_| EngineError::invalid(message))
+}
+
+fn only(mut found: Vec<Value>, field: &str) -> Result<Value, EngineError> {
+    require!(found.len() == 1, "'{field}' has {} matches; correct it or use an ID", found.len());
+    Ok(found.swap_remove(0))
+}
+
+const AUDIENCES: [&str; 4] = [
+    "AzureADMyOrg",
+    "AzureADMultipleOrgs",
+    "AzureADandPersonalMicrosoftAccount",
+    "PersonalMicrosoftAccount",
+];

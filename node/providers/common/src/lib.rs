@@ -1,0 +1,87 @@
+//! What the cloud providers' engines and auth methods have in common: stored settings, workload
+//! identity federation, and crash-safe rotation of keys. Nothing here names a provider's API.
+
+mod settings;
+mod values;
+
+mod federation;
+mod login;
+pub mod rotation;
+mod schedule;
+pub mod testing;
+
+use conclave_mount::{Context, EngineError, Json, Response};
+use prost::Message;
+
+pub use federation::{Federation, Proof, Session};
+pub use login::{MetadataFields, TokenSettings, login_role, role_of_token, role_row};
+pub use schedule::{Schedule, next_occurrence};
+pub use settings::Setting;
+pub use values::{List, Map, Seconds, Secret};
+
+/// Fails with `InvalidRequest` and a formatted message unless a condition holds.
+#[macro_export]
+macro_rules! require {
+    ($condition:expr, $($message:tt)+) => {
+        let holds: bool = $condition;
+        if !holds {
+            return Err(conclave_mount::EngineError::invalid(format!($($message)+)));
+        }
+    };
+}
+
+/// A handler that returns the row at the request's path.
+///
+/// # Errors
+/// `NotFound` if there is none.
+pub async fn read_row<M: Message + Default>(mut cx: Context<'_>) -> Result<Json<M>, EngineError> {
+    cx.load(&cx.request.path)?.map(Json).ok_or_else(EngineError::not_found)
+}
+
+/// A handler that deletes the row at the request's path.
+///
+/// # Errors
+/// As a write.
+pub async fn delete_row(mut cx: Context<'_>) -> Result<(), EngineError> {
+    cx.delete(&cx.request.path)
+}
+
+/// A handler that lists the rows below the request's path.
+///
+/// # Errors
+/// `NotFound` if there are none.
+pub async fn list_rows(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    cx.list(cx.request.path.trim_end_matches('/'))
+}
+
+/// Like [`list_rows`] for a plural path: `roles/` lists the rows below `role`.
+///
+/// # Errors
+/// `NotFound` if there are none.
+pub async fn list_plural(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    cx.list(cx.request.path.trim_end_matches("s/"))
+}
+
+/// Loads a row that a request refers to, such as its role.
+///
+/// # Errors
+/// `InvalidRequest`, naming the row, if it is missing.
+pub fn existing<M: Message + Default>(cx: &mut Context<'_>, row: &str) -> Result<M, EngineError> {
+    cx.load(row)?.ok_or_else(|| EngineError::invalid(format!("{row} not found")))
+}
+
+/// Decodes a record that was kept with a lease, token or rotation.
+///
+/// # Errors
+/// `Internal` if it is malformed.
+pub fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, EngineError> {
+    M::decode(bytes).map_err(|error| EngineError::internal(format!("malformed record: {error}")))
+}
+
+/// A random UUID.
+pub fn make_uuid(cx: &Context<'_>) -> String {
+    uuid::Builder::from_random_bytes(cx.random()).into_uuid().to_string()
+}
+
+#[cfg(test)]
+mod tests;

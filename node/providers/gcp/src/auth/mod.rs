@@ -1,0 +1,41 @@
+//! The auth method's routes.
+
+pub(crate) mod config;
+pub(crate) mod role;
+
+mod instance;
+mod login;
+mod token;
+
+use conclave_mount::{Router, delete, get, list, post};
+use conclave_provider::rotation::{ROOT, run, start};
+use conclave_provider::{delete_row, list_plural, list_rows, login_role, read_row, role_of_token};
+
+use crate::root::RootKey;
+use config::AuthConfig;
+use role::Role;
+
+/// The auth method of type `gcp`.
+pub fn auth() -> Router {
+    Router::auth("gcp")
+        .serving([
+            post("login", "Log in as a service account or an instance.", login::login)
+                .public()
+                .concurrent(),
+            get("config", "Read the configuration.", read_row::<AuthConfig>),
+            post("config", "Configure access to Google Cloud.", config::write),
+            post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<AuthConfig>>),
+            list("role/", "List the roles.", list_rows),
+            list("roles/", "List the roles.", list_plural),
+            get("role/:name", "Read a role.", read_row::<Role>).lowercase(),
+            post("role/:name", "Create or update a role.", role::write).creates("role/:name"),
+            delete("role/:name", "Delete a role.", delete_row),
+            post("role/:name/labels", "Edit a role's labels.", role::edit_labels).lowercase(),
+            post("role/:name/service-accounts", "Edit a role's accounts.", role::edit_accounts)
+                .lowercase(),
+        ])
+        .job(ROOT, run::<RootKey<AuthConfig>>)
+        .with_login_role(login_role)
+        .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
+        .on_renew_login(login::renew)
+}

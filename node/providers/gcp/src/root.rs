@@ -1,0 +1,69 @@
+//! Rotation of a mount's service account key. The intent is the new key pair.
+
+use conclave_cloud::gcp::{self, CLOUD_PLATFORM};
+use conclave_cloud::text;
+use conclave_mount::{Context, EngineError};
+use conclave_provider::rotation::{Key, PATIENCE, Rotate};
+use conclave_provider::{Schedule, Secret, existing, require};
+use serde_json::{Value, json};
+
+use crate::access::{Access, Config, ROW, connect};
+use crate::client::{Client, account_path};
+use crate::keys::{self, PublicKey};
+
+pub(crate) struct RootKey<C> {
+    config: C,
+    access: Access,
+    account: String,
+    client: Client,
+}
+
+impl<C: Config> Rotate for RootKey<C> {
+    async fn open(cx: &mut Context<'_>) -> Result<Self, EngineError> {
+        let mut config: C = existing(cx, ROW)?;
+        let access = config.access().clone();
+        require!(!access.private_key_id.is_empty(), "there are no 'credentials' to rotate");
+        let account = account_path(&access.project_id, &access.client_email);
+        Ok(Self { config, access, account, client: connect::<C>(cx).await? })
+    }
+
+    fn schedule(&self) -> Schedule {
+        self.access.schedule.clone()
+    }
+
+    async fn prepare(&self, cx: &mut Context<'_>) -> Result<String, EngineError> {
+        let (public, private) = keys::generate(cx, self.account.clone()).await?;
+        Ok(json!({"certificate": public.certificate, "private_key": &*private}).to_string())
+    }
+
+    async fn create(&self, intent: &str) -> Result<Key, EngineError> {
+        let pair: Value = intent.parse().unwrap_or_default();
+        let certificate = text(&pair, "certificate")?.to_owned();
+        let public = PublicKey { account: self.account.clone(), certificate, id: String::new() };
+        let (id, mut file) = (public.ensure(&self.client).await?, self.access.key_file());
+        (file["private_key_id"], file["private_key"]) = (json!(id), pair["private_key"].clone());
+        Ok(Key {
+            id,
+            secret: Secret(file.to_string()),
+            replaces: self.access.private_key_id.clone(),
+        })
+    }
+
+    async fn verify(&self, key: &Key) -> Result<(), EngineError> {
+        let (key, cloud) = (gcp::Key::parse(&key.secret)?, &self.client.cloud);
+        let attempt = || key.token(cloud, CLOUD_PLATFORM);
+        Ok(cloud.retry(PATIENCE, |error| error.code == "invalid_grant", attempt).await.map(drop)?)
+    }
+
+    fn install(&self, cx: &mut Context<'_>, key: &Key) -> Result<(), EngineError> {
+        let mut config = self.config.clone();
+        let access = config.access();
+        (access.private_key_id, access.credentials) = (key.id.clone(), key.secret.clone());
+        cx.set_reply(&json!({"private_key_id": key.id}))?;
+        cx.store(ROW, &config)
+    }
+
+    async fn delete(&self, id: &str) -> Result<(), EngineError> {
+        Ok(self.client.delete(&format!("{}/keys/{id}", self.account)).await?)
+    }
+}

@@ -1,0 +1,163 @@
+//! Rolesets, which own a service account, and static accounts, which use an existing one.
+
+use conclave_mount::{Context, EngineError};
+use conclave_provider::{List, Secret, Setting, existing, require, settings};
+use serde_json::json;
+
+use super::bindings::Bindings;
+use super::policy::Resource;
+use super::{EngineConfig, rollout};
+use crate::access::connect;
+use crate::client::{Endpoints, account_path};
+use crate::keys::{self, PublicKey};
+
+settings! {
+    pub(crate) struct Account, AccountRequest {
+        /// `access_token`, the default, or `service_account_key`. It cannot be changed.
+        secret_type: String = 1,
+        /// The project of a roleset's service account. It cannot be changed.
+        project: String = 2,
+        /// The existing service account of a static account. It cannot be changed.
+        service_account_email: String = 3,
+        /// `resource "<name>" { roles = [...] }` blocks in HCL or JSON, optionally in base64.
+        bindings: Bindings = 4,
+        /// The OAuth scopes of access tokens.
+        token_scopes: List = 5,
+    }
+    state {
+        service_account_project: String = 6,
+        #[serde(skip)]
+        unique_id: String = 7,
+        /// The key that access tokens are requested with.
+        #[serde(skip)]
+        public_key: PublicKey = 8,
+        #[serde(skip)]
+        private_key: Secret = 9,
+    }
+}
+
+pub(crate) async fn write(mut cx: Context<'_>, body: AccountRequest) -> Result<(), EngineError> {
+    let row = row(&cx);
+    let old = cx.load::<Account>(&row)?;
+    let new = || Account { secret_type: "access_token".into(), ..Account::default() };
+    let mut account = old.clone().unwrap_or_else(new);
+    account.update(body)?;
+    account.check(row.starts_with("roleset/"), old.as_ref())?;
+    // A policy that cannot be read could not be cleaned up either.
+    let client = connect::<EngineConfig>(&mut cx).await?;
+    for name in account.bindings.0.keys() {
+        Resource::parse(name)?.policy(&client).await?;
+    }
+    if account.is_roleset() && old.as_ref().is_none_or(|old| old.bindings != account.bindings) {
+        account.plan_service_account(&mut cx).await?;
+    } else if old.is_none() {
+        let found = client.service_account(&account.service_account_email).await?;
+        (account.service_account_email, account.unique_id) = (found.email, found.unique_id);
+        account.service_account_project = found.project_id;
+        account.plan_key(&mut cx).await?;
+    }
+    rollout::begin(&mut cx, &row, Some(account))
+}
+
+pub(crate) async fn rotate(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let row = row(&cx);
+    let mut account: Account = existing(&mut cx, &row)?;
+    account.plan_service_account(&mut cx).await?;
+    rollout::begin(&mut cx, &row, Some(account))
+}
+
+pub(crate) async fn rotate_key(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let row = row(&cx);
+    let mut account: Account = existing(&mut cx, &row)?;
+    require!(account.issues_tokens(), "only secret_type access_token has a key to rotate");
+    account.plan_key(&mut cx).await?;
+    rollout::begin(&mut cx, &row, Some(account))
+}
+
+pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let row = row(&cx);
+    rollout::begin(&mut cx, &row, None)
+}
+
+/// The row that the request's path refers to. The paths `key/` and `token/` refer to rolesets.
+pub(crate) fn row(cx: &Context<'_>) -> String {
+    let is_static = cx.request.path.starts_with("static-account/");
+    format!("{}/{}", if is_static { "static-account" } else { "roleset" }, cx.param("name"))
+}
+
+impl Account {
+    pub(crate) fn is_roleset(&self) -> bool {
+        !self.project.is_empty()
+    }
+
+    pub(crate) fn issues_tokens(&self) -> bool {
+        self.secret_type == "access_token"
+    }
+
+    pub(crate) fn path(&self) -> String {
+        account_path(&self.service_account_project, &self.service_account_email)
+    }
+
+    /// A JSON key file as Google's libraries read it.
+    pub(crate) fn key_file(&self, endpoints: &Endpoints, id: &str, private_key: &str) -> String {
+        let file = json!({
+            "type": "service_account",
+            "project_id": self.service_account_project,
+            "private_key_id": id,
+            "private_key": private_key,
+            "client_email": self.service_account_email,
+            "client_id": self.unique_id,
+            "auth_uri": "https://accounts.google.com/o/oauth2/auth",
+            "token_uri": endpoints.url("oauth2", "token"),
+        });
+        file.to_string()
+    }
+
+    fn check(&self, is_roleset: bool, old: Option<&Self>) -> Result<(), EngineError> {
+        require!(
+            self.issues_tokens() || self.secret_type == "service_account_key",
+            "'secret_type' must be access_token or service_account_key"
+        );
+        require!(
+            !self.issues_tokens() || !self.token_scopes.is_empty(),
+            "'token_scopes' is required"
+        );
+        require!(!is_roleset || !self.bindings.0.is_empty(), "'bindings' is required");
+        let email = &self.service_account_email;
+        if let Some(old) = old {
+            require!(old.secret_type == self.secret_type, "'secret_type' cannot be changed");
+            require!(old.project == self.project, "'project' cannot be changed");
+            require!(
+                old.service_account_email == *email,
+                "'service_account_email' cannot be changed"
+            );
+        } else {
+            require!(
+                is_roleset == self.is_roleset() && is_roleset == email.is_empty(),
+                "a roleset takes 'project', and a static account takes 'service_account_email'"
+            );
+            require!(self.project.parse::<u64>().is_err(), "'project' must be an ID, not a number");
+        }
+        Ok(())
+    }
+
+    /// An account ID has at most 30 lower-case letters, digits and hyphens.
+    async fn plan_service_account(&mut self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+        let name =
+            cx.param("name").to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        let id = format!("vault{name:.14}-{}", hex::encode(cx.random::<5>()));
+        // The accounts of the project `example.com:app` are in `app.example.com`.
+        let domain = Vec::from_iter(self.project.rsplit(':')).join(".");
+        self.service_account_email = format!("{id}@{domain}.iam.gserviceaccount.com");
+        self.service_account_project.clone_from(&self.project);
+        self.unique_id.clear();
+        self.plan_key(cx).await
+    }
+
+    async fn plan_key(&mut self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+        if self.issues_tokens() {
+            (self.public_key, self.private_key) = keys::generate(cx, self.path()).await?;
+        }
+        Ok(())
+    }
+}

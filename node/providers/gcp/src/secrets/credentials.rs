@@ -1,0 +1,120 @@
+//! Access tokens, and keys with their leases. A lease's private data is its public key.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use conclave_cloud::gcp::Key;
+use conclave_cloud::{Error, Token};
+use conclave_mount::fields::DurationMs;
+use conclave_mount::{
+    Context, EFFECT_LIMIT_MAX, EngineError, Issued, Json, Lease, NewLease, Reply,
+};
+use conclave_provider::rotation::PATIENCE;
+use conclave_provider::{decode, existing, require};
+use prost::Message;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::EngineConfig;
+use super::accounts::{Account, row};
+use crate::access::{ROW, cloud, connect};
+use crate::keys::{self, PublicKey};
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct TokenResponse {
+    token: String,
+    /// The remaining lifetime in seconds.
+    token_ttl: u64,
+    expires_at_seconds: u64,
+}
+
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct KeyRequest {
+    /// The TTL of the lease.
+    ttl: Option<DurationMs>,
+    /// Only `KEY_ALG_RSA_2048` is supported.
+    key_algorithm: String,
+    /// Only `TYPE_GOOGLE_CREDENTIALS_FILE` is supported.
+    key_type: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct KeyResponse {
+    /// The JSON key file, in base64.
+    private_key_data: String,
+    key_algorithm: &'static str,
+    key_type: &'static str,
+}
+
+pub(crate) async fn token(mut cx: Context<'_>) -> Result<Json<TokenResponse>, EngineError> {
+    let (account, config) = load(&mut cx)?;
+    require!(account.issues_tokens(), "the account's 'secret_type' is not access_token");
+    let (endpoints, scopes) = (config.access.endpoints(), account.token_scopes.join(" "));
+    let key =
+        Key::parse(&account.key_file(&endpoints, &account.public_key.id, &account.private_key))?;
+    // Google takes some seconds to accept a new key.
+    let (cloud, is_unknown) = (cloud(&cx), |error: &Error| error.code == "invalid_grant");
+    let token = cloud.retry(PATIENCE, is_unknown, || key.token(&cloud, &scopes)).await?;
+    Ok(TokenResponse::new(&cx, &token))
+}
+
+pub(crate) async fn key(
+    mut cx: Context<'_>,
+    body: KeyRequest,
+) -> Result<Reply<KeyResponse>, EngineError> {
+    let (key_algorithm, key_type) = ("KEY_ALG_RSA_2048", "TYPE_GOOGLE_CREDENTIALS_FILE");
+    require!(
+        ["", "KEY_ALG_UNSPECIFIED", key_algorithm].contains(&&*body.key_algorithm),
+        "'key_algorithm' must be {key_algorithm}"
+    );
+    require!(
+        ["", "TYPE_UNSPECIFIED", key_type].contains(&&*body.key_type),
+        "'key_type' must be {key_type}"
+    );
+    let (account, config) = load(&mut cx)?;
+    require!(!account.issues_tokens(), "the account's 'secret_type' is not service_account_key");
+    let client = connect::<EngineConfig>(&mut cx).await?;
+    let (mut public, private) = keys::generate(&mut cx, account.path()).await?;
+    let lease = NewLease {
+        ttl_ms: body.ttl.map(|ttl| ttl.0).filter(|ms| *ms > 0).unwrap_or(config.ttl.ms()),
+        max_ttl_ms: config.max_ttl.ms(),
+        renewable: true,
+        private: public.encode_to_vec().into(),
+        ..NewLease::default()
+    };
+    Ok(cx.issue(lease, EFFECT_LIMIT_MAX, async move {
+        let id =
+            client.cloud.retry(PATIENCE, Error::is_not_found, || public.upload(&client)).await?;
+        let private_key_data =
+            BASE64_STANDARD.encode(account.key_file(&client.endpoints, &id, &private));
+        (public.id, public.certificate) = (id, String::new());
+        let issued = Issued::new(KeyResponse { private_key_data, key_algorithm, key_type });
+        Ok(issued.with_private(public.encode_to_vec()))
+    }))
+}
+
+/// Fails once the key is gone, for example with its roleset's service account.
+pub(crate) async fn renew(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
+    let PublicKey { account, id, .. } = decode(&lease.private)?;
+    connect::<EngineConfig>(&mut cx).await?.get("iam", &format!("{account}/keys/{id}")).await?;
+    Ok(())
+}
+
+pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
+    let client = connect::<EngineConfig>(&mut cx).await?;
+    Ok(decode::<PublicKey>(&lease.private)?.delete(&client).await?)
+}
+
+impl TokenResponse {
+    pub(crate) fn new(cx: &Context<'_>, token: &Token) -> Json<Self> {
+        Json(Self {
+            token: token.value.to_string(),
+            token_ttl: token.expires_ms.saturating_sub(cx.wall_time_ms()) / 1000,
+            expires_at_seconds: token.expires_ms / 1000,
+        })
+    }
+}
+
+fn load(cx: &mut Context<'_>) -> Result<(Account, EngineConfig), EngineError> {
+    Ok((existing(cx, &row(cx))?, cx.load(ROW)?.unwrap_or_default()))
+}

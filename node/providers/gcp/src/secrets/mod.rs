@@ -1,0 +1,97 @@
+//! The secrets engine's routes and configuration.
+
+pub(crate) mod accounts;
+mod credentials;
+pub(crate) mod impersonation;
+
+pub(crate) mod bindings;
+mod policy;
+pub(crate) mod rollout;
+
+use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
+use conclave_provider::rotation::{ROOT, run, start};
+use conclave_provider::{Seconds, Setting, delete_row, list_plural, list_rows, read_row, settings};
+
+use crate::access::{Access, Config, ROW};
+use crate::root::RootKey;
+use accounts::Account;
+use impersonation::Impersonated;
+
+/// The routes that rolesets and static accounts share.
+macro_rules! account_routes {
+    ($kind:literal) => {
+        [
+            list(concat!($kind, "/"), "List the accounts.", list_rows),
+            list(concat!($kind, "s/"), "List the accounts.", list_plural),
+            get(concat!($kind, "/:name"), "Read an account.", read_row::<Account>),
+            post(concat!($kind, "/:name"), "Create or update an account.", accounts::write)
+                .creates(concat!($kind, "/:name")),
+            delete(concat!($kind, "/:name"), "Delete an account's bindings.", accounts::delete),
+            post(
+                concat!($kind, "/:name/rotate-key"),
+                "Rotate the token key.",
+                accounts::rotate_key,
+            ),
+        ]
+    };
+}
+
+/// The secrets engine of type `gcp`.
+pub fn engine() -> Router {
+    let tokens = ["roleset/:name/token", "static-account/:name/token", "token/:name"].map(|path| {
+        [get(path, TOKEN, credentials::token), post(path, TOKEN, credentials::token).read_only()]
+    });
+    let keys = ["roleset/:name/key", "static-account/:name/key", "key/:name"]
+        .map(|path| [get(path, KEY, credentials::key).writes(), post(path, KEY, credentials::key)]);
+    Router::secrets("gcp")
+        .serving(tokens.into_iter().flatten())
+        .serving(keys.into_iter().flatten().map(|endpoint| endpoint.concurrent()))
+        .serving(account_routes!("roleset"))
+        .serving(account_routes!("static-account"))
+        .serving([
+            get("config", "Read the configuration.", read_row::<EngineConfig>),
+            post("config", "Configure access to Google Cloud.", write_config),
+            post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<EngineConfig>>),
+            post("roleset/:name/rotate", "Replace the service account.", accounts::rotate),
+            list("impersonated-account/", "List the accounts.", list_rows),
+            list("impersonated-accounts/", "List the accounts.", list_plural),
+            get("impersonated-account/:name", "Read an account.", read_row::<Impersonated>),
+            post("impersonated-account/:name", "Add or update an account.", impersonation::write)
+                .creates("impersonated-account/:name"),
+            delete("impersonated-account/:name", "Remove an account.", delete_row),
+            get("impersonated-account/:name/token", TOKEN, impersonation::token),
+            post("impersonated-account/:name/token", TOKEN, impersonation::token).read_only(),
+        ])
+        .job(ROOT, run::<RootKey<EngineConfig>>)
+        .job("rollout/*row", rollout::run)
+        .on_renew(credentials::renew)
+        .on_revoke(credentials::revoke)
+}
+
+settings! {
+    pub(crate) struct EngineConfig, ConfigRequest {
+        /// The initial TTL of a key's lease.
+        ttl: Seconds = 1,
+        /// The maximum TTL of a key's lease.
+        max_ttl: Seconds = 2,
+    }
+    flatten {
+        access: Access = 3,
+    }
+}
+
+impl Config for EngineConfig {
+    fn access(&mut self) -> &mut Access {
+        &mut self.access
+    }
+}
+
+async fn write_config(mut cx: Context<'_>, body: ConfigRequest) -> Result<(), EngineError> {
+    let mut config: EngineConfig = cx.load(ROW)?.unwrap_or_default();
+    config.update(body)?;
+    config.access.accept(&mut cx).await?;
+    cx.store(ROW, &config)
+}
+
+const TOKEN: &str = "Generate an OAuth 2.0 access token.";
+const KEY: &str = "Generate a service account key.";

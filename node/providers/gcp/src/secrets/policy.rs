@@ -1,0 +1,121 @@
+//! The IAM policies of resources.
+//!
+//! A policy is read in version 3 and written back with its etag and with every field that it had,
+//! so conditional bindings and concurrent changes survive.
+
+use conclave_cloud::{Error, escape};
+use conclave_mount::EngineError;
+use conclave_provider::rotation::PATIENCE;
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::client::{Client, items};
+
+pub(crate) struct Resource {
+    service: &'static str,
+    /// With the API version.
+    path: String,
+}
+
+impl Resource {
+    /// Takes a relative name, a full name such as `//pubsub.googleapis.com/…`, or a self link.
+    pub(crate) fn parse(name: &str) -> Result<Self, EngineError> {
+        let segments: Vec<_> = name.trim_end_matches('/').split('/').collect();
+        let start = segments.iter().position(|part| ROOTS.contains(part)).unwrap_or(0);
+        let (origin, segments) = (segments[..start].join("/"), &segments[start..]);
+        let kind = Vec::from_iter(segments.iter().step_by(2).copied()).join("/");
+        let is_plain =
+            segments.len() % 2 == 0 && segments.iter().all(|s| !matches!(*s, "" | "." | ".."));
+        let found = SERVICES.iter().find(|(service, _, kinds)| {
+            is_plain && kinds.contains(&&*kind) && (origin.is_empty() || origin.contains(service))
+        });
+        let unsupported = || format!("'bindings' has an unsupported resource of type {kind:?}");
+        let (service, version, _) = found.ok_or_else(|| EngineError::invalid(unsupported()))?;
+        let path = match (*service, segments) {
+            ("storage", [.., bucket]) => format!("b/{}", escape(bucket)),
+            _ => Vec::from_iter(segments.iter().map(|segment| escape(segment))).join("/"),
+        };
+        Ok(Self { service, path: format!("{version}/{path}") })
+    }
+
+    pub(crate) async fn policy(&self, client: &Client) -> Result<Value, Error> {
+        let options = json!({"options": {"requestedPolicyVersion": 3}});
+        let (method, suffix, body) = match self.service {
+            "storage" => (Method::GET, "/iam?optionsRequestedPolicyVersion=3", None),
+            "compute" => (Method::GET, "/getIamPolicy?optionsRequestedPolicyVersion=3", None),
+            "iam" => (Method::POST, ":getIamPolicy?options.requestedPolicyVersion=3", None),
+            "cloudresourcemanager" | "spanner" | "bigtableadmin" | "bigquery" => {
+                (Method::POST, ":getIamPolicy", Some(&options))
+            }
+            _ => (Method::GET, ":getIamPolicy?options.requestedPolicyVersion=3", None),
+        };
+        let policy =
+            client.call(method, self.service, &format!("{}{suffix}", self.path), body).await?;
+        Some(policy).filter(Value::is_object).ok_or_else(|| Error::other("malformed IAM policy"))
+    }
+
+    /// Adds a service account to `roles`, or removes it from them.
+    pub(crate) async fn set_member(
+        &self,
+        client: &Client,
+        email: &str,
+        roles: &[String],
+        is_member: bool,
+    ) -> Result<(), Error> {
+        let attempt = || async {
+            let mut policy = self.policy(client).await?;
+            let mut bindings = items(&policy["bindings"]).to_vec();
+            roles.iter().for_each(|role| edit(&mut bindings, role, email, is_member));
+            if bindings == items(&policy["bindings"]) {
+                return Ok(());
+            }
+            policy["bindings"] = bindings.into();
+            let (method, suffix, body) = match self.service {
+                "storage" => (Method::PUT, "/iam", policy),
+                "compute" => (Method::POST, "/setIamPolicy", json!({"policy": policy})),
+                _ => (Method::POST, ":setIamPolicy", json!({"policy": policy})),
+            };
+            let path = format!("{}{suffix}", self.path);
+            client.call(method, self.service, &path, Some(&body)).await.map(drop)
+        };
+        client.cloud.retry(PATIENCE, |error| matches!(error.status, 409 | 412), attempt).await
+    }
+}
+
+/// Changes only the role's unconditional binding.
+fn edit(bindings: &mut Vec<Value>, role: &str, email: &str, is_member: bool) {
+    let member = format!("serviceAccount:{email}");
+    let deleted = format!("deleted:{member}?");
+    let is_ours =
+        |entry: &Value| entry.as_str().is_some_and(|s| s == member || s.starts_with(&deleted));
+    let binding = bindings.iter_mut().find(|old| old["role"] == role && old["condition"].is_null());
+    match (binding.and_then(|binding| binding["members"].as_array_mut()), is_member) {
+        (None, true) => bindings.push(json!({"role": role, "members": [member]})),
+        (Some(members), true) if !members.contains(&json!(member)) => members.push(json!(member)),
+        (Some(members), false) => members.retain(|entry| !is_ours(entry)),
+        _ => {}
+    }
+    bindings.retain(|binding| !items(&binding["members"]).is_empty());
+}
+
+const ROOTS: [&str; 6] =
+    ["projects", "folders", "organizations", "billingAccounts", "buckets", "b"];
+
+/// Each service's API version and resource types. A relative name selects the first that matches.
+const SERVICES: &[(&str, &str, &[&str])] = &[
+    ("artifactregistry", "v1", &["projects/locations/repositories"]),
+    ("bigquery", "bigquery/v2", &["projects/datasets/tables"]),
+    ("cloudbilling", "v1", &["billingAccounts"]),
+    ("cloudfunctions", "v2", &["projects/locations/functions"]),
+    ("cloudkms", "v1", &["projects/locations/keyRings", "projects/locations/keyRings/cryptoKeys"]),
+    ("cloudresourcemanager", "v3", &["projects", "folders", "organizations"]),
+    ("compute", "compute/v1", &["projects/zones/instances", "projects/zones/disks"]),
+    ("compute", "compute/v1", &["projects/regions/subnetworks"]),
+    ("iam", "v1", &["projects/serviceAccounts"]),
+    ("pubsub", "v1", &["projects/topics", "projects/subscriptions"]),
+    ("run", "v2", &["projects/locations/services", "projects/locations/jobs"]),
+    ("secretmanager", "v1", &["projects/secrets"]),
+    ("spanner", "v1", &["projects/instances", "projects/instances/databases"]),
+    ("bigtableadmin", "v2", &["projects/instances", "projects/instances/tables"]),
+    ("storage", "storage/v1", &["buckets", "b", "projects/buckets"]),
+];

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_mount::{EngineError, Network, TlsOptions};
+use conclave_mount::{EngineError, Network, TlsOptions, Validation};
 use conclave_ports::{Clock, Ports, Rng, Spawn};
 use futures::future::{BoxFuture, FutureExt, pending, ready};
 use http::{Request, Response};
@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
 use crate::transport::{RESPONSE_BYTES_MAX, Stream};
-use crate::{AddressRule, Outbound, tls_config};
+use crate::{AddressRule, Outbound, ValidationRule, tls_config};
 
 #[tokio::test]
 async fn redirects_are_followed_and_checked_against_the_rule() {
@@ -47,6 +47,48 @@ async fn redirects_are_followed_and_checked_against_the_rule() {
         let error = get(&direct(&[]), &first.url("http", path), &plain).await.unwrap_err();
         assert!(error.message.contains(cause), "{error}");
     }
+}
+
+#[tokio::test]
+async fn validation_applies_its_rule_to_every_hop() {
+    let other = Server::start(1, None, |_| ok("private")).await;
+    let location = other.url("http", "/");
+    let server = Server::start(1, None, move |head| match head.split(' ').nth(1) {
+        Some("/moved") => redirect("/token"),
+        Some("/away") => redirect(&location),
+        _ => ok("proof"),
+    })
+    .await;
+    let network = |allow_loopback| {
+        let validation =
+            ValidationRule { allow_loopback, http_port: server.address.port(), tls_port: 0 };
+        Outbound::new(ports(false), AddressRule::default().with_validation(validation))
+    };
+    let any = Validation::default();
+    let excluded = Validation { excluded: vec!["127.0.0.0/8".parse().unwrap()], ..any.clone() };
+    assert!(network(true).validation_get("http://127.0.0.1/", &excluded).await.is_err());
+    let error = network(false).validation_get("http://127.0.0.1/token", &any).await.unwrap_err();
+    assert!(error.message.contains("allow_loopback") && server.heads().is_empty(), "{error}");
+    let response = network(true).validation_get("http://127.0.0.1/moved", &any).await.unwrap();
+    assert_eq!(response.body(), "proof");
+    let error = network(true).validation_get("http://127.0.0.1/away", &any).await.unwrap_err();
+    assert!(error.message.contains("ports 80 and 443") && other.heads().is_empty(), "{error}");
+}
+
+#[test]
+fn validation_refuses_every_form_of_loopback() {
+    let target = |address: &str| ValidationRule::default().target(address.parse().unwrap(), 80);
+    for address in ["127.9.0.1", "::1", "::ffff:127.0.0.1", "0.0.0.0", "::"] {
+        assert!(target(address).is_err(), "{address}");
+    }
+    assert!(target("10.0.0.1").is_ok());
+}
+
+#[tokio::test]
+async fn a_metadata_request_ignores_the_allow_list_and_redirects() {
+    let server = Server::start(1, None, |_| redirect("/next")).await;
+    let request = Request::get(server.url("http", "/")).body(Bytes::new()).unwrap();
+    assert_eq!(direct(&["10.0.0.0/8"]).metadata(request).await.unwrap().status(), 302);
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
 };
@@ -36,10 +37,17 @@ pub fn tls_config(options: &TlsOptions) -> Result<Arc<ClientConfig>, EngineError
         .map_err(|_| {
             EngineError::invalid("the client key is not an unencrypted PEM private key")
         })?;
-    let config = builder.with_client_auth_cert(chain, key).map_err(|error| {
+    let unusable = |error: rustls::Error| {
         EngineError::invalid(format!("the client certificate and key are unusable: {error}"))
-    })?;
-    Ok(Arc::new(config))
+    };
+    let key = builder.crypto_provider().key_provider.load_private_key(key).map_err(unusable)?;
+    let certified = CertifiedKey::new(chain, key);
+    match certified.keys_match() {
+        // webpki does not parse X.509 version 1, which the server may well accept.
+        Ok(()) | Err(rustls::Error::InvalidCertificate(CertificateError::Other(_))) => {}
+        Err(error) => return Err(unusable(error)),
+    }
+    Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified)))))
 }
 
 /// For a handshake that only reads the peer's certificate and sends no data. It verifies nothing:

@@ -19,6 +19,7 @@ use zeroize::Zeroizing;
 
 use super::ceremony_log::status_fields;
 use super::phase::{Phase, halted, not_initialized, starting};
+use super::seal_migration::Consent;
 use super::{Node, Running};
 
 impl Node {
@@ -69,9 +70,9 @@ impl Node {
         self.require_same_intent(migrate)?;
         let root_key = self.ceremony().give(&for_shares, share).map_err(from_seal_error)?;
         let Some(root_key) = root_key else { return Ok(self.node_status()) };
-        if migrate || self.replaces_static_key(&record) {
-            self.approve_migration(&record);
-        }
+        self.migrations().consent =
+            Some(if migrate { Consent::Migration } else { Consent::StaticKey });
+        self.migrations().check_now();
         if core.is_none() {
             self.open_barrier(&running, root_key)?;
             self.identities.set_sealed_on_purpose(false).map_err(from_disk_error)?;

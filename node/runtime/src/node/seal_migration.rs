@@ -27,12 +27,22 @@ pub(super) struct Migration {
     pub(super) trial: SealRecord,
 }
 
+/// What share holders approved. It is not tied to one record, because a node that has just restarted
+/// may check their shares before it has applied the latest.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Consent {
+    StaticKey,
+    Migration,
+}
+
 /// A node's part in migrations.
 #[derive(Default)]
 pub(super) struct Migrations {
     prepared: Option<Arc<Migration>>,
     /// The recipients of the record that may be replaced.
     approved: Vec<Recipient>,
+    /// Lasts until the record matches the configuration.
+    pub(super) consent: Option<Consent>,
     /// Whether the shares of the current unseal attempt were submitted with `migrate`.
     pub(super) attempt_migrates: bool,
     /// The record that was compared last, and when to compare it again.
@@ -75,7 +85,7 @@ impl Node {
     }
 
     /// Allows the leader to replace this record, once an operator has shown the authority.
-    pub(super) fn approve_migration(&self, record: &SealRecord) {
+    fn approve_migration(&self, record: &SealRecord) {
         let mut migrations = self.migrations();
         migrations.approved.clone_from(&record.recipients);
         migrations.check_now();
@@ -90,7 +100,7 @@ impl Node {
     }
 
     /// Whether a migration from `record` would only exchange one static key for another.
-    pub(super) fn replaces_static_key(&self, record: &SealRecord) -> bool {
+    fn replaces_static_key(&self, record: &SealRecord) -> bool {
         self.config.seal.name() == "static"
             && has_static_key(record)
             && self.seal.has_layout_of(record)
@@ -195,9 +205,10 @@ impl Node {
     ) -> Result<Option<Arc<Migration>>, SealError> {
         let keys = self.seal.make_keys().await?;
         if self.seal.is_current(record, &keys).await? {
-            let approved = &mut self.migrations().approved;
-            if *approved == record.recipients {
-                approved.clear();
+            let mut migrations = self.migrations();
+            migrations.consent = None;
+            if migrations.approved == record.recipients {
+                migrations.approved.clear();
             }
             return Ok(None);
         }
@@ -205,7 +216,11 @@ impl Node {
             let why = "the configured seal needs key shares, and this cluster has none";
             return Err(SealError::Invalid(why.to_owned()));
         }
-        if self.approves_itself(record).await {
+        let consent = self.migrations().consent;
+        if consent == Some(Consent::Migration)
+            || consent.is_some() && self.replaces_static_key(record)
+            || self.approves_itself(record).await
+        {
             self.approve_migration(record);
         } else if self.migrations().approved != record.recipients && !self.seal.all().is_empty() {
             self.warn_about_seal(

@@ -6,7 +6,7 @@ use conclave_testkit::wait_for;
 use serde_json::{Value, json};
 
 use crate::fakes::Clouds;
-use crate::server::{MIGRATED, Server, disabled};
+use crate::server::{MIGRATED, Server, disabled, with};
 use crate::services::{softhsm, static_key};
 
 #[test]
@@ -103,13 +103,26 @@ fn any_of_survives_a_lost_kms_and_recovery_shares_survive_all() {
     server.restart(&hsm).logs(MIGRATED);
 
     server.restart(&static_key('a')).stays_sealed("pkcs11");
-    server.unseal(&shares, &["-migrate"]);
+    // At once, while the node may still have the record from before the last migration.
+    server.api.post("sys/unseal", json!({"key": shares[0], "migrate": true}));
     server.logs(MIGRATED);
     assert!(server.restore("snapshot", &backup).unwrap_err().contains("would seal every node"));
     server.restart(&(disabled(&hsm) + &static_key('a'))).serves();
     server.restore("snapshot", &backup).unwrap();
     server.logs(MIGRATED);
     server.restart(&static_key('a')).serves();
+}
+
+#[test]
+fn shares_replace_a_static_key_that_was_lost_right_after_its_rotation() {
+    let mut server = Server::new();
+    let shares = server.restart(&static_key('a')).init(1);
+    let rotated = with(&static_key('b'), &format!("previous_key = {:?}", "a".repeat(64)));
+    server.restart(&rotated).logs("static seal key replaced");
+    server.restart(&static_key('c')).stays_sealed("is not this cluster's");
+    server.api.post("sys/unseal", json!({"key": shares[0]}));
+    server.logs("static seal key replaced");
+    server.restart(&static_key('c')).serves();
 }
 
 #[test]

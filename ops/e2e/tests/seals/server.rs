@@ -119,17 +119,28 @@ impl Server {
         assert_eq!(status["sealed"], true);
     }
 
+    /// After a crash, a member has the latest seal record only once it has a leader.
     pub(crate) fn awaits_shares(&self) {
-        self.until("the seal record", |status| status["t"].as_u64() > Some(0));
+        wait_for("the seal record", || {
+            let output = self.cli().args(["status", "-format=json"]).output().unwrap();
+            let status: Value = serde_json::from_slice(&output.stdout).ok()?;
+            let is_current = status["leader_id"] != 0
+                && status["raft_applied_index"] == status["raft_committed_index"];
+            (status["t"] != 0 && (is_current || status["node_id"] == 0)).then_some(())
+        });
     }
 
     pub(crate) fn unseal(&self, shares: &[String], flags: &[&str]) {
         self.awaits_shares();
         for share in shares {
-            let mut cli = Command::new(built("conclave"));
-            cli.env_clear().env("HOME", self.directory()).env("VAULT_ADDR", &self.api.address);
-            run(cli.args(["operator", "unseal"]).args(flags).arg(share));
+            run(self.cli().args(["operator", "unseal"]).args(flags).arg(share));
         }
+    }
+
+    fn cli(&self) -> Command {
+        let mut cli = Command::new(built("conclave"));
+        cli.env_clear().env("HOME", self.directory()).env("VAULT_ADDR", &self.api.address);
+        cli
     }
 
     /// Replaces `old` with one share. `path` is `sys/rekey` or `sys/rekey-recovery-key`.

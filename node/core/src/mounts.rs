@@ -416,11 +416,6 @@ impl Target {
         }
     }
 
-    /// Whether its route serves HEAD.
-    pub(crate) fn serves_head(&self) -> bool {
-        matches!(self, Self::Mount { engine, path, .. } if engine.serves_head(path))
-    }
-
     /// Whether it needs `sudo` beside the operation's own capability.
     pub(crate) fn needs_sudo(&self) -> bool {
         match self {

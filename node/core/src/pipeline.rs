@@ -184,7 +184,7 @@ impl Core {
         call::check_read_level(request.read_level, tx)?;
         let mut place = self.locate(request, path, tx)?;
         let mut target = self.target_of(&place, request.operation, tx);
-        if Client::sent_head(&request.headers) && !target.as_ref().is_ok_and(Target::serves_head) {
+        if Client::sent_head(&request.headers) && !target.as_ref().is_ok_and(serves_head) {
             return Err(errors::unsupported_operation());
         }
         if let Ok(target) = &mut target {
@@ -197,6 +197,10 @@ impl Core {
         }
         Ok((place, target, permit))
     }
+}
+
+fn serves_head(target: &Target) -> bool {
+    matches!(target, Target::Mount { engine, path, .. } if engine.serves_head(path))
 }
 
 /// What all attempts at one request share.

@@ -129,6 +129,10 @@ pub(crate) struct Role {
     #[prost(uint64, tag = "28")]
     #[serde(deserialize_with = "nullable")]
     pub(crate) port: u64,
+    /// No effect. hvac always sends this setting of Vault's former dynamic mode.
+    #[prost(uint64, optional, tag = "29")]
+    #[serde(skip_serializing)]
+    key_bits: Option<u64>,
 }
 
 /// The allowed sizes of one key type.

@@ -11,6 +11,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
 };
@@ -77,8 +78,15 @@ fn tls_config(config: &Config) -> Result<ClientConfig, Error> {
     let load = || -> Result<_, Box<dyn std::error::Error>> {
         let chain = read(&own.chain)?;
         let chain = CertificateDer::pem_slice_iter(&chain).collect::<Result<_, _>>()?;
-        Ok(builder
-            .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&read(&own.key)?)?)?)
+        let key = PrivateKeyDer::from_pem_slice(&read(&own.key)?)?;
+        let key = builder.crypto_provider().key_provider.load_private_key(key)?;
+        let certified = CertifiedKey::new(chain, key);
+        match certified.keys_match() {
+            // webpki does not parse X.509 version 1, which the server accepts.
+            Err(rustls::Error::InvalidCertificate(CertificateError::Other(_))) => {}
+            other => other?,
+        }
+        Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified))))
     };
     load().map_err(|error| {
         let ClientCertificate { chain, key } = own;

@@ -100,6 +100,7 @@ fn only_a_listed_proxy_can_pass_on_a_certificate() {
     let cluster = Cluster::start_with(1, &[], &listener);
     // Before OpenSSL 3.2, these are version 1 certificates.
     set_up(&cluster, "");
+    output(&cluster, "conclave login -method=cert -client-cert=a.pem -client-key=a.key");
     let pem = output(&cluster, "openssl x509 -in a.pem");
     let der: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
     let send = |source: &str, value: &str| {

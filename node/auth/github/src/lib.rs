@@ -1,1 +1,35 @@
-//! The GitHub auth method.
+//! The GitHub auth method: members of one organization log in with an access token.
+
+mod api;
+mod login;
+mod settings;
+
+use conclave_mount::{Router, delete, get, list, post};
+use conclave_provider::{decode, delete_row, list_rows, read_row};
+
+use settings::{Config, read_mapping, write_config, write_mapping};
+
+/// The auth method of type `github`.
+pub fn auth() -> Router {
+    let mappings = |[bare, folder, item]: [&'static str; 3]| {
+        [
+            get(bare, "List the mappings.", list_rows),
+            list(folder, "List the mappings.", list_rows),
+            get(item, "Read a mapping.", read_mapping).lowercase(),
+            post(item, "Map a name to policies.", write_mapping).creates(item),
+            delete(item, "Delete a mapping.", delete_row),
+        ]
+    };
+    Router::auth("github")
+        .serving([
+            post("login", "Log in with a GitHub token.", login::login).public().concurrent(),
+            get("config", "Read the configuration.", read_row::<Config>),
+            post("config", "Configure the organization.", write_config),
+        ])
+        .serving(mappings(["map/teams", "map/teams/", "map/teams/:name"]))
+        .serving(mappings(["map/users", "map/users/", "map/users/:name"]))
+        .on_renew_login(login::renew)
+        .with_token_fields(|_, rows| {
+            rows.get("config")?.map(|row| Ok(decode::<Config>(&row.value)?.token.0)).transpose()
+        })
+}

@@ -1,0 +1,75 @@
+//! The organization, and the policies of its teams and users.
+
+use conclave_mount::{Context, EngineError, Response, check_policy_name};
+use conclave_provider::{List, Setting, TokenSettings, require, settings};
+use serde_json::json;
+
+use crate::api::GitHub;
+
+settings! {
+    pub(crate) struct Config, ConfigRequest {
+        /// The organization whose members may log in.
+        organization: String = 1,
+        /// Its ID, which logins are checked against. By default it is looked up.
+        organization_id: i64 = 2,
+        /// The API of a GitHub Enterprise Server, such as `https://github.example.com/api/v3/`.
+        base_url: String = 3,
+    }
+    flatten {
+        token: TokenSettings = 4,
+    }
+}
+
+settings! {
+    pub(crate) struct Mapping, MappingRequest {
+        /// The policies to grant.
+        value: List = 1,
+    }
+}
+
+pub(crate) async fn write_config(
+    mut cx: Context<'_>,
+    body: ConfigRequest,
+) -> Result<(), EngineError> {
+    let old: Config = cx.load("config")?.unwrap_or_default();
+    let (mut config, has_id) = (old.clone(), body.organization_id.is_some());
+    config.update(body)?;
+    require!(!config.organization.is_empty(), "organization is a required parameter");
+    let github = GitHub::new(cx.network(), &config.base_url, "")?;
+    let target = (config.base_url.clone(), config.organization.clone());
+    if config.organization_id == 0 || (!has_id && target != (old.base_url, old.organization)) {
+        let id = cx.once(target, github.organization_id(&config.organization)).await;
+        config.organization_id = id.map_err(|error| {
+            EngineError::invalid(format!("cannot look up 'organization_id'; set it: {error}"))
+        })?;
+    }
+    cx.store("config", &config)
+}
+
+/// As in Vault, a missing mapping is an empty response and not a 404.
+pub(crate) async fn read_mapping(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let mapping = cx.load::<Mapping>(&cx.request.path)?;
+    Response::json(
+        &mapping.map(|one| json!({"key": cx.param("name"), "value": one.value.join(",")})),
+    )
+}
+
+pub(crate) async fn write_mapping(
+    mut cx: Context<'_>,
+    body: MappingRequest,
+) -> Result<(), EngineError> {
+    let mut mapping = Mapping::default();
+    mapping.update(body)?;
+    mapping.value.iter().try_for_each(|name| check_policy_name(name))?;
+    cx.store(&cx.request.path, &mapping)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_layouts_are_stable() {
+        conclave_provider::testing::assert_layouts(&[Config::LAYOUT, Mapping::LAYOUT]);
+    }
+}

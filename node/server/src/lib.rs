@@ -19,6 +19,7 @@ pub fn engines() -> Vec<Arc<dyn Engine>> {
         Arc::new(conclave_database::engine()),
         Arc::new(conclave_gcp::auth()),
         Arc::new(conclave_gcp::engine()),
+        Arc::new(conclave_github::auth()),
         Arc::new(conclave_jwt::jwt()),
         Arc::new(conclave_jwt::oidc()),
         Arc::new(conclave_kubernetes::auth()),
@@ -27,6 +28,7 @@ pub fn engines() -> Vec<Arc<dyn Engine>> {
         Arc::new(conclave_ssh::engine()),
         Arc::new(conclave_totp::engine()),
         Arc::new(conclave_transit::engine()),
+        Arc::new(conclave_webhook::engine()),
     ]
 }
 

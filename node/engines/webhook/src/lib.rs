@@ -1,1 +1,57 @@
-//! A secrets engine that calls the operator's HTTPS endpoint.
+//! A secrets engine that manages accounts by calling the operator's HTTPS endpoint.
+//!
+//! Conclave chooses each name and password and commits its intent before it calls. After a crash it
+//! can therefore revoke a credential, or repeat a rotation, whose outcome it never learned.
+
+mod dynamic;
+mod endpoint;
+mod static_roles;
+
+use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
+use conclave_provider::{Secret, delete_row, list_rows, read_row};
+
+use static_roles::StaticRole;
+
+/// The secrets engine of type `webhook`.
+pub fn engine() -> Router {
+    Router::secrets("webhook")
+        .serving([
+            get("config", "Read the endpoint's settings.", read_row::<endpoint::Config>),
+            post("config", "Configure the endpoint.", endpoint::configure).creates("config"),
+            list("roles/", "List the roles.", list_rows),
+            get("roles/:name", "Read a role.", read_row::<dynamic::Role>),
+            post("roles/:name", "Create or update a role.", dynamic::write).creates("roles/:name"),
+            delete("roles/:name", "Delete a role. Its leases stay.", delete_row),
+            get("creds/:name", "Create a leased credential.", dynamic::issue).writes().concurrent(),
+            list("static-roles/", "List the static roles.", list_rows),
+            get("static-roles/:name", "Read a static role.", read_row::<StaticRole>),
+            post("static-roles/:name", "Manage an existing account.", static_roles::write)
+                .creates("static-roles/:name"),
+            delete("static-roles/:name", "Stop managing an account.", static_roles::delete),
+            get("static-creds/:name", "Read an account's credential.", static_roles::credential),
+            post("rotate-role/:name", "Rotate an account's credential.", static_roles::rotate),
+        ])
+        .job("accounts/:name", static_roles::run)
+        .on_renew(dynamic::renew)
+        .on_revoke(dynamic::revoke)
+}
+
+/// Without a policy: 128 random bits, and each character class that password rules ask for.
+fn make_password(cx: &mut Context<'_>, policy: &str) -> Result<Secret, EngineError> {
+    if policy.is_empty() {
+        return Ok(Secret(format!("a1-Z{}", hex::encode(cx.random::<16>()))));
+    }
+    Ok(Secret(cx.password(policy)?.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_provider::testing::assert_layouts;
+
+    use super::*;
+
+    #[test]
+    fn stored_layouts_are_stable() {
+        assert_layouts(&[endpoint::Config::LAYOUT, dynamic::Role::LAYOUT, StaticRole::LAYOUT]);
+    }
+}

@@ -1,0 +1,88 @@
+//! The operator's endpoint: its settings, and signed calls to it.
+
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use conclave_mount::{Context, EngineError, ErrorCode, Network, TlsOptions};
+use conclave_provider::{Secret, Setting, existing, require, settings};
+use ring::hmac;
+use serde_json::{Map, Value};
+use url::Url;
+
+settings! {
+    pub(crate) struct Config, ConfigRequest {
+        /// The endpoint's HTTPS URL. Plain HTTP is accepted on loopback.
+        url: String = 1,
+        /// PEM certificates to trust instead of the system's.
+        ca_cert: String = 2,
+    }
+    secret {
+        /// The key that signs requests; at least 32 characters.
+        signing_secret: Secret = 3,
+    }
+}
+
+pub(crate) async fn configure(mut cx: Context<'_>, body: ConfigRequest) -> Result<(), EngineError> {
+    let mut config: Config = cx.load("config")?.unwrap_or_default();
+    config.update(body)?;
+    let is_usable = Url::parse(&config.url).is_ok_and(|url| {
+        let is_local = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        url.password().is_none()
+            && (url.scheme() == "https" || (url.scheme() == "http" && is_local))
+    });
+    require!(is_usable, "'url' must be an https URL without a password");
+    require!(config.signing_secret.len() >= 32, "'signing_secret' needs at least 32 characters");
+    let is_pem = config.ca_cert.contains("BEGIN CERTIFICATE");
+    require!(is_pem || config.ca_cert.is_empty(), "'ca_cert' must hold PEM certificates");
+    cx.store("config", &config)
+}
+
+pub(crate) struct Endpoint {
+    config: Config,
+    network: Arc<dyn Network>,
+    now_s: u64,
+}
+
+impl Endpoint {
+    pub(crate) fn load(cx: &mut Context<'_>) -> Result<Self, EngineError> {
+        let config = existing(cx, "config")?;
+        Ok(Self { config, network: cx.network().clone(), now_s: cx.wall_time_ms() / 1000 })
+    }
+
+    /// Sends `body`, signed as `HMAC-SHA256(secret, id "." timestamp "." body)`. A retry has the same
+    /// `id`. Returns the credential: the username and password sent, and the response's `data`.
+    pub(crate) async fn call(
+        &self,
+        id: &str,
+        body: Value,
+    ) -> Result<Map<String, Value>, EngineError> {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, self.config.signing_secret.as_bytes());
+        let signature = hmac::sign(&key, format!("{id}.{}.{body}", self.now_s).as_bytes());
+        let request = http::Request::post(&self.config.url)
+            .header("content-type", "application/json")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", self.now_s)
+            .header("webhook-signature", format!("v1,{}", STANDARD.encode(signature)))
+            .body(body.to_string().into())
+            .map_err(|_| EngineError::invalid("'url' has a character that must be encoded"))?;
+        let tls = TlsOptions { ca_pem: self.config.ca_cert.clone(), ..TlsOptions::default() };
+        let response = self.network.http(request, &tls).await?;
+        // The body of an error may repeat the password, so only the status is reported.
+        let failed = |what| EngineError::new(ErrorCode::Internal, format!("the webhook {what}"));
+        if !response.status().is_success() {
+            return Err(failed(format!("returned {} to {}", response.status(), body["operation"])));
+        }
+        if response.body().len() > RESPONSE_BYTES_MAX {
+            return Err(failed(format!("returned more than {RESPONSE_BYTES_MAX} bytes")));
+        }
+        let returned: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        let sent = ["username", "password"].map(|name| (name.to_owned(), body[name].clone()));
+        let mut credential = Map::from_iter(sent);
+        credential.extend(returned["data"].as_object().cloned().unwrap_or_default());
+        credential.retain(|_, value| !value.is_null());
+        Ok(credential)
+    }
+}
+
+const RESPONSE_BYTES_MAX: usize = 256 << 10;

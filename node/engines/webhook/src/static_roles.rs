@@ -1,0 +1,137 @@
+//! Existing accounts whose credential is rotated. An account's row has the same name as its job.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_mount::{Context, EngineError, Response, format_time};
+use conclave_provider::{Map, Schedule, Secret, Setting, existing, make_uuid, require, settings};
+use serde_json::json;
+
+use crate::endpoint::Endpoint;
+use crate::make_password;
+
+settings! {
+    pub(crate) struct StaticRole, StaticRoleRequest {
+        /// The account's name. It cannot be changed.
+        username: String = 1,
+        /// Strings that are sent with every request.
+        parameters: Map = 2,
+        /// The policy that generates passwords.
+        password_policy: String = 3,
+    }
+    flatten {
+        schedule: Schedule = 4,
+    }
+}
+
+#[derive(prost::Message)]
+#[prost(skip_debug)]
+struct Account {
+    /// The current credential, as JSON.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    credential: Option<Bytes>,
+    #[prost(uint64, tag = "2")]
+    rotated_ms: u64,
+    /// The next password, until the endpoint has confirmed it.
+    #[prost(message, optional, tag = "3")]
+    pending: Option<Secret>,
+    /// The `webhook-id` of the request that sets it.
+    #[prost(string, tag = "4")]
+    request_id: String,
+}
+
+pub(crate) async fn write(mut cx: Context<'_>, body: StaticRoleRequest) -> Result<(), EngineError> {
+    let old: Option<StaticRole> = cx.load(&cx.request.path)?;
+    let mut role = old.clone().unwrap_or_default();
+    role.update(body)?;
+    require!(!role.username.is_empty(), "'username' is required");
+    require!(old.is_none_or(|old| old.username == role.username), "'username' cannot be changed");
+    role.schedule.due_ms(cx.wall_time_ms(), cx.wall_time_ms())?;
+    make_password(&mut cx, &role.password_policy)?;
+    Endpoint::load(&mut cx)?;
+    cx.store(&cx.request.path, &role)?;
+    let (_, row, account) = load(&mut cx)?;
+    if account.credential.is_none() || account.pending.is_some() {
+        // With a new password, in case the endpoint refused the pending one under the old policy.
+        return begin(&mut cx, &role, &row, account);
+    }
+    cx.schedule(&row, Duration::ZERO)
+}
+
+pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let row = format!("accounts/{}", cx.param("name"));
+    cx.cancel(&row)?;
+    cx.delete(&row)?;
+    cx.delete(&cx.request.path)
+}
+
+pub(crate) async fn credential(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let (role, _, account) = load(&mut cx)?;
+    let mut data: serde_json::Value =
+        serde_json::from_slice(&account.credential.unwrap_or_default())
+            .map_err(|_| EngineError::invalid("the role's first rotation has not succeeded yet"))?;
+    let now_ms = cx.wall_time_ms();
+    data["last_vault_rotation"] = format_time(account.rotated_ms).into();
+    if let Some(due_ms) = role.schedule.due_ms(account.rotated_ms, now_ms)? {
+        data["ttl"] = (due_ms.saturating_sub(now_ms) / 1000).into();
+        data["rotation_period"] = (due_ms.saturating_sub(account.rotated_ms) / 1000).into();
+    }
+    Response::json(&data)
+}
+
+pub(crate) async fn rotate(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let (role, row, account) = load(&mut cx)?;
+    if account.pending.is_some() { cx.effect(&row) } else { begin(&mut cx, &role, &row, account) }
+}
+
+/// The job: completes a pending rotation, then begins or schedules the next.
+pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let (role, row, mut account) = load(&mut cx)?;
+    let now_ms = cx.wall_time_ms();
+    if let Some(password) = account.pending.take() {
+        let body = json!({
+            "operation": "rotate", "role": cx.param("name"), "parameters": role.parameters,
+            "username": role.username, "password": &*password,
+        });
+        let credential = Endpoint::load(&mut cx)?.call(&account.request_id, body).await?;
+        (account.credential, account.rotated_ms) = (Response::json(&credential)?.data, now_ms);
+        cx.store(&row, &account)?;
+    }
+    match role.schedule.due_ms(account.rotated_ms, now_ms)? {
+        Some(due_ms) if due_ms <= now_ms => begin(&mut cx, &role, &row, account),
+        Some(due_ms) => cx.schedule(&row, Duration::from_millis(due_ms - now_ms)),
+        None => Ok(()),
+    }
+}
+
+fn begin(
+    cx: &mut Context<'_>,
+    role: &StaticRole,
+    row: &str,
+    account: Account,
+) -> Result<(), EngineError> {
+    let pending = Some(make_password(cx, &role.password_policy)?);
+    cx.store(row, &Account { pending, request_id: make_uuid(cx), ..account })?;
+    cx.effect(row)
+}
+
+fn load(cx: &mut Context<'_>) -> Result<(StaticRole, String, Account), EngineError> {
+    let role = existing(cx, &format!("static-roles/{}", cx.param("name")))?;
+    let row = format!("accounts/{}", cx.param("name"));
+    let account = cx.load(&row)?.unwrap_or_default();
+    Ok((role, row, account))
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let (credential, pending) = (Some("c".into()), Some(Secret("p".into())));
+        let account = Account { credential, rotated_ms: 7, pending, request_id: "r".into() };
+        assert_eq!(account.encode_to_vec(), b"\x0a\x01c\x10\x07\x1a\x03\x0a\x01p\x22\x01r");
+    }
+}

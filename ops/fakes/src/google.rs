@@ -19,6 +19,8 @@ pub struct Google {
     pub keys: BTreeMap<String, (String, Value, Vec<u8>)>,
     /// The project's IAM policy.
     pub policy: Value,
+    /// The access list of the BigQuery dataset `sales`.
+    pub dataset_access: Value,
     /// The instance.
     pub instance: Value,
     /// Google's own key.
@@ -144,6 +146,12 @@ impl Google {
                 {"resourceId": {"type": "project", "id": "app"}},
                 {"resourceId": {"type": "organization", "id": "3"}},
             ]}),
+            ["bigquery", "v2", .., "sales"] if request.get("accessPolicyVersion") == "3" => {
+                if request.method == "PATCH" && request.get("if-match") == "current" {
+                    self.dataset_access = input["access"].clone();
+                }
+                json!({"etag": "current", "access": self.dataset_access})
+            }
             ["compute", .., "europe-west1-b", "instances", "web"] => self.instance.clone(),
             ["compute", .., "frontend", "listInstances"] => match request.get("pageToken") {
                 "" => json!({"items": [{"instance": "other"}], "nextPageToken": "2"}),

@@ -1,5 +1,7 @@
 //! What Moto cannot show: other accounts, odd responses, paging, outages and unsigned STS calls.
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use conclave_cloud::Cloud;
 use conclave_cloud::aws::Credentials;
 use conclave_fakes::Fake;
@@ -30,6 +32,9 @@ async fn a_namesake_or_an_embedded_identity_does_not_log_in() {
     let cloud = Cloud::new(mount.services.network.clone(), mount.services.ports.clone());
     let request = signed(&cloud, &Credentials::new("a", "b", ""), None);
     log_in(&mut mount, &request).await.unwrap();
+    let presigned = json!({"role": "app", "iam_http_request_method": "GET",
+        "iam_request_url": BASE64_STANDARD.encode(PRESIGNED), "iam_request_headers": {}});
+    log_in(&mut mount, &presigned).await.unwrap();
     for (response, expected) in [
         (caller(2, "ID"), "no access to account 2"),
         (caller(3, "ID"), "bound_iam_principal_arn"),
@@ -78,6 +83,8 @@ async fn a_federated_mount_reads_every_page_and_falls_back_to_another_region() {
     assert_fails(mount.write("config/root", &key).await, "only one of");
 }
 
+const PRESIGNED: &str = "https://sts.amazonaws.com/?Action=GetCallerIdentity&X-Amz-Signature=0\
+    &X-Amz-Credential=a%2F20260101%2Fus-east-1%2Fsts%2Faws4_request&X-Amz-SignedHeaders=host";
 const ROLE: &str = "<Role><Arn>arn:aws:iam::1:role/prod/web</Arn><RoleId>ID</RoleId></Role>";
 const SESSION: &str = "<Credentials><AccessKeyId>a</AccessKeyId><SecretAccessKey>b</SecretAccessKey>\
     <SessionToken>c</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration></Credentials>";

@@ -5,6 +5,7 @@ mod credentials;
 pub(crate) mod impersonation;
 
 pub(crate) mod bindings;
+mod dataset;
 mod policy;
 pub(crate) mod rollout;
 

@@ -9,12 +9,14 @@ use conclave_provider::rotation::PATIENCE;
 use http::Method;
 use serde_json::{Value, json};
 
+use super::dataset;
 use crate::client::{Client, items};
 
 pub(crate) struct Resource {
     service: &'static str,
     /// With the API version.
     path: String,
+    is_dataset: bool,
 }
 
 impl Resource {
@@ -35,12 +37,17 @@ impl Resource {
             ("storage", [.., bucket]) => format!("b/{}", escape(bucket)),
             _ => Vec::from_iter(segments.iter().map(|segment| escape(segment))).join("/"),
         };
-        Ok(Self { service, path: format!("{version}/{path}") })
+        Ok(Self {
+            service,
+            path: format!("{version}/{path}"),
+            is_dataset: kind == "projects/datasets",
+        })
     }
 
     pub(crate) async fn policy(&self, client: &Client) -> Result<Value, Error> {
         let options = json!({"options": {"requestedPolicyVersion": 3}});
         let (method, suffix, body) = match self.service {
+            _ if self.is_dataset => (Method::GET, dataset::QUERY, None),
             "storage" => (Method::GET, "/iam?optionsRequestedPolicyVersion=3", None),
             "compute" => (Method::GET, "/getIamPolicy?optionsRequestedPolicyVersion=3", None),
             "iam" => (Method::POST, ":getIamPolicy?options.requestedPolicyVersion=3", None),
@@ -64,6 +71,10 @@ impl Resource {
     ) -> Result<(), Error> {
         let attempt = || async {
             let mut policy = self.policy(client).await?;
+            if self.is_dataset {
+                return dataset::set_member(client, &self.path, &policy, email, roles, is_member)
+                    .await;
+            }
             let mut bindings = items(&policy["bindings"]).to_vec();
             roles.iter().for_each(|role| edit(&mut bindings, role, email, is_member));
             if bindings == items(&policy["bindings"]) {
@@ -104,7 +115,7 @@ const ROOTS: [&str; 6] =
 /// Each service's API version and resource types. A relative name selects the first that matches.
 const SERVICES: &[(&str, &str, &[&str])] = &[
     ("artifactregistry", "v1", &["projects/locations/repositories"]),
-    ("bigquery", "bigquery/v2", &["projects/datasets/tables"]),
+    ("bigquery", "bigquery/v2", &["projects/datasets", "projects/datasets/tables"]),
     ("cloudbilling", "v1", &["billingAccounts"]),
     ("cloudfunctions", "v2", &["projects/locations/functions"]),
     ("cloudkms", "v1", &["projects/locations/keyRings", "projects/locations/keyRings/cryptoKeys"]),

@@ -126,3 +126,18 @@ async fn a_federated_mount_impersonates_with_a_bounded_ttl() {
     assert_eq!(issued["token"], format!("{} 600s", Google::ROOT));
     assert_eq!(google.state().assertion, "identity-token:https://iam.googleapis.com/pool:3600");
 }
+
+#[tokio::test]
+async fn a_dataset_keeps_its_other_entries() {
+    let (google, mut mount) = start(crate::engine()).await;
+    let conditional = json!({"role": "READER", "userByEmail": Google::ROOT, "condition": {}});
+    google.state().dataset_access = json!([conditional]);
+    let account = json!({"service_account_email": Google::ROOT, "token_scopes": "read",
+        "bindings": r#"resource "projects/app/datasets/sales" { roles = ["roles/bigquery.dataViewer"] }"#});
+    crash(&mut mount, 2, "static-account/app", &account).await;
+    let ours = json!({"role": "READER", "userByEmail": Google::ROOT});
+    assert_eq!(google.state().dataset_access, json!([conditional, ours]));
+    mount.call(Operation::Delete, "static-account/app", &Value::Null).await.unwrap();
+    assert_eq!(google.state().dataset_access, json!([conditional]));
+    assert_eq!(google.state().keys.len(), 1);
+}

@@ -36,10 +36,14 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/getting-started.md",
     "docs/agent.md",
     "docs/auth/approle.md",
+    "docs/auth/aws.md",
+    "docs/auth/azure.md",
     "docs/auth/cert.md",
+    "docs/auth/gcp.md",
     "docs/auth/token.md",
     "docs/auth/userpass.md",
     "docs/autopilot.md",
+    "docs/engines/aws.md",
     "docs/engines/cubbyhole.md",
     "docs/engines/kv.md",
     "docs/conditions.md",
@@ -146,6 +150,7 @@ fn isolated(program: &Path, programs: &Path, home: &Path) -> Command {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
     let mut command = Command::new(program);
     command.env_clear().env("PATH", path).env("HOME", home).env("TMPDIR", home);
+    command.env("CONCLAVE_CLOUD_METADATA", "off");
     command.current_dir(home).stdin(Stdio::null());
     command
 }

@@ -1,4 +1,4 @@
-//! The field types of [`settings!`](crate::settings).
+//! The field types of [`settings!`](macro@crate::settings).
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

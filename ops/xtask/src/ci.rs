@@ -3,7 +3,7 @@
 use crate::clients::Client;
 use crate::conformance::{self, Suite};
 use crate::report::Report;
-use crate::{check, docs, outside, scripts, step};
+use crate::{check, docs, needs, outside, scripts, step};
 
 const SIM_SEEDS: &str = "100";
 
@@ -40,6 +40,7 @@ fn compute(report: &Report) {
 }
 
 fn test(report: &Report) {
+    report.step("Python for the tests", needs::python);
     let tests = step::cargo(&["test", "--workspace", "--locked", "--no-fail-fast", "--quiet"]);
     report.command("unit and integration tests", tests);
     report.step("examples in the manual", || docs::run_pages(docs::PAGES, &step::built_folder()?));

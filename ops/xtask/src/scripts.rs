@@ -9,7 +9,9 @@ use crate::{needs, step};
 
 pub(crate) fn lint(report: &Report) {
     report.step("console lints and types", console);
-    report.step("shell lints", shell);
+    for (linter, patterns) in LINTERS {
+        report.step(linter, || tracked_files(linter, patterns));
+    }
 }
 
 fn console() -> anyhow::Result<()> {
@@ -20,13 +22,24 @@ fn console() -> anyhow::Result<()> {
     step::run("Prettier, ESLint and TypeScript", npm)
 }
 
-/// Checks every tracked file that has a shell's `#!` line.
-fn shell() -> anyhow::Result<()> {
-    needs::programs(&["shellcheck"])?;
+fn tracked_files(linter: &str, patterns: &str) -> anyhow::Result<()> {
+    let (name, flags) = linter.split_once(' ').unwrap_or((linter, ""));
+    needs::programs(&[name])?;
     let mut git = Command::new("git");
-    git.current_dir(step::root()).args(["grep", "-lE", "^#!/.*[/ ](ba)?sh", ":!*.md", ":!*.rs"]);
-    let scripts = String::from_utf8(git.output()?.stdout)?;
-    let mut shellcheck = Command::new(program("shellcheck"));
-    shellcheck.current_dir(step::root()).args(scripts.lines());
-    step::run("ShellCheck", shellcheck)
+    git.current_dir(step::root()).arg("ls-files").args(patterns.split(' '));
+    let files = String::from_utf8(git.output()?.stdout)?;
+    let mut command = Command::new(program(name));
+    command.current_dir(step::root()).env("CHECKPOINT_DISABLE", "1");
+    command.args(flags.split_whitespace()).args(files.lines());
+    step::run(linter, command)
 }
+
+/// Each linter, and the Git patterns of its files. The tests that build Go code run `go vet`.
+const LINTERS: [(&str, &str); 6] = [
+    ("shellcheck", "*.sh .ci/run ops/packaging/debian/p*"),
+    ("yamllint -d relaxed --no-warnings", "ops/*.yml ops/*.yaml :!*/templates/* :!ops/clients"),
+    ("helm lint --set image.repository=conclave ops/helm/conclave --values", "*/values.yaml"),
+    ("terraform fmt -check", "ops/integrations/*.tf"),
+    ("rubocop --lint", "*.rb"),
+    ("puppet-lint --fail-on-warnings", "*.pp"),
+];

@@ -4,6 +4,7 @@ mod approle;
 mod bad_engine;
 mod ceremonies;
 mod engine_contract;
+mod engine_services;
 mod idempotency;
 mod identity;
 mod join_tokens;

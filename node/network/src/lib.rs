@@ -13,7 +13,7 @@ mod validation;
 
 pub use outbound::Outbound;
 pub use rule::AddressRule;
-pub use tls::tls_config;
+pub use tls::{tls_config, tls_config_with_versions};
 pub use validation::ValidationRule;
 
 #[cfg(test)]

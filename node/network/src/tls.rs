@@ -22,10 +22,21 @@ use rustls::{
 /// # Errors
 /// `InvalidRequest` if a certificate, the key or the server name is unusable.
 pub fn tls_config(options: &TlsOptions) -> Result<Arc<ClientConfig>, EngineError> {
+    tls_config_with_versions(options, rustls::DEFAULT_VERSIONS)
+}
+
+/// Like [`tls_config`], but offers only these protocol versions.
+///
+/// # Errors
+/// As [`tls_config`], or `versions` is empty.
+pub fn tls_config_with_versions(
+    options: &TlsOptions,
+    versions: &[&'static rustls::SupportedProtocolVersion],
+) -> Result<Arc<ClientConfig>, EngineError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = Verifier::new(options, provider.signature_verification_algorithms)?;
     let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(versions)
         .map_err(|error| EngineError::internal(format!("cannot configure TLS: {error}")))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));

@@ -8,7 +8,7 @@ use crate::{Environment, TEXT_BYTES_MAX, layout};
 
 /// Adds the functions whose result depends only on their arguments.
 pub(crate) fn with_pure(mut template: Template) -> Template {
-    let functions: [(&str, Pure); 7] = [
+    let functions: [(&str, Pure); 8] = [
         ("uppercase", |arguments| Ok(arguments.exactly(1)?.text(0)?.to_uppercase())),
         ("lowercase", |arguments| Ok(arguments.exactly(1)?.text(0)?.to_lowercase())),
         ("base64", |arguments| Ok(STANDARD.encode(arguments.exactly(1)?.text(0)?))),
@@ -16,6 +16,7 @@ pub(crate) fn with_pure(mut template: Template) -> Template {
         ("replace", replace),
         ("truncate", truncate),
         ("truncate_sha256", truncate_sha256),
+        ("utf16le", utf16le),
     ];
     for (name, function) in functions {
         template = add(template, name, function);
@@ -48,6 +49,12 @@ pub(crate) fn with_environment(template: Template, environment: &Environment) ->
     add(template, "random", move |arguments| {
         Ok(random(arguments.exactly(1)?.length(0, 1)?, &*fill))
     })
+}
+
+/// Template values are UTF-8, so this cannot encode most characters outside ASCII.
+fn utf16le(arguments: Arguments<'_>) -> Result<String> {
+    let bytes = arguments.exactly(1)?.text(0)?.encode_utf16().flat_map(u16::to_le_bytes);
+    String::from_utf8(bytes.collect()).map_err(|_| arguments.error("takes an ASCII string"))
 }
 
 type Pure = fn(Arguments<'_>) -> Result<String>;

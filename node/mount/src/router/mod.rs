@@ -5,6 +5,7 @@ mod handler;
 mod reply;
 mod schema;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -24,6 +25,7 @@ use handler::{BoxedHandler, Renewing};
 type Done<'a> = BoxFuture<'a, Result<(), EngineError>>;
 type LeaseHook = Box<dyn for<'a> Fn(Context<'a>, &'a Lease) -> Done<'a> + Send + Sync>;
 type LoginRoleHook = fn(&Request, &mut dyn Storage) -> Option<String>;
+type CaseHook = fn(&mut dyn Storage) -> Result<bool, EngineError>;
 type TokenFieldsHook =
     fn(&BTreeMap<String, String>, &mut dyn Storage) -> Result<Option<TokenFields>, EngineError>;
 
@@ -42,6 +44,8 @@ pub struct Router {
     renew_login: Option<Box<dyn for<'a> RenewalHandler<'a>>>,
     token_fields: Option<TokenFieldsHook>,
     login_role: Option<LoginRoleHook>,
+    lockout: Option<&'static str>,
+    is_case_sensitive: Option<CaseHook>,
 }
 
 impl Router {
@@ -58,6 +62,8 @@ impl Router {
             renew_login: None,
             token_fields: None,
             login_role: None,
+            lockout: None,
+            is_case_sensitive: None,
         }
     }
 
@@ -103,6 +109,16 @@ impl Router {
         Self { login_role: Some(hook), ..self }
     }
 
+    /// Enables user lockout on a login route with a `:username` segment. See [`Engine::login_name`].
+    pub fn with_lockout(self, pattern: &'static str) -> Self {
+        Self { lockout: Some(pattern), ..self }
+    }
+
+    /// Disables [`Endpoint::lowercase`] on the mounts for which `hook` returns true.
+    pub fn case_sensitive_if(self, hook: CaseHook) -> Self {
+        Self { is_case_sensitive: Some(hook), ..self }
+    }
+
     fn find(&self, operation: Operation, path: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| {
             endpoint.route.operations == [operation]
@@ -144,6 +160,28 @@ impl Engine for Router {
         let mut folding = self.endpoints.iter().filter(|endpoint| endpoint.lowercase);
         let folds = folding.any(|endpoint| pattern::matches(endpoint.route.pattern, path));
         folds.then(|| path.to_lowercase())
+    }
+
+    fn stored_path(
+        &self,
+        path: &str,
+        storage: &mut dyn Storage,
+    ) -> Result<Option<String>, EngineError> {
+        match (self.fold_case(path), self.is_case_sensitive) {
+            (Some(_), Some(hook)) if hook(storage)? => Ok(None),
+            (folded, _) => Ok(folded),
+        }
+    }
+
+    fn login_name<'a>(&self, request: &'a Request) -> Option<Cow<'a, str>> {
+        let login = self.lockout.filter(|login| {
+            request.operation == Operation::Write && pattern::matches(login, &request.path)
+        })?;
+        pattern::parameter(login, &request.path, "username").map(Cow::Borrowed)
+    }
+
+    fn has_login_names(&self) -> bool {
+        self.lockout.is_some()
     }
 
     fn response_schema(&self, pattern: &str, operation: Operation) -> Option<Value> {

@@ -47,9 +47,9 @@ fn read_lockout(
             counter_reset: section.duration("lockout_counter_reset")?,
             disabled: section.boolean("disable_lockout")?,
         };
-        if ["approle", "ldap"].contains(&method.as_str()) && lockout.disabled != Some(true) {
+        if method == "approle" && lockout.disabled != Some(true) {
             let key = section.key("");
-            warnings.push(format!("`{key}` has no effect: only userpass locks users out"));
+            warnings.push(format!("`{key}` has no effect: AppRole has no lockout"));
         }
         section.finish(warnings)?;
         by_method.insert(method, lockout);

@@ -6,7 +6,6 @@
 //! it and the fault tests measured.
 
 mod agent;
-mod aws_login;
 mod big_state;
 mod cluster;
 mod engines;
@@ -27,6 +26,7 @@ mod pki;
 mod plot;
 mod process;
 mod programs;
+mod provider_login;
 mod replica;
 mod sdk;
 mod token;
@@ -59,7 +59,9 @@ enum Command {
     /// The agent's time to its first render and its memory, beside `vault agent`.
     Agent(agent::Arguments),
     /// AWS IAM logins against a loopback STS.
-    AwsLogin(aws_login::Arguments),
+    AwsLogin(provider_login::Arguments),
+    /// LDAP logins against OpenLDAP.
+    LdapLogin(provider_login::Arguments),
     /// Memory use and write pauses during snapshots of a large state, under a memory limit.
     BigState(big_state::Arguments),
     /// Transit, JWT login and PostgreSQL credentials.
@@ -116,7 +118,8 @@ async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     match arguments.command {
         Some(Command::Agent(arguments)) => agent::run(arguments).await,
-        Some(Command::AwsLogin(arguments)) => aws_login::run(arguments).await,
+        Some(Command::AwsLogin(arguments)) => provider_login::aws(arguments).await,
+        Some(Command::LdapLogin(arguments)) => provider_login::ldap(arguments).await,
         Some(Command::BigState(arguments)) => big_state::run(arguments).await,
         Some(Command::Engines(arguments)) => engines::run(arguments).await,
         Some(Command::FailOver(arguments)) => fail_over::run(arguments).await,

@@ -96,7 +96,11 @@ fn entries() -> String {
     let plain = ["admin", "alice", "bob", "app", "shared1", "shared2"].map(|name| (name, name));
     let names = plain.into_iter().chain([(r"zoë\2c (*)\5c2a", Slapd::ODD_USER)]);
     let people = names.map(|(rdn, cn)| {
-        format!("\ndn: cn={rdn},{users}\nobjectClass: person\ncn: {cn}\nsn: Test\nuserPassword: {password}\n")
+        format!(
+            "\ndn: cn={rdn},{users}\nobjectClass: person\nobjectClass: extensibleObject\n\
+             cn: {cn}\nsn: Test\nuserPassword: {password}\n\
+             userPrincipalName: {cn}@example.org\nsAMAccountName: sam-{cn}\n"
+        )
     });
     TREE.to_owned() + &people.collect::<String>()
 }
@@ -105,6 +109,8 @@ const CONFIG: &str = "\
 include /etc/ldap/schema/core.schema
 include /etc/ldap/schema/cosine.schema
 include /etc/ldap/schema/nis.schema
+attributetype ( 1.2.840.113556.1.4.656 NAME 'userPrincipalName' SUP name )
+attributetype ( 1.2.840.113556.1.4.221 NAME 'sAMAccountName' SUP name )
 modulepath /usr/lib/ldap
 moduleload back_mdb
 moduleload ppolicy

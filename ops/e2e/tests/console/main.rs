@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use conclave_e2e::{Cluster, built, repository};
 use conclave_testkit::{
-    Postgres, Service, free_port, has_node_modules, install_node_modules, program,
+    Postgres, Service, Slapd, free_port, has_node_modules, install_node_modules, program,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 #[test]
 fn every_flow_works_in_chromium() {
@@ -18,6 +18,7 @@ fn every_flow_works_in_chromium() {
     let chromium = program("chromium");
     let (cluster, postgres) = (Cluster::start(3), Postgres::start());
     let (_node, uninitialized) = uninitialized_node(&cluster);
+    let slapd = Slapd::start(cluster.directory());
     let pids: BTreeMap<_, _> =
         cluster.nodes.iter().map(|node| (&node.api.address, node.pid)).collect();
     let servers = json!({
@@ -26,6 +27,7 @@ fn every_flow_works_in_chromium() {
         "token": Cluster::TOKEN,
         "pids": pids,
         "uninitialized": uninitialized,
+        "ldap": {"config": slapd.config::<Value>(), "username": "alice", "password": Slapd::PASSWORD},
         "postgres": {
             "Connection URL": postgres.connection_url(),
             "Username": Postgres::SUPERUSER,

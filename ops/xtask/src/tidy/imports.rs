@@ -38,7 +38,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-azure", &["mount", "cloud", "provider", "jwt"]),
     ("conclave-gcp", &["mount", "cloud", "provider", "hcl", "jwt"]),
     ("conclave-kubernetes", &["mount", "template", "jwt"]),
-    ("conclave-ldap", &["mount", "network", "template"]),
+    ("conclave-ldap", &["mount", "network", "provider", "template"]),
     ("conclave-agent", &["sdk", "hcl", "template"]),
     ("conclave-injector", &[]),
     ("conclave-ui", &[]),

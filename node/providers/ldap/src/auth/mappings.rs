@@ -1,0 +1,87 @@
+//! The policies that operators assign to directory users and groups.
+
+use conclave_mount::fields::TextList;
+use conclave_mount::{Context, EngineError, Renewal, TokenFields, path};
+use prost::Message;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::Config;
+
+#[derive(Message, Serialize, JsonSchema)]
+pub(crate) struct Group {
+    /// The policies of the group's members.
+    #[prost(string, repeated, tag = "1")]
+    policies: Vec<String>,
+}
+
+#[derive(Message, Serialize, JsonSchema)]
+pub(crate) struct User {
+    /// The user's own policies.
+    #[prost(string, repeated, tag = "1")]
+    policies: Vec<String>,
+    /// The user's extra groups, separated by commas.
+    #[prost(string, repeated, tag = "2")]
+    #[serde(serialize_with = "joined")]
+    #[schemars(with = "String")]
+    groups: Vec<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct GroupRequest {
+    /// The policies of the group's members.
+    policies: Option<TextList>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct UserRequest {
+    /// The user's own policies.
+    policies: Option<TextList>,
+    /// Groups to add to those in the directory.
+    groups: Option<TextList>,
+}
+
+pub(super) async fn write_group(
+    mut cx: Context<'_>,
+    body: GroupRequest,
+) -> Result<(), EngineError> {
+    cx.store(&cx.request.path, &Group { policies: policy_names(body.policies)? })
+}
+
+pub(super) async fn write_user(mut cx: Context<'_>, body: UserRequest) -> Result<(), EngineError> {
+    let groups = body.groups.map(|list| list.0).unwrap_or_default();
+    cx.store(&cx.request.path, &User { policies: policy_names(body.policies)?, groups })
+}
+
+/// The token settings and all groups of a user who is in the directory's `groups`.
+pub(super) fn grant(
+    cx: &mut Context<'_>,
+    config: &Config,
+    username: &str,
+    mut groups: Vec<String>,
+) -> Result<Renewal, EngineError> {
+    let fold = |row: String| if config.case_sensitive_names { row } else { row.to_lowercase() };
+    let user: User = cx.load(&fold(format!("users/{username}")))?.unwrap_or_default();
+    groups.extend(user.groups);
+    groups.sort();
+    groups.dedup();
+    let mut fields = config.token.0.clone();
+    fields.policies.extend(user.policies);
+    let rows = groups.iter().map(|group| fold(format!("groups/{group}")));
+    for row in rows.filter(|row| path::check(row).is_ok()) {
+        fields.policies.extend(cx.load::<Group>(&row)?.unwrap_or_default().policies);
+    }
+    fields.policies.sort();
+    fields.policies.dedup();
+    Ok(Renewal { fields, groups: Some(groups) })
+}
+
+fn policy_names(list: Option<TextList>) -> Result<Vec<String>, EngineError> {
+    let mut fields = TokenFields::default();
+    fields.set_policies(list.map(|list| list.0).unwrap_or_default())?;
+    Ok(fields.policies)
+}
+
+fn joined<S: Serializer>(names: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&names.join(","))
+}

@@ -1,0 +1,83 @@
+//! The secrets engine: static roles, dynamic roles and libraries of accounts to check out.
+
+pub(crate) mod config;
+
+pub(crate) mod account;
+mod check_out;
+pub(crate) mod library;
+pub(crate) mod static_roles;
+
+pub(crate) mod dynamic;
+mod ldif;
+
+use conclave_mount::{Context, EngineError, Lease, Router, delete, get, list, post};
+use conclave_provider::{delete_row, list_rows, read_row, rotation};
+
+use crate::root::Root;
+use config::Config;
+
+/// The `ldap` secrets engine.
+pub fn engine() -> Router {
+    router("ldap")
+}
+
+/// The same engine under its older type name, `openldap`.
+pub fn openldap() -> Router {
+    router("openldap")
+}
+
+fn router(kind: &'static str) -> Router {
+    let rotate_root = rotation::start::<Root<Config>>;
+    let named = [
+        list("static-role/*name", "List the static roles below a path.", list_rows),
+        get("static-role/*name", "Read a static role.", static_roles::read),
+        post("static-role/*name", "Create or update a static role.", static_roles::write)
+            .creates("static-role/*name"),
+        delete("static-role/*name", "Delete a static role.", static_roles::delete),
+        get("static-cred/*name", "Read a static role's password.", static_roles::credentials),
+        post("rotate-role/*name", "Rotate a static role's password.", static_roles::rotate),
+        list("role/*name", "List the dynamic roles below a path.", list_rows),
+        get("role/*name", "Read a dynamic role.", read_row::<dynamic::Role>),
+        post("role/*name", "Create or update a dynamic role.", dynamic::write)
+            .creates("role/*name"),
+        delete("role/*name", "Delete a dynamic role.", delete_row),
+        get("creds/*name", "Create a leased account.", dynamic::issue).writes().concurrent(),
+        post("library/manage/*name/check-in", "Check in anyone's accounts.", check_out::force),
+        post("library/*name/check-in", "Check in the caller's accounts.", check_out::check_in),
+        post("library/*name/check-out", "Check out an account.", check_out::check_out),
+        get("library/*name/status", "Show which accounts are available.", check_out::status),
+        list("library/*name", "List the sets below a path.", list_rows),
+        get("library/*name", "Read a set of accounts.", read_row::<library::Set>),
+        post("library/*name", "Create or update a set.", library::write).creates("library/*name"),
+        delete("library/*name", "Delete a set.", library::delete),
+    ];
+    Router::secrets(kind)
+        .serving([
+            get("config", "Read the configuration.", read_row::<Config>),
+            post("config", "Configure the directory.", config::write).creates("config"),
+            delete("config", "Delete the configuration.", config::delete),
+            post("rotate-root", "Rotate the bind account's password.", rotate_root),
+            list("static-role/", "List the static roles.", list_rows),
+            list("role/", "List the dynamic roles.", list_rows),
+            list("library/", "List the sets of accounts.", list_rows),
+        ])
+        .serving(named.map(|endpoint| endpoint.lowercase()))
+        .job(rotation::ROOT, rotation::run::<Root<Config>>)
+        .job("account/:id", account::run)
+        .on_renew(renew)
+        .on_revoke(revoke)
+}
+
+async fn renew(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
+    match lease.path.strip_prefix("creds/") {
+        Some(role) => dynamic::role(&mut cx, role).map(drop),
+        None => check_out::renew(cx, lease),
+    }
+}
+
+async fn revoke(cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
+    match lease.path.starts_with("creds/") {
+        true => dynamic::revoke(cx, lease).await,
+        false => check_out::revoke(cx, lease).await,
+    }
+}

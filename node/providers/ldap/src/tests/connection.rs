@@ -1,0 +1,121 @@
+//! TLS, failover, the wire format and root rotation.
+
+use std::time::Duration;
+
+use conclave_mount::testing::Harness;
+use conclave_provider::testing::{assert_fails, merged};
+use conclave_testkit::Slapd;
+use serde_json::json;
+
+use super::login::log_in;
+use super::start;
+use crate::client::{Change, Client, Filter};
+use crate::connection::Connection;
+use crate::directory::password_change;
+
+#[tokio::test]
+async fn tls_is_verified_and_servers_are_tried_in_order() {
+    let (_files, slapd, mut mount) = start(crate::auth()).await;
+    for url in [&slapd.tls_url, &slapd.url] {
+        let base = json!({
+            "url": url, "starttls": true, "certificate": slapd.certificate, "insecure_tls": false,
+            "tls_min_version": "", "tls_max_version": "",
+        });
+        for (changes, failure) in [
+            (json!({"certificate": ""}), Some("certificate")),
+            (json!({"tls_min_version": "tls11", "tls_max_version": "tls11"}), Some("before 1.2")),
+            (json!({"certificate": "", "insecure_tls": true}), None),
+            (json!({"tls_max_version": "tls12"}), None),
+            (json!({"tls_min_version": "tls13"}), None),
+        ] {
+            mount.write("config", &merged(&base, changes)).await.unwrap();
+            match (log_in(&mut mount, "bob").await, failure) {
+                (outcome, Some(failure)) => assert_fails(outcome, failure),
+                (outcome, None) => assert_eq!(outcome.unwrap().alias, "bob"),
+            }
+        }
+    }
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("ldap://{}, {}", silent.local_addr().unwrap(), slapd.url);
+    mount.write("config", &json!({"url": url})).await.unwrap();
+    log_in(&mut mount, "bob").await.unwrap();
+    mount.services.network = std::sync::Arc::new(conclave_mount::Offline);
+    assert_fails(log_in(&mut mount, "bob").await, "no outbound connections");
+}
+
+#[tokio::test]
+async fn bad_settings_name_their_field_and_secrets_are_not_returned() {
+    let mut mount = Harness::new(crate::auth());
+    for field in ["url", "rotation_url", "schema", "userfilter", "groupfilter", "certificate"] {
+        assert_fails(mount.write("config", &json!({field: "{{.Nope}}"})).await, field);
+    }
+    assert_fails(mount.write("config", &json!({"rotation_period": "1h"})).await, "binddn");
+    mount.write("config", &json!({"binddn": "cn=a", "bindpass": 73_195_824})).await.unwrap();
+    assert!(!mount.read("config").await.unwrap().to_string().contains("73195824"));
+}
+
+#[tokio::test]
+async fn root_rotation_survives_a_crash_at_every_commit() {
+    let (_files, slapd, mut mount) = start(crate::auth()).await;
+    mount.passwords.insert("weak".into(), "short".into());
+    mount.write("config", &json!({"password_policy": "weak"})).await.unwrap();
+    assert_fails(mount.write("config/rotate-root", &json!({})).await, "result code 19");
+    log_in(&mut mount, "alice").await.unwrap();
+    assert!(slapd.accepts("admin", Slapd::PASSWORD));
+    for commit in 1..=3 {
+        let password = format!(" password {commit} ");
+        mount.passwords.insert("weak".into(), password.clone());
+        mount.crash_at_commit = Some(commit);
+        assert_fails(mount.write("config/rotate-root", &json!({})).await, "internal error");
+        log_in(&mut mount, "alice").await.unwrap();
+        assert!(mount.advance(Duration::from_secs(1)).await.is_empty());
+        log_in(&mut mount, "alice").await.unwrap();
+        assert_eq!(slapd.accepts("admin", &password), commit > 1);
+    }
+    let config = json!({"bindpass": " password 3 ", "password_policy": "", "rotation_period": 60});
+    mount.write("config", &config).await.unwrap();
+    assert!(mount.advance(Duration::from_secs(60)).await.is_empty());
+    assert!(!slapd.accepts("admin", " password 3 "));
+    log_in(&mut mount, "alice").await.unwrap();
+}
+
+#[tokio::test]
+async fn malformed_responses_are_errors() {
+    let ports = Harness::new(crate::auth()).services.ports;
+    let read = async |response: Vec<u8>| {
+        let stream = tokio::io::join(std::io::Cursor::new(response), tokio::io::sink());
+        Client::new(stream, ports.clone(), Duration::from_secs(60)).read("", "a").await
+    };
+    // An entry, a referral and the result, which has Active Directory's four-byte lengths.
+    let valid = hex::decode(
+        "3014020101640f040178300a30080401613103040162\
+         30080201017303040175\
+         3084000000100201016584000000070a010004000400",
+    )
+    .unwrap();
+    assert_eq!(read(valid.clone()).await.unwrap().unwrap().texts("A").next(), Some("b"));
+    for index in 0..valid.len() {
+        assert!(read(valid[..index].to_vec()).await.is_err());
+        for byte in [0, 1, 0x7f, 0x80, 0x84, 0xff] {
+            // Some of these are still valid, but none may panic.
+            drop(read([&valid[..index], &[byte], &valid[index + 1..]].concat()).await);
+        }
+    }
+    assert_fails(read(b"\x30\x84\xff\xff\xff\xff".into()).await.map_err(Into::into), "too large");
+    let nested = |depth| Filter::parse(&("(&".repeat(depth) + "(a=b)" + &")".repeat(depth)));
+    assert!(nested(100).is_some() && nested(1000).is_none());
+}
+
+#[test]
+fn each_schema_has_its_password_attribute() {
+    for (schema, kind, name, value) in [
+        ("ad", "password", "unicodePwd", &b"\"\0\xe9\0\"\0"[..]),
+        ("racf", "password", "racfPassword", "é".as_bytes()),
+        ("racf", "phrase", "racfPassPhrase", "é".as_bytes()),
+    ] {
+        let (schema, credential_type) = (schema.into(), kind.into());
+        let settings = Connection { schema, credential_type, ..Connection::default() };
+        let Change::Modify(edits) = password_change(&settings, "é") else { panic!("{name}") };
+        assert_eq!((edits[0].1.name.as_str(), edits[0].1.values[0].as_slice()), (name, value));
+    }
+}

@@ -21,7 +21,7 @@ fn people_log_in_with_their_directory_password() {
     root.post("identity/group-alias", alias);
 
     let mut login = cluster.cli(&["login", "-method=ldap", "-token-only", "username=Alice"]);
-    let alice = root.with_token(&run(login.env("LDAP_PASSWORD", Slapd::PASSWORD)));
+    let alice = root.with_token(&run(login.env("VAULT_LDAP_PASSWORD", Slapd::PASSWORD)));
     let token = alice.get("auth/token/lookup-self");
     assert_eq!(token["data"]["policies"], json!(["build", "default"]));
     assert_eq!(token["data"]["identity_policies"], json!(["deploy"]));

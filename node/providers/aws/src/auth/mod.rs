@@ -55,21 +55,25 @@ pub fn auth() -> Router {
             get("config/identity", "Read the alias and metadata settings.", config::read_identity),
             post("config/identity", "Choose alias names and metadata.", config::write_identity),
             list("config/sts/", "List the accounts that have an STS role.", list_rows),
-            get("config/sts/:account", "Read an account's STS role.", read_row::<StsRole>),
-            post("config/sts/:account", "Set an account's STS role.", config::write_sts)
-                .creates("config/sts/:account"),
-            delete("config/sts/:account", "Delete an account's STS role.", delete_row),
+            get("config/sts/:account_id", "Read an account's STS role.", read_row::<StsRole>),
+            post("config/sts/:account_id", "Set an account's STS role.", config::write_sts)
+                .creates("config/sts/:account_id"),
+            delete("config/sts/:account_id", "Delete an account's STS role.", delete_row),
             list("config/certificates/", "List the AWS certificates.", list_plural),
-            get("config/certificate/:name", "Read an AWS certificate.", read_row::<Certificate>),
-            post("config/certificate/:name", "Trust an AWS certificate.", document::register)
-                .creates("config/certificate/:name"),
-            delete("config/certificate/:name", "Delete an AWS certificate.", delete_row),
+            get(
+                "config/certificate/:cert_name",
+                "Read an AWS certificate.",
+                read_row::<Certificate>,
+            ),
+            post("config/certificate/:cert_name", "Trust an AWS certificate.", document::register)
+                .creates("config/certificate/:cert_name"),
+            delete("config/certificate/:cert_name", "Delete an AWS certificate.", delete_row),
             list("role/", "List the roles.", list_rows),
             list("roles/", "List the roles.", list_plural),
-            get("role/:name", "Read a role.", read_row::<Role>).lowercase(),
-            post("role/:name", "Create or update a role.", role::write).creates("role/:name"),
-            delete("role/:name", "Delete a role.", delete_row),
-            post("role/:name/tag", "Create a role tag.", role_tag::create).read_only().lowercase(),
+            get("role/:role", "Read a role.", read_row::<Role>).lowercase(),
+            post("role/:role", "Create or update a role.", role::write).creates("role/:role"),
+            delete("role/:role", "Delete a role.", delete_row),
+            post("role/:role/tag", "Create a role tag.", role_tag::create).read_only().lowercase(),
             post("roletag-denylist/*entry", "Deny a role tag.", role_tag::deny),
             post("roletag-blacklist/*entry", "Deny a role tag.", role_tag::deny),
         ])

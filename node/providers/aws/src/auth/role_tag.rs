@@ -39,7 +39,7 @@ pub(crate) async fn create(
     mut cx: Context<'_>,
     body: TagRequest,
 ) -> Result<Json<TagResponse>, EngineError> {
-    let name = cx.param("name");
+    let name = cx.param("role");
     let role: Role = existing(&mut cx, &role_row(name))?;
     require!(!role.role_tag.is_empty(), "the role has no 'role_tag'");
     let mut fields = vec![

@@ -2,6 +2,7 @@
 
 mod builtin;
 mod encoding;
+mod go_regex;
 mod lists;
 mod maps;
 mod numbers;

@@ -140,8 +140,6 @@ fn limit(args: Args, index: usize) -> Result<usize, String> {
 }
 
 fn regex(args: Args) -> Result<Regex, String> {
-    // Go's `\w` and `\d` are ASCII. A pattern that can match any character needs Unicode mode.
-    let pattern = args.text(0)?;
-    let compiled = Regex::new(&format!("(?-u){pattern}")).or_else(|_| Regex::new(pattern));
-    compiled.map_err(|_| "argument 1 is not a valid regular expression".into())
+    let compiled = super::go_regex::compile(args.text(0)?);
+    compiled.ok_or_else(|| "argument 1 is not a valid regular expression".into())
 }

@@ -19,11 +19,13 @@ pub(crate) struct Attributes {
 
 /// Replaces a file atomically, unless it is up to date. Returns whether it was replaced.
 pub(crate) fn write(path: &Path, contents: &[u8], wanted: Attributes) -> io::Result<bool> {
-    if path.metadata().is_ok_and(|target| !target.is_file()) {
+    let target = path.metadata().ok();
+    if target.as_ref().is_some_and(|target| !target.is_file()) {
         return Err(io::Error::other("it is not a regular file"));
     }
     let old = attributes_of(path);
-    let mode = wanted.mode.or(old.mode).unwrap_or(0o644);
+    // A link to a private file must not become a public file.
+    let mode = wanted.mode.or(old.mode).unwrap_or(target.map_or(0o644, |it| it.mode() & 0o644));
     let (user, group) = (wanted.user.or(old.user), wanted.group.or(old.group));
     let has_attributes = old == Attributes { mode: Some(mode), user, group };
     if has_attributes && read_destination(path).is_ok_and(|old| old == contents) {
@@ -107,8 +109,9 @@ fn read_all(file: File) -> io::Result<Vec<u8>> {
     Ok(contents)
 }
 
+/// Like Vault, drops the setuid, setgid and sticky bits.
 pub(crate) fn parse_mode(text: &str) -> Option<u32> {
-    u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777)
+    u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777).map(|mode| mode & 0o777)
 }
 
 /// Deletes a PID file or socket when dropped.

@@ -137,8 +137,9 @@ impl<'a> Block<'a> {
 
     pub(crate) fn mode(&mut self, key: &str) -> Optional<u32> {
         self.value(key, "an octal mode, such as \"0640\"", |value| match value.as_i64() {
-            Some(number) => u32::try_from(number).ok().filter(|mode| *mode <= 0o777),
-            None => files::parse_mode(value.as_str()?),
+            Some(mode @ 0..=0o777) => Some(mode as u32),
+            // A larger number, such as 640, lacks only its leading zero.
+            _ => files::parse_mode(&text(value)?),
         })
     }
 
@@ -231,7 +232,11 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
 
 /// Capped at ten years, so that adding it to a time cannot overflow.
 pub(crate) fn duration(text: &str) -> Option<Duration> {
-    Some(conclave_sdk::parse_duration(text.trim())?.min(Duration::from_secs(3650 * 86_400)))
+    let duration = match text.trim().strip_suffix('d') {
+        Some(days) => Duration::from_secs(86_400) * days.parse::<u32>().ok()?,
+        None => conclave_sdk::parse_duration(text.trim())?,
+    };
+    Some(duration.min(Duration::from_secs(3650 * 86_400)))
 }
 
 fn text(value: &Value) -> Option<String> {

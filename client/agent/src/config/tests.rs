@@ -39,7 +39,7 @@ fn mistakes_name_their_cause() {
         (AUTH, "exactly one method"),
         ("\ntemplate { contents = \"x\" }", "a.hcl:2: template: destination is required"),
         (r#"template { destination = "d" }"#, "either source or contents"),
-        (r#"template { destination = "d" contents = "x" perms = 644 }"#, "perms must be an octal"),
+        (r#"template { destination = "d" contents = "x" perms = 688 }"#, "perms must be an octal"),
         (r#"template { destination = "d" contents = "x" wait = "a:b" }"#, "wait must be"),
         (r#"env_template "A" { contents = "x" }"#, "env_template needs exec"),
         (r#"listener "tcp" {}"#, "or tls_disable"),

@@ -101,3 +101,21 @@ fn the_agent_rides_out_a_sealed_cluster() {
     running.expect("a", "two");
     starting.expect("a", "two");
 }
+
+#[test]
+fn modes_and_durations_take_the_forms_that_vault_accepts() {
+    let cluster = cluster(1);
+    let config = [
+        AUTH,
+        "exit_after_auth = true\ntemplate_config { static_secret_render_interval = \"1d\" }\n",
+        &template("number", "x", "perms = 640"),
+        &template("setgid", "x", "perms = \"2660\""),
+        &template("link", "x", ""),
+    ];
+    let agent = Agent::new(&cluster, &built("conclave"), "agent", &config.concat());
+    let private = tempfile::NamedTempFile::new_in(cluster.directory()).unwrap();
+    std::os::unix::fs::symlink(&private, agent.path("link")).unwrap();
+    let mut agent = agent.spawn();
+    assert_eq!(agent.exit_code(), 0);
+    assert_eq!(["number", "setgid", "link"].map(|name| agent.mode(name)), [0o640, 0o660, 0o600]);
+}

@@ -24,10 +24,15 @@ pub(crate) struct AutoAuth {
 impl AutoAuth {
     pub(crate) fn parse(block: &mut Block) -> Result<Self, Error> {
         let methods = <[Self; 1]>::try_from(block.labeled("method", Self::parse_method)?);
-        let [method] = methods.map_err(|_| block.error("exactly one method is required"))?;
+        let [mut method] = methods.map_err(|_| block.error("exactly one method is required"))?;
         let mut sinks = block.labeled("sink", Sink::parse)?;
         sinks.extend(block.block("sinks")?.labeled("sink", Sink::parse)?);
         let revoke_on_exit = block.flag("revoke_on_exit", false)?;
+        if block.flag("enable_reauth_on_new_credentials", false)?
+            && !method.login.repeat_on_new_credentials()
+        {
+            block.warn("enable_reauth_on_new_credentials has no effect with this method");
+        }
         if method.wraps() && (revoke_on_exit || !matches!(&sinks[..], [sink] if !sink.wraps())) {
             return Err(block.error(
                 "a method with wrap_ttl needs one sink, without wrap_ttl, and no revoke_on_exit",
@@ -43,7 +48,12 @@ impl AutoAuth {
             block.warn(&format!("config.{key} is not supported and has no effect"));
         }
         if let Some(mount) = block.text("mount_path")? {
-            login = login.with_mount(&mount);
+            login = match format!("/{mount}").split_once("/auth/") {
+                Some((namespace, name)) => {
+                    login.with_namespace(namespace).with_mount(&format!("auth/{name}"))
+                }
+                None => login.with_mount(&mount),
+            };
         }
         let min = block.duration("min_backoff")?.unwrap_or(Duration::from_secs(1));
         let max = block.duration("max_backoff")?.unwrap_or(Duration::from_secs(300).max(min));

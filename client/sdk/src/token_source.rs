@@ -115,6 +115,7 @@ impl Task {
             backoff.reset();
             tokio::select! {
                 _ = keeper.insert(auth.keep()).replacement_due() => {}
+                () = login.poll() => {}
                 () = self.revocation(&auth) => drop(self.state.send_replace(State::default())),
             }
             runtime::sleep_until(auth.issued + INTERVAL_MIN).await;
@@ -123,15 +124,17 @@ impl Task {
 
     /// Returns when the cluster no longer accepts the token.
     async fn revocation(&self, auth: &Auth) {
-        // A periodic lookup would spend a use, or be denied although the token is valid.
+        // A periodic lookup would spend a use, or fill the audit log with denials.
         let polls = !auth.has_limited_uses
             && auth.policies.iter().any(|name| name == "default" || name == "root");
         loop {
             let is_requested =
                 runtime::within(CHECK_INTERVAL, self.check.notified()).await.is_some();
+            // A policy may deny the lookup to a valid token, and would deny it to the next one too.
             if (polls || is_requested)
                 && let Err(error) = auth.client.read("auth/token/lookup-self").await
                 && error.code() == Some(ErrorCode::PermissionDenied)
+                && error.to_string().contains("invalid token")
             {
                 return;
             }

@@ -26,8 +26,8 @@ pub(super) struct Forwarder {
     pub(super) client: Client,
     pub(super) tokens: Option<TokenSource>,
     pub(super) token_use: TokenUse,
+    /// Precedes the namespace of each request, unless it is empty.
     pub(super) namespace: String,
-    pub(super) prepends_namespace: bool,
     pub(super) cache: Option<Cache>,
 }
 
@@ -81,7 +81,7 @@ impl Forwarder {
             request.headers_mut().remove(name);
         }
         let (own, asked) = (self.namespace.trim_matches('/'), header(request, NAMESPACE));
-        if !own.is_empty() && (self.prepends_namespace || asked.is_empty()) {
+        if !own.is_empty() {
             let namespace = format!("{own}/{}", asked.trim_matches('/'));
             set_header(request, NAMESPACE, &namespace)?;
         }

@@ -82,8 +82,7 @@ impl Settings {
             client: client.clone(),
             tokens,
             token_use: self.token_use,
-            namespace,
-            prepends_namespace: self.prepends_namespace,
+            namespace: if self.prepends_namespace { namespace } else { String::new() },
             cache: self.caches.then(Cache::default),
         });
         let start = |(address, tls, rules)| {

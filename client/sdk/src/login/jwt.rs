@@ -1,5 +1,7 @@
 //! Logins with a JWT: from a CI system, a file or a Kubernetes service account.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -13,6 +15,7 @@ use crate::{Client, ConnectOptions, Error, SecretString};
 struct Jwt {
     role: Option<String>,
     jwt: Source,
+    period: Duration,
 }
 
 /// Requests the job's ID token from the GitHub Actions runner.
@@ -27,14 +30,15 @@ pub(super) fn configure(settings: &mut Settings) -> Result<Box<dyn Method>, Erro
         return Ok(Box::new(GitHubActions { role, audience }));
     }
     let removal = Removal::configure(settings, "jwt", true)?;
-    Ok(Box::new(Jwt { role, jwt: Source::required(settings, "jwt", "path", removal)? }))
+    let period = removal.period(settings, "jwt")?;
+    Ok(Box::new(Jwt { role, period, jwt: Source::required(settings, "jwt", "path", removal)? }))
 }
 
 pub(super) fn configure_kubernetes(settings: &mut Settings) -> Result<Box<dyn Method>, Error> {
     let role = Some(settings.required("role")?);
     let jwt = Source::optional(settings, "jwt", "token_path", Removal::Nothing)?;
     let jwt = jwt.unwrap_or_else(|| Source::file(SERVICE_ACCOUNT_TOKEN, Removal::Nothing));
-    Ok(Box::new(Jwt { role, jwt }))
+    Ok(Box::new(Jwt { role, jwt, period: Removal::Nothing.period(settings, "jwt")? }))
 }
 
 impl Method for Jwt {
@@ -42,6 +46,10 @@ impl Method for Jwt {
         Box::pin(async move {
             Ok(Credentials::body(json!({"role": self.role, "jwt": self.jwt.read()?.trim()})))
         })
+    }
+
+    fn polled(&mut self) -> Option<(&mut Source, Duration)> {
+        Some((&mut self.jwt, self.period))
     }
 }
 

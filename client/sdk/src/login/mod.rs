@@ -14,13 +14,16 @@ mod source;
 mod token;
 
 use std::fmt;
+use std::future::pending;
 use std::pin::Pin;
+use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use crate::{Client, Error, LogicalResponse, Operation};
+use crate::{Client, Error, LogicalResponse, Operation, runtime};
 use settings::Settings;
 pub(crate) use settings::parse_bool;
+use source::Source;
 pub(crate) use source::read_secret;
 
 const METHODS: &[(&str, Configure)] = &[
@@ -41,7 +44,10 @@ const METHODS: &[(&str, Configure)] = &[
 
 /// An auth method with its settings, for [`Client::login`] or a [`TokenSource`](crate::TokenSource).
 pub struct Login {
+    /// Empty, or with a final slash.
+    namespace: String,
     mount: String,
+    repeats: bool,
     method: Box<dyn Method>,
     unknown: Map<String, Value>,
 }
@@ -57,7 +63,13 @@ impl Login {
         };
         let mut settings = Settings { method: name, remaining: settings };
         let method = configure(&mut settings)?;
-        Ok(Self { mount: (*name).to_owned(), method, unknown: settings.remaining })
+        Ok(Self {
+            namespace: String::new(),
+            mount: (*name).to_owned(),
+            repeats: false,
+            method,
+            unknown: settings.remaining,
+        })
     }
 
     /// The names that [`Self::new`] accepts.
@@ -99,6 +111,30 @@ impl Login {
         Self { mount: mount.strip_prefix("auth/").unwrap_or(mount).to_owned(), ..self }
     }
 
+    /// Sets the namespace of the mount, relative to the client's. Other requests are not affected.
+    pub fn with_namespace(self, namespace: &str) -> Self {
+        let namespace = format!("{}/", namespace.trim_matches('/'));
+        Self { namespace: namespace.trim_start_matches('/').to_owned(), ..self }
+    }
+
+    /// Makes a [`TokenSource`](crate::TokenSource) log in again when the file with the JWT or
+    /// password changes. Returns false if the method has no such file.
+    pub fn repeat_on_new_credentials(&mut self) -> bool {
+        self.repeats = true;
+        matches!(self.method.polled(), Some((Source::File { .. }, _)))
+    }
+
+    /// Polls the credential's file, and returns when that calls for another login.
+    pub(crate) async fn poll(&mut self) {
+        let Some((source, period)) = self.method.polled() else { return pending().await };
+        loop {
+            runtime::sleep(period).await;
+            if source.refresh() && self.repeats {
+                return;
+            }
+        }
+    }
+
     /// The settings that the method does not use.
     pub fn unknown_settings(&self) -> &Map<String, Value> {
         &self.unknown
@@ -119,8 +155,10 @@ impl Login {
         let Credentials { body, username, client: own } = self.method.credentials(&client).await?;
         let path = match (&body, username) {
             (None, _) => "auth/token/lookup-self".to_owned(),
-            (_, None) => format!("auth/{}/login", self.mount),
-            (_, Some(username)) => format!("auth/{}/login/{username}", self.mount),
+            (_, None) => format!("{}auth/{}/login", self.namespace, self.mount),
+            (_, Some(username)) => {
+                format!("{}auth/{}/login/{username}", self.namespace, self.mount)
+            }
         };
         Ok(LoginRequest { client: own.unwrap_or(client), path, body })
     }
@@ -160,6 +198,11 @@ type Pending<'a> = Pin<Box<dyn Future<Output = Result<Credentials, Error>> + Sen
 trait Method: Send + Sync {
     /// Gathers the credentials for one login. `client` has no token.
     fn credentials<'a>(&'a mut self, client: &'a Client) -> Pending<'a>;
+
+    /// The credential that is also read between logins, and how often.
+    fn polled(&mut self) -> Option<(&mut Source, Duration)> {
+        None
+    }
 }
 
 #[derive(Default)]

@@ -1,5 +1,7 @@
 //! Logins with a user name and password.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use super::source::{Removal, Source};
@@ -9,6 +11,7 @@ use crate::{Client, Error};
 struct Password {
     username: String,
     password: Source,
+    period: Duration,
 }
 
 pub(super) fn configure(settings: &mut Settings) -> Result<Box<dyn Method>, Error> {
@@ -16,6 +19,7 @@ pub(super) fn configure(settings: &mut Settings) -> Result<Box<dyn Method>, Erro
     Ok(Box::new(Password {
         username: settings.required("username")?,
         password: Source::required(settings, "password", "password_file_path", removal)?,
+        period: removal.period(settings, "password")?,
     }))
 }
 
@@ -25,5 +29,9 @@ impl Method for Password {
             let body = Credentials::body(json!({"password": self.password.read()?}));
             Ok(Credentials { username: Some(self.username.clone()), ..body })
         })
+    }
+
+    fn polled(&mut self) -> Option<(&mut Source, Duration)> {
+        Some((&mut self.password, self.period))
     }
 }

@@ -2,11 +2,12 @@
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use zeroize::Zeroizing;
 
 use super::{Settings, invalid};
-use crate::{Error, SecretString, decode_text};
+use crate::{Error, SecretString, decode_text, parse_duration};
 
 pub(super) enum Source {
     Value(SecretString),
@@ -39,6 +40,15 @@ impl Removal {
             true if follows => Self::LinkTarget,
             true => Self::File,
         })
+    }
+
+    /// Reads `NAME_read_period`. By default, a file that must be deleted is checked more often.
+    pub(super) fn period(self, settings: &mut Settings, name: &str) -> Result<Duration, Error> {
+        let name = format!("{name}_read_period");
+        let default = if matches!(self, Self::Nothing) { "1m" } else { "500ms" };
+        let period = parse_duration(settings.text(&name)?.as_deref().unwrap_or(default));
+        let period = period.filter(|period| !period.is_zero());
+        period.ok_or_else(|| settings.error(&name, "must be a positive duration, such as 30s"))
     }
 }
 
@@ -84,6 +94,13 @@ impl Source {
 
     pub(super) fn file(path: impl Into<PathBuf>, removal: Removal) -> Self {
         Self::File { path: path.into(), removal, last: None }
+    }
+
+    /// Reads a file again, unless it is a pipe, which would block. Returns whether it has changed.
+    pub(super) fn refresh(&mut self) -> bool {
+        let Self::File { path, last: Some(last), .. } = self else { return false };
+        let previous = Zeroizing::new(last.expose().to_owned());
+        path.is_file() && self.read().is_ok_and(|value| value != previous.as_str())
     }
 
     pub(super) fn read(&mut self) -> Result<&str, Error> {

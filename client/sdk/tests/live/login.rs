@@ -38,7 +38,7 @@ async fn a_wrapped_secret_id_is_checked_once_and_serves_later_logins() -> Result
 
     // It does so too when the token nears its maximum TTL.
     cluster.api().post("auth/approle/role/app", json!({"token_explicit_max_ttl": "1h"}));
-    while soon(source.changed()).await?.ttl == second.ttl {}
+    while soon(source.changed()).await?.ttl.as_secs() <= 2 {}
     assert!(source.client().await?.read("auth/token/lookup-self").await?.is_some());
     Ok(())
 }

@@ -108,3 +108,51 @@ fn the_configuration_comes_from_a_variable_or_a_directory() {
     assert_eq!(line["message"], "rendered a");
     assert_eq!(path("logs").read_dir().unwrap().count(), 2);
 }
+
+#[test]
+fn a_token_that_may_not_look_itself_up_is_replaced_only_when_revoked() {
+    let cluster = cluster(1);
+    let api = cluster.api();
+    let role = json!({"token_policies": "nothing", "token_no_default_policy": true});
+    api.post("auth/approle/role/app", role);
+    let config = AUTH.to_owned() + &template("a", "{{ secret `secret/denied` }}", "");
+    let agent = Agent::start(&cluster, &config);
+    let token = agent.next("token", "");
+    let count = |text| agent.read("output").matches(text).count();
+    wait_for("several denied reads", || (count("permission denied") >= 4).then_some(()));
+    assert_eq!(count("authentication successful"), 1);
+    api.post("auth/token/revoke", json!({"token": token}));
+    agent.next("token", &token);
+}
+
+#[test]
+fn a_credential_file_is_read_and_removed_between_logins() {
+    let cluster = Cluster::start(1);
+    let (api, file) = (cluster.api(), cluster.directory().join("password"));
+    api.post("sys/auth/people", json!({"type": "userpass"}));
+    let set_password = |password: &str| {
+        api.post("auth/people/users/ada", json!({"password": password}));
+        fs::write(&file, password).unwrap();
+    };
+    for logs_in_again in [false, true] {
+        set_password("first");
+        let config = json!({"auto_auth": {
+            "enable_reauth_on_new_credentials": logs_in_again,
+            "method": {"type": "ldap", "mount_path": "auth/people", "config": {
+                "username": "ada", "password_file_path": file, "password_read_period": "100ms",
+            }},
+            "sink": {"type": "file", "config": {"path": "token"}},
+        }});
+        let mut agent = Agent::new(&cluster, &built("conclave"), "agent", "");
+        fs::write(agent.path("auth.json"), config.to_string()).unwrap();
+        agent.command.arg("-config=auth.json");
+        let agent = agent.spawn();
+        let token = agent.next("token", "");
+        for password in ["second", "third"] {
+            set_password(password);
+            wait_for("the file's removal", || (!file.exists()).then_some(()));
+        }
+        wait_for("the token", || ((agent.read("token") != token) == logs_in_again).then_some(()));
+        assert!(!agent.read("output").contains("not supported"));
+    }
+}

@@ -6,6 +6,7 @@ mod auth;
 mod certificates;
 mod docker;
 mod exec;
+mod namespaces;
 mod proxy;
 mod rotation;
 mod safety;
@@ -38,17 +39,21 @@ auto_auth {
 /// Starts a cluster with an AppRole role `app`, which may do anything but read `secret/denied`.
 fn cluster(nodes: u8) -> Cluster {
     let cluster = Cluster::start(nodes);
-    let api = cluster.api();
+    create_role(&cluster, "");
+    cluster
+}
+
+fn create_role(cluster: &Cluster, namespace: &str) {
+    let post = |path: &str, body| cluster.api().post(&format!("{namespace}{path}"), body);
     let policy = r#"
         path "*" { capabilities = ["create", "read", "update", "list"] }
         path "secret/data/denied" { capabilities = ["deny"] }"#;
-    api.post("sys/policies/acl/app", json!({"policy": policy}));
-    api.post("sys/auth/approle", json!({"type": "approle"}));
-    api.post("auth/approle/role/app", json!({"token_policies": "app", "role_id": "app"}));
-    api.post("auth/approle/role/app/custom-secret-id", json!({"secret_id": "canary-id"}));
+    post("sys/policies/acl/app", json!({"policy": policy}));
+    post("sys/auth/approle", json!({"type": "approle"}));
+    post("auth/approle/role/app", json!({"token_policies": "app", "role_id": "app"}));
+    post("auth/approle/role/app/custom-secret-id", json!({"secret_id": "canary-id"}));
     fs::write(cluster.directory().join("role-id"), "app\n").unwrap();
     fs::write(cluster.directory().join("secret-id"), "canary-id\n").unwrap();
-    cluster
 }
 
 fn put(cluster: &Cluster, name: &str, data: Value) {

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use conclave_x509::{Certificate, extension, oid};
+use conclave_x509::{Certificate, Oid, extension, oid};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+
+const ANY_PURPOSE: Oid = Oid::new_unwrap("2.5.29.37.0");
 
 /// Returns the verified chain, from `leaf` to a certificate in `trusted`.
 ///
@@ -23,7 +25,7 @@ pub(crate) fn verify<'a>(
     if !trusted.iter().all(Certificate::is_ca) {
         return None;
     }
-    let mut anchors = trusted.iter().filter(|ca| is_current(ca, now));
+    let mut anchors = trusted.iter().filter(|ca| is_current(ca, now) && may_certify_clients(ca));
     let mut chain = anchors.find_map(|anchor| path(leaf, intermediates, anchor, now))?;
     // The role's other CAs that are above the anchor, so that a CRL can revoke them too.
     while let Some(parent) = trusted
@@ -37,6 +39,16 @@ pub(crate) fn verify<'a>(
 
 pub(crate) fn is_current(certificate: &Certificate, now: u64) -> bool {
     (certificate.not_before..=certificate.not_after).contains(&now)
+}
+
+pub(crate) fn allows_client_auth(certificate: &Certificate) -> bool {
+    let purposes = certificate.extended_key_usage();
+    purposes.is_empty() || purposes.contains(&oid::CLIENT_AUTH) || purposes.contains(&ANY_PURPOSE)
+}
+
+/// webpki checks neither the key usage of a CA nor the extended key usage of an anchor.
+fn may_certify_clients(ca: &Certificate) -> bool {
+    allows_client_auth(ca) && ca.key_usage().is_none_or(|usage| usage & extension::CERT_SIGN != 0)
 }
 
 fn path<'a>(
@@ -55,10 +67,8 @@ fn path<'a>(
     let der = |certificate: &'a Certificate| CertificateDer::from(certificate.der.as_slice());
     let (leaf_der, anchor_der) = (der(leaf), der(anchor));
     let anchors = [anchor_from_trusted_cert(&anchor_der).ok()?];
-    // webpki checks neither the key usage of a CA nor the path length of an anchor.
-    let may_sign =
-        |ca: &&Certificate| ca.key_usage().is_none_or(|usage| usage & extension::CERT_SIGN != 0);
-    let candidates: Vec<_> = intermediates.iter().filter(may_sign).map(der).collect();
+    let candidates: Vec<_> =
+        intermediates.iter().filter(|ca| may_certify_clients(ca)).map(der).collect();
     let (entity, time) = (
         EndEntityCert::try_from(&leaf_der).ok()?,
         UnixTime::since_unix_epoch(Duration::from_secs(now)),
@@ -78,6 +88,7 @@ fn path<'a>(
         .intermediate_certificates()
         .map(|used| intermediates.iter().find(|ca| der(ca) == used.der()));
     let used: Vec<_> = used.collect::<Option<_>>()?;
+    // webpki does not check the path length of an anchor.
     let is_short = anchor.path_length().is_none_or(|max| used.len() <= usize::from(max));
     is_short.then(|| [leaf].into_iter().chain(used).chain([anchor]).collect())
 }

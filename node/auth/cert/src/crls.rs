@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_mount::{Context, EngineError, Response, TlsOptions, format_time};
-use conclave_x509::{Certificate, Crl, Serial};
+use conclave_x509::{Certificate, Crl, Serial, oid};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -29,6 +29,8 @@ struct CrlRecord {
     this_update: u64,
     #[prost(uint64, optional, tag = "5")]
     next_update: Option<u64>,
+    #[prost(bool, tag = "6")]
+    is_delta: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -77,7 +79,15 @@ pub(crate) async fn refresh(mut cx: Context<'_>) -> Result<(), EngineError> {
             "the downloaded CRL is older than the stored one, or has another issuer",
         ));
     }
+    // A delta CRL has the same signer, but lacks the older revocations.
+    if is_delta(&crl) != old.is_delta {
+        return Err(EngineError::invalid("a delta CRL and a full CRL cannot replace each other"));
+    }
     store(&mut cx, &crl, old.url)
+}
+
+fn is_delta(crl: &Crl) -> bool {
+    crl.extensions.iter().any(|extension| extension.extn_id == oid::DELTA_CRL_INDICATOR)
 }
 
 /// Whether any CRL lists a serial number of the chain. As in Vault, the issuer is not compared.
@@ -114,7 +124,10 @@ fn store(cx: &mut Context<'_>, crl: &Crl, url: String) -> Result<(), EngineError
         crl.entries.iter().map(|entry| entry.serial.as_bytes().to_vec()).collect();
     serials.sort_unstable();
     let issuer = crl.issuer.as_bytes().to_vec();
-    cx.store(path, &CrlRecord { serials, url, issuer, this_update, next_update })
+    cx.store(
+        path,
+        &CrlRecord { serials, url, issuer, this_update, next_update, is_delta: is_delta(crl) },
+    )
 }
 
 /// CRLs are usually served over plain HTTP, so the signature is checked if a role has the issuer.
@@ -156,7 +169,8 @@ mod tests {
             issuer: vec![3],
             this_update: 4,
             next_update: Some(5),
+            is_delta: true,
         };
-        assert_eq!(hex::encode(crl.encode_to_vec()), "0a01011201751a010320042805");
+        assert_eq!(hex::encode(crl.encode_to_vec()), "0a01011201751a0103200428053001");
     }
 }

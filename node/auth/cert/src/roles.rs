@@ -7,7 +7,7 @@ use conclave_mount::fields::{DurationMs, Flag, Pairs, TextList, Whole};
 use conclave_mount::{
     Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields, TokenFieldsBody,
 };
-use conclave_x509::{Certificate, Oid, oid};
+use conclave_x509::{Certificate, Oid};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -15,12 +15,10 @@ use serde_json::{Value, json};
 
 use crate::constraints::RequiredExtension;
 use crate::ocsp::SERVERS_MAX;
-use crate::{invalid, update};
+use crate::{chain, invalid, update};
 
 /// The metadata key that holds a login's role.
 pub(crate) const METADATA_KEY: &str = "cert_name";
-
-const ANY_PURPOSE: Oid = Oid::new_unwrap("2.5.29.37.0");
 
 /// A role with its certificates parsed.
 pub(crate) struct Role {
@@ -233,11 +231,7 @@ impl Role {
 
     fn check(&self) -> Result<(), String> {
         for pinned in self.certificates.iter().filter(|certificate| !certificate.is_ca()) {
-            let purposes = pinned.extended_key_usage();
-            if !(purposes.is_empty()
-                || purposes.contains(&oid::CLIENT_AUTH)
-                || purposes.contains(&ANY_PURPOSE))
-            {
+            if !chain::allows_client_auth(pinned) {
                 return Err(
                     "'certificate' is not a CA and does not allow client authentication".into()
                 );

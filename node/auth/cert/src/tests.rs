@@ -71,6 +71,10 @@ impl Party {
     }
 
     fn crl(&self, revoked: &str) -> Vec<u8> {
+        self.crl_on_base(revoked, None)
+    }
+
+    fn crl_on_base(&self, revoked: &str, base_number: Option<u64>) -> Vec<u8> {
         let entry = CrlEntry {
             serial: Serial::new(revoked.as_bytes()),
             revoked_at: NOW,
@@ -78,7 +82,7 @@ impl Party {
         };
         let crl = CrlTemplate {
             number: 1,
-            base_number: None,
+            base_number,
             this_update: NOW,
             next_update: NOW + 60,
             extensions: Vec::new(),
@@ -166,6 +170,20 @@ fn a_ca_is_held_to_its_name_and_path_length_constraints() {
 }
 
 #[test]
+fn a_trusted_ca_is_held_to_its_key_usages() {
+    for (usage, is_trusted) in [
+        (extension::extended_key_usage(vec![oid::CLIENT_AUTH]), true),
+        (extension::extended_key_usage(vec![oid::SERVER_AUTH]), false),
+        (extension::key_usage(extension::CRL_SIGN), false),
+    ] {
+        let is_ca = extension::basic_constraints(true, None).unwrap();
+        let root = Party::new("root", None, vec![is_ca, usage.unwrap().unwrap()]);
+        let outcome = login(&mut trusting(&[&root], json!({})), &[&root.issue("a")]);
+        assert_eq!(outcome.is_ok(), is_trusted);
+    }
+}
+
+#[test]
 fn a_pinned_certificate_admits_only_itself() {
     let root = Party::ca("root", None);
     let mut leaf = root.issue("a");
@@ -227,9 +245,12 @@ fn a_crl_url_is_refreshed_only_with_lists_that_the_issuer_signed() {
     mount.services.network = Arc::new(Serves(root.crl("x")));
     block_on(mount.write("crls/c", &json!({"url": "http://127.0.0.1/crl"}))).unwrap();
     assert!(login(&mut mount, &[&leaf, &sub]).is_ok());
-    for (crl, failures) in
-        [(root.crl("sub"), 0), (Party::ca("root", None).crl("x"), 1), (sub.crl("x"), 1)]
-    {
+    for (crl, failures) in [
+        (root.crl("sub"), 0),
+        (root.crl_on_base("x", Some(1)), 1),
+        (Party::ca("root", None).crl("x"), 1),
+        (sub.crl("x"), 1),
+    ] {
         mount.services.network = Arc::new(Serves(crl));
         assert_eq!(block_on(mount.advance(Duration::from_secs(60))).len(), failures);
         assert!(login(&mut mount, &[&leaf, &sub]).unwrap_err().contains("revoked"));

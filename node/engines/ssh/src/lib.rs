@@ -10,6 +10,7 @@ mod otp;
 mod sign;
 
 mod certificate;
+mod fields;
 mod keys;
 
 use conclave_mount::{Router, delete, get, list, post};

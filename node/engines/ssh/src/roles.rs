@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use crate::{entries, otp};
+use crate::{entries, fields, otp};
 
 /// The constraints on certificates or one-time passwords. Durations are in seconds.
 #[derive(Deserialize, Serialize, JsonSchema, prost::Message)]
@@ -96,7 +96,7 @@ pub(crate) struct Role {
     pub(crate) default_extensions_template: bool,
     /// The allowed sizes in bits, by key type. Empty allows any key.
     #[prost(btree_map = "string, message", tag = "21")]
-    #[serde(deserialize_with = "nullable")]
+    #[serde(deserialize_with = "fields::map")]
     pub(crate) allowed_user_key_lengths: BTreeMap<String, Sizes>,
     /// The signature algorithm of an RSA CA: `rsa-sha2-256` (the default) or `rsa-sha2-512`.
     #[prost(string, tag = "22")]
@@ -266,7 +266,7 @@ fn seconds<'de, D: Deserializer<'de>>(field: D) -> Result<u64, D::Error> {
 }
 
 fn pairs<'de, D: Deserializer<'de>>(field: D) -> Result<BTreeMap<String, String>, D::Error> {
-    nullable(field).map(|Pairs(pairs)| pairs)
+    fields::map(field).map(|Pairs(pairs)| pairs)
 }
 
 fn integers<'de, D: Deserializer<'de>>(field: D) -> Result<Vec<u64>, D::Error> {

@@ -13,7 +13,7 @@ use ssh_key::{LineEnding, PublicKey};
 use crate::certificate::Claims;
 use crate::keys::{self, internal};
 use crate::roles::{self, Role};
-use crate::{ca, entries};
+use crate::{ca, entries, fields};
 
 /// OpenSSH rejects a certificate with more.
 const PRINCIPALS_MAX: usize = 256;
@@ -31,8 +31,10 @@ struct ClaimsRequest {
     /// The certificate's lifetime. Defaults to the role's.
     ttl: Option<DurationMs>,
     /// Replaces the role's default critical options.
+    #[serde(default, deserialize_with = "fields::map")]
     critical_options: Option<Pairs>,
     /// Replaces the role's default extensions.
+    #[serde(default, deserialize_with = "fields::map")]
     extensions: Option<Pairs>,
 }
 

@@ -56,6 +56,19 @@ fn a_role_supplies_defaults_and_names_what_it_refuses() {
 }
 
 #[test]
+fn maps_are_accepted_in_each_form() {
+    for pty in [json!([{"permit-pty": ""}]), json!({"permit-pty": null}), json!(["permit-pty="])] {
+        let mut mount = mount(json!({
+            "default_user": "app", "default_extensions": pty, "allowed_extensions": "*",
+            "allowed_user_key_lengths": [{"rsa": "2048,4096"}, {"ed25519": "0"}],
+        }));
+        for body in [json!({}), json!({"extensions": pty})] {
+            assert!(sign(&mut mount, body).unwrap().extensions().contains_key("permit-pty"));
+        }
+    }
+}
+
+#[test]
 fn a_certificate_without_principals_needs_explicit_permission() {
     for is_allowed in [false, true] {
         let mut mount = mount(json!({"allowed_users": "*", "allow_empty_principals": is_allowed}));

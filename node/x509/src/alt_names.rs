@@ -80,7 +80,7 @@ pub(crate) fn ascii(text: &str) -> Result<Ia5String> {
         .map_err(|_| Error::new("host names, email addresses and URIs must be ASCII"))
 }
 
-fn ip_address(bytes: &[u8]) -> Result<IpAddr> {
+pub(crate) fn ip_address(bytes: &[u8]) -> Result<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
         .map_err(|_| Error::new("an IP address has neither 4 nor 16 bytes"))

@@ -4,10 +4,13 @@ use der::asn1::{BitString, Int, OctetString};
 use der::{Any, Decode, DecodeOwned, Sequence};
 use x509_cert::Version;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{AccessDescription, AuthorityKeyIdentifier, BasicConstraints, KeyUsage};
+use x509_cert::ext::pkix::{
+    AccessDescription, AuthorityKeyIdentifier, BasicConstraints, KeyUsage, NameConstraints,
+};
 use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 use x509_cert::time::Validity;
 
+use crate::extension::Subtrees;
 use crate::signed::Signed;
 use crate::{
     Algorithm, AltNames, Error, Extension, Hash, Name, Oid, PublicKey, Result, Serial, Signer,
@@ -156,6 +159,12 @@ impl Certificate {
     /// The subject alternative names.
     pub fn alt_names(&self) -> Result<AltNames> {
         AltNames::parse(&self.extensions)
+    }
+
+    /// The permitted and the excluded names, if it has well-formed name constraints.
+    pub fn name_constraints(&self) -> Option<(Subtrees, Subtrees)> {
+        let value: NameConstraints = self.decode(oid::NAME_CONSTRAINTS)?;
+        Subtrees::parse(value.permitted_subtrees).zip(Subtrees::parse(value.excluded_subtrees))
     }
 
     /// The subject key identifier.

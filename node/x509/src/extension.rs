@@ -14,7 +14,7 @@ use x509_cert::ext::pkix::{
     AccessDescription, AuthorityKeyIdentifier, BasicConstraints, KeyUsage, NameConstraints,
 };
 
-use crate::alt_names::{ascii, uri};
+use crate::alt_names::{ascii, ip_address, uri};
 use crate::{AltNames, Error, Extension, Oid, Result, oid};
 
 /// The `keyCertSign` bit of [`key_usage`].
@@ -117,6 +117,24 @@ pub struct Subtrees {
 }
 
 impl Subtrees {
+    /// Skips other kinds of name.
+    pub(crate) fn parse(subtrees: Option<Vec<GeneralSubtree>>) -> Option<Self> {
+        let mut parsed = Self::default();
+        for subtree in subtrees.unwrap_or_default() {
+            match subtree.base {
+                GeneralName::DnsName(text) => parsed.dns.push(text.to_string()),
+                GeneralName::Rfc822Name(text) => parsed.emails.push(text.to_string()),
+                GeneralName::UniformResourceIdentifier(text) => parsed.uris.push(text.to_string()),
+                GeneralName::IpAddress(octets) => {
+                    let (address, mask) = octets.as_bytes().split_at(octets.as_bytes().len() / 2);
+                    parsed.networks.push([ip_address(address).ok()?, ip_address(mask).ok()?]);
+                }
+                _ => {}
+            }
+        }
+        Some(parsed)
+    }
+
     fn encode(self) -> Result<Option<Vec<GeneralSubtree>>> {
         let Self { dns, emails, uris, networks } = self;
         let mut names = AltNames { dns, emails, uris, ..AltNames::default() }.general_names()?;

@@ -93,7 +93,7 @@ pub(crate) struct State {
     #[prost(uint64, tag = "2")]
     pub(crate) generation: u64,
     #[prost(uint64, tag = "3")]
-    rotated_at: u64,
+    pub(crate) rotated_at: u64,
 }
 
 impl State {
@@ -127,16 +127,23 @@ pub(crate) enum Kind {
     Delta,
 }
 
-/// The CRLs that this node last signed in one generation, with their numbers.
-#[derive(Default)]
-struct Signed(Mutex<BTreeMap<(Authority, Kind), (u64, Bytes)>>);
+#[derive(Clone)]
+pub(crate) struct SignedCrl {
+    pub(crate) der: Bytes,
+    pub(crate) this_update: u64,
+    number: u64,
+}
 
-/// An authority's CRL as DER, or `None` if no issuer may sign it.
+/// The CRLs that this node last signed in one generation.
+#[derive(Default)]
+struct Cache(Mutex<BTreeMap<(Authority, Kind), SignedCrl>>);
+
+/// An authority's CRL, or `None` if no issuer may sign it.
 pub(crate) fn current(
     cx: &mut Context<'_>,
     authority: Authority,
     kind: Kind,
-) -> Result<Option<Bytes>> {
+) -> Result<Option<SignedCrl>> {
     let Some(issuer) = Catalog::load(cx)?.signer_for(authority, CRL_SIGNING) else {
         return Ok(None);
     };
@@ -153,10 +160,11 @@ pub(crate) fn current(
     let base = generation * NUMBERS_PER_GENERATION;
     let number = base + 2 * recent.clone().count() as u64 + u64::from(kind == Kind::Delta);
 
-    let cache = cx.cached(ROW, |_: State| Ok(Signed::default()))?.unwrap_or_default();
-    let signed = || cache.0.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((_, der)) = signed().get(&(authority, kind)).filter(|known| known.0 == number) {
-        return Ok(Some(der.clone()));
+    let cache = cx.cached(ROW, |_: State| Ok(Cache::default()))?.unwrap_or_default();
+    // Held while signing, so that concurrent requests do not each build a copy.
+    let mut signed = cache.0.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(crl) = signed.get(&(authority, kind)).filter(|known| known.number == number) {
+        return Ok(Some(crl.clone()));
     }
 
     let ca = Ca::of(cx, issuer)?;
@@ -175,6 +183,7 @@ pub(crate) fn current(
     });
     let template = CrlTemplate { number, base_number, this_update, next_update, extensions };
     let der = Bytes::from(template.sign(entries, &ca.revocation_signer()).internal()?);
-    signed().insert((authority, kind), (number, der.clone()));
-    Ok(Some(der))
+    let crl = SignedCrl { der, this_update, number };
+    signed.insert((authority, kind), crl.clone());
+    Ok(Some(crl))
 }

@@ -69,9 +69,10 @@ fn leases_that_race_are_all_revoked(api: &Api) {
     let revoked =
         || api.get("pki/certs/revoked?list=true")["data"]["keys"].as_array().map_or(0, Vec::len);
     let before = revoked();
-    api.post("pki/roles/lease", json!({"key_type": "ec", "generate_lease": true, "ttl": "1h"}));
+    let role = json!({"allow_any_name": true, "key_type": "ec", "generate_lease": true});
+    api.post("pki/roles/lease", role);
     for _ in 0..64 {
-        api.post("pki/issue/lease", json!({"common_name": "localhost"}));
+        api.post("pki/issue/lease", json!({"common_name": "example.test", "ttl": "1h"}));
     }
     api.post("sys/leases/revoke-prefix/pki/issue/lease", json!({"sync": true}));
     assert_eq!(revoked(), before + 64);

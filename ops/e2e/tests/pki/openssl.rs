@@ -31,13 +31,16 @@ fn extensions(cluster: &Cluster) {
     let expected = "DNS:xn--bcher-kva.example.test|email:me@|URI:spiffe:|me@corp|UID|Code Signing|\
                     CPS: http://ca.test|Explicit Text: a, b";
     openssl(cluster, "x509 -in leaf.pem -text", &Vec::from_iter(expected.split('|')));
-    for (names, verdict) in [
-        (json!({"alt_names": "no-subject.example.test", "ip_sans": "127.0.0.1"}), "leaf.pem: OK"),
-        (json!({"alt_names": "other.test"}), "permitted subtree violation"),
-        (json!({"ip_sans": "192.0.2.1"}), "permitted subtree violation"),
-    ] {
-        issue(names);
-        openssl(cluster, &format!("{VERIFY} leaf.pem"), &[verdict]);
+    issue(json!({"alt_names": "no-subject.example.test", "ip_sans": "127.0.0.1"}));
+    openssl(cluster, &format!("{VERIFY} leaf.pem"), &["leaf.pem: OK"]);
+    openssl(
+        cluster,
+        "x509 -in ca.pem -text",
+        &["Permitted:", "DNS:example.test", "IP:127.0.0.0/255.0.0.0"],
+    );
+    for names in [json!({"alt_names": "other.test"}), json!({"ip_sans": "192.0.2.1"})] {
+        let (status, body) = api.request("POST", "pki/issue/all", names);
+        assert!(status == 400 && body.to_string().contains("name constraints"), "{body}");
     }
 }
 

@@ -74,7 +74,7 @@ fn base_name(name: &str) -> &str {
     name.strip_prefix("*.").unwrap_or(name)
 }
 
-/// The order's names, if the role allows them now.
+/// The order's names, if the role and the issuer allow them now.
 pub(super) fn allowed_names(
     cx: &mut Context<'_>,
     call: &Call<'_>,
@@ -89,6 +89,7 @@ pub(super) fn allowed_names(
     }
     let names = Names { alt, ..Names::default() };
     let verdict = call.directory.role.check_names(cx, &names);
+    let verdict = verdict.and_then(|()| call.directory.ca.issuer.check_names(&names.alt));
     verdict.map(|()| names).map_err(|error| Kind::RejectedIdentifier.wrap(error))
 }
 

@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use conclave_mount::Context;
-use conclave_x509::{Algorithm, Certificate, Extension, Hash, PrivateKey, Signer, extension};
+use conclave_x509::{
+    Algorithm, AltNames, Certificate, Extension, Hash, PrivateKey, Signer, extension,
+};
 
+use super::name_constraints::NameConstraints;
 use super::{Catalog, CatalogRecord, IssuerRecord, private_key};
 use crate::error::{Cause, Result, ensure};
 
@@ -28,9 +31,14 @@ pub(crate) struct Issuer {
     pub(crate) subject_key_id: Vec<u8>,
     /// The URL extensions for its certificates, or why their templates cannot be expanded.
     pub(crate) urls: Result<Vec<Extension>>,
+    name_constraints: Vec<NameConstraints>,
 }
 
 impl Issuer {
+    pub(crate) fn check_names(&self, names: &AltNames) -> Result<()> {
+        self.name_constraints.iter().try_for_each(|constraints| constraints.check(names))
+    }
+
     pub(crate) fn chain_pem(&self) -> String {
         self.chain.iter().map(|link| &*link.pem).collect::<Vec<_>>().join("\n")
     }
@@ -105,6 +113,10 @@ pub(super) fn parse_all(catalog: &CatalogRecord) -> Result<Vec<Arc<Issuer>>> {
             key_id: catalog.key_for(public_key).map(|key| key.id.clone()).unwrap_or_default(),
             subject_key_id: certificate.subject_key_id().unwrap_or_else(|| public_key.id()),
             urls: urls.extensions(&record.id, &catalog.cluster),
+            name_constraints: sole_path(index, &parents)
+                .into_iter()
+                .filter_map(|index| NameConstraints::of(&links[index].certificate))
+                .collect(),
         })
     });
     Ok(issuers.collect())
@@ -132,4 +144,13 @@ fn ancestry(start: usize, parents: &[Vec<usize>]) -> Vec<usize> {
         visited += 1;
     }
     chain
+}
+
+/// `start` and its ancestors, as far as a verifier has no choice of parent.
+fn sole_path(start: usize, parents: &[Vec<usize>]) -> Vec<usize> {
+    let mut path = ancestry(start, parents);
+    if let Some(last) = path.iter().position(|index| parents[*index].len() != 1) {
+        path.truncate(last + 1);
+    }
+    path
 }

@@ -4,6 +4,7 @@
 //! and issuing checks one revision to know that its parsed copy is current.
 
 mod issuer;
+mod name_constraints;
 mod record;
 mod urls;
 

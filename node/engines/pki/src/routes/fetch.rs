@@ -9,8 +9,9 @@ use conclave_x509::{Certificate, Serial, colon_hex, pem};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::conditional;
 use crate::catalog::{Catalog, DEFAULT, Issuer};
-use crate::crl::{self, Kind};
+use crate::crl::{self, Kind, SignedCrl};
 use crate::error::{Result, invalid};
 use crate::store::{Stored, revocations};
 
@@ -120,13 +121,18 @@ async fn issuer_crl(mut cx: Context<'_>) -> Result<Json<CrlResponse>> {
 }
 
 async fn raw_certificate(mut cx: Context<'_>) -> Result<Raw> {
+    if cx.param("serial") == "ca" {
+        return raw_issuer(cx).await;
+    }
     let der = stored(&mut cx)?.map(|stored| stored.certificate.der.into());
     Ok(CERTIFICATE.respond(&cx, der))
 }
 
 async fn raw_issuer(mut cx: Context<'_>) -> Result<Raw> {
     let der = optional_issuer(&mut cx)?.map(|issuer| issuer.record.der.clone().into());
-    Ok(CERTIFICATE.respond(&cx, der))
+    // Every change to the issuers rotates the CRLs.
+    let changed_at = crl::State::load(&mut cx)?.rotated_at;
+    conditional::respond(&cx, changed_at, || CERTIFICATE.respond(&cx, der))
 }
 
 async fn raw_chain(mut cx: Context<'_>) -> Result<Raw> {
@@ -135,8 +141,9 @@ async fn raw_chain(mut cx: Context<'_>) -> Result<Raw> {
 }
 
 async fn raw_crl(mut cx: Context<'_>) -> Result<Raw> {
-    let der = optional_issuer(&mut cx)?.map(|issuer| crl_der(&mut cx, &issuer)).transpose()?;
-    Ok(CRL.respond(&cx, der))
+    let Some(issuer) = optional_issuer(&mut cx)? else { return Ok(Raw::empty(204)) };
+    let crl = requested_crl(&mut cx, &issuer)?;
+    conditional::respond(&cx, crl.this_update, || CRL.respond(&cx, Some(crl.der)))
 }
 
 fn stored(cx: &mut Context<'_>) -> Result<Option<Stored>> {
@@ -151,10 +158,10 @@ fn optional_issuer(cx: &mut Context<'_>) -> Result<Option<std::sync::Arc<Issuer>
 
 fn crl_pem(cx: &mut Context<'_>) -> Result<String> {
     let issuer = Catalog::load(cx)?.issuer(cx.param("issuer_ref"))?;
-    Ok(pem::encode(CRL.label, &crl_der(cx, &issuer)?))
+    Ok(pem::encode(CRL.label, &requested_crl(cx, &issuer)?.der))
 }
 
-fn crl_der(cx: &mut Context<'_>, issuer: &Issuer) -> Result<Bytes> {
+fn requested_crl(cx: &mut Context<'_>, issuer: &Issuer) -> Result<SignedCrl> {
     let path = cx.request.path.trim_end_matches("/pem").trim_end_matches("/der");
     let is_delta = path.ends_with("/delta") || path.ends_with("/delta-crl");
     crl::current(cx, issuer.authority, if is_delta { Kind::Delta } else { Kind::Full })?

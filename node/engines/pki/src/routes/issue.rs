@@ -114,6 +114,7 @@ async fn sign_verbatim(mut cx: Context<'_>, body: VerbatimRequest) -> Result<Rep
     let leaf = Leaf::new(&mut cx, &role, &common)?;
     let csr = Csr::from_pem(&csr).field("csr")?;
     let mut draft = leaf.draft(&mut cx, &Names::default())?;
+    leaf.ca.issuer.check_names(&csr.alt_names)?;
     draft.copy(&csr);
     draft.warnings.extend(role.unknown_usages());
     draft.warnings.extend(common.names.overridden(&csr.subject.common_name(), &csr.alt_names));
@@ -140,6 +141,7 @@ impl<'a> Leaf<'a> {
 
     fn draft(&self, cx: &mut Context<'_>, names: &Names) -> Result<Draft<'a>> {
         self.role.check_names(cx, names)?;
+        self.ca.issuer.check_names(&names.alt)?;
         let mut draft = Draft::new(cx, self.role, names, &self.request.lifetime)?;
         draft.limit_to(&self.ca, Overrun::Reject)?;
         Ok(draft)

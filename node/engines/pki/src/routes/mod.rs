@@ -10,6 +10,7 @@ pub(crate) mod issuers;
 pub(crate) mod keys;
 pub(crate) mod sign_ca;
 
+mod conditional;
 pub(crate) mod fetch;
 pub(crate) mod ocsp;
 pub(crate) mod revoke;

@@ -69,6 +69,7 @@ async fn intermediate(mut cx: Context<'_>, body: IntermediateRequest) -> Result<
     }
 
     let (certificate, warnings) = draft.sign(&csr.public_key, &ca)?;
+    ca.issuer.check_names(&certificate.alt_names().internal()?)?;
     let mut issued = body.ca.output.issued(&certificate, Some(&ca.issuer), None)?;
     issued.ca_chain.insert(0, body.ca.output.certificate(&certificate));
     Stored::new(certificate, ca.issuer.authority).save(&mut cx)?;

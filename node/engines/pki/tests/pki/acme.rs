@@ -142,6 +142,10 @@ fn the_configuration_limits_names_roles_and_issuers() {
     for name in ["", "a.test/x", "a.test:8200", "me@a.test", "*.*.test", "w*.test", "0xc0.0.2.1"] {
         assert_eq!(client.order(pki, name), "rejectedIdentifier", "{name}");
     }
+    pki.root("narrow", json!({"excluded_dns_domains": "a.test"}));
+    pki.post("config/issuers", json!({"default": "narrow"}));
+    assert_eq!(client.order(pki, "a.test"), "rejectedIdentifier");
+    pki.post("config/issuers", json!({"default": "root"}));
     pki.role("web", json!({"allowed_domains": "web.test", "allow_subdomains": true}));
     pki.root("other", json!({}));
     let config = json!({"default_directory_policy": "role:web", "allowed_roles": "web", "allowed_issuers": "root"});

@@ -128,3 +128,43 @@ fn an_issuer_becomes_usable_when_its_key_follows() {
     pki.post("keys/import", json!({"pem_bundle": root["private_key"]}));
     assert!(pki.issue("1h").is_signed_by(&certificate(&root)));
 }
+
+#[test]
+fn names_must_meet_the_constraints_of_the_cas_above() {
+    let mut pki = Pki::empty();
+    let constraints = json!({
+        "permitted_dns_domains": "a.test,.b.test", "excluded_dns_domains": "no.a.test",
+        "permitted_ip_ranges": "10.0.0.0/8", "permitted_uri_domains": "a.test",
+        "permitted_email_addresses": "a.test,me@b.test",
+    });
+    pki.root("root", constraints);
+    let request = json!({"common_name": "Issuing CA", "key_type": "ec"});
+    let request = pki.post("intermediate/generate/internal", request);
+    let issuer = certify(&mut pki, "root", &request);
+    pki.post("config/issuers", json!({"default": issuer}));
+    pki.role("any", json!({"allow_any_name": true, "require_cn": false, "allowed_uri_sans": "*"}));
+    for (field, allowed, forbidden) in [
+        ("alt_names", "A.test", "xa.test"),
+        ("alt_names", "*.b.test", "b.test"),
+        ("alt_names", "xno.a.test", "x.NO.a.test"),
+        ("alt_names", "you@a.test,me@b.test", "x.me@b.test"),
+        ("ip_sans", "10.1.2.3", "11.0.0.1"),
+        ("uri_sans", "spiffe://a.test/web", "spiffe://c.test/a.test"),
+    ] {
+        let body = |name: &str| json!({field: name, "csr": csr(&json!({field: name}))});
+        for path in ["issue/any", "sign/any", "sign-verbatim/any", "root/sign-intermediate"] {
+            pki.post(path, body(allowed));
+            pki.rejects(path, body(forbidden), "name constraints of CN=root");
+        }
+    }
+}
+
+#[test]
+fn a_cross_signer_does_not_constrain_a_root() {
+    let mut pki = Pki::new();
+    pki.root("narrow", json!({"permitted_dns_domains": "b.test"}));
+    let root = pki.get("cert/ca");
+    let crossed = pki.post("issuer/narrow/sign-self-issued", root);
+    pki.post("issuers/import/cert", json!({"pem_bundle": crossed["certificate"]}));
+    assert_eq!(pki.issue("1h").subject.common_name(), "a.test");
+}

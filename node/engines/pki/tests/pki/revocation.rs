@@ -184,3 +184,31 @@ fn expiring_pages_through_valid_certificates_and_imported_issuers() {
     }
     assert_eq!(page["next"], "");
 }
+
+#[test]
+fn a_conditional_request_never_misses_a_change() {
+    let poll = |pki: &mut Pki, path: &str| {
+        let response = pki.raw(Read, path, b"");
+        let modified = response.header("last-modified").unwrap().to_owned();
+        pki.0.client.headers.insert("if-modified-since".into(), modified);
+        response.status
+    };
+    let pki = &mut Pki::new();
+    pki.advance(HOUR);
+    assert_eq!(["crl", "crl/pem", "cert/ca/raw"].map(|path| poll(pki, path)), [200, 304, 304]);
+    // Both revocations happen in the same second.
+    for wait in [0, HOUR] {
+        let leaf = pki.issue("1h");
+        pki.revoke(&leaf);
+        pki.advance(wait);
+        assert_eq!(poll(pki, "crl"), 200);
+    }
+    assert_eq!(poll(pki, "crl"), 304);
+    for invalid in ["yesterday", "Fri, 01 Jan 2100 00:00:00 GMT"] {
+        pki.0.client.headers.insert("if-modified-since".into(), invalid.into());
+        assert_eq!(poll(pki, "crl"), 200);
+    }
+    pki.root("next", json!({}));
+    pki.post("root/replace", json!({}));
+    assert_eq!(poll(pki, "ca"), 200);
+}

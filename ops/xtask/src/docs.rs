@@ -59,6 +59,7 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/mfa.md",
     "docs/namespaces.md",
     "docs/oidc-provider.md",
+    "docs/point-in-time.md",
     "docs/policies.md",
     "docs/quotas.md",
     "docs/response-wrapping.md",

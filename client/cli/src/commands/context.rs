@@ -44,6 +44,11 @@ impl Context {
         token::find(self.global.token.as_deref(), &self.environment, &self.addresses().join(","))
     }
 
+    /// The namespace of requests; empty for the root namespace.
+    pub(crate) fn namespace(&self) -> &str {
+        self.global.namespace.as_deref().or(self.environment.get("NAMESPACE")).unwrap_or_default()
+    }
+
     /// How to print.
     pub(crate) fn format(&self) -> Result<Format, Failure> {
         match (self.global.format, self.environment.get("FORMAT")) {
@@ -248,8 +253,7 @@ impl Context {
         for (name, value) in self.headers()? {
             config.headers.push(Header::new(name, value)?);
         }
-        let namespace = self.global.namespace.as_deref().or(self.environment.get("NAMESPACE"));
-        config.namespace = namespace.unwrap_or_default().to_owned();
+        config.namespace = self.namespace().to_owned();
         let name = self.global.tls_server_name.as_deref();
         config.server_name = name.or(self.environment.get("TLS_SERVER_NAME")).map(str::to_owned);
         config.danger_accept_invalid_certs = self.trusts_all();

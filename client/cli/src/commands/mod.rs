@@ -16,6 +16,7 @@ mod lease;
 mod list;
 mod login;
 mod man;
+mod migrate;
 mod monitor;
 mod mount;
 mod namespace;
@@ -136,6 +137,10 @@ pub(crate) enum Command {
   conclave operator unseal")]
     #[command(subcommand)]
     Operator(operator::Operator),
+    /// Copy secrets and configuration from a running Vault or OpenBao
+    #[command(after_help = "Example:
+  conclave migrate -source=https://vault.example.com:8200 -dry-run")]
+    Migrate(migrate::Migrate),
     /// Connect to a host with an SSH certificate or a one-time password
     #[command(after_help = "Example:\n  conclave ssh -mode=ca -role=admin deploy@web-1 uptime")]
     Ssh(Box<ssh::Ssh>),
@@ -197,6 +202,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Audit(audit) => audit.run(context).await,
         Command::PathHelp(path_help) => path_help.run(context).await,
         Command::Operator(operator) => operator.run(context).await,
+        Command::Migrate(migrate) => Box::pin(migrate.run(context)).await,
         Command::Ssh(ssh) => ssh.run(context).await,
         Command::Status(status) => status.run(context).await,
         Command::Monitor(monitor) => monitor.run(context).await,

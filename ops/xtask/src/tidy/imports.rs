@@ -41,6 +41,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-ldap", &["mount", "network", "provider", "template"]),
     ("conclave-agent", &["sdk", "hcl", "template"]),
     ("conclave-injector", &[]),
+    ("conclave-migrate", &["sdk"]),
     ("conclave-ui", &[]),
     ("conclave-e2e", &["testkit"]),
     ("conclave-core", &["mount", "barrier", "memory", "hcl", "otp"]),
@@ -85,7 +86,7 @@ const TABLE: &[(&str, &[&str])] = &[
         ],
     ),
     ("conclave-sdk", &["proto", "cloud"]),
-    ("conclave-cli", &["sdk", "hcl", "agent", "injector"]),
+    ("conclave-cli", &["sdk", "hcl", "agent", "injector", "migrate"]),
     ("conclave-jepsen", &["sdk"]),
     (
         "conclave-benches",

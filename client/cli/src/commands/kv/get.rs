@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use jiff::Timestamp;
 use serde_json::{Map, Value};
 
+use super::history::{History, parse_time};
 use super::place::{Place, Target};
 use super::{Context, Failure};
 use crate::answer::{self, Answer};
@@ -20,6 +22,9 @@ pub(crate) struct Get {
     /// Version to read [default: the latest]
     #[arg(long, value_name = "VERSION")]
     version: Option<u64>,
+    /// Read the version of this time: RFC 3339, or a duration before now such as 2h
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "version")]
+    at: Option<Timestamp>,
     /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
@@ -32,7 +37,14 @@ impl Get {
         let api = context.plain_api().await?;
         let target = self.place.secret(&api).await?;
         let path = target.path("data");
-        let query = self.version.map(|version| ("version".to_owned(), version.to_string()));
+        let mut version = self.version;
+        if let Some(time) = self.at {
+            let absent =
+                || Failure::Server(format!("{path} did not exist or was deleted at {time}"));
+            version =
+                Some(History::read(&api, &target).await?.version_at(time)?.ok_or_else(absent)?);
+        }
+        let query = version.map(|version| ("version".to_owned(), version.to_string()));
         let asked = context.wrapping_api().await?;
         let answer = asked.read_even_absent(&path, &BTreeMap::from_iter(query)).await?;
         let answer = match answer.ok_or_else(|| nothing_at(&path))? {

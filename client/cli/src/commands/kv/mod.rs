@@ -2,15 +2,18 @@
 //! of the cluster; the paths of version 2 are put together here.
 
 mod delete;
+mod diff;
 mod enable_versioning;
 mod export;
 mod get;
+mod history;
 mod import;
 mod list;
 mod metadata;
 mod patch;
 mod place;
 mod put;
+mod restore;
 mod rollback;
 mod syntax;
 mod transfer;
@@ -52,6 +55,14 @@ pub(crate) enum Kv {
     Destroy(versions::Destroy),
     /// Write an earlier version of a secret as its latest version
     Rollback(rollback::Rollback),
+    /// Show the fields that differ between two versions of a secret
+    #[command(after_help = "Example:\n  conclave kv diff -from=2h secret/app")]
+    Diff(diff::Diff),
+    /// Restore a secret, or all secrets under a path, to an earlier time
+    #[command(after_help = "Examples:
+  conclave kv restore -at=2h secret/app
+  conclave kv restore -at=2026-03-01T14:30:00Z -apply secret/app")]
+    Restore(restore::Restore),
     /// Move a secret with all its versions
     Move(transfer::Transfer),
     /// Copy a secret with all its versions
@@ -81,6 +92,8 @@ impl Kv {
             Self::Undelete(undelete) => undelete.run(context).await,
             Self::Destroy(destroy) => destroy.run(context).await,
             Self::Rollback(rollback) => rollback.run(context).await,
+            Self::Diff(diff) => Box::pin(diff.run(context)).await,
+            Self::Restore(restore) => Box::pin(restore.run(context)).await,
             Self::Move(transfer) => transfer.run("move", context).await,
             Self::Copy(transfer) => transfer.run("copy", context).await,
             Self::Import(import) => import.run(context).await,

@@ -21,7 +21,7 @@ pub(super) struct Place {
 }
 
 /// A place in a mount whose version is known.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Target {
     /// With its slash.
     mount: String,
@@ -101,6 +101,21 @@ impl Target {
     /// Whether the mount keeps versions.
     pub(super) fn has_versions(&self) -> bool {
         self.has_versions
+    }
+
+    /// Whether this is the mount itself.
+    pub(super) fn is_mount(&self) -> bool {
+        self.name.is_empty()
+    }
+
+    /// The secret or folder that a list of this folder returns as `key`.
+    pub(super) fn child(&self, key: &str) -> Self {
+        Self { name: format!("{}/{key}", self.name).trim_matches('/').to_owned(), ..self.clone() }
+    }
+
+    /// The path as a user types it.
+    pub(super) fn display_path(&self) -> String {
+        format!("{}{}", self.mount, self.name)
     }
 
     /// The API's path: with versions, the kind of record stands between mount and name.

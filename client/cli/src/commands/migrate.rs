@@ -1,0 +1,148 @@
+//! `conclave migrate`.
+
+use std::io::{IsTerminal, Write};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+
+use clap::Args;
+use conclave_migrate::{Options, Phase, Progress, Report, Status};
+use conclave_sdk::{
+    Address, CertificateAuthority, Client, ClientCertificate, Config, ConnectOptions,
+};
+use serde_json::json;
+
+use super::{Context, Failure};
+use crate::output::Output;
+
+#[derive(Debug, Args)]
+pub(crate) struct Migrate {
+    /// URL of the Vault or OpenBao to read; its token comes from CONCLAVE_SOURCE_TOKEN or a prompt
+    #[arg(long, value_name = "URL")]
+    source: String,
+    /// Namespace to copy, with its descendants [default: the root namespace]
+    #[arg(long, value_name = "PATH")]
+    source_namespace: Option<String>,
+    /// PEM file with the source's CA certificates [default: the system's trust store]
+    #[arg(long, value_name = "FILE")]
+    source_ca_cert: Option<PathBuf>,
+    /// PEM file with a TLS client certificate for the source
+    #[arg(long, value_name = "FILE", requires = "source_client_key")]
+    source_client_cert: Option<PathBuf>,
+    /// PEM file with the key of that certificate
+    #[arg(long, value_name = "FILE", requires = "source_client_cert")]
+    source_client_key: Option<PathBuf>,
+    /// Print the plan and write nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Replace objects that differ on the target, including KV versions written there
+    #[arg(long)]
+    overwrite: bool,
+    /// Skip a path, as the plan prints it, and everything below it; can be repeated
+    #[arg(long, value_name = "PATH")]
+    exclude: Vec<String>,
+    /// Number of objects to copy at once
+    #[arg(long, value_name = "COUNT", default_value = "16")]
+    concurrency: NonZeroUsize,
+}
+
+impl Migrate {
+    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let format = context.format()?;
+        let target = context.client().await?;
+        let source = self.connect(context).await?;
+        let Self { dry_run, overwrite, concurrency, .. } = *self;
+        let namespaces =
+            [self.source_namespace.as_deref().unwrap_or_default(), context.namespace()];
+        let between_roots =
+            namespaces.iter().all(|path| matches!(path.trim_matches('/'), "" | "root"));
+        let options = Options {
+            dry_run,
+            between_roots,
+            overwrite,
+            concurrency,
+            exclude: self.exclude.clone(),
+        };
+        let result = conclave_migrate::migrate(source, target, &options, &show_progress).await;
+        if std::io::stderr().is_terminal() {
+            let _ = write!(std::io::stderr(), "{CLEAR_LINE}");
+        }
+        let report = result.map_err(|error| Failure::Server(error.to_string()))?;
+        let output = match format.is_table() {
+            true => Output::good(render(&report, dry_run)),
+            false => Output::document(format, &json!(report)),
+        };
+        let has_problems = report.problems().next().is_some();
+        Ok(output.with_code(if has_problems { crate::EXIT_SERVER } else { crate::EXIT_GOOD }))
+    }
+
+    /// Shares no setting with the target, so that neither server sees the other's credentials.
+    async fn connect(&self, context: &Context) -> Result<Client, Failure> {
+        let address = Address::from_url(&self.source)?;
+        let token = match context.environment().get("SOURCE_TOKEN") {
+            Some(token) => token.to_owned(),
+            None => context.ask("Source token (or set CONCLAVE_SOURCE_TOKEN): ")?,
+        };
+        let pair = self.source_client_cert.clone().zip(self.source_client_key.clone());
+        let config = Config {
+            ca: self.source_ca_cert.clone().map(CertificateAuthority::File),
+            client_certificate: pair.map(|(chain, key)| ClientCertificate { chain, key }),
+            namespace: self.source_namespace.clone().unwrap_or_default(),
+            discover: false,
+            request_ids: false,
+            ..Config::new([address.to_string()]).with_token(token.trim())
+        };
+        let options = ConnectOptions::default().with_proxy_from_environment().with_http1_only();
+        Ok(Client::connect_with(config, options).await?)
+    }
+}
+
+fn show_progress(Progress { phase, done, found }: Progress) {
+    let mut stderr = std::io::stderr();
+    let (start, end, step) =
+        if stderr.is_terminal() { (CLEAR_LINE, "", 10) } else { ("", "\n", 100) };
+    let verb = match phase {
+        Phase::Plan => "Planning",
+        Phase::Copy => "Copying",
+        Phase::Verify => "Verifying",
+    };
+    if done.is_multiple_of(step) {
+        let _ = write!(stderr, "{start}{verb}: {done} of {found} objects found so far{end}");
+    }
+}
+
+/// Prints each message once, above the paths that it applies to.
+fn render(report: &Report, dry_run: bool) -> String {
+    let printable = |path: &str| path.replace(char::is_control, "\u{fffd}");
+    let mut text = String::new();
+    if dry_run {
+        text.extend(
+            report.changes.iter().map(|(path, change)| format!("{}: {change}\n", printable(path))),
+        );
+    }
+    let mut previous = "";
+    for finding in &report.findings {
+        if finding.message != previous {
+            let title = match finding.status {
+                Status::Extra => "Extra",
+                Status::Manual => "Manual",
+                Status::Conflict => "Conflict",
+                Status::Failed => "Failed",
+            };
+            text += &format!("\n{title}: {}\n", finding.message);
+            previous = &finding.message;
+        }
+        text += &format!("  {}\n", printable(&finding.path));
+    }
+    let (changed, unchanged) = (report.changes.len(), report.unchanged);
+    let counts = match dry_run {
+        true => format!("Dry run: {changed} to copy, {unchanged} unchanged"),
+        false => format!("{changed} copied, {unchanged} unchanged, {} verified", report.verified),
+    };
+    format!(
+        "{}\n{counts}, {} failed or in conflict.\n",
+        text.trim_start(),
+        report.problems().count()
+    )
+}
+
+const CLEAR_LINE: &str = "\r\x1b[K";

@@ -1,0 +1,169 @@
+//! Copies a live Vault or OpenBao into Conclave through their APIs.
+//!
+//! A migration keeps no state. Each pass compares every object on both servers, so the same code
+//! plans, copies, resumes, catches up and verifies. **The source is only read**, because its client
+//! is wrapped in a type that cannot write. Reports contain paths and field names, never values.
+//!
+//! The tests are in `ops/e2e/tests/migrate`.
+
+mod catalog;
+mod fields;
+mod identity;
+mod kv;
+mod mounts;
+mod objects;
+mod pass;
+mod reader;
+mod report;
+mod transit;
+
+use std::num::NonZeroUsize;
+
+use conclave_sdk::Client;
+use serde_json::json;
+
+use crate::pass::{Outcome, Pass};
+use crate::reader::Reader;
+pub use crate::report::{Finding, Report, Status};
+
+/// Settings of a migration.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// Report the plan and write nothing.
+    pub dry_run: bool,
+    /// Replace objects that differ on the target.
+    pub overwrite: bool,
+    /// Paths to skip with everything below them, written as in the report.
+    pub exclude: Vec<String>,
+    /// Whether both clients are in the root namespace, which holds the quotas.
+    pub between_roots: bool,
+    /// How many objects are copied at once.
+    pub concurrency: NonZeroUsize,
+}
+
+/// The purpose of a pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Phase {
+    /// Finds what a copy would change.
+    Plan,
+    /// Writes to the target.
+    Copy,
+    /// Finds what still differs after the copy.
+    Verify,
+}
+
+/// The state of a pass, reported after each object.
+#[derive(Debug, Clone, Copy)]
+pub struct Progress {
+    /// The running pass.
+    pub phase: Phase,
+    /// Objects that it has finished.
+    pub done: usize,
+    /// Objects that it has found so far.
+    pub found: usize,
+}
+
+/// Why a migration, or the copy of one object, failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A request to the source failed.
+    #[error("source: {0}")]
+    Source(conclave_sdk::Error),
+    /// A request to the target failed.
+    #[error("target: {0}")]
+    Target(conclave_sdk::Error),
+    /// The target is another product, most likely the source itself.
+    #[error("the target is not a Conclave cluster; set -address or CONCLAVE_ADDR")]
+    WrongTarget,
+    /// The system has no randomness for a password.
+    #[error("cannot generate a password: {0}")]
+    Random(getrandom::Error),
+}
+
+/// Copies the namespace of `source` and its descendants to that of `target`, then verifies them.
+///
+/// # Errors
+/// A server is unreachable or sealed, or refuses to list its mounts. Failures of single objects
+/// are findings in the report.
+pub async fn migrate(
+    source: Client,
+    target: Client,
+    options: &Options,
+    progress: &dyn Fn(Progress),
+) -> Result<Report, Error> {
+    let root = Reader::new(target.with_namespace("").map_err(Error::Target)?, Error::Target);
+    if root.object("sys/health").await?.unwrap_or_default()["conclave_version"].is_null() {
+        return Err(Error::WrongTarget);
+    }
+    let source = Reader::new(source, Error::Source);
+    let start = |phase| Pass::new(&source, &target, options, phase, progress);
+    let first = start(if options.dry_run { Phase::Plan } else { Phase::Copy });
+    first.source.object("sys/mounts").await?;
+    first.target.object("sys/mounts").await?;
+
+    let namespaces = find_namespaces(&first).await?;
+    let mut report = Box::pin(run(first, &namespaces)).await?;
+    if !options.dry_run {
+        report.add_verification(Box::pin(run(start(Phase::Verify), &namespaces)).await?);
+    }
+    Ok(report)
+}
+
+/// The parent's path and the name of each descendant, parents first.
+async fn find_namespaces(pass: &Pass<'_>) -> Result<Vec<(String, String)>, Error> {
+    let (mut found, mut parents) = (Vec::new(), vec![String::new()]);
+    while let Some(parent) = parents.pop() {
+        for name in pass.names(&format!("{parent}sys/namespaces/")).await? {
+            let name = name.trim_end_matches('/');
+            let path = format!("{parent}{name}/");
+            if !pass.excludes(&path) {
+                found.push((parent.clone(), name.to_owned()));
+                parents.push(path);
+            }
+        }
+    }
+    Ok(found)
+}
+
+async fn run(pass: Pass<'_>, namespaces: &[(String, String)]) -> Result<Report, Error> {
+    copy_namespace(&pass, "").await?;
+    for (parent, name) in namespaces {
+        let path = format!("{parent}sys/namespaces/{name}");
+        pass.each([path], async |path| create_namespace(&pass, path).await).await?;
+        copy_namespace(&pass, &format!("{parent}{name}/")).await?;
+    }
+    // Quotas come last: they name mounts and namespaces, and would slow the copy.
+    if pass.options.between_roots {
+        objects::copy(&pass, "", catalog::GLOBAL, false).await?;
+    } else {
+        pass.note(
+            "sys/quotas",
+            Status::Manual,
+            "quotas are copied only between root namespaces; create them on the target",
+        );
+    }
+    pass.note("auth/token", Status::Manual, catalog::TOKENS);
+    pass.note("sys/audit", Status::Manual, catalog::SERVER_SETTINGS);
+    Ok(pass.into_report())
+}
+
+async fn create_namespace(pass: &Pass<'_>, path: &str) -> Result<Outcome, Error> {
+    let Some(source) = pass.source.object(path).await? else { return Ok(Outcome::Skipped) };
+    let wanted = json!({"custom_metadata": source["custom_metadata"]});
+    pass.reconcile(path, &wanted, pass.target.object(path).await?.as_ref()).await
+}
+
+/// Each step needs the accessors and IDs that the earlier steps have mapped.
+async fn copy_namespace(pass: &Pass<'_>, namespace: &str) -> Result<(), Error> {
+    let mounts = mounts::copy(pass, namespace).await?;
+    identity::copy(pass, namespace).await?;
+    objects::copy(pass, namespace, catalog::NAMESPACE, false).await?;
+    for mount in mounts {
+        objects::copy(pass, &mount.path, mount.contents, mount.is_new).await?;
+        if let Some(version) = mount.kv_version {
+            kv::copy(pass, &mount.path, version).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,149 @@
+//! Copies the roles, policies and settings that the catalog lists.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::{Value, json};
+
+use crate::catalog::{Contents, Rule};
+use crate::pass::{Outcome, Pass};
+use crate::{Error, Status, fields, transit};
+
+/// Copies `contents` below `base`. `is_new` means that this pass created the mount.
+pub(crate) async fn copy(
+    pass: &Pass<'_>,
+    base: &str,
+    contents: Contents,
+    is_new: bool,
+) -> Result<(), Error> {
+    for &(relative, rule) in contents {
+        let path = format!("{base}{relative}");
+        let paths = if path.ends_with('/') { walk(pass, &path).await? } else { vec![path] };
+        pass.each(paths, async |path| match rule {
+            Rule::Note(advice) => Ok(Outcome::Noted(Status::Manual, advice.into())),
+            _ => copy_object(pass, base, path, rule, is_new).await,
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// The paths of the source's objects at any depth below `root`.
+pub(crate) async fn walk(pass: &Pass<'_>, root: &str) -> Result<Vec<String>, Error> {
+    let (mut paths, mut directories) = (Vec::new(), vec![root.to_owned()]);
+    while let Some(directory) = directories.pop() {
+        for name in pass.names(&directory).await? {
+            let list = if name.ends_with('/') { &mut directories } else { &mut paths };
+            list.push(format!("{directory}{name}"));
+        }
+    }
+    Ok(paths)
+}
+
+async fn copy_object(
+    pass: &Pass<'_>,
+    base: &str,
+    path: &str,
+    rule: Rule,
+    is_new: bool,
+) -> Result<Outcome, Error> {
+    if BUILT_IN.contains(&&path[base.len()..]) {
+        return Ok(Outcome::Skipped);
+    }
+    let Some(source) = pass.source.object(path).await? else { return Ok(Outcome::Skipped) };
+    let existing = pass.target.object(path).await?;
+    let mut wanted = fields::writable(&source);
+    fields::remap(&mut wanted, &pass.ids.borrow());
+    match (rule, existing.as_ref()) {
+        (Rule::PlainUnless(field, _), existing) if fields::is_unset(&source[field]) => {
+            pass.reconcile(path, &wanted, existing).await
+        }
+        (Rule::Manual(advice) | Rule::PlainUnless(_, advice), None) => {
+            Ok(Outcome::Noted(Status::Manual, advice.into()))
+        }
+        (Rule::Manual(_) | Rule::PlainUnless(..) | Rule::Note(_), _) => Ok(Outcome::Skipped),
+        (Rule::Defaults, Some(existing)) => {
+            let is_untouched =
+                is_new || fields::entries(existing).all(|(_, value)| fields::is_unset(value));
+            pass.update(path, &wanted, existing, is_untouched || pass.options.overwrite).await
+        }
+        (Rule::Plain | Rule::Defaults, existing) => pass.reconcile(path, &wanted, existing).await,
+        (Rule::Policy, existing) => copy_policy(pass, path, &wanted, existing).await,
+        (Rule::AppRole, _) => copy_approle(pass, path, wanted, existing).await,
+        (Rule::User, existing) => copy_user(pass, path, wanted, existing).await,
+        (Rule::TransitKey, existing) => transit::copy(pass, base, &source, existing).await,
+    }
+}
+
+async fn copy_policy(
+    pass: &Pass<'_>,
+    path: &str,
+    source: &Value,
+    existing: Option<&Value>,
+) -> Result<Outcome, Error> {
+    let is_default = source["name"] == "default";
+    let names_by_id = |line: &str| {
+        line.replace(' ', "").contains(".id}}") && !line.contains("identity/entity/id/")
+    };
+    let is_built_in = is_default || source["name"] == "default-ceiling";
+    if !is_built_in && fields::text(source, "policy").lines().any(names_by_id) {
+        let advice = "a template inserts an entity, alias or group ID, and these IDs change; move \
+            the secrets that are named after one with 'kv move'";
+        pass.note(path, Status::Manual, advice);
+    }
+    let mut wanted = json!({"policy": source["policy"]});
+    // An OpenBao policy that expires must not become permanent.
+    if !fields::is_unset(&source["expiration"]) {
+        wanted["expiration"] = source["expiration"].clone();
+    }
+    match pass.reconcile(path, &wanted, existing).await? {
+        Outcome::Refused(_) if is_default => {
+            let advice = "the target keeps its own default policy; if you edited the source's, \
+                add your rules or use -overwrite";
+            Ok(Outcome::Noted(Status::Manual, advice.into()))
+        }
+        outcome => Ok(outcome),
+    }
+}
+
+/// The role ID is part of the same write, so an interruption cannot leave a random one.
+async fn copy_approle(
+    pass: &Pass<'_>,
+    path: &str,
+    mut wanted: Value,
+    mut existing: Option<Value>,
+) -> Result<Outcome, Error> {
+    let id_path = format!("{path}/role-id");
+    wanted["role_id"] = pass.source.object(&id_path).await?.unwrap_or_default()["role_id"].take();
+    if let Some(role) = &mut existing {
+        role["role_id"] = pass.target.object(&id_path).await?.unwrap_or_default()["role_id"].take();
+    }
+    if wanted["bind_secret_id"] == true {
+        let advice = "secret IDs cannot be exported; issue new ones, or register those that you \
+            know at the role's custom-secret-id";
+        pass.note(path, Status::Manual, advice);
+    }
+    pass.reconcile(path, &wanted, existing.as_ref()).await
+}
+
+async fn copy_user(
+    pass: &Pass<'_>,
+    path: &str,
+    mut wanted: Value,
+    existing: Option<&Value>,
+) -> Result<Outcome, Error> {
+    if existing.is_none() {
+        let mut password = [0; 32];
+        getrandom::fill(&mut password).map_err(Error::Random)?;
+        wanted["password"] = BASE64_STANDARD.encode(password).into();
+    }
+    let advice = "passwords cannot be exported; a copied user cannot log in until you set one";
+    pass.note(path, Status::Manual, advice);
+    pass.reconcile(path, &wanted, existing).await
+}
+
+/// Objects that every namespace has of its own.
+const BUILT_IN: &[&str] = &[
+    "sys/policies/acl/root",
+    "identity/oidc/assignment/allow_all",
+    "identity/oidc/key/default",
+    "identity/oidc/provider/default",
+];

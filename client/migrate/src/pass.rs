@@ -1,0 +1,237 @@
+//! One pass over both servers: what it may write, and how results reach the report.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_sdk::{Client, ErrorCode};
+use futures::{StreamExt, TryStreamExt, stream};
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::reader::Reader;
+use crate::{Error, Finding, Options, Phase, Progress, Report, Status, fields};
+
+pub(crate) struct Pass<'a> {
+    pub(crate) source: &'a Reader,
+    pub(crate) target: Reader,
+    pub(crate) options: &'a Options,
+    /// Maps the source's mount accessors, entity IDs and group IDs to the target's.
+    pub(crate) ids: RefCell<BTreeMap<String, String>>,
+    writer: &'a Client,
+    progress: Cell<Progress>,
+    on_progress: &'a dyn Fn(Progress),
+    report: RefCell<Report>,
+}
+
+/// What happened to one object.
+pub(crate) enum Outcome {
+    Equal,
+    /// It was written, or would be. The text describes the change.
+    Changed(String),
+    /// The described change needs `overwrite`.
+    Refused(String),
+    /// It was not copied, for the given reason.
+    Noted(Status, String),
+    Skipped,
+}
+
+impl<'a> Pass<'a> {
+    pub(crate) fn new(
+        source: &'a Reader,
+        target: &'a Client,
+        options: &'a Options,
+        phase: Phase,
+        on_progress: &'a dyn Fn(Progress),
+    ) -> Self {
+        Self {
+            source,
+            target: Reader::new(target.clone(), Error::Target),
+            options,
+            ids: RefCell::default(),
+            writer: target,
+            progress: Cell::new(Progress { phase, done: 0, found: 0 }),
+            on_progress,
+            report: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn into_report(self) -> Report {
+        self.report.into_inner()
+    }
+
+    /// Runs `copy` concurrently for the paths that are not excluded, and reports the outcomes.
+    pub(crate) async fn each(
+        &self,
+        paths: impl IntoIterator<Item = String>,
+        copy: impl AsyncFn(&str) -> Result<Outcome, Error>,
+    ) -> Result<(), Error> {
+        let paths: Vec<_> = paths.into_iter().filter(|path| !self.excludes(path)).collect();
+        self.progress.update(|old| Progress { found: old.found + paths.len(), ..old });
+        let copy = &copy;
+        let step = |path: String| async move {
+            if let Some(outcome) = self.tolerate(&path, copy(&path).await)? {
+                self.record(path, outcome);
+            }
+            self.progress.update(|old| Progress { done: old.done + 1, ..old });
+            (self.on_progress)(self.progress.get());
+            Ok::<(), Error>(())
+        };
+        let steps = stream::iter(paths).map(step);
+        steps.buffer_unordered(self.options.concurrency.get()).try_collect().await
+    }
+
+    /// Lists a directory of the source, and reports the names that only the target has.
+    pub(crate) async fn names(&self, directory: &str) -> Result<BTreeSet<String>, Error> {
+        if self.excludes(directory) {
+            return Ok(BTreeSet::new());
+        }
+        let Some(names) = self.tolerate(directory, self.source.list(directory).await)? else {
+            return Ok(BTreeSet::new());
+        };
+        let names = BTreeSet::from_iter(names);
+        let existing = self.tolerate(directory, self.target.list(directory).await)?;
+        for name in existing.iter().flatten().filter(|name| !names.contains(*name)) {
+            self.note_extra(&format!("{directory}{name}"));
+        }
+        Ok(names)
+    }
+
+    /// Creates an object, or updates it if it differs and `overwrite` is set.
+    pub(crate) async fn reconcile(
+        &self,
+        path: &str,
+        wanted: &Value,
+        existing: Option<&Value>,
+    ) -> Result<Outcome, Error> {
+        match existing {
+            Some(existing) => self.update(path, wanted, existing, self.options.overwrite).await,
+            None => {
+                self.write(path, &fields::request(wanted, &Value::Null)).await?;
+                Ok(Outcome::Changed("create".into()))
+            }
+        }
+    }
+
+    pub(crate) async fn update(
+        &self,
+        path: &str,
+        wanted: &Value,
+        existing: &Value,
+        is_allowed: bool,
+    ) -> Result<Outcome, Error> {
+        let Some(change) = fields::change(wanted, existing) else { return Ok(Outcome::Equal) };
+        if !is_allowed {
+            return Ok(Outcome::Refused(change));
+        }
+        self.write(path, &fields::request(wanted, existing)).await?;
+        Ok(Outcome::Changed(change))
+    }
+
+    /// Whether [`Self::write`] and [`Self::delete`] have any effect.
+    pub(crate) fn writes(&self) -> bool {
+        self.progress.get().phase == Phase::Copy
+    }
+
+    pub(crate) async fn write(&self, path: &str, body: &impl Serialize) -> Result<(), Error> {
+        if self.writes() {
+            Box::pin(self.writer.write(path, body)).await.map_err(Error::Target)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn delete(&self, path: &str) -> Result<(), Error> {
+        if self.writes() {
+            Box::pin(self.writer.delete(path)).await.map_err(Error::Target)?;
+        }
+        Ok(())
+    }
+
+    /// Finds an entity or group on the target. The API takes a write, which changes nothing.
+    pub(crate) async fn look_up(
+        &self,
+        namespace: &str,
+        kind: &str,
+        query: &Value,
+    ) -> Result<Option<Value>, Error> {
+        let path = format!("{namespace}identity/lookup/{kind}");
+        match Box::pin(self.writer.write(&path, query)).await.and_then(|found| found.value()) {
+            Ok(found) => Ok(Some(found).filter(Value::is_object)),
+            Err(error) if error.code() == Some(ErrorCode::NotFound) => Ok(None),
+            Err(error) => Err(Error::Target(error)),
+        }
+    }
+
+    /// Maps an ID to the target's, or to itself if its object is only planned.
+    pub(crate) fn map_id(&self, field: &str, source: &Value, target: Option<&Value>) {
+        let [old, new] = [source, target.unwrap_or(source)].map(|side| fields::text(side, field));
+        self.ids.borrow_mut().insert(old.into(), new.into());
+    }
+
+    pub(crate) fn mapped(&self, id: &Value) -> Option<String> {
+        self.ids.borrow().get(id.as_str()?).cloned()
+    }
+
+    pub(crate) fn excludes(&self, path: &str) -> bool {
+        let prefixes = self.options.exclude.iter();
+        prefixes
+            .filter_map(|prefix| path.strip_prefix(prefix.trim_matches('/')))
+            .any(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Turns an error into a finding, unless every further request would fail too.
+    pub(crate) fn tolerate<T>(
+        &self,
+        path: &str,
+        result: Result<T, Error>,
+    ) -> Result<Option<T>, Error> {
+        use ErrorCode::{DiskFull, NoLeader, Sealed, Unavailable};
+        let error = match result {
+            Ok(value) => return Ok(Some(value)),
+            Err(error) => error,
+        };
+        let (Error::Source(cause) | Error::Target(cause)) = &error else { return Err(error) };
+        let advice = match cause.code() {
+            Some(Unavailable | Sealed | NoLeader | DiskFull) => return Err(error),
+            Some(ErrorCode::PermissionDenied) => cause.advice(),
+            _ => "correct this and run again, or use -exclude",
+        };
+        let cause = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+        self.note(path, Status::Failed, &format!("{cause}; {advice}"));
+        Ok(None)
+    }
+
+    pub(crate) fn note(&self, path: &str, status: Status, message: &str) {
+        if !self.excludes(path) {
+            let finding = Finding { status, message: message.into(), path: path.into() };
+            self.report.borrow_mut().findings.insert(finding);
+        }
+    }
+
+    pub(crate) fn note_extra(&self, path: &str) {
+        let message = "only the target has this; delete it if it was removed from the source";
+        self.note(path, Status::Extra, message);
+    }
+
+    fn record(&self, path: String, outcome: Outcome) {
+        let verifies = self.progress.get().phase == Phase::Verify;
+        match outcome {
+            Outcome::Equal => self.report.borrow_mut().unchanged += 1,
+            Outcome::Changed(change) | Outcome::Refused(change) if verifies => {
+                let message = format!(
+                    "differs after the copy (pending: {change}); run again if the source changed, \
+                     or else check whether Conclave supports the setting"
+                );
+                self.note(&path, Status::Failed, &message);
+            }
+            Outcome::Changed(change) => {
+                self.report.borrow_mut().changes.insert(path, change);
+            }
+            Outcome::Refused(change) => {
+                let message = format!("the target differs; use -overwrite to {change}");
+                self.note(&path, Status::Conflict, &message);
+            }
+            Outcome::Noted(status, message) => self.note(&path, status, &message),
+            Outcome::Skipped => {}
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Read-only access to a server.
+
+use std::collections::BTreeMap;
+
+use conclave_sdk::{Client, ErrorCode, Operation};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::Error;
+
+/// A client that cannot write. A route that the server lacks reads as absent, because products and
+/// versions differ in their routes, and a dry run reads from mounts that do not exist yet.
+pub(crate) struct Reader {
+    client: Client,
+    side: fn(conclave_sdk::Error) -> Error,
+}
+
+impl Reader {
+    pub(crate) fn new(client: Client, side: fn(conclave_sdk::Error) -> Error) -> Self {
+        Self { client, side }
+    }
+
+    pub(crate) async fn object(&self, path: &str) -> Result<Option<Value>, Error> {
+        self.read(path).await
+    }
+
+    pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {
+        self.call(Operation::Read, path, BTreeMap::new()).await
+    }
+
+    /// The exact JSON text of a KV version, unless it is deleted.
+    pub(crate) async fn version(
+        &self,
+        path: &str,
+        number: u64,
+    ) -> Result<Option<Box<RawValue>>, Error> {
+        #[derive(Deserialize)]
+        struct Version {
+            data: Option<Box<RawValue>>,
+        }
+        let query = BTreeMap::from([("version".to_owned(), number.to_string())]);
+        let found = self.call::<Version>(Operation::Read, path, query).await?;
+        Ok(found.and_then(|version| version.data))
+    }
+
+    pub(crate) async fn list(&self, path: &str) -> Result<Vec<String>, Error> {
+        #[derive(Deserialize)]
+        struct Listing {
+            keys: Option<Vec<String>>,
+        }
+        let found = self.call::<Listing>(Operation::List, path, BTreeMap::new()).await?;
+        Ok(found.and_then(|listing| listing.keys).unwrap_or_default())
+    }
+
+    async fn call<T: DeserializeOwned>(
+        &self,
+        operation: Operation,
+        path: &str,
+        query: BTreeMap<String, String>,
+    ) -> Result<Option<T>, Error> {
+        let logical = self.client.logical();
+        match Box::pin(logical.call_with_query(operation, path, &query, None)).await {
+            Ok(response) if response.data.is_empty() => Ok(None),
+            Ok(response) => response.parse().map_err(self.side),
+            Err(error) if error.code() == Some(ErrorCode::NotFound) => Ok(None),
+            Err(error) => Err((self.side)(error)),
+        }
+    }
+}

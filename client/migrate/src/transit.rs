@@ -1,0 +1,114 @@
+//! Copies exportable transit keys with all their versions.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::pass::{Outcome, Pass};
+use crate::reader::Reader;
+use crate::{Error, Status, fields};
+
+pub(crate) async fn copy(
+    pass: &Pass<'_>,
+    mount: &str,
+    key: &Value,
+    existing: Option<&Value>,
+) -> Result<Outcome, Error> {
+    let name = fields::text(key, "name");
+    let has_backup = key["allow_plaintext_backup"] == true;
+    if key["exportable"] != true || !(has_backup || exported_type(key).is_some()) {
+        let advice = "the key cannot be exported; set exportable and allow_plaintext_backup on the \
+            source, which is permanent, or re-encrypt your data with a new key";
+        return Ok(Outcome::Noted(Status::Manual, advice.into()));
+    }
+    let mut change = "create".to_owned();
+    if let Some(existing) = existing {
+        if !is_copy(pass, mount, existing).await? {
+            let message = "the target has other key material, which is never overwritten; delete \
+                that key if no data depends on it";
+            return Ok(Outcome::Noted(Status::Conflict, message.into()));
+        }
+        change = match fields::change(&fields::pick(key, SETTINGS), existing) {
+            Some(change) if pass.options.overwrite => change,
+            Some(change) => return Ok(Outcome::Refused(change)),
+            None if key["latest_version"] == existing["latest_version"] => {
+                return Ok(Outcome::Equal);
+            }
+            None => "add versions".into(),
+        };
+    }
+    // Vault records the time of each backup, so only a pass that needs one requests it.
+    if pass.writes() {
+        let backup = if has_backup {
+            let response = pass.source.object(&format!("{mount}backup/{name}")).await?;
+            response.unwrap_or_default()["backup"].take()
+        } else {
+            assemble_backup(pass.source, mount, key).await?.into()
+        };
+        let body = json!({"backup": backup, "force": existing.is_some()});
+        pass.write(&format!("{mount}restore/{name}"), &body).await?;
+    }
+    Ok(Outcome::Changed(change))
+}
+
+/// Whether the target's latest version came from the source. Its random HMAC key identifies it.
+async fn is_copy(pass: &Pass<'_>, mount: &str, existing: &Value) -> Result<bool, Error> {
+    if existing["exportable"] != true {
+        return Ok(false);
+    }
+    let source = export(pass.source, mount, "hmac-key", existing).await?;
+    let target = export(&pass.target, mount, "hmac-key", existing).await?;
+    let latest = existing["latest_version"].to_string();
+    Ok(source[&latest].is_string() && source[&latest] == target[&latest])
+}
+
+async fn export(server: &Reader, mount: &str, part: &str, key: &Value) -> Result<Value, Error> {
+    let path = format!("{mount}export/{part}/{}", fields::text(key, "name"));
+    Ok(server.object(&path).await?.unwrap_or_default()["keys"].take())
+}
+
+/// The type's number in the backup format, if `export` returns all that a backup holds. It omits
+/// versions below `min_decryption_version` and the parameters of derivation.
+fn exported_type(key: &Value) -> Option<u8> {
+    match fields::text(key, "type") {
+        _ if key["derived"] == true || key["min_decryption_version"] != 1 => None,
+        "aes256-gcm96" => Some(0),
+        "chacha20-poly1305" => Some(5),
+        "aes128-gcm96" => Some(8),
+        _ => None,
+    }
+}
+
+/// Builds a backup of a key that allows only `export`.
+async fn assemble_backup(source: &Reader, mount: &str, key: &Value) -> Result<String, Error> {
+    let material = export(source, mount, "encryption-key", key).await?;
+    let hmac = export(source, mount, "hmac-key", key).await?;
+    let versions = fields::entries(&key["keys"]).map(|(number, created)| {
+        let time = Timestamp::from_second(created.as_i64().unwrap_or(0)).unwrap_or_default();
+        let version = json!({
+            "key": material[number], "hmac_key": hmac[number],
+            "creation_time": created, "time": time.to_string(),
+        });
+        (number, version)
+    });
+    let period_s = key["auto_rotate_period"].as_u64().unwrap_or(0);
+    let mut policy = fields::pick(key, SETTINGS);
+    policy["type"] = exported_type(key).into();
+    policy["latest_version"] = key["latest_version"].clone();
+    policy["auto_rotate_period"] = period_s.saturating_mul(1_000_000_000).into();
+    policy["keys"] = versions.collect();
+    Ok(BASE64_STANDARD.encode(json!({"policy": policy}).to_string()))
+}
+
+const SETTINGS: &[&str] = &[
+    "name",
+    "type",
+    "derived",
+    "exportable",
+    "allow_plaintext_backup",
+    "deletion_allowed",
+    "auto_rotate_period",
+    "min_available_version",
+    "min_decryption_version",
+    "min_encryption_version",
+];

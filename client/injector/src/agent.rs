@@ -17,8 +17,12 @@ pub(crate) struct Agent<'a> {
     pub(crate) files: BTreeMap<&'static str, String>,
     /// Connection settings. As variables, they also apply to commands that run in the container.
     pub(crate) environment: BTreeMap<&'static str, String>,
-    /// The directories that the agent shares with the application.
-    pub(crate) directories: BTreeSet<&'a str>,
+    /// The directories that the agent shares with the application, the default one first.
+    pub(crate) directories: Vec<&'a str>,
+    /// The paths of the tokens and secrets that the agent writes.
+    pub(crate) outputs: Vec<String>,
+    /// Whether the sidecar runs a caching proxy.
+    pub(crate) has_cache: bool,
 }
 
 impl<'a> Agent<'a> {
@@ -34,7 +38,10 @@ impl<'a> Agent<'a> {
         if agent.config_map.is_some() {
             return Ok(agent);
         }
-        let sink = |path: String, mode: u32| json!({"type": "file", "config": {"path": path, "mode": mode}});
+        let mut sink = |path: String, mode: u32| {
+            agent.outputs.push(path.clone());
+            json!({"type": "file", "config": {"path": path, "mode": mode}})
+        };
         let mut sinks = vec![sink(format!("{HOME}/.vault-token"), 0o600)];
         if annotations.flag("agent-inject-token")? == Some(true) {
             // The application may run as another user.
@@ -53,7 +60,8 @@ impl<'a> Agent<'a> {
         });
         agent.files.insert("config-init.json", config.to_string());
         config["exit_after_auth"] = false.into();
-        if annotations.flag("agent-cache-enable")? == Some(true) {
+        agent.has_cache = annotations.flag("agent-cache-enable")? == Some(true);
+        if agent.has_cache {
             let port = annotations.number("agent-cache-listener-port")?.unwrap_or(8200);
             let use_token = annotations.text("agent-cache-use-auto-auth-token").unwrap_or("true");
             config["cache"] = json!({ "use_auto_auth_token": use_token });
@@ -107,8 +115,9 @@ impl<'a> Agent<'a> {
             let keep_case = annotations.flag(&own("preserve-secret-case"))?.or(keep_case);
             let file = if keep_case == Some(true) { name.to_string() } else { name.to_lowercase() };
             let file = annotations.text(&own("agent-inject-file")).unwrap_or(&file);
+            let destination = format!("{directory}/{file}");
             let mut template = json!({
-                "destination": format!("{directory}/{file}"),
+                "destination": destination,
                 "perms": annotations.text(&own("agent-inject-perms")).unwrap_or("0644"),
                 "command": annotations.text(&own("agent-inject-command")),
                 "error_on_missing_key": annotations.flag(&own("error-on-missing-key"))?,
@@ -129,6 +138,7 @@ impl<'a> Agent<'a> {
                 }
             }
             templates.push(without_nulls(template));
+            self.outputs.push(destination);
         }
         Ok(templates)
     }
@@ -144,7 +154,9 @@ impl<'a> Agent<'a> {
         if !directory.starts_with('/') {
             return Err(invalid(name, "must be an absolute path other than /"));
         }
-        self.directories.insert(directory);
+        if !self.directories.contains(&directory) {
+            self.directories.push(directory);
+        }
         Ok(directory)
     }
 }

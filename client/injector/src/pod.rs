@@ -28,27 +28,12 @@ pub(crate) fn patch(
     volumes.add_private(spec, annotations, &agent)?;
 
     let common = container(spec, annotations, defaults, &agent, &volumes.mounts)?;
-    let named = |name: &str, config: &str| {
-        let extension = if agent.config_map.is_some() { "hcl" } else { "json" };
-        let mut container = common.clone();
-        container["name"] = name.into();
-        container["args"] = json!([format!("-config={CONFIG_DIRECTORY}/{config}.{extension}")]);
-        container
-    };
-    if annotations.flag("agent-pre-populate")? != Some(false) {
+    let (init, sidecar) = agent_containers(annotations, &agent, &common)?;
+    if let Some(init) = init {
         let is_first = annotations.flag("agent-init-first")? == Some(true);
-        let position = if is_first { 0 } else { init_containers.len() };
-        init_containers.insert(position, named("vault-agent-init", "config-init"));
+        init_containers.insert(if is_first { 0 } else { init_containers.len() }, init);
     }
-    if annotations.flag("agent-pre-populate-only")? != Some(true) {
-        let mut sidecar = named("vault-agent", "config");
-        if annotations.flag("agent-revoke-on-shutdown")? == Some(true) {
-            let grace = annotations.number("agent-revoke-grace")?.unwrap_or(5);
-            let script = format!("sleep {grace} && vault token revoke -self");
-            sidecar["lifecycle"]["preStop"]["exec"]["command"] = json!(["sh", "-c", script]);
-        }
-        containers.push(sidecar);
-    }
+    containers.extend(sidecar);
 
     let mut metadata = pod["metadata"]["annotations"].clone();
     metadata[format!("{PREFIX}agent-inject-status")] = "injected".into();
@@ -65,6 +50,42 @@ pub(crate) fn patch(
     ];
     let fields = fields.into_iter().filter(|(_, value)| !value.is_null());
     Ok(fields.map(|(path, value)| json!({ "op": "add", "path": path, "value": value })).collect())
+}
+
+/// The agent's entries in `initContainers` and in `containers`.
+fn agent_containers(
+    annotations: &mut Annotations,
+    agent: &Agent,
+    common: &Value,
+) -> Result<(Option<Value>, Option<Value>), String> {
+    let named = |name: &str, config: &str| {
+        let extension = if agent.config_map.is_some() { "hcl" } else { "json" };
+        let mut container = common.clone();
+        container["name"] = name.into();
+        container["args"] = json!([format!("-config={CONFIG_DIRECTORY}/{config}.{extension}")]);
+        container
+    };
+    let pre_populates = annotations.flag("agent-pre-populate")? != Some(false);
+    let init = pre_populates.then(|| named("vault-agent-init", "config-init"));
+    if annotations.flag("agent-pre-populate-only")? == Some(true) {
+        return Ok((init, None));
+    }
+    let mut sidecar = named("vault-agent", "config");
+    if annotations.flag("agent-revoke-on-shutdown")? == Some(true) {
+        let grace = annotations.number("agent-revoke-grace")?.unwrap_or(5);
+        let script = format!("sleep {grace} && vault token revoke -self");
+        sidecar["lifecycle"]["preStop"]["exec"]["command"] = json!(["sh", "-c", script]);
+    }
+    if !(pre_populates && agent.has_cache) {
+        return Ok((init, Some(sidecar)));
+    }
+    // With a cache, the leases that the application starts with must be the ones that are renewed.
+    // So one agent does both jobs: Kubernetes waits for its probe, and then keeps it running.
+    let probe = Vec::from_iter(["ls"].into_iter().chain(agent.outputs.iter().map(String::as_str)));
+    sidecar["restartPolicy"] = "Always".into();
+    sidecar["startupProbe"] =
+        json!({ "exec": { "command": probe }, "periodSeconds": 1, "failureThreshold": 600 });
+    Ok((Some(sidecar), None))
 }
 
 /// The pod's volumes, and the agent's mounts of them.

@@ -91,7 +91,24 @@ fn each_secret_has_its_own_file_and_options() {
         {"destination": "/etc/tls/Key.pem", "perms": "0400", "source": "/templates/tls"},
     ]);
     assert_eq!(config(&pod)["template"], expected);
-    assert_eq!(pod["spec"]["containers"][1]["volumeMounts"][0]["mountPath"], "/etc/tls");
+    let mounts = json!([
+        {"name": "vault-secrets", "mountPath": "/vault/secrets"},
+        {"name": "vault-secrets-custom-1", "mountPath": "/etc/tls"},
+    ]);
+    assert_eq!(pod["spec"]["containers"][1]["volumeMounts"], mounts);
+}
+
+#[test]
+fn with_a_cache_one_agent_holds_the_leases() {
+    let cache = ("agent-cache-enable", "true");
+    let spec = &mutated(&[cache, ("agent-inject-secret-db", "database/creds/web")])["spec"];
+    assert_eq!(names(&spec["initContainers"]), ["migrate", "vault-agent"]);
+    assert_eq!(names(&spec["containers"]), ["app", "logs"]);
+    let probe = json!(["ls", "/home/vault/.vault-token", "/vault/secrets/db"]);
+    assert_eq!(spec["initContainers"][1]["startupProbe"]["exec"]["command"], probe);
+
+    let spec = &mutated(&[cache, ("agent-pre-populate", "false")])["spec"];
+    assert_eq!(names(&spec["containers"]), ["app", "logs", "vault-agent"]);
 }
 
 #[test]

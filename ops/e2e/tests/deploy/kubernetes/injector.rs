@@ -10,22 +10,16 @@ use crate::{items, manual, reserved_port, text, wait_for_path, yaml};
 
 const PODS: &str = "/api/v1/namespaces/shop/pods";
 
-pub(super) fn the_injected_agent_writes_and_updates_secrets(release: &Release) {
+pub(super) fn the_init_container_writes_secrets(release: &Release) {
     let Release { admin, kube, kubelet, .. } = release;
     route_to_webhook(kube, kubelet.ports["conclave-injector-0:8080"]);
     wait_for("the webhook to reject a pod without a role", || {
         let (_, reply) = kube.request(ApiServer::ADMIN, "POST", PODS, example(&[("role", "")]));
         text(&reply["message"]).contains("vault.hashicorp.com/role is required").then_some(())
     });
-    let port = reserved_port();
     let manifest = example(&[
         ("agent-inject-secret-plain", "secret/data/shop/database"),
         ("agent-inject-token", "true"),
-        ("agent-cache-enable", "true"),
-        ("agent-cache-listener-port", &port.to_string()),
-        ("agent-revoke-on-shutdown", "true"),
-        ("agent-revoke-grace", "0"),
-        ("template-static-secret-render-interval", "1s"),
     ]);
     let pod = kubelet.pod(kube, kube.create(PODS, manifest));
     let spec = &pod.object["spec"];
@@ -37,15 +31,36 @@ pub(super) fn the_injected_agent_writes_and_updates_secrets(release: &Release) {
     run(&mut pod.command(named(&spec["initContainers"], "vault-agent-init")));
     assert_eq!(read("database"), "PASSWORD=correct-horse\n");
     assert!(read("plain").starts_with("data: map[password:correct-horse]\nmetadata: "));
-    let init_token = read("token");
-    admin.with_token(&init_token).get("secret/data/shop/database");
+    admin.with_token(&read("token")).get("secret/data/shop/database");
+}
 
-    let sidecar = named(&spec["containers"], "vault-agent");
-    let _sidecar = Service::start(&mut pod.command(sidecar), port, &pod.root.join("log"));
+pub(super) fn a_caching_sidecar_starts_first_and_updates_secrets(release: &Release) {
+    let Release { admin, kube, kubelet, .. } = release;
+    let port = reserved_port();
+    let mut manifest = example(&[
+        ("agent-inject-token", "true"),
+        ("agent-cache-enable", "true"),
+        ("agent-cache-listener-port", &port.to_string()),
+        ("agent-revoke-on-shutdown", "true"),
+        ("agent-revoke-grace", "0"),
+        ("template-static-secret-render-interval", "1s"),
+    ]);
+    manifest["metadata"]["name"] = "cached".into();
+    let pod = kubelet.pod(kube, kube.create(PODS, manifest));
+    let read = |name| std::fs::read_to_string(pod.root.join("vault/secrets").join(name)).unwrap();
+    let sidecar = named(&pod.object["spec"]["initContainers"], "vault-agent");
+    assert_eq!(sidecar["restartPolicy"], "Always");
+    let mut agent = pod.command(sidecar);
+    let mut probe = pod.exec(sidecar, items(&sidecar["startupProbe"]["exec"]["command"]));
+    let mut has_started = || probe.output().unwrap().status.success();
+    assert!(!has_started());
+
+    let _sidecar = Service::start(&mut agent, port, &pod.root.join("log"));
+    wait_for("the startup probe", || has_started().then_some(()));
+    assert_eq!(read("database"), "PASSWORD=correct-horse\n");
+    let token = read("token");
     let proxy = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
     wait_for_path(&proxy, "secret/data/shop/database");
-    let token =
-        wait_for("the sidecar's token", || Some(read("token")).filter(|t| *t != init_token));
     admin.post("secret/data/shop/database", json!({"data": {"password": "rotated"}}));
     wait_for("the new password", || (read("database") == "PASSWORD=rotated\n").then_some(()));
 

@@ -37,6 +37,7 @@ fn the_chart_serves_logins_tokens_pods_and_operators() {
 
     operators::external_secrets(&release);
     operators::csi_provider(&release);
-    injector::the_injected_agent_writes_and_updates_secrets(&release);
+    injector::the_init_container_writes_secrets(&release);
+    injector::a_caching_sidecar_starts_first_and_updates_secrets(&release);
     operators::cert_manager(&release);
 }

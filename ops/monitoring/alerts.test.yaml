@@ -25,3 +25,19 @@ tests:
           - { labels: '{alertname="ConclaveBackupOverdue"}', value: 1 }
           - { labels: '{alertname="ConclaveNoLeader"}', value: 1 }
           - { labels: '{alertname="ConclaveSealed"}', value: 1 }
+  # The outdated values of a sealed node neither hide an alert nor raise one.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_core_sealed{job="conclave", instance="a"}', values: 1x10 }
+      - { series: 'conclave_autopilot_failure_tolerance{job="conclave", instance="a"}', values: 1x10 }
+      - { series: 'conclave_backup_interval_seconds{job="conclave", instance="a"}', values: 300x10 }
+      - { series: 'conclave_backup_age_seconds{job="conclave", instance="a"}', values: 900+60x10 }
+      - { series: 'conclave_core_sealed{job="conclave", instance="b"}', values: 0x10 }
+      - { series: 'conclave_autopilot_failure_tolerance{job="conclave", instance="b"}', values: 0x10 }
+      - { series: 'conclave_autopilot_healthy{job="conclave", instance="b"}', values: 0x10 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="ConclaveNoFailureTolerance"}', value: 1 }
+          - { labels: '{alertname="ConclaveSealed"}', value: 1 }

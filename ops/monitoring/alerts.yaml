@@ -20,9 +20,10 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has no leader."
+      # A sealed node keeps its last view of the members and the backups, so two rules leave it out.
       - alert: ConclaveNoFailureTolerance
         expr: >-
-          max by (job) (conclave_autopilot_failure_tolerance) == 0
+          max by (job) (conclave_autopilot_failure_tolerance unless on (job, instance) conclave_core_sealed == 1) == 0
           and max by (job) (conclave_autopilot_healthy) == 0
         for: 5m
         labels: { severity: critical }
@@ -65,7 +66,9 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from the cluster time."
       - alert: ConclaveBackupOverdue
-        expr: max by (job, name) (conclave_backup_age_seconds / conclave_backup_interval_seconds) > 2
+        expr: >-
+          max by (job, name) (conclave_backup_age_seconds / conclave_backup_interval_seconds
+          unless on (job, instance) conclave_core_sealed == 1) > 2
         for: 5m
         labels: { severity: critical }
         annotations:

@@ -1,6 +1,7 @@
 //! Access tokens from Microsoft Entra ID and from managed identities.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures::lock::Mutex;
 use http::Request;
@@ -148,7 +149,8 @@ pub async fn managed_identity_token(
         }
         None => {
             let path = format!("identity/oauth2/token?api-version=2018-02-01&{query}");
-            instance_metadata(cloud, &path).await?
+            let is_updating = |error: &Error| matches!(error.status, 404 | 410);
+            cloud.retry(UPDATE_PATIENCE, is_updating, || instance_metadata(cloud, &path)).await?
         }
     };
     Token::parse(cloud, body.as_bytes())
@@ -167,6 +169,8 @@ pub async fn instance_metadata(cloud: &Cloud, path: &str) -> Result<String, Erro
     cloud.metadata(request.header("metadata", "true")).await
 }
 
+/// How long to wait while the instance metadata service is being updated.
+const UPDATE_PATIENCE: Duration = Duration::from_secs(10);
 const JWT_BEARER: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 const PUBLIC: [&str; 4] =
     ["login.microsoftonline.com", "management.azure.com", "graph.microsoft.com", "vault.azure.net"];

@@ -31,6 +31,7 @@ impl Error {
         self.status == 429
             || self.code.contains("Throttl")
             || matches!(self.code.as_str(), "RequestLimitExceeded" | "SlowDown")
+            || GOOGLE_RATE_LIMITS.contains(&self.code.as_str())
     }
 
     /// Whether the object does not exist.
@@ -73,7 +74,10 @@ fn code_and_detail(body: &str) -> (String, String) {
     let first = |pointers: &[&str]| {
         pointers.iter().find_map(|pointer| json.pointer(pointer)?.as_str()).unwrap_or_default()
     };
+    // Compute Engine, Storage and BigQuery give a reason, and not always a status.
+    let reason = first(&["/error/errors/0/reason"]);
     let code = first(&["/error/status", "/error/code", "/error", "/__type"]);
+    let code = if code.is_empty() || GOOGLE_RATE_LIMITS.contains(&reason) { reason } else { code };
     let detail = first(&["/error/message", "/error_description", "/message", "/Message"]);
     (code.rsplit('#').next().unwrap_or_default().to_owned(), detail.to_owned())
 }
@@ -105,5 +109,7 @@ impl From<http::Error> for Error {
     }
 }
 
+/// They come with status 403.
+const GOOGLE_RATE_LIMITS: [&str; 2] = ["rateLimitExceeded", "userRateLimitExceeded"];
 const DETAIL_MAX: usize = 400;
 const CREDENTIAL_BYTES_MIN: usize = 20;

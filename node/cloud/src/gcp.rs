@@ -60,18 +60,21 @@ impl Source {
         }
     }
 
-    /// Reads a credentials file.
+    /// Takes the contents or the path of a credentials file.
     ///
     /// # Errors
     /// It cannot be read, or as [`from_json`](Self::from_json).
-    pub fn from_file(path: &str) -> Result<Self, Error> {
-        Self::from_json(&read_text(path)?).map_err(|error| error.context(path))
+    pub fn from_setting(setting: &str) -> Result<Self, Error> {
+        if setting.contains('{') {
+            return Self::from_json(setting);
+        }
+        Self::from_json(&read_text(setting)?).map_err(|error| error.context(setting))
     }
 
     /// The credentials that the environment names, or `Ambient` if only the metadata server remains.
     ///
     /// # Errors
-    /// As [`from_file`](Self::from_file).
+    /// As [`from_setting`](Self::from_setting).
     pub fn from_environment(cloud: &Cloud) -> Result<Self, Error> {
         let gcloud = || {
             let home = cloud.variable("HOME")?;
@@ -80,8 +83,7 @@ impl Source {
         };
         let variables = ["GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS"];
         match cloud.setting("", &variables).or_else(gcloud) {
-            Some(contents) if contents.contains('{') => Self::from_json(&contents),
-            Some(path) => Self::from_file(&path),
+            Some(setting) => Self::from_setting(&setting),
             None => Ok(Self::Ambient),
         }
     }

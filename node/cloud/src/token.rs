@@ -58,7 +58,9 @@ impl Assertion {
 /// Reads a UTF-8 or UTF-16 file, without its byte order mark and surrounding whitespace.
 pub(crate) fn read_text(path: &str) -> Result<Zeroizing<String>, Error> {
     let bytes = std::fs::read(path).map(Zeroizing::new);
-    let bytes = bytes.map_err(|error| Error::other(format!("cannot read {path}: {error}")))?;
+    // A token or an encoded key is sometimes given in place of its path.
+    let name = if path.len() > QUOTED_PATH_BYTES_MAX { "the credentials file" } else { path };
+    let bytes = bytes.map_err(|error| Error::other(format!("cannot read {name}: {error}")))?;
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16_lossy(&units)
@@ -85,3 +87,4 @@ pub(crate) fn parse_expiry(text: &str) -> Result<u64, Error> {
 
 /// Metadata services renew their credentials about five minutes before expiry.
 const REFRESH_MARGIN_MS: u64 = 180_000;
+const QUOTED_PATH_BYTES_MAX: usize = 200;

@@ -211,11 +211,31 @@ async fn errors_have_the_code_and_no_secret() {
         r#"{"__type": "kms#Denied", "message": "bad SECRET."}"#,
         r#"{"error": {"code": "Denied", "message": "bad SECRET."}}"#,
         r#"{"error": {"code": 403, "status": "Denied", "message": "bad SECRET."}}"#,
+        r#"{"error": {"code": 403, "errors": [{"reason": "Denied"}], "message": "bad SECRET."}}"#,
         r#"{"error": "Denied", "error_description": "bad SECRET."}"#,
     ] {
         let (_, cloud) = Script::new(&[(403, &body.replace("SECRET", secret))], &[]);
         let error = cloud.json(Method::GET, LOCAL, secret, None).await.unwrap_err();
         assert_eq!(error.to_string(), "localhost returned 403 Denied: bad [redacted].");
+    }
+}
+
+#[tokio::test]
+async fn transient_failures_with_a_client_error_status_are_retried() {
+    let limited = r#"{"error": {"status": "PERMISSION_DENIED",
+        "errors": [{"reason": "rateLimitExceeded"}]}}"#;
+    let responses = [(403, limited), (200, "7"), (404, ""), (410, ""), (200, TOKEN)];
+    let (_, cloud) = Script::new(&responses, &[("AZURE_POD_IDENTITY_AUTHORITY_HOST", LOCAL)]);
+    assert_eq!(cloud.json(Method::POST, LOCAL, "", None).await, Ok(json!(7)));
+    let token = azure::managed_identity_token(&cloud, "api", ("client_id", "")).await.unwrap();
+    assert_eq!(*token.value, "token");
+}
+
+#[test]
+fn a_credential_in_place_of_a_path_is_not_quoted() {
+    for setting in ["c2VjcmV0".repeat(40), "\u{feff}{\"private_key\": \"c2VjcmV0\"}".into()] {
+        let error = gcp::Source::from_setting(&setting).err().unwrap();
+        assert!(!error.message.contains("c2VjcmV0"), "{error}");
     }
 }
 

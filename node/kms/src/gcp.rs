@@ -29,8 +29,7 @@ impl CloudKms {
         );
         let source = match settings.optional("credentials", &["GOOGLE_CREDENTIALS"]) {
             None => Ok(Source::Ambient),
-            Some(json) if json.trim_start().starts_with('{') => Source::from_json(&json),
-            Some(path) => Source::from_file(&path),
+            Some(setting) => Source::from_setting(&setting),
         };
         let source = source.map_err(|error| format!("`credentials`: {error}"))?;
         Ok(Self { cloud: settings.cloud.clone(), identity: Identity::new(source), key_url })

@@ -41,8 +41,7 @@ impl Gcp {
     async fn body(&self, cloud: Cloud) -> Result<Value, CloudError> {
         let source = match &self.credentials {
             _ if self.kind.as_deref() == Some("gce") => Source::Ambient,
-            Some(contents) if contents.contains('{') => Source::from_json(contents)?,
-            Some(path) => Source::from_file(path.trim_start_matches('@'))?,
+            Some(setting) => Source::from_setting(setting.trim_start_matches('@'))?,
             None => Source::from_environment(&cloud)?,
         };
         let account = self.service_account.as_deref();

@@ -225,5 +225,5 @@ impl Google {
 }
 
 fn error(code: u16, status: &str) -> (u16, Value) {
-    (code, json!({"error": {"code": code, "status": status}}))
+    (code, json!({"error": {"code": code, "status": status, "message": status}}))
 }

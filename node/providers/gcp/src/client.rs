@@ -88,6 +88,11 @@ pub(crate) fn account_path(project: &str, account: &str) -> String {
     format!("v1/projects/{}/serviceAccounts/{}", escape(project), escape(account))
 }
 
+/// IAM reports an account or key that it has not replicated yet as missing or as forbidden.
+pub(crate) fn may_be_missing(error: &Error) -> bool {
+    error.is_not_found() || error.status == 403 && error.message.contains("may not exist")
+}
+
 pub(crate) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }

@@ -33,6 +33,9 @@ settings! {
         public_key: PublicKey = 8,
         #[serde(skip)]
         private_key: Secret = 9,
+        /// Those of `bindings` that a static account already had when they were written.
+        #[serde(skip)]
+        prior_bindings: Bindings = 10,
     }
 }
 
@@ -43,11 +46,7 @@ pub(crate) async fn write(mut cx: Context<'_>, body: AccountRequest) -> Result<(
     let mut account = old.clone().unwrap_or_else(new);
     account.update(body)?;
     account.check(row.starts_with("roleset/"), old.as_ref())?;
-    // A policy that cannot be read could not be cleaned up either.
     let client = connect::<EngineConfig>(&mut cx).await?;
-    for name in account.bindings.0.keys() {
-        Resource::parse(name)?.policy(&client).await?;
-    }
     if account.is_roleset() && old.as_ref().is_none_or(|old| old.bindings != account.bindings) {
         account.plan_service_account(&mut cx).await?;
     } else if old.is_none() {
@@ -55,6 +54,15 @@ pub(crate) async fn write(mut cx: Context<'_>, body: AccountRequest) -> Result<(
         (account.service_account_email, account.unique_id) = (found.email, found.unique_id);
         account.service_account_project = found.project_id;
         account.plan_key(&mut cx).await?;
+    }
+    account.prior_bindings.0.clear();
+    for (name, roles) in &account.bindings.0 {
+        // This also refuses a policy that cannot be read, and so could not be cleaned up.
+        let email = &account.service_account_email;
+        let held = Resource::parse(name)?.held_roles(&client, email, roles).await?;
+        if !account.is_roleset() {
+            account.prior_bindings.0.insert(name.clone(), List(held));
+        }
     }
     rollout::begin(&mut cx, &row, Some(account))
 }
@@ -96,6 +104,16 @@ impl Account {
 
     pub(crate) fn path(&self) -> String {
         account_path(&self.service_account_project, &self.service_account_email)
+    }
+
+    /// What to undo if this version never becomes current.
+    pub(crate) fn without_prior_bindings(mut self) -> Self {
+        for (name, List(roles)) in &mut self.bindings.0 {
+            if let Some(prior) = self.prior_bindings.0.get(name) {
+                roles.retain(|role| !prior.has(role));
+            }
+        }
+        self
     }
 
     /// A JSON key file as Google's libraries read it.

@@ -1,5 +1,7 @@
 //! Access tokens, and keys with their leases. A lease's private data is its public key.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use conclave_cloud::gcp::Key;
@@ -9,7 +11,7 @@ use conclave_mount::{
     Context, EFFECT_LIMIT_MAX, EngineError, Issued, Json, Lease, NewLease, Reply,
 };
 use conclave_provider::rotation::PATIENCE;
-use conclave_provider::{decode, existing, require};
+use conclave_provider::{decode, existing, make_uuid, require};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::EngineConfig;
 use super::accounts::{Account, row};
 use crate::access::{ROW, cloud, connect};
+use crate::client::may_be_missing;
 use crate::keys::{self, PublicKey};
 
 #[derive(Serialize, JsonSchema)]
@@ -83,8 +86,7 @@ pub(crate) async fn key(
         ..NewLease::default()
     };
     Ok(cx.issue(lease, EFFECT_LIMIT_MAX, async move {
-        let id =
-            client.cloud.retry(PATIENCE, Error::is_not_found, || public.upload(&client)).await?;
+        let id = client.cloud.retry(PATIENCE, may_be_missing, || public.upload(&client)).await?;
         let private_key_data =
             BASE64_STANDARD.encode(account.key_file(&client.endpoints, &id, &private));
         (public.id, public.certificate) = (id, String::new());
@@ -95,14 +97,36 @@ pub(crate) async fn key(
 
 /// Fails once the key is gone, for example with its roleset's service account.
 pub(crate) async fn renew(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
+    // Agents renew at once, when Google may not show the key yet.
+    if is_replicating(lease) {
+        return Ok(());
+    }
     let PublicKey { account, id, .. } = decode(&lease.private)?;
     connect::<EngineConfig>(&mut cx).await?.get("iam", &format!("{account}/keys/{id}")).await?;
     Ok(())
 }
 
+/// A new key is deleted again later, because Google may wrongly report it as missing.
 pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
-    let client = connect::<EngineConfig>(&mut cx).await?;
-    Ok(decode::<PublicKey>(&lease.private)?.delete(&client).await?)
+    let key: PublicKey = decode(&lease.private)?;
+    key.delete(&connect::<EngineConfig>(&mut cx).await?).await?;
+    if is_replicating(lease) {
+        let job = format!("revoked-keys/{}", make_uuid(&cx));
+        cx.store(&job, &key)?;
+        cx.schedule(&job, REPLICATION_TIME_MAX)?;
+    }
+    Ok(())
+}
+
+/// The job that [`revoke`] schedules. Its row has the job's name.
+pub(crate) async fn delete_again(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let Some(key) = cx.load::<PublicKey>(&cx.request.path)? else { return Ok(()) };
+    key.delete(&connect::<EngineConfig>(&mut cx).await?).await?;
+    cx.delete(&cx.request.path)
+}
+
+fn is_replicating(lease: &Lease) -> bool {
+    Duration::from_millis(lease.now_ms.saturating_sub(lease.issued_ms)) < REPLICATION_TIME_MAX
 }
 
 impl TokenResponse {
@@ -118,3 +142,5 @@ impl TokenResponse {
 fn load(cx: &mut Context<'_>) -> Result<(Account, EngineConfig), EngineError> {
     Ok((existing(cx, &row(cx))?, cx.load(ROW)?.unwrap_or_default()))
 }
+
+const REPLICATION_TIME_MAX: Duration = Duration::from_secs(300);

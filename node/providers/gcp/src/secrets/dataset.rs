@@ -47,7 +47,7 @@ pub(crate) async fn set_member(
 }
 
 /// BigQuery returns these roles only under their old names.
-fn legacy_name(role: &str) -> &str {
+pub(crate) fn legacy_name(role: &str) -> &str {
     match role {
         "roles/bigquery.dataViewer" => "READER",
         "roles/bigquery.dataEditor" => "WRITER",

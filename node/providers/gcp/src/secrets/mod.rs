@@ -65,6 +65,7 @@ pub fn engine() -> Router {
         ])
         .job(ROOT, run::<RootKey<EngineConfig>>)
         .job("rollout/*row", rollout::run)
+        .job("revoked-keys/:id", credentials::delete_again)
         .on_renew(credentials::renew)
         .on_revoke(credentials::revoke)
 }

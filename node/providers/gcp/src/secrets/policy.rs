@@ -44,7 +44,27 @@ impl Resource {
         })
     }
 
-    pub(crate) async fn policy(&self, client: &Client) -> Result<Value, Error> {
+    /// Those of `roles` that a service account has without a condition.
+    pub(crate) async fn held_roles(
+        &self,
+        client: &Client,
+        email: &str,
+        roles: &[String],
+    ) -> Result<Vec<String>, Error> {
+        let (policy, member) =
+            (self.policy(client).await?, json!(format!("serviceAccount:{email}")));
+        let entries = items(&policy[if self.is_dataset { "access" } else { "bindings" }]);
+        let grants = |entry: &Value, role: &str| match self.is_dataset {
+            true => entry["role"] == dataset::legacy_name(role) && entry["userByEmail"] == email,
+            false => entry["role"] == role && items(&entry["members"]).contains(&member),
+        };
+        let is_held = |role: &&String| {
+            entries.iter().any(|entry| entry["condition"].is_null() && grants(entry, role))
+        };
+        Ok(roles.iter().filter(is_held).cloned().collect())
+    }
+
+    async fn policy(&self, client: &Client) -> Result<Value, Error> {
         let options = json!({"options": {"requestedPolicyVersion": 3}});
         let (method, suffix, body) = match self.service {
             _ if self.is_dataset => (Method::GET, dataset::QUERY, None),

@@ -16,7 +16,7 @@ use super::EngineConfig;
 use super::accounts::Account;
 use super::policy::Resource;
 use crate::access::connect;
-use crate::client::Client;
+use crate::client::{Client, may_be_missing};
 
 /// Its row has the job's name.
 #[derive(Message)]
@@ -36,7 +36,7 @@ pub(crate) fn begin(
 ) -> Result<(), EngineError> {
     let job = format!("rollout/{row}");
     let Rollout { pending, mut retired } = cx.load(&job)?.unwrap_or_default();
-    retired.extend(pending);
+    retired.extend(pending.map(Account::without_prior_bindings));
     if next.is_none() {
         retired.extend(cx.load::<Account>(row)?);
         cx.delete(row)?;
@@ -67,7 +67,9 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
         }
         Err(refusal) if refusal.code == ErrorCode::InvalidRequest => {
             // Without a unique ID, the service account itself was refused and nothing exists.
-            rollout.retired.extend(Some(next).filter(|next| !next.unique_id.is_empty()));
+            if !next.unique_id.is_empty() {
+                rollout.retired.push(next.without_prior_bindings());
+            }
             cx.schedule(job, Duration::ZERO)?;
             cx.commit_on_error();
         }
@@ -85,7 +87,9 @@ async fn create(client: &Client, account: &mut Account, row: &str) -> Result<(),
         let created = match client.post("iam", &path, &body).await {
             Err(Error { status: 409, .. }) => {
                 let path = account.path();
-                patiently(client, true, || client.get("iam", &path)).await?
+                // An earlier attempt created it, so no failure counts as a refusal.
+                let found = patiently(client, true, || client.get("iam", &path)).await;
+                found.map_err(|error| EngineError::new(ErrorCode::Internal, error.message))?
             }
             created => created?,
         };
@@ -112,7 +116,8 @@ async fn patiently<T, F: Future<Output = Result<T, Error>>>(
         let is_unknown_member = error.status == 400 && error.message.contains("Service account");
         is_new && (error.is_not_found() || is_unknown_member)
     };
-    match client.cloud.retry(PATIENCE, is_invisible, attempt).await {
+    let is_transient = |error: &Error| is_invisible(error) || is_new && may_be_missing(error);
+    match client.cloud.retry(PATIENCE, is_transient, attempt).await {
         Err(error) if is_invisible(&error) => {
             let message = "the service account is not visible yet; the change continues by itself";
             Err(EngineError::new(ErrorCode::Internal, format!("{message}: {error}")))

@@ -85,8 +85,9 @@ async fn only_the_key_of_a_lease_is_revoked() {
             .unwrap();
     }
     assert_eq!(inventory(&google).2[1]["role"], "roles/editor");
-    let (issued, lease) = issue(&mut mount, "static-account/app/key").await;
+    let (issued, mut lease) = issue(&mut mount, "static-account/app/key").await;
     assert_eq!(lease.expires_ms - lease.now_ms, 60_000);
+    lease.now_ms += 300_000;
     let file = BASE64_STANDARD.decode(issued["private_key_data"].as_str().unwrap()).unwrap();
     let key = Key::parse(&String::from_utf8(file).unwrap()).unwrap();
     mount.read("static-account/app/key").await.unwrap();
@@ -96,6 +97,37 @@ async fn only_the_key_of_a_lease_is_revoked() {
     assert!(key.token(&cloud, "read").await.is_err() && mount.renew(&lease).await.is_err());
     mount.call(Operation::Delete, "static-account/app", &Value::Null).await.unwrap();
     assert_eq!(inventory(&google), before);
+}
+
+#[tokio::test]
+async fn a_refused_static_account_keeps_the_roles_that_it_had() {
+    let (google, mut mount) = start(crate::engine()).await;
+    let member = format!("serviceAccount:{}", Google::ROOT);
+    google.state().policy["bindings"] = json!([{"role": "roles/viewer", "members": [member]}]);
+    let before = inventory(&google);
+    google.state().failure = Some(("keys:upload", 400, "FAILED_PRECONDITION"));
+    let account = json!({"service_account_email": Google::ROOT, "token_scopes": "read",
+        "bindings": bindings("viewer") + "\n" + &bindings("editor")});
+    assert_fails(mount.write("static-account/app", &account).await, "FAILED_PRECONDITION");
+    assert!(mount.advance(Duration::ZERO).await.is_empty());
+    assert_eq!(inventory(&google), before);
+}
+
+#[tokio::test]
+async fn accounts_and_keys_that_are_not_replicated_yet_are_handled() {
+    let (google, mut mount) = start(crate::engine()).await;
+    google.state().failure = Some(("keys:upload", 403, "denied (or it may not exist)"));
+    mount.write("roleset/tokens", &roleset()).await.unwrap();
+    let keys = merged(&roleset(), json!({"secret_type": "service_account_key"}));
+    mount.write("roleset/keys", &keys).await.unwrap();
+    let before = google.state().keys.clone();
+    let (_, lease) = issue(&mut mount, "roleset/keys/key").await;
+    let replicated = std::mem::replace(&mut google.state().keys, before.clone());
+    mount.renew(&lease).await.unwrap();
+    mount.revoke(&lease).await.unwrap();
+    google.state().keys = replicated;
+    assert!(mount.advance(Duration::from_mins(5)).await.is_empty());
+    assert_eq!(google.state().keys, before);
 }
 
 #[tokio::test]

@@ -38,11 +38,14 @@ impl Lookup<'_> {
             self.bind_then_search(&mut client, password).await?
         };
         let entry = entry.ok_or_else(denied)?;
-        let alias = match config.username_as_alias {
-            true => self.username,
-            false => entry.texts(&config.connection.userattr).next().ok_or_else(|| {
-                EngineError::invalid("the user's entry has no readable value of 'userattr'")
-            })?,
+        // With several values, one could be the name of another user's alias.
+        let alias = match Vec::from_iter(entry.texts(&config.connection.userattr))[..] {
+            _ if config.username_as_alias => self.username,
+            [only] => only,
+            _ => {
+                let message = "the user's entry must have exactly one readable value of 'userattr'";
+                return Err(EngineError::invalid(message));
+            }
         };
         Ok(Person { alias: alias.to_owned(), groups: self.groups(&mut client, &entry.dn).await? })
     }

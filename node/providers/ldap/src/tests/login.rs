@@ -86,3 +86,16 @@ async fn a_renewal_repeats_the_login() {
     engine.write("library/s", &json!({"service_account_names": "alice"})).await.unwrap();
     assert_fails(mount.renew_login(&login).await, "invalid username or password");
 }
+
+#[tokio::test]
+async fn a_second_name_does_not_select_the_alias() {
+    let (_files, slapd, mut engine) = start(crate::engine()).await;
+    let dn = format!("dn: cn=bob,{}\nchangetype: modify\n", Slapd::USERS);
+    let edit = dn + "replace: cn\ncn: alice\ncn: bob";
+    engine.write("role/r", &json!({"creation_ldif": edit, "deletion_ldif": edit})).await.unwrap();
+    engine.read("creds/r").await.unwrap();
+    let mut mount = mount(crate::auth(), &slapd).await;
+    assert_fails(log_in(&mut mount, "bob").await, "exactly one");
+    mount.write("config", &json!({"username_as_alias": true})).await.unwrap();
+    assert_eq!(log_in(&mut mount, "bob").await.unwrap().alias, "bob");
+}

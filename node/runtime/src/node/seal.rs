@@ -134,10 +134,13 @@ impl Node {
         let mut found = found.map_err(|error| Error::internal(error.to_string()))?;
         let values: [Bytes; 2] = keys.map(|key| found.remove(&key).unwrap_or_default());
         let backup = core.barrier().backup_seal(values).map_err(from_barrier)?;
-        let is_unattended = self.seal.is_automatic() && is_automatic(&self.seal_record(running)?);
+        let current = self.seal_record(running)?;
+        let is_unattended = self.seal.is_automatic() && is_automatic(&current);
         let failed = |error| format!("the configured seals do not open it ({error})");
         Ok(match self.seal.unseal(&backup.record).await {
             Ok(Some(_)) => None,
+            // The seal is unavailable with or without the restore, and the nodes stay unsealed.
+            Err(_) if backup.root_key_known && self.seal.unseal(&current).await.is_err() => None,
             Err(error) => Some(failed(error)),
             Ok(None) if !backup.root_key_known => {
                 Some("it is encrypted with a root key that the nodes do not hold".to_owned())

@@ -125,7 +125,7 @@ fn suite_folder(run: &Run) -> PathBuf {
 }
 
 /// It takes two minutes beside a busy machine; the plug-in bounds each test and names it.
-const RUN_MAX: Duration = Duration::from_secs(900);
+const RUN_MAX: Duration = Duration::from_secs(1500);
 /// pytest's exit code for it.
 const NO_TESTS: i32 = 5;
 

@@ -75,7 +75,9 @@ fn execute(cli: flags::Cli, environment: Environment, style: Style) -> Result<Ou
         .enable_all()
         .build()
         .map_err(|error| Failure::local(format!("cannot start the async runtime: {error}")))?;
-    runtime.block_on(commands::run(cli.command, &context))
+    runtime
+        .block_on(commands::run(cli.command, &context))
+        .or_else(|failure| failure.show_held(&context))
 }
 
 fn finish(result: Result<Output, Failure>, style: Style) -> ExitCode {

@@ -48,6 +48,14 @@ pub enum Error {
         /// The cause of the last attempt's failure.
         message: String,
     },
+    /// A policy holds the request until other people approve it; nothing was executed.
+    #[error("the request has not run, because it needs approval; its accessor is {accessor}")]
+    Held {
+        /// Identifies the request to its approvers.
+        accessor: String,
+        /// The `wrap_info` field. After the approval, unwrapping its `token` runs the request.
+        wrap_info: ErrorData,
+    },
     /// A response could not be parsed.
     #[error("cannot parse the response: {message}; check the client and server versions")]
     Answer {
@@ -92,7 +100,9 @@ impl Error {
     /// The error code, if the error has one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
-            Self::Config { .. } | Self::Answer { .. } | Self::Type { .. } => None,
+            Self::Config { .. } | Self::Answer { .. } | Self::Type { .. } | Self::Held { .. } => {
+                None
+            }
             Self::Argument { .. } => Some(ErrorCode::InvalidRequest),
             Self::Refused { code, .. } => Some(*code),
             Self::OutcomeUnknown { .. } => Some(ErrorCode::OutcomeUnknown),
@@ -104,6 +114,7 @@ impl Error {
     pub fn advice(&self) -> &'static str {
         match self.code() {
             Some(code) => advice_for(code),
+            None if matches!(self, Self::Held { .. }) => "get approval, then unwrap the token",
             None => "correct the configuration and try again",
         }
     }

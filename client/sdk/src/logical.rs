@@ -14,7 +14,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use crate::channel::Channel;
 use crate::client::{ANSWER_BYTES_MAX, Client};
 use crate::config::ReadLevel;
-use crate::error::{ERROR_DATA_BYTES_MAX, Error};
+use crate::error::{ERROR_DATA_BYTES_MAX, Error, ErrorData};
 use crate::mount::{is_built_in, issues_nothing};
 use crate::retry::Replay;
 use crate::runtime;
@@ -239,7 +239,13 @@ impl Logical {
             Replay::Once => client.send_read_once(untagged, || issues_nothing(client, path)).await,
             Replay::Tagged => client.send_write(&attempt).await,
         };
-        sent.map(|reply| LogicalResponse {
+        let reply = sent?;
+        if self.is_held(path, &reply) {
+            let info = crate::kv::parse(&reply.wrap_info)?;
+            let accessor = info["accessor"].as_str().unwrap_or_default().to_owned();
+            return Err(Error::Held { accessor, wrap_info: ErrorData(reply.wrap_info[..].into()) });
+        }
+        Ok(LogicalResponse {
             data: zeroize_on_drop(reply.data),
             warnings: reply.warnings,
             request_id: reply.request_id,
@@ -253,6 +259,14 @@ impl Logical {
             bare: reply.bare,
             asked,
         })
+    }
+
+    /// A held request returns a wrapping token. Where one is expected anyway, only the node's
+    /// warning tells the two apart.
+    fn is_held(&self, path: &str, reply: &v1::LogicalResponse) -> bool {
+        let is_expected = || self.wrap_ttl.is_some() || path.contains("sys/wrapping/");
+        let warns = || reply.warnings.iter().any(|text| text.contains("needs approval"));
+        !reply.wrap_info.is_empty() && (warns() || !is_expected())
     }
 }
 

@@ -393,12 +393,22 @@ impl Core {
     }
 }
 
-/// An approved request runs on the leader, and its response is that of an unwrap. The typed KV
+/// An approved request runs on the leader, and its response is that of an unwrap. The typed gRPC
 /// calls have no field for a wrapping token.
 fn can_be_held(request: &Request, target: &Target) -> bool {
+    const TYPED: [&str; 8] = [
+        "sys/sessions/close",
+        "sys/sessions/open",
+        "sys/step-down",
+        "sys/storage/raft/configuration",
+        "sys/storage/raft/demote",
+        "sys/storage/raft/join-token",
+        "sys/storage/raft/promote",
+        "sys/storage/raft/remove-peer",
+    ];
     request.kv_mount.is_empty()
         && !target.is_for_this_node()
-        && !matches!(target, Target::System { route, .. } if route.streams())
+        && !matches!(target, Target::System { route, .. } if TYPED.contains(&route.pattern))
 }
 
 /// Whether what is there may be what this very request made, when it was sent first. It needed `create` then,

@@ -2,8 +2,10 @@
 
 use conclave_sdk::{Error, ErrorCode, Operation};
 
+use super::Context;
 use crate::answer::Answer;
 use crate::numbers;
+use crate::output::Output;
 use crate::style::Style;
 
 /// The end of a command that did not do what it should.
@@ -66,6 +68,22 @@ impl Failure {
             Self::Api(api) => api.error.code(),
             _ => None,
         }
+    }
+
+    /// Adds the wrapping token to the failure of a request that waits for approval. Its table goes to
+    /// standard error, where no script takes it for the secret.
+    pub(crate) fn show_held(self, context: &Context) -> Result<Output, Self> {
+        let Self::Api(api) = &self else { return Err(self) };
+        let Error::Held { wrap_info, .. } = &api.error else { return Err(self) };
+        let wrap_info = serde_json::from_slice(wrap_info.as_bytes()).ok();
+        let format = context.format()?;
+        let mut output = Answer { wrap_info, ..Answer::default() }.show(format, None)?;
+        output.notes = self.told(context.style);
+        if format.is_table() {
+            output.notes += "After the approval, `conclave unwrap WRAPPING_TOKEN` runs it.\n\n";
+            output.notes += &std::mem::take(&mut output.text);
+        }
+        Ok(output.with_code(self.exit_code()))
     }
 
     /// A 404 with a body, as the answer that it is over HTTP: words beside it are a warning.

@@ -47,7 +47,9 @@ pub(crate) async fn hold(
         )));
     }
     let ttl_ms = factors.iter().map(|factor| factor.ttl_ms).min().unwrap_or_default();
-    let response = wrapping::placeholder(core, call, ttl_ms, tx).await?;
+    let mut response = wrapping::placeholder(core, call, ttl_ms, tx).await?;
+    // The SDK and the console look for the last two words.
+    response.warnings.push("the request has not run, because it needs approval".into());
     held.store(tx, &WrapInfo::read(&response.wrap_info.clone().unwrap_or_default()).accessor)?;
     Ok(response)
 }

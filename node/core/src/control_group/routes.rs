@@ -84,12 +84,21 @@ fn status(ask: &mut Ask<'_>, held: &HeldRequest) -> Result<Option<Value>, Error>
         return Ok(None);
     }
     let review = held.review(ask.core, ask.tx)?;
-    let approver = |one: &IdentityView| json!({"entity_id": one.id, "entity_name": one.name});
+    // An entity's name is often generated, and tells an approver nothing.
+    let aliases = |one: &IdentityView| Value::from_iter(one.aliases.values().map(|it| &*it.name));
+    let approver = |one: &IdentityView| {
+        let aliases = aliases(one);
+        json!({"entity_id": one.id, "entity_name": one.name, "aliases": aliases})
+    };
     Ok(Some(json!({
         "approved": review.approved,
         "request_path": held.path,
         "request_operation": held.operation()?.name(),
-        "request_entity": {"id": held.entity_id, "name": review.requester.name},
+        "request_entity": {
+            "id": held.entity_id,
+            "name": review.requester.name,
+            "aliases": aliases(&review.requester),
+        },
         "authorizations": Vec::from_iter(review.approvers.iter().map(approver)),
     })))
 }

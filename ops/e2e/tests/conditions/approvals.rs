@@ -1,6 +1,6 @@
 //! Control groups.
 
-use conclave_e2e::{Api, run};
+use conclave_e2e::Api;
 use conclave_testkit::wait_for;
 use serde_json::{Value, json};
 
@@ -98,10 +98,6 @@ fn approvals_are_checked_again_when_they_are_used() {
 
     set_policy(POLICY.into());
     let token = requester.0.get("auth/token/lookup-self")["data"]["id"].take();
-    for command in [&["kv", "get", "secret/app"][..], &["kv", "put", "secret/app", "a=b"]] {
-        let output = run(cluster.cli(command).env("VAULT_TOKEN", token.as_str().unwrap()));
-        assert!(output.contains("wrapping_accessor"), "{output}");
-    }
     let held = approved();
     root.post("auth/token/revoke", json!({"token": token}));
     assert_eq!(unwrap(&root, &held).0, 400, "the requester's token is revoked");

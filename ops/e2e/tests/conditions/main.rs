@@ -1,6 +1,8 @@
 //! Usage conditions in policies.
 
 mod approvals;
+mod clients;
+mod namespaces;
 
 use conclave_e2e::{Api, Cluster, run};
 use serde_json::{Value, json};
@@ -18,6 +20,17 @@ fn start(nodes: u8) -> Cluster {
     cluster.api().post("sys/auth/staff", json!({"type": "userpass"}));
     cluster.api().post("secret/data/app", json!({"data": {"key": "value"}}));
     cluster
+}
+
+/// A rule that needs one approval from the group `leads`.
+fn guarded(path: &str) -> String {
+    format!(
+        r#"path "{path}" {{
+             capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"]
+             control_group {{ factor "f" {{ identity {{ group_names = ["leads"], approvals = 1 }} }} }}
+           }}
+        "#
+    )
 }
 
 fn rule(conditions: &str) -> String {

@@ -70,10 +70,12 @@ flow("request and approve access", async (tab) => {
   await tab.top.getByRole("alert").waitFor();
   const approver = await tab.another();
   await approver.signIn("approvals", lead.client_token);
+  await approver.see(/^requester$/);
   await approver.audit("approvals");
   await approver.follow("secret/data/guarded");
   await approver.confirm("Approve");
   await approver.see("Approved by");
+  await approver.audit("approval");
   await tab.press("Continue");
   assert.equal(await tab.value("key"), "approved value");
 });

@@ -66,6 +66,21 @@ flow("database credentials and their lease", async (tab) => {
   await assert.rejects(api("sys/leases/lookup", { lease_id }), /400/);
 });
 
+flow("cloud credentials", async (tab) => {
+  await api("sys/mounts/aws", { type: "aws" });
+  await api("aws/config/root", servers.aws);
+  await tab.signIn("secrets/aws/");
+  await tab.follow("Roles", "Create");
+  await tab.audit("cloud-role");
+  await tab.submit({ Name: "deploy", "Credential type": "iam_user" }, "Save");
+  await tab.see(/^Delete$/);
+  await tab.follow("Get credentials");
+  await tab.press("Get credentials");
+  assert.match(await tab.value("Access key"), /^AKIA/);
+  await tab.audit("cloud-credentials");
+  assert.equal((await tab.value("Secret key")).length, 40);
+});
+
 flow("issue and revoke a certificate", async (tab) => {
   await enable(tab, "pki");
   await tab.follow("All operations");

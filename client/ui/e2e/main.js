@@ -2,5 +2,6 @@
 import "./sign-in.js";
 import "./secrets.js";
 import "./engines.js";
+import "./roles.js";
 import "./access.js";
 import "./cluster.js";

@@ -115,7 +115,8 @@ export async function request(method, path, options = {}) {
   const source = (await response.text()) || "{}";
   if (response.headers.get("Content-Type")?.includes("json") === false) return { data: { content: source } };
   const body = options.exact ? parseExact(source) : JSON.parse(source);
-  return body.wrap_info && !options.wrap ? prompts.approval?.(body.wrap_info) : body;
+  const isHeld = body.wrap_info && /needs approval/.test(body.warnings);
+  return isHeld ? prompts.approval?.(body.wrap_info) : body;
 }
 
 /** @type {(path: string, options?: Options) => Promise<Json>} */

@@ -12,15 +12,24 @@ const COMMON =
   `type common_name alt_names allowed_domains allow_subdomains plaintext ciphertext input signature csr
   public_key serial_number plugin_name connection_url url username password allowed_roles db_name creation_statements
   display_name token_policies policies token_ttl ttl default_ttl max_ttl description default_lease_ttl
-  max_lease_ttl`.split(/\s+/);
+  max_lease_ttl credential_type role_arns policy_arns policy_document access_key secret_key region azure_roles
+  bound_iam_principal_arn bound_service_account_names bound_service_account_namespaces organization binddn bindpass
+  userdn groupdn certificate role_type user_claim bound_audiences allowed_redirect_uris`.split(/\s+/);
 const SHORT_FORM_FIELDS_MAX = 6;
 
 /**
- * `value` returns the changed fields. Some endpoints replace the whole object, so unless
- * `changedOnly` is set, it also repeats the `current` values.
- * @type {(schema: Json, current?: Json) => {element: HTMLElement, value: (changedOnly?: boolean) => Json}}
+ * Sent only when changed. Repeating them would keep the previous GitHub organization, or bind an
+ * AWS role to a principal that has been recreated.
  */
-export function schemaFields(schema, current = {}) {
+const NEVER_REPEATED = ["organization_id", "bound_iam_principal_arn"];
+
+/**
+ * `value` returns the changed fields. Some endpoints replace the whole object, so unless
+ * `changedOnly` is set, it also repeats the `current` values. It omits zeros, which usually mean
+ * "not set", unless the endpoint `replaces` an omitted one with its default.
+ * @type {(schema: Json, current?: Json, replaces?: boolean) => {element: HTMLElement, value: (changedOnly?: boolean) => Json}}
+ */
+export function schemaFields(schema, current = {}, replaces = false) {
   const properties = schema.properties ?? {};
   const required = new Set(schema.required);
   // `policies` beside `token_policies` is its deprecated alias.
@@ -45,7 +54,8 @@ export function schemaFields(schema, current = {}) {
     value(changedOnly = false) {
       const pairs = fields.flatMap(({ name, changed, value }) => {
         if (changed()) return [[name, value()]];
-        return changedOnly || isEmpty(current[name]) || current[name] === 0 ? [] : [[name, current[name]]];
+        if (changedOnly || NEVER_REPEATED.includes(name)) return [];
+        return isEmpty(current[name]) || (current[name] === 0 && !replaces) ? [] : [[name, current[name]]];
       });
       return { ...Object.fromEntries(pairs), ...parseField("Other fields", other.value || "{}") };
     },

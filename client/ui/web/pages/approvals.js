@@ -7,6 +7,9 @@ import { badge, copyable, details, empty, entry, header, muted, table } from "..
 
 /** @import {Json} from "../lib/text.js" */
 
+/** An entity's name, or its login names if that name is generated. @type {(name: string, aliases: string[]) => string} */
+const person = (name, aliases) => (name.startsWith("entity_") && aliases.join(", ")) || name;
+
 /** @type {import("../lib/route.js").Page} */
 export async function approvals({ path: accessor }) {
   if (accessor) return review(accessor);
@@ -16,7 +19,7 @@ export async function approvals({ path: accessor }) {
     return [
       entry(request_path, href("approvals", key)),
       request_operation,
-      request_entity?.name,
+      person(request_entity.name, request_entity.aliases),
       approved ? badge("approved", "good") : badge("waiting", "warning"),
     ];
   });
@@ -31,13 +34,14 @@ export async function approvals({ path: accessor }) {
 /** @type {(accessor: string) => Promise<import("../lib/dom.js").Content>} */
 async function review(accessor) {
   const { request_entity, authorizations, ...held } = await lookup("sys/control-group/request", { accessor });
+  const requested_by = person(request_entity.name, request_entity.aliases);
   const approve = button(
     "Approve",
     async () => {
       if (
         !(await confirmed(
           "Approve",
-          `${request_entity?.name} may ${held.request_operation} ${held.request_path} once.`,
+          `${requested_by} may ${held.request_operation} ${held.request_path} once.`,
         ))
       )
         return;
@@ -47,10 +51,13 @@ async function review(accessor) {
     },
     "primary",
   );
-  const approved_by = authorizations?.map((/** @type {Json} */ one) => one.entity_name);
+  const approved_by = authorizations?.map((/** @type {Json} */ one) => person(one.entity_name, one.aliases));
   return [
     header(held.request_path, [["Approvals", href("approvals")]], !held.approved && approve),
-    details({ requested_by: request_entity?.name, ...held, approved_by }, (name) => name === "request_data"),
+    details(
+      { requested_by, entity_id: request_entity.id, ...held, approved_by },
+      (name) => name === "request_data",
+    ),
   ];
 }
 

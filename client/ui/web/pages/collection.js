@@ -12,6 +12,7 @@ import { tasks } from "./operation.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Collection} from "../lib/openapi.js" */
+/** @import {Json} from "../lib/text.js" */
 /** @import {Tab} from "./engine.js" */
 
 /** @type {(objects: Collection, tab: Tab, name: string) => string} */
@@ -100,7 +101,8 @@ async function edit(objects, tab) {
   const current = existing ? await read(pathOf(objects, tab, existing)) : {};
   const schema = structuredClone(operation.schema);
   if (objects.item.endsWith("{name}")) for (const fixed of ["name", "id"]) delete schema.properties?.[fixed];
-  const fields = schemaFields(schema, { ...current.connection_details, ...current });
+  const replaces = operation.summary.startsWith("Create or replace");
+  const fields = schemaFields(schema, asWritten(current), replaces);
   const name = input({ required: true, autofocus: true });
   return card(
     h("h2", {}, existing ?? withCode(operation.summary.replace(/\.$/, ""))),
@@ -123,4 +125,13 @@ async function edit(objects, tab) {
       { cancel: link({ item: existing }) },
     ),
   );
+}
+
+/** Database connections and GCP bindings and labels are read in another form than they are written. @type {(data: Json) => Json} */
+function asWritten(data) {
+  const bindings = Object.entries(data.bindings ?? {}).map(
+    ([name, roles]) => `resource ${JSON.stringify(name)} { roles = ${JSON.stringify(roles)} }`,
+  );
+  const labels = Object.entries(data.bound_labels ?? {}).map((pair) => pair.join(":"));
+  return { ...data.connection_details, ...data, bindings: bindings.join("\n"), bound_labels: labels };
 }

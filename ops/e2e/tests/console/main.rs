@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use conclave_e2e::{Cluster, built, repository};
+use conclave_fakes::{Azure, Google};
 use conclave_testkit::{
-    Postgres, Service, Slapd, free_port, has_node_modules, install_node_modules, program,
+    Moto, Postgres, Service, Slapd, free_port, has_node_modules, install_node_modules, program,
 };
 use serde_json::{Value, json};
 
@@ -16,7 +17,13 @@ fn every_flow_works_in_chromium() {
         install_node_modules(&directory).expect("the npm packages are installed");
     }
     let chromium = program("chromium");
-    let (cluster, postgres) = (Cluster::start(3), Postgres::start());
+    let (azure, google) = (Azure::start(), Google::start());
+    let endpoints =
+        ["AZURE_AUTHORITY_HOST", "AZURE_GRAPH_ENDPOINT", "AZURE_RESOURCE_MANAGER_ENDPOINT"];
+    let services = ["api", "iam", "iamcredentials", "crm", "compute", "oauth2", "sts"];
+    let cluster =
+        Cluster::start_in(&endpoints.map(|name| (name, &*azure.url)), 3, &["--plain-http"], "");
+    let (postgres, moto) = (Postgres::start(), Moto::start(cluster.directory()));
     let (_node, uninitialized) = uninitialized_node(&cluster);
     let slapd = Slapd::start(cluster.directory());
     let pids: BTreeMap<_, _> =
@@ -27,6 +34,15 @@ fn every_flow_works_in_chromium() {
         "token": Cluster::TOKEN,
         "pids": pids,
         "uninitialized": uninitialized,
+        "aws": {
+            "access_key": moto.access_key, "secret_key": moto.secret_key,
+            "iam_endpoint": moto.endpoint, "sts_endpoint": moto.endpoint,
+        },
+        "azure": {"tenant_id": "tenant", "client_id": "root", "identity_token_audience": "entra"},
+        "gcp": {
+            "credentials": google.state().key_file(&google.url),
+            "custom_endpoint": services.map(|name| format!("{name}={}", google.url)),
+        },
         "ldap": {"config": slapd.config::<Value>(), "username": "alice", "password": Slapd::PASSWORD},
         "postgres": {
             "Connection URL": postgres.connection_url(),

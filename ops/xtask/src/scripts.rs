@@ -37,7 +37,10 @@ fn tracked_files(linter: &str, patterns: &str) -> anyhow::Result<()> {
 /// Each linter, and the Git patterns of its files. The tests that build Go code run `go vet`.
 const LINTERS: [(&str, &str); 6] = [
     ("shellcheck", "*.sh .ci/run ops/packaging/debian/p*"),
-    ("yamllint -d relaxed --no-warnings", "ops/*.yml ops/*.yaml :!ops/helm/*/templates/* :!ops/clients"),
+    (
+        "yamllint -d relaxed --no-warnings",
+        "ops/*.yml ops/*.yaml :!ops/helm/*/templates/* :!ops/clients",
+    ),
     ("helm lint --set image.repository=conclave ops/helm/conclave --values", "*/values.yaml"),
     ("terraform fmt -check", "ops/integrations/*.tf"),
     ("rubocop --lint", "*.rb"),

@@ -55,11 +55,11 @@ pub(super) fn read(
 }
 
 /// Nobody would receive the unseal shares of a Shamir seal.
-pub(super) fn validate(root: &Section, config: &Config) -> Result<(), ConfigError> {
+pub(super) fn ignore_without_auto_unseal(config: &mut Config, warnings: &mut Vec<String>) {
     if !config.initialize.is_empty() && config.seal.name() == "shamir" {
-        return Err(root.unsupported("initialize", "it requires a `seal` block for auto-unseal"));
+        config.initialize.clear();
+        warnings.push("`initialize` has no effect: it requires a `seal` block".into());
     }
-    Ok(())
 }
 
 fn blocks_in_order(parent: &mut Section, key: &str) -> Result<Vec<(String, Section)>, ConfigError> {

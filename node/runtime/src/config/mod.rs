@@ -174,7 +174,7 @@ impl Config {
         let api_addr = advertised::read_api_addr(&mut root, &listeners, &mut warnings)?;
         let cluster =
             advertised::read_cluster(&mut root, storage.kind, &listeners, cluster, &api_addr)?;
-        let config = Self {
+        let mut config = Self {
             seal: seal::read(&mut root, overrides, &mut warnings)?,
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
             vault_compat: read_vault_compat(&mut root)?,
@@ -201,7 +201,7 @@ impl Config {
             cluster_addr: cluster.advertised,
             warnings: Vec::new(),
         };
-        initialize::validate(&root, &config)?;
+        initialize::ignore_without_auto_unseal(&mut config, &mut warnings);
         warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;

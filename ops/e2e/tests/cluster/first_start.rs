@@ -103,3 +103,10 @@ fn configuration_errors_name_the_key() {
         assert!(nodes.failure(1).contains(key), "{config}");
     }
 }
+
+#[test]
+fn a_shamir_cluster_ignores_the_blocks() {
+    let config = r#"initialize "a" { request "b" { operation = "read" path = "sys/mounts" } }"#;
+    let cluster = conclave_e2e::Cluster::start_with(1, &["--plain-http"], config);
+    assert!(cluster.log().contains("`initialize` has no effect"));
+}

@@ -9,7 +9,7 @@ use conclave_hcl::{Item, Value as Hcl};
 use serde_json::{Map, Value, json};
 
 use super::section::Section;
-use super::{Config, ConfigError};
+use super::{ConfigError, Seal};
 
 /// One `request` block. Its values may hold secrets, so `Debug` shows only its name.
 #[derive(Clone, PartialEq, Eq)]
@@ -33,6 +33,7 @@ impl fmt::Debug for InitialRequest {
 /// Reads all requests, in the order in which they are written.
 pub(super) fn read(
     root: &mut Section,
+    seal: &Seal,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<InitialRequest>, ConfigError> {
     let mut requests: Vec<InitialRequest> = Vec::new();
@@ -51,15 +52,12 @@ pub(super) fn read(
         }
         block.finish(warnings)?;
     }
-    Ok(requests)
-}
-
-/// Nobody would receive the unseal shares of a Shamir seal.
-pub(super) fn ignore_without_auto_unseal(config: &mut Config, warnings: &mut Vec<String>) {
-    if !config.initialize.is_empty() && config.seal.name() == "shamir" {
-        config.initialize.clear();
+    // Nobody would receive the unseal shares of a Shamir seal.
+    if !requests.is_empty() && seal.name() == "shamir" {
+        requests.clear();
         warnings.push("`initialize` has no effect: it requires a `seal` block".into());
     }
+    Ok(requests)
 }
 
 fn blocks_in_order(parent: &mut Section, key: &str) -> Result<Vec<(String, Section)>, ConfigError> {

@@ -169,18 +169,21 @@ impl Config {
         vault::ignore(&mut root, vault::ROOT, &mut warnings);
         let (mut listeners, cluster) = listener::read(&mut root, &mut warnings)?;
         listener::read_default_duration(&mut root, &mut listeners)?;
-        let (storage, multiplier) = storage::read(&mut root, overrides, &mut warnings)?;
+        let seal = seal::read(&mut root, overrides, &mut warnings)?;
+        let initialize = initialize::read(&mut root, &seal, &mut warnings)?;
+        let (storage, multiplier) =
+            storage::read(&mut root, overrides, !initialize.is_empty(), &mut warnings)?;
         headers::read_names(&mut root, &storage.node_name, &mut listeners)?;
         let api_addr = advertised::read_api_addr(&mut root, &listeners, &mut warnings)?;
         let cluster =
             advertised::read_cluster(&mut root, storage.kind, &listeners, cluster, &api_addr)?;
-        let mut config = Self {
-            seal: seal::read(&mut root, overrides, &mut warnings)?,
+        let config = Self {
+            seal,
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
             vault_compat: read_vault_compat(&mut root)?,
             audit: audit::read(&mut root, &mut warnings)?,
             backups: backup::read(&mut root, &mut warnings)?,
-            initialize: initialize::read(&mut root, &mut warnings)?,
+            initialize,
             raft: timing::read(&mut root, multiplier, &mut warnings)?,
             join_secret_file: root.path("join_secret_file")?,
             cluster_name: root.string("cluster_name")?.unwrap_or_else(|| "conclave".to_owned()),
@@ -201,7 +204,6 @@ impl Config {
             cluster_addr: cluster.advertised,
             warnings: Vec::new(),
         };
-        initialize::ignore_without_auto_unseal(&mut config, &mut warnings);
         warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;

@@ -79,6 +79,7 @@ pub struct RetryJoin {
 pub(super) fn read(
     root: &mut Section,
     overrides: &Overrides,
+    self_initializes: bool,
     warnings: &mut Vec<String>,
 ) -> Result<(Storage, u64), ConfigError> {
     let key = if root.has_any(&["storage"]) { "storage" } else { "backend" };
@@ -110,7 +111,7 @@ pub(super) fn read(
     let lists_peers = section.has_any(&["retry_join"]);
     let storage = read_storage(kind, &mut section, warnings)?;
     // Each node would see no peers, and initialize a cluster of its own.
-    if lists_peers && storage.retry_join.is_empty() && root.has_any(&["initialize"]) {
+    if lists_peers && storage.retry_join.is_empty() && self_initializes {
         let reason = "`initialize` needs every voter listed with `leader_api_addr`";
         return Err(section.unsupported("retry_join", reason));
     }

@@ -7,7 +7,6 @@
 
 mod answer;
 mod commands;
-mod dotenv;
 mod duration;
 mod environment;
 mod flags;

@@ -17,6 +17,15 @@ pub(crate) fn parse(text: &[u8]) -> Result<Value, Error> {
     value_of(serde_json::from_slice(text)?, DEPTH_MAX)
 }
 
+/// A field as a variable's value: a string as it is, null as nothing, and the rest as JSON.
+pub(crate) fn text_of(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Null => String::new(),
+        other => Exact(other).to_string(),
+    }
+}
+
 fn value_of(raw: &RawValue, depth_left: usize) -> Result<Value, Error> {
     let depth_left = depth_left.checked_sub(1).ok_or_else(|| Error::custom("nested too deeply"))?;
     let text = raw.get();

@@ -86,7 +86,8 @@ const TABLE: &[(&str, &[&str])] = &[
         ],
     ),
     ("conclave-sdk", &["proto", "cloud"]),
-    ("conclave-cli", &["sdk", "hcl", "agent", "injector", "migrate"]),
+    ("conclave-cli", &["sdk", "hcl", "agent", "dotenv", "injector", "migrate"]),
+    ("conclave-dotenv", &[]),
     ("conclave-jepsen", &["sdk"]),
     (
         "conclave-benches",

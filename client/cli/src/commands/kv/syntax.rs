@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use serde_saphyr::NonFiniteFloatPolicy;
 
 use super::Failure;
-use crate::{dotenv, numbers, output, values, yaml};
+use crate::{numbers, output, values, yaml};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Syntax {
@@ -41,7 +41,7 @@ impl Syntax {
         let fields = match self {
             Self::Json => return values::object_from(text, source),
             Self::Yaml => parse_yaml(text),
-            Self::Env | Self::Shell => dotenv::parse(text).map(|assignments| {
+            Self::Env | Self::Shell => conclave_dotenv::parse(text).map(|assignments| {
                 assignments.into_iter().map(|(name, value)| (name, value.into())).collect()
             }),
         };
@@ -56,7 +56,8 @@ impl Syntax {
             Self::Shell => "export ",
         };
         let lines = fields.iter().map(|(name, value)| {
-            dotenv::line(name, &dotenv::text_of(value)).map(|line| format!("{prefix}{line}"))
+            conclave_dotenv::line(name, &numbers::text_of(value))
+                .map(|line| format!("{prefix}{line}"))
         });
         let text: Result<String, String> = lines.collect();
         text.map_err(|problem| Failure::local(format!("{problem}; use -syntax=json or yaml")))
@@ -168,7 +169,10 @@ mod tests {
         assert_eq!(Exact(&fields["a"]).to_string(), list);
         assert_eq!(fields["1"]["b"], fields["a"]);
         for digits in ["9".repeat(30), "9".repeat(60)] {
-            assert_eq!(dotenv::text_of(&parse_yaml(&format!("a: {digits}")).unwrap()["a"]), digits);
+            assert_eq!(
+                numbers::text_of(&parse_yaml(&format!("a: {digits}")).unwrap()["a"]),
+                digits
+            );
         }
     }
 

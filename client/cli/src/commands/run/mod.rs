@@ -20,7 +20,7 @@ use tokio::process::Command;
 
 use super::{Context, Failure, login};
 use crate::output::Output;
-use crate::{dotenv, values};
+use crate::values;
 use files::Files;
 use mask::Mask;
 use reference::{Delivery, Reference};
@@ -170,7 +170,7 @@ impl Run {
                     |error| Failure::local(format!("cannot create the file {name}: {error}"));
                 command.env(name, files.add(name, value.as_bytes()).map_err(failed)?);
             } else {
-                dotenv::check_variable(name, value).map_err(Failure::local)?;
+                conclave_dotenv::check_variable(name, value).map_err(Failure::local)?;
                 command.env(name, value);
             }
         }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde_json::{Map, Value};
 
 use crate::commands::{Failure, path};
-use crate::{dotenv, input};
+use crate::{input, numbers};
 
 pub(super) struct Reference {
     /// Without a name, each selected field becomes a variable of its own name.
@@ -38,7 +38,7 @@ pub(super) fn collect(
     for list in lists {
         let invalid = |problem| Failure::local(format!("{}: {problem}", list.display()));
         let text = input::file(list).map_err(|error| invalid(error.to_string()))?;
-        for (name, target) in dotenv::parse(&text).map_err(invalid)? {
+        for (name, target) in conclave_dotenv::parse(&text).map_err(invalid)? {
             match target.strip_prefix("file:") {
                 Some(target) => add(Some(&name), target, Delivery::File),
                 None => add(Some(&name), &target, Delivery::Variable),
@@ -61,7 +61,7 @@ pub(super) fn collect(
 impl Reference {
     /// An invalid target is not quoted, because it may be a secret that was put there by mistake.
     fn parse(name: Option<&str>, target: &str, delivery: Delivery) -> Result<Self, String> {
-        name.map_or(Ok(()), |name| dotenv::check_variable(name, ""))?;
+        name.map_or(Ok(()), |name| conclave_dotenv::check_variable(name, ""))?;
         let (target, field) = target.split_once('#').map_or((target, None), |(a, b)| (a, Some(b)));
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let path = path::tidy(path);
@@ -79,10 +79,10 @@ impl Reference {
         fields: &Map<String, Value>,
     ) -> Result<Vec<(String, String)>, Failure> {
         let variable = |(name, value): (&String, &Value)| {
-            dotenv::check_variable(name, "").map_err(|problem| {
+            conclave_dotenv::check_variable(name, "").map_err(|problem| {
                 Failure::local(format!("{problem}; use NAME={}#FIELD", self.path))
             })?;
-            Ok((name.clone(), dotenv::text_of(value)))
+            Ok((name.clone(), numbers::text_of(value)))
         };
         let names = || Vec::from_iter(fields.keys());
         match (&self.name, &self.field) {

@@ -1,11 +1,7 @@
 //! Reads and writes `.env` files. Nothing is expanded, and errors never quote a value.
 
-use serde_json::Value;
-
-use crate::numbers::Exact;
-
 /// Returns the assignments in order. An error starts with the line number.
-pub(crate) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
+pub fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     // A carriage return in a quoted value is data, unless it is part of every line ending.
     let text = match text.matches('\n').count() {
         0 => text.replace('\r', "\n"),
@@ -91,13 +87,13 @@ fn take_line<'a>(rest: &mut &'a str) -> &'a str {
 }
 
 /// An assignment that a POSIX shell reads without expanding or executing anything.
-pub(crate) fn line(name: &str, value: &str) -> Result<String, String> {
+pub fn line(name: &str, value: &str) -> Result<String, String> {
     check_variable(name, value)?;
     Ok(format!("{name}='{}'\n", value.replace('\'', r"'\''")))
 }
 
 /// Checks that a shell variable can have this name and value.
-pub(crate) fn check_variable(name: &str, value: &str) -> Result<(), String> {
+pub fn check_variable(name: &str, value: &str) -> Result<(), String> {
     let is_word = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     if !is_word || !name.starts_with(|c: char| !c.is_ascii_digit()) {
         return Err(format!("{name:?} is not a valid variable name"));
@@ -106,15 +102,6 @@ pub(crate) fn check_variable(name: &str, value: &str) -> Result<(), String> {
         return Err(format!("{name} contains a NUL byte, which a variable cannot hold"));
     }
     Ok(())
-}
-
-/// A field as a variable's value: a string as it is, null as nothing, and the rest as JSON.
-pub(crate) fn text_of(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        Value::Null => String::new(),
-        other => Exact(other).to_string(),
-    }
 }
 
 const BLANK: [char; 2] = [' ', '\t'];

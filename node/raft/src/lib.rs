@@ -64,6 +64,8 @@ pub use consensus::{
     AddMember, Consensus, MemberView, MembershipError, Newcomer, PromotionCheck, ProposeError,
     Proposed, Raft, RaftConfig, RaftParts, RaftStatus, ReadError, Readiness,
 };
+#[cfg(feature = "fuzz")]
+pub use convert::round_trip;
 pub use greeting::{Greeter, StaysOut};
 pub use membership::was_removed;
 pub use start::{start, start_on};

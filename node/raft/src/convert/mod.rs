@@ -3,6 +3,8 @@
 
 pub(crate) mod decode;
 pub(crate) mod encode;
+#[cfg(feature = "fuzz")]
+pub mod round_trip;
 
 #[cfg(test)]
 mod tests;

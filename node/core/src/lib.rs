@@ -15,7 +15,6 @@
 // The order to read in.
 mod pipeline;
 
-pub mod audit;
 mod audited;
 mod call;
 mod canonical;
@@ -25,7 +24,6 @@ mod limits;
 mod authority;
 mod identity;
 mod policies;
-mod policy;
 mod token;
 
 mod built_in;
@@ -91,6 +89,9 @@ mod api_inventory;
 mod testing;
 #[cfg(test)]
 mod tests;
+
+pub use conclave_audit as audit;
+use conclave_policy as policy;
 
 pub use self::core::{Core, CoreParts};
 pub use audited::{AuditHead, AuditPlaces, Ceremony, CeremonyTrail, NoAuditPlaces, WantedDevice};

@@ -17,6 +17,7 @@ use conclave_barrier::{NamespaceId, Path, Transaction};
 use prost::Message;
 
 use crate::identity::{self, Holder};
+pub(crate) use crate::policy::TEXT_BYTES_MAX;
 use crate::policy::{Acl, Policy, weight};
 use crate::token::{DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY};
 use crate::{Error, errors, rows};
@@ -35,9 +36,6 @@ pub(crate) const NAME_BYTES_MAX: usize = 512;
 
 /// The most segments of a name.
 const NAME_SEGMENTS_MAX: usize = 16;
-
-/// The longest text.
-pub(crate) const TEXT_BYTES_MAX: usize = 512 << 10;
 
 /// Names in one answer.
 const NAMES_MAX: usize = 100_000;

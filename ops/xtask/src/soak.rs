@@ -50,7 +50,7 @@ const BIG_STATE: &str = "big-state --mib 96 --small-percent 1 --rate 100 --basel
 /// Tests that `ci` leaves out, as arguments of `cargo test`.
 const TESTS: [(&str, &str); 3] = [
     ("timed store tests", "-p conclave-store --features timed-tests --lib timed"),
-    ("timed policy tests", "-p conclave-core --features timing-tests --lib policy::tests::speed"),
+    ("timed policy tests", "-p conclave-policy --features timing-tests --lib tests::speed"),
     ("MongoDB and Valkey", "--workspace --test soak"),
 ];
 

@@ -18,6 +18,8 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-mount", &[]),
     ("conclave-engines", &["mount"]),
     ("conclave-auth", &["mount"]),
+    ("conclave-audit", &["memory", "mount"]),
+    ("conclave-policy", &["hcl", "mount"]),
     ("conclave-network", &["mount"]),
     ("conclave-template", &[]),
     ("conclave-database", &["mount", "network", "provider", "template"]),
@@ -44,7 +46,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-migrate", &["sdk"]),
     ("conclave-ui", &[]),
     ("conclave-e2e", &["testkit"]),
-    ("conclave-core", &["mount", "barrier", "memory", "hcl", "otp"]),
+    ("conclave-core", &["mount", "barrier", "memory", "hcl", "otp", "audit", "policy"]),
     ("conclave-gateway", &["core", "proto"]),
     (
         "conclave-runtime",

@@ -1,0 +1,176 @@
+//! The key that hides values in one device's log.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use conclave_memory::Locked;
+use conclave_ports::Rng;
+use ring::hmac;
+use zeroize::Zeroizing;
+
+/// Hides values: equal ones look equal within one device's log, and nowhere else. It has no `Debug`
+/// and no `Clone`.
+pub struct HashKey {
+    key: Locked<hmac::Key>,
+    /// What texts look like that stand in most bodies, each at its [`common_place`].
+    common: Vec<Hidden>,
+    /// What tokens and their accessors look like, by the hash that stands for the token. A token whose
+    /// text somebody chose may be made again, with another accessor: so that stands there, too.
+    tokens: Mutex<BTreeMap<[u8; 32], HiddenToken>>,
+}
+
+/// A hidden value as a JSON string.
+type Hidden = [u8; HIDDEN_BYTES];
+/// An accessor, and what it and its token look like.
+type HiddenToken = (String, [Hidden; 2]);
+
+impl HashKey {
+    /// `K = keyed_hash(u8(|domain|) ‖ domain ‖ salt)`, with the barrier's hash for the audit log
+    /// (HMAC-SHA-256, RFC 2104). **A device that was disabled and enabled again has a new salt.**
+    pub fn derive(keyed_hash: impl FnOnce(&[u8]) -> [u8; 32], salt: &[u8; 32]) -> Self {
+        let mut message = Vec::with_capacity(1 + DOMAIN.len() + salt.len());
+        message.push(DOMAIN.len() as u8);
+        message.extend_from_slice(DOMAIN);
+        message.extend_from_slice(salt);
+        Self::new(&Zeroizing::new(keyed_hash(&message)))
+    }
+
+    /// A key that nobody keeps, for what happens while the barrier is closed: values are hidden and
+    /// cannot be compared later.
+    pub fn make_throwaway(rng: &dyn Rng) -> Self {
+        let mut secret = Zeroizing::new([0; 32]);
+        rng.fill(&mut *secret);
+        Self::new(&secret)
+    }
+
+    fn new(secret: &[u8; 32]) -> Self {
+        let key = Locked::new(|| hmac::Key::new(hmac::HMAC_SHA256, secret));
+        let numbers = (0..NUMBERS).map(|number| number.to_string());
+        let common = WORDS.into_iter().map(str::to_owned).chain(numbers);
+        let common = common.map(|input| hide(key.expose(), input.as_bytes())).collect();
+        Self { key, common, tokens: Mutex::default() }
+    }
+
+    /// `"hmac-sha256:" ‖ hex(HMAC-SHA-256(K, input))` (RFC 2104).
+    #[must_use]
+    pub fn hash(&self, input: &[u8]) -> String {
+        let mut text = PREFIX.to_owned();
+        text.push_str(&hex::encode(hmac::sign(self.key.expose(), input)));
+        text
+    }
+
+    /// The same as a JSON string, without an allocation.
+    pub(crate) fn write(&self, input: &[u8], out: &mut Vec<u8>) {
+        match common_place(input) {
+            Some(place) => out.extend_from_slice(&self.common[place]),
+            None => out.extend_from_slice(&hide(self.key.expose(), input)),
+        }
+    }
+
+    /// A token and its accessor as [`Self::write`] has them, kept for when the token asks again.
+    /// **`hash` stands for this text alone**, and tells nothing of it.
+    pub(crate) fn hide_token(&self, hash: [u8; 32], text: &str, accessor: &str) -> [Hidden; 2] {
+        let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, hidden)) = tokens.get(&hash).filter(|(known, _)| known == accessor) {
+            return *hidden;
+        }
+        if tokens.len() >= TOKENS_MAX {
+            tokens.clear();
+        }
+        let hidden = [text, accessor].map(|text| hide(self.key.expose(), text.as_bytes()));
+        tokens.insert(hash, (accessor.to_owned(), hidden));
+        hidden
+    }
+}
+
+fn common_place(input: &[u8]) -> Option<usize> {
+    match input {
+        [one @ b'0'..=b'9'] => Some(WORDS.len() + usize::from(one - b'0')),
+        [ten @ b'1'..=b'9', one @ b'0'..=b'9'] => {
+            Some(WORDS.len() + usize::from((ten - b'0') * 10 + one - b'0'))
+        }
+        _ => WORDS.iter().position(|word| word.as_bytes() == input),
+    }
+}
+
+fn hide(key: &hmac::Key, input: &[u8]) -> Hidden {
+    let mut hidden = [b'"'; HIDDEN_BYTES];
+    let (prefix, digits) = hidden[1..HIDDEN_BYTES - 1].split_at_mut(PREFIX.len());
+    prefix.copy_from_slice(PREFIX.as_bytes());
+    hex::encode_to_slice(hmac::sign(key, input), digits).expect("a tag has 32 bytes");
+    hidden
+}
+
+/// The most tokens whose hidden texts are kept: some 250 KiB.
+const TOKENS_MAX: usize = 1024;
+
+/// Scalars that stand in most bodies are hidden once for each key: these words, and numbers up to a usual
+/// secret's version.
+const WORDS: [&str; 3] = ["", "true", "false"];
+const NUMBERS: usize = 100;
+
+const PREFIX: &str = "hmac-sha256:";
+/// With the quotation marks.
+const HIDDEN_BYTES: usize = PREFIX.len() + 64 + 2;
+const DOMAIN: &[u8] = b"conclave v1 audit device";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn barrier_hash(message: &[u8]) -> [u8; 32] {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &[7; 32]);
+        hmac::sign(&key, message).as_ref().try_into().unwrap()
+    }
+
+    /// For ever: people compare what `sys/audit-hash` says with old lines.
+    #[test]
+    fn golden_hash() {
+        let key = HashKey::derive(barrier_hash, &[9; 32]);
+        assert_eq!(
+            key.hash(b"value"),
+            "hmac-sha256:e3e974d593b86bc4264628c9dca8c162da6965625ac0be56c09030c7fe48f7ee"
+        );
+    }
+
+    #[test]
+    fn a_line_says_the_same_of_what_is_common_and_of_what_is_not() {
+        let key = HashKey::derive(barrier_hash, &[9; 32]);
+        let numbers = (0..=NUMBERS).map(|number| number.to_string());
+        let others = ["value", "tru", "00", "07", "1a", "-1"].map(str::to_owned);
+        for input in WORDS.map(str::to_owned).into_iter().chain(numbers).chain(others) {
+            let mut written = Vec::new();
+            key.write(input.as_bytes(), &mut written);
+            assert_eq!(written, format!("\"{}\"", key.hash(input.as_bytes())).into_bytes());
+        }
+    }
+
+    #[test]
+    fn tokens_that_are_kept_look_as_others_do_and_are_bounded() {
+        let key = HashKey::derive(barrier_hash, &[9; 32]);
+        let check = |number: usize, accessor: &str| {
+            let mut hash = [0; 32];
+            hash[..8].copy_from_slice(&number.to_be_bytes());
+            let text = format!("hvs.{number}");
+            let hidden = key.hide_token(hash, &text, accessor);
+            for (text, hidden) in [text.as_str(), accessor].into_iter().zip(hidden) {
+                assert_eq!(
+                    hidden.to_vec(),
+                    format!("\"{}\"", key.hash(text.as_bytes())).into_bytes()
+                );
+            }
+        };
+        for number in 0..=TOKENS_MAX {
+            for accessor in ["first", "first", "second"] {
+                check(number, accessor);
+            }
+            assert!(key.tokens.lock().unwrap().len() <= TOKENS_MAX);
+        }
+    }
+
+    #[test]
+    fn another_salt_is_another_hash() {
+        let keys = [[1; 32], [2; 32]].map(|salt| HashKey::derive(barrier_hash, &salt));
+        assert_ne!(keys[0].hash(b"value"), keys[1].hash(b"value"));
+    }
+}

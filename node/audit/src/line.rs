@@ -1,0 +1,370 @@
+//! One device's line of one record: JSON in the shape that tools for Vault's audit log read.
+
+use std::collections::BTreeMap;
+
+use crate::chain::{CLOSING_BYTES_MAX, Hashing, OpenLine};
+use crate::device::DeviceOptions;
+use crate::filter;
+use crate::key::HashKey;
+use crate::object::{Object, cut, format_time, write_text};
+use crate::record::{AuthPart, MountPart, Record, RequestPart, ResponsePart, TokenPart, WrapPart};
+use crate::values::{Form, Rules, write_body, write_whole};
+
+/// The longest error, warning and header that a line holds whole.
+const TEXT_BYTES_MAX: usize = 4096;
+
+/// The same of a brief line.
+const BRIEF_TEXT_BYTES_MAX: usize = 256;
+
+/// The most warnings, and values of headers, in one line.
+const TEXTS_MAX: usize = 64;
+
+/// Even at its briefest the line is longer than the device takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TooLong;
+
+/// Writes lines as one device wants them.
+#[derive(Clone, Copy)]
+pub(crate) struct Format<'a> {
+    pub(crate) options: &'a DeviceOptions,
+    pub(crate) key: &'a HashKey,
+    pub(crate) line_bytes_max: usize,
+}
+
+impl Format<'_> {
+    /// The line, with the device's prefix, up to its place in the chain.
+    pub(crate) fn line(
+        self,
+        record: &Record<'_>,
+        response: Option<&ResponsePart<'_>>,
+    ) -> Result<OpenLine, TooLong> {
+        let bytes_max = self.line_bytes_max.saturating_sub(CLOSING_BYTES_MAX);
+        for detail in [Detail::Values, Detail::Bodies, Detail::Brief] {
+            let (text, hashing) = Line { format: self, detail }.write(record, response);
+            if text.len() <= bytes_max {
+                return Ok(OpenLine::new(text, self.options.prefix.len(), hashing));
+            }
+        }
+        Err(TooLong)
+    }
+}
+
+/// What filters look at.
+pub(crate) fn subject<'a>(record: &Record<'a>) -> filter::Subject<'a> {
+    let request = &record.request;
+    filter::Subject {
+        mount_type: request.mount.kind,
+        mount_point: request.mount.point,
+        operation: request.operation,
+        namespace: request.namespace.path,
+        path: request.path,
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Line<'a> {
+    format: Format<'a>,
+    detail: Detail,
+}
+
+/// How much a line tells: as much as its device takes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    /// Bodies value by value.
+    Values,
+    /// One hash for each body, and one for the query.
+    Bodies,
+    /// Nor anything else that a caller can make long, so that nobody keeps itself out of a log: no metadata,
+    /// policies, headers or warnings. Who asked, for what, and how it ended is still there.
+    Brief,
+}
+
+impl Line<'_> {
+    /// The text, and its hash as far as that is known already.
+    fn write(self, record: &Record<'_>, response: Option<&ResponsePart<'_>>) -> (Vec<u8>, Hashing) {
+        let request = &record.request;
+        let bodies = request.body.len() + response.map_or(0, |response| response.data.len());
+        let mut out = Vec::with_capacity(LINE_BYTES_USUAL + 2 * bodies.min(LINE_BYTES_USUAL));
+        out.extend_from_slice(self.format.options.prefix.as_bytes());
+        let mut line = Object::begin(&mut out);
+        line.text("time", &format_time(record.time_ms));
+        line.text("type", if response.is_some() { "response" } else { "request" });
+        let asked = |line: &mut Object<'_>| {
+            if let Some(auth) = &record.auth {
+                line.object("auth", |object| self.auth(auth, object));
+            }
+            line.object("request", |object| self.request(request, object));
+        };
+        let hashing = match record.told.filter(|_| self.detail == Detail::Values) {
+            Some(told) => told.repeat(&self.format.options.path, &mut line, asked),
+            None => {
+                asked(&mut line);
+                Hashing::begin()
+            }
+        };
+        if let Some(response) = response {
+            line.object("response", |object| self.response(request, response, object));
+        }
+        line.text("error", &self.message(record.error));
+        line.text("alarm", record.alarm);
+        line.text("forwarded_from", record.forwarded_from);
+        line.flag("brief", self.detail == Detail::Brief);
+        (out, hashing)
+    }
+
+    fn auth(self, auth: &AuthPart<'_>, object: &mut Object<'_>) {
+        self.token(["client_token", "accessor"], &auth.token, object);
+        object.text("display_name", self.cut(auth.display_name));
+        object.texts("policies", texts(self.unless_brief(auth.policies)));
+        object.texts("token_policies", texts(self.unless_brief(auth.token_policies)));
+        object.texts("identity_policies", texts(self.unless_brief(auth.identity_policies)));
+        object.flag("no_default_policy", auth.no_default_policy);
+        if let Some(metadata) =
+            self.unless_brief(auth.metadata).filter(|metadata| !metadata.is_empty())
+        {
+            object.object("metadata", |object| {
+                for (name, value) in metadata {
+                    write_text(value, object.chosen_field(name));
+                }
+            });
+        }
+        object.number("num_uses", auth.num_uses);
+        object.number("remaining_uses", auth.remaining_uses);
+        object.text("entity_id", auth.entity_id);
+        object.flag("entity_created", auth.entity_created);
+        object.text("token_type", auth.token_type);
+        object.number("token_ttl", auth.token_ttl_s);
+        object.time("token_issue_time", auth.token_issue_time_ms);
+        let Some(results) = &auth.policy_results else { return };
+        object.object("policy_results", |object| {
+            let allowed: &[u8] = if results.allowed { b"true" } else { b"false" };
+            object.field("allowed").extend_from_slice(allowed);
+            if self.unless_brief(results.granting_policies).is_empty() {
+                return;
+            }
+            let out = object.field("granting_policies");
+            for (number, policy) in results.granting_policies.iter().enumerate() {
+                out.push(if number == 0 { b'[' } else { b',' });
+                let mut object = Object::begin(out);
+                object.text("name", &policy.name);
+                object.text("namespace_id", &policy.namespace_id);
+                object.text("type", policy.kind);
+                object.end();
+            }
+            out.push(b']');
+        });
+    }
+
+    fn request(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
+        object.text("id", request.id);
+        object.text("client_id", request.client_id);
+        object.text("operation", request.operation);
+        self.mount(&request.mount, object);
+        self.token(["client_token", "client_token_accessor"], &request.token, object);
+        object.object("namespace", |object| {
+            object.text("id", request.namespace.id);
+            self.path("path", request.namespace.path, object);
+        });
+        self.path("path", request.path, object);
+        self.request_data(request, object);
+        object.text("remote_address", request.remote_address);
+        object.number("remote_port", request.remote_port.into());
+        object.number("wrap_ttl", request.wrap_ttl_s);
+        self.headers(request, object);
+        object.text(
+            "client_certificate_serial_number",
+            self.cut(request.client_certificate_serial_number),
+        );
+    }
+
+    fn mount(self, mount: &MountPart<'_>, object: &mut Object<'_>) {
+        self.path("mount_point", mount.point, object);
+        object.text("mount_type", mount.kind);
+        object.text("mount_accessor", mount.accessor);
+        object.text("mount_class", mount.class);
+    }
+
+    fn request_data(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
+        let rules = self.rules(request.mount.readable_request_keys, false);
+        self.body(request.body, rules, object);
+        let Some(query) = request.query.filter(|query| !query.is_empty()) else { return };
+        let out = object.field(if request.body.is_empty() { "data" } else { "query" });
+        if self.detail != Detail::Values {
+            let text = serde_json::to_vec(query).expect("texts by name can be written");
+            return write_whole(&text, rules.key, out);
+        }
+        for (number, (name, value)) in query.iter().enumerate() {
+            out.push(if number == 0 { b'{' } else { b',' });
+            rules.write_name(name, out);
+            match rules.shows(name) {
+                true => write_text(value, out),
+                false => rules.key.write(value.as_bytes(), out),
+            }
+        }
+        out.push(b'}');
+    }
+
+    fn response(
+        self,
+        request: &RequestPart<'_>,
+        response: &ResponsePart<'_>,
+        object: &mut Object<'_>,
+    ) {
+        if let Some(auth) = &response.auth {
+            object.object("auth", |object| self.auth(auth, object));
+        }
+        self.mount(&request.mount, object);
+        if !response.lease_id.is_empty() {
+            object.object("secret", |object| self.path("lease_id", response.lease_id, object));
+        }
+        let lists = matches!(request.operation, "list" | "scan");
+        let count_lists = lists && self.format.options.elide_list_responses;
+        let rules = self.rules(request.mount.readable_response_keys, count_lists);
+        self.body(response.data, rules, object);
+        let warnings = self.unless_brief(response.warnings).iter().take(TEXTS_MAX);
+        let warnings: Vec<_> = warnings.map(|warning| self.message(warning)).collect();
+        object.texts("warnings", texts(&warnings));
+        self.path("redirect", response.redirect, object);
+        if let Some(wrap) = &response.wrap {
+            object.object("wrap_info", |object| self.wrap(wrap, object));
+        }
+    }
+
+    fn wrap(self, wrap: &WrapPart<'_>, object: &mut Object<'_>) {
+        object.number("ttl", wrap.ttl_s);
+        self.secret("token", wrap.token, object);
+        self.accessor("accessor", wrap.accessor, object);
+        object.text("creation_time", wrap.creation_time);
+        self.path("creation_path", wrap.creation_path, object);
+        self.accessor("wrapped_accessor", wrap.wrapped_accessor, object);
+    }
+
+    fn unless_brief<T: Default>(self, part: T) -> T {
+        if self.detail == Detail::Brief { T::default() } else { part }
+    }
+
+    fn cut(self, text: &str) -> &str {
+        cut(text, if self.detail == Detail::Brief { BRIEF_TEXT_BYTES_MAX } else { TEXT_BYTES_MAX })
+    }
+
+    fn rules<'r>(&'r self, readable: &'r [String], count_lists: bool) -> Rules<'r> {
+        let DeviceOptions { hmac_names: hides_names, danger_log_raw: raw, .. } =
+            *self.format.options;
+        Rules { key: self.format.key, readable, count_lists, hides_names, raw }
+    }
+
+    /// An error or a warning. What it has in double quotes or in brackets came from the caller, and is hidden.
+    /// Paths stand in it without either, so where they are hidden all of it is.
+    fn message(self, text: &str) -> String {
+        let DeviceOptions { hash_paths, danger_log_raw, .. } = *self.format.options;
+        if hash_paths && !danger_log_raw && !text.is_empty() {
+            return self.format.key.hash(text.as_bytes());
+        }
+        let (mut message, mut rest) = (String::new(), text);
+        while let Some(at) = rest.find(['"', '[']).filter(|_| !danger_log_raw) {
+            let (said, quoted) = rest.split_at(at + 1);
+            let closing = if said.ends_with('[') { "]" } else { "\"" };
+            // The last one: no quote or bracket of the caller's ends it early.
+            let (hidden, after) = quoted.rsplit_once(closing).unwrap_or((quoted, ""));
+            message.extend([said, &self.format.key.hash(hidden.as_bytes()), closing]);
+            rest = after;
+        }
+        self.cut(&(message + rest)).to_owned()
+    }
+
+    /// `data`, and `data_form` where it is one hash.
+    fn body(self, body: &[u8], rules: Rules<'_>, object: &mut Object<'_>) {
+        if body.is_empty() {
+            return;
+        }
+        let out = object.field("data");
+        let form = match self.detail {
+            Detail::Values => write_body(body, rules, out),
+            Detail::Bodies | Detail::Brief => {
+                write_whole(body, rules.key, out);
+                Form::Whole("too long for one line")
+            }
+        };
+        if let Form::Whole(why) = form {
+            object.text("data_form", why);
+        }
+    }
+
+    fn headers(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
+        let rules = request.header_rules.filter(|rules| rules.iter().next().is_some());
+        let (Some(headers), Some(rules)) = (self.unless_brief(request.headers), rules) else {
+            return;
+        };
+        let allowed: BTreeMap<_, _> = headers
+            .iter()
+            .filter_map(|(name, values)| {
+                Some((name.to_ascii_lowercase(), (values, rules.hmac(name)?)))
+            })
+            .collect();
+        if allowed.is_empty() {
+            return;
+        }
+        object.object("headers", |object| {
+            for (name, (values, hmac)) in &allowed {
+                let out = object.chosen_field(name);
+                out.push(b'[');
+                for (number, value) in values.iter().take(TEXTS_MAX).enumerate() {
+                    if number > 0 {
+                        out.push(b',');
+                    }
+                    match hmac {
+                        true => self.format.key.write(value.as_bytes(), out),
+                        false => write_text(cut(value, TEXT_BYTES_MAX), out),
+                    }
+                }
+                out.push(b']');
+            }
+        });
+    }
+
+    /// A token and its accessor under these names.
+    fn token(self, names: [&'static str; 2], token: &TokenPart<'_>, object: &mut Object<'_>) {
+        let options = self.format.options;
+        let hides_both = options.hmac_accessor && !options.danger_log_raw;
+        let whole = !token.text.is_empty() && !token.accessor.is_empty();
+        let Some(hash) = token.hash.filter(|_| hides_both && whole) else {
+            self.secret(names[0], token.text, object);
+            return self.accessor(names[1], token.accessor, object);
+        };
+        let hidden = self.format.key.hide_token(hash, token.text, token.accessor);
+        for (name, hidden) in names.into_iter().zip(&hidden) {
+            object.field(name).extend_from_slice(hidden);
+        }
+    }
+
+    fn secret(self, name: &'static str, value: &str, object: &mut Object<'_>) {
+        match (value.is_empty(), self.format.options.danger_log_raw) {
+            (true, _) => (),
+            (false, true) => object.text(name, value),
+            (false, false) => self.format.key.write(value.as_bytes(), object.field(name)),
+        }
+    }
+
+    fn accessor(self, name: &'static str, value: &str, object: &mut Object<'_>) {
+        match self.format.options.hmac_accessor {
+            true => self.secret(name, value, object),
+            false => object.text(name, value),
+        }
+    }
+
+    fn path(self, name: &'static str, value: &str, object: &mut Object<'_>) {
+        // A long path must not keep a request out of a device with short lines, such as syslog.
+        let is_too_long =
+            self.detail == Detail::Brief && value.len() > self.format.line_bytes_max / 15;
+        match self.format.options.hash_paths || is_too_long {
+            true => self.secret(name, value, object),
+            false => object.text(name, value),
+        }
+    }
+}
+
+fn texts(texts: &[String]) -> impl Iterator<Item = &str> {
+    texts.iter().map(String::as_str)
+}
+
+const LINE_BYTES_USUAL: usize = 1536;

@@ -1,0 +1,136 @@
+//! Writes a JSON object field by field; what is empty is left out.
+
+/// An object that is being written.
+pub(crate) struct Object<'o> {
+    out: &'o mut Vec<u8>,
+    first: bool,
+}
+
+impl<'o> Object<'o> {
+    pub(crate) fn begin(out: &'o mut Vec<u8>) -> Self {
+        out.push(b'{');
+        Self { out, first: true }
+    }
+
+    /// The object up to here. **What is appended is whole fields with a comma before each**, and some
+    /// field stands there already.
+    pub(crate) fn text_so_far(&mut self) -> &mut Vec<u8> {
+        self.out
+    }
+
+    /// Writes the field's name, **which needs no escapes**; its value is the caller's.
+    pub(crate) fn field(&mut self, name: &'static str) -> &mut Vec<u8> {
+        self.separate();
+        self.out.push(b'"');
+        self.out.extend_from_slice(name.as_bytes());
+        self.out.extend_from_slice(b"\":");
+        self.out
+    }
+
+    /// The same for a name that somebody else chose.
+    pub(crate) fn chosen_field(&mut self, name: &str) -> &mut Vec<u8> {
+        self.separate();
+        write_text(name, self.out);
+        self.out.push(b':');
+        self.out
+    }
+
+    fn separate(&mut self) {
+        if !std::mem::take(&mut self.first) {
+            self.out.push(b',');
+        }
+    }
+
+    pub(crate) fn text(&mut self, name: &'static str, value: &str) {
+        if !value.is_empty() {
+            write_text(value, self.field(name));
+        }
+    }
+
+    pub(crate) fn number(&mut self, name: &'static str, value: u64) {
+        if value != 0 {
+            self.field(name).extend_from_slice(value.to_string().as_bytes());
+        }
+    }
+
+    pub(crate) fn flag(&mut self, name: &'static str, value: bool) {
+        if value {
+            self.field(name).extend_from_slice(b"true");
+        }
+    }
+
+    pub(crate) fn texts<'t>(
+        &mut self,
+        name: &'static str,
+        values: impl IntoIterator<Item = &'t str>,
+    ) {
+        let mut values = values.into_iter().peekable();
+        if values.peek().is_none() {
+            return;
+        }
+        let out = self.field(name);
+        for (number, value) in values.enumerate() {
+            out.push(if number == 0 { b'[' } else { b',' });
+            write_text(value, out);
+        }
+        out.push(b']');
+    }
+
+    pub(crate) fn object(&mut self, name: &'static str, fill: impl FnOnce(&mut Object<'_>)) {
+        let mut inner = Object::begin(self.field(name));
+        fill(&mut inner);
+        inner.end();
+    }
+
+    /// Milliseconds since the Unix epoch as RFC 3339 in UTC.
+    pub(crate) fn time(&mut self, name: &'static str, ms: u64) {
+        if ms != 0 {
+            self.text(name, &format_time(ms));
+        }
+    }
+
+    pub(crate) fn end(self) {
+        self.out.push(b'}');
+    }
+}
+
+pub(crate) fn write_text(text: &str, out: &mut Vec<u8>) {
+    serde_json::to_writer(out, text).expect("a string can be written to memory");
+}
+
+pub(crate) fn format_time(ms: u64) -> String {
+    let time = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    time.unwrap_or(jiff::Timestamp::MAX).to_string()
+}
+
+/// At most so many bytes of `text`, cut between two characters.
+pub(crate) fn cut(text: &str, bytes_max: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes_max)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_empty_is_left_out() {
+        let mut out = Vec::new();
+        let mut object = Object::begin(&mut out);
+        object.text("a", "");
+        object.number("b", 0);
+        object.flag("c", false);
+        object.texts("d", []);
+        object.time("e", 0);
+        object.text("f", "q\"\n");
+        object.texts("g", ["x", "y"]);
+        object.object("h", |inner| inner.number("i", 7));
+        object.time("j", 1_521_685_466_945);
+        object.chosen_field("\"k").push(b'8');
+        object.end();
+        assert_eq!(
+            String::from_utf8(out).unwrap(),
+            r#"{"f":"q\"\n","g":["x","y"],"h":{"i":7},"j":"2018-03-22T02:24:26.945Z","\"k":8}"#
+        );
+        assert_eq!(cut("aé", 2), "a");
+    }
+}

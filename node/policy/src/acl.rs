@@ -1,0 +1,439 @@
+//! What one caller may do: the caller's policies, merged and compiled.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::capability::{Capabilities, Capability};
+use crate::fold;
+use crate::grant::Grant;
+use crate::identity::IdentityView;
+use crate::pattern::Pattern;
+use crate::question::{Decision, Denial, Question, TemplateFault};
+use crate::trie::{Rank, Trie};
+use crate::written::{Policy, Position, Rule, RulePath};
+
+/// The answer of [`Acl::capabilities`] for the policy `root`.
+const ROOT: &str = super::written::ROOT;
+
+/// Names a merged rule of one [`Acl`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RuleId(pub(crate) u32);
+
+/// Compiled policies.
+#[derive(Debug)]
+pub struct Acl {
+    pub(crate) root: bool,
+    /// The merged rules, sorted by pattern.
+    pub(crate) rules: Vec<MergedRule>,
+    /// The rules from the least to the most specific; a rank in `trie` is a place here.
+    by_rank: Vec<RuleId>,
+    trie: Trie,
+    /// Rules that could not be rendered.
+    pub(crate) unrendered: Vec<UnrenderedRule>,
+    /// What those withhold; a rank here is a place in `unrendered`.
+    withheld: Trie,
+    valid_until_ms: Option<u64>,
+    reads_parameters: bool,
+    /// Whether any rule needs the `usage` of a [`Question`].
+    pub has_conditions: bool,
+    /// The rules whose patterns have capitals.
+    pub(crate) capitalized: Vec<RuleId>,
+    /// What stands before each path that is asked about: see [`Acl::seen_from`].
+    pub(crate) base: Box<str>,
+}
+
+/// What all policies together say about one pattern.
+#[derive(Debug, Clone)]
+pub struct MergedRule {
+    /// What it is about.
+    pub pattern: Pattern,
+    /// What it gives.
+    pub grant: Grant,
+    /// Where it comes from.
+    pub sources: Vec<Source>,
+}
+
+impl MergedRule {
+    /// What it gives where only the policies that `counts` names give anything. A deny holds whoever says it.
+    pub fn given_by(&self, counts: impl Fn(&str) -> bool) -> Capabilities {
+        if self.grant.denies() {
+            return self.grant.capabilities;
+        }
+        let sources = self.sources.iter().filter(|source| counts(&source.policy));
+        sources.fold(Capabilities::default(), |all, source| all.union(source.capabilities))
+    }
+}
+
+/// One rule of one policy.
+#[derive(Debug, Clone)]
+pub struct Source {
+    /// The policy.
+    pub policy: Arc<str>,
+    /// Where in it.
+    pub position: Position,
+    /// What this rule alone gives.
+    pub capabilities: Capabilities,
+}
+
+/// A templated rule that has no pattern for this caller.
+#[derive(Debug, Clone)]
+pub(crate) struct UnrenderedRule {
+    pub(crate) template: Box<str>,
+    pub(crate) source: Source,
+    pub(crate) fault: TemplateFault,
+    /// Every path that begins so is refused; `None` where the rule is as if it were not there.
+    pub(crate) withholds: Option<Box<str>>,
+}
+
+/// What decides about a path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Found {
+    Nothing,
+    Rule(RuleId),
+    Withheld(TemplateFault),
+}
+
+impl Acl {
+    /// Merges and compiles `policies` for one caller. `root` counts only where it is the only one.
+    ///
+    /// A rule that expires by `now_ms` is left out; see [`valid_until_ms`](Self::valid_until_ms).
+    ///
+    /// A templated rule that cannot be rendered gives nothing. It takes something away where leaving
+    /// it out could widen what the caller may do: whatever it might have covered is refused if it
+    /// denies or if a value of the caller's has a forbidden character, and everything is refused if
+    /// both are so.
+    pub fn compile(policies: &[Arc<Policy>], caller: Option<&IdentityView>, now_ms: u64) -> Self {
+        if let [only] = policies
+            && only.is_root()
+        {
+            return Self { root: true, ..Self::of(BTreeMap::new(), Vec::new()) };
+        }
+        let mut merged: BTreeMap<Pattern, MergedRule> = BTreeMap::new();
+        let mut unrendered = Vec::new();
+        let mut valid_until_ms = None;
+        for policy in policies {
+            for rule in &policy.rules {
+                match rule.expires_ms {
+                    Some(at) if at <= now_ms => continue,
+                    Some(at) => valid_until_ms = Some(valid_until_ms.map_or(at, |t| at.min(t))),
+                    None => {}
+                }
+                let source = Source {
+                    policy: Arc::clone(&policy.name),
+                    position: rule.position,
+                    capabilities: rule.grant.capabilities,
+                };
+                match &rule.path {
+                    RulePath::Plain(pattern) => {
+                        add(&mut merged, pattern.clone(), &rule.grant, vec![source])
+                    }
+                    RulePath::Template(template) => match template.render(caller) {
+                        Ok(pattern) => add(&mut merged, pattern, &rule.grant, vec![source]),
+                        Err(fault) => {
+                            let prefix = fold::fold_path(template.certain_prefix());
+                            let withholds = withholds(rule, fault, &prefix);
+                            let template = template.text().into();
+                            unrendered.push(UnrenderedRule { template, source, fault, withholds });
+                        }
+                    },
+                }
+            }
+        }
+        deny_folded_twins(&mut merged, 0);
+        Self { valid_until_ms, ..Self::of(merged, unrendered) }
+    }
+
+    fn of(merged: BTreeMap<Pattern, MergedRule>, unrendered: Vec<UnrenderedRule>) -> Self {
+        let rules: Vec<MergedRule> = merged.into_values().collect();
+        let mut by_rank: Vec<RuleId> = rule_ids(&rules).filter(|id| !exact(&rules, *id)).collect();
+        by_rank.sort_by_key(|id| rules[id.0 as usize].pattern.precedence());
+        Self::ranked(rules, by_rank, unrendered)
+    }
+
+    /// Builds the matcher. `by_rank` has every rule that is not exact, the least specific first.
+    pub(crate) fn ranked(
+        rules: Vec<MergedRule>,
+        mut by_rank: Vec<RuleId>,
+        unrendered: Vec<UnrenderedRule>,
+    ) -> Self {
+        let reads_parameters = rules.iter().any(|rule| rule.grant.reads_parameters());
+        by_rank.extend(rule_ids(&rules).filter(|id| exact(&rules, *id)));
+        let mut trie = Trie::new();
+        for (rank, id) in (0..).map(Rank).zip(&by_rank) {
+            let rule = &rules[id.0 as usize];
+            trie.insert(&rule.pattern, rank, rule.grant.capabilities.gives());
+        }
+        let mut withheld = Trie::new();
+        for (rank, rule) in (0..).map(Rank).zip(&unrendered) {
+            if let Some(prefix) = &rule.withholds {
+                let twin = fold::sigma_twin(prefix);
+                for spelling in std::iter::once(&**prefix).chain(twin.as_deref()) {
+                    withheld.insert(&Pattern::derived(spelling).into_glob(), rank, false);
+                }
+            }
+        }
+        let has_capitals =
+            |id: &RuleId| rules[id.0 as usize].pattern.literal().contains(char::is_uppercase);
+        let capitalized = rule_ids(&rules).filter(has_capitals).collect();
+        let (valid_until_ms, base) = (None, Box::default());
+        Self {
+            root: false,
+            has_conditions: rules.iter().any(|rule| !rule.grant.conditions.is_empty()),
+            rules,
+            by_rank,
+            trie,
+            unrendered,
+            withheld,
+            valid_until_ms,
+            reads_parameters,
+            capitalized,
+            base,
+        }
+    }
+
+    /// The same as a namespace below that of the policies knows it, at this path from there, with its
+    /// slash: its own paths are asked about, and the rules are about whole ones.
+    pub fn seen_from(mut self, base: &str) -> Self {
+        if self.root || base.is_empty() {
+            return self;
+        }
+        // Requests are folded behind their namespace, so these rules are as well.
+        let depth = base.matches('/').count();
+        let fold = |text: &str| {
+            let (namespace, own) = split_behind(text, depth);
+            [namespace, &fold::fold_path(own)].concat()
+        };
+        let mut merged = BTreeMap::new();
+        for rule in self.rules {
+            let pattern = Pattern::derived(&fold(&rule.pattern.text()));
+            add(&mut merged, pattern, &rule.grant, rule.sources);
+        }
+        deny_folded_twins(&mut merged, depth);
+        for prefix in self.unrendered.iter_mut().filter_map(|rule| rule.withholds.as_mut()) {
+            *prefix = fold(prefix).into();
+        }
+        let (valid_until_ms, base) = (self.valid_until_ms, base.into());
+        Self { valid_until_ms, base, ..Self::of(merged, self.unrendered) }
+    }
+
+    /// The same where only the policies that `counts` names give anything. **It is for what is shown and decides
+    /// nothing**: the conditions of the others stay merged with theirs.
+    pub fn shown_by(&self, counts: impl Fn(&str) -> bool) -> Self {
+        let mut rules = self.rules.clone();
+        for rule in &mut rules {
+            rule.grant.capabilities = rule.given_by(&counts);
+        }
+        let by_rank = self.by_rank.iter().copied().filter(|id| !exact(&rules, *id)).collect();
+        let (root, valid_until_ms, base) = (self.root, self.valid_until_ms, self.base.clone());
+        Self { root, valid_until_ms, base, ..Self::ranked(rules, by_rank, self.unrendered.clone()) }
+    }
+
+    /// The path as the rules have it.
+    pub(crate) fn whole<'p>(&self, path: &'p str) -> Cow<'p, str> {
+        let path = path.trim_start_matches('/');
+        if self.base.is_empty() { path.into() } else { [&*self.base, path].concat().into() }
+    }
+
+    /// When it must be compiled anew because a rule expires.
+    pub fn valid_until_ms(&self) -> Option<u64> {
+        self.valid_until_ms
+    }
+
+    /// Whether any rule looks at the parameters of a [`Question`]; else they may be left out of it.
+    pub fn reads_parameters(&self) -> bool {
+        self.reads_parameters
+    }
+
+    /// Whether it is that of the policy `root`, which has no rules.
+    pub fn is_root(&self) -> bool {
+        self.root
+    }
+
+    /// The merged rules, sorted by pattern.
+    pub fn rules(&self) -> &[MergedRule] {
+        &self.rules
+    }
+
+    /// The rule with this id.
+    pub fn rule(&self, id: RuleId) -> &MergedRule {
+        &self.rules[id.0 as usize]
+    }
+
+    /// Decides.
+    pub fn decide(&self, question: &Question<'_>) -> Decision<'_> {
+        if self.root {
+            return Decision { allowed: true, sudo: true, root: true, ..refusal(None) };
+        }
+        let id = match self.find(question.path, question.capability.lists()) {
+            Found::Nothing => return refusal(Some(Denial::NoRule)),
+            Found::Withheld(fault) => return refusal(Some(Denial::Template(fault))),
+            Found::Rule(id) => id,
+        };
+        let grant = &self.rule(id).grant;
+        let decision = Decision {
+            sudo: grant.capabilities.contains(Capability::Sudo),
+            rule: Some(id),
+            ..refusal(None)
+        };
+        match grant.check(question) {
+            Err(denial) => Decision { denied_because: Some(denial), ..decision },
+            Ok(names_max) => {
+                let list_filter = grant.filter().filter(|_| question.capability.lists());
+                Decision { allowed: true, names_max, list_filter, ..decision }
+            }
+        }
+    }
+
+    /// Whether `denied_parameters` forbids this text for `name` in a write to `path`: for handlers that take
+    /// several spellings for one value.
+    pub fn forbids(&self, path: &str, name: &str, text: &str) -> bool {
+        let Found::Rule(id) = self.find(path, false) else { return false };
+        self.rule(id).grant.denied.forbids(name, &serde_json::Value::from(text)).is_some()
+    }
+
+    /// What the caller may do with `path`, as `sys/capabilities` answers: sorted names, or `root`
+    /// or `deny` alone. Conditions play no part.
+    pub fn capabilities(&self, path: &str) -> Vec<&'static str> {
+        if self.root {
+            return vec![ROOT];
+        }
+        match self.find(path, true) {
+            Found::Rule(id) if self.rule(id).grant.capabilities.gives() => {
+                self.rule(id).grant.capabilities.names()
+            }
+            _ => vec![Capability::Deny.name()],
+        }
+    }
+
+    /// Whether the rule that decides about `path` says `deny`, might if it could be rendered, or has
+    /// usage conditions.
+    pub fn denies(&self, path: &str) -> bool {
+        match self.find(path, false) {
+            Found::Nothing => false,
+            Found::Withheld(_) => true,
+            Found::Rule(id) => {
+                let grant = &self.rule(id).grant;
+                grant.denies() || !grant.conditions.is_empty()
+            }
+        }
+    }
+
+    /// Whether the mount at `path`, with its slash at the end, is shown to the caller: whether
+    /// anything at or below it might be allowed.
+    pub fn shows_mount(&self, path: &str) -> bool {
+        if self.root {
+            return true;
+        }
+        match self.find(path, true) {
+            Found::Withheld(_) => false,
+            Found::Rule(id) if self.rule(id).grant.capabilities.gives() => true,
+            _ => self.trie.gives_below(&self.whole(path)),
+        }
+    }
+
+    /// The rule that decides about `path`. A LIST is looked up with and without its slash, because
+    /// rules are written either way: exact ones first, as always, else the more specific of the two,
+    /// unless the other denies. So nobody can list what a rule denies everything below.
+    pub(crate) fn find(&self, path: &str, lists: bool) -> Found {
+        let path = &*self.whole(path);
+        // What is withheld without the slash is withheld with it.
+        if let Some(rank) = self.withheld.best(path) {
+            return Found::Withheld(self.unrendered[rank.0 as usize].fault);
+        }
+        let rule = |rank: Option<Rank>| rank.map(|rank| self.by_rank[rank.0 as usize]);
+        let here = self.trie.best(path);
+        let Some(bare) = path.strip_suffix('/').filter(|_| lists) else {
+            return rule(here).map_or(Found::Nothing, Found::Rule);
+        };
+        let there = self.trie.best(bare);
+        let if_exact = |rank| rule(rank).filter(|id| exact(&self.rules, *id));
+        self.stricter(if_exact(here), if_exact(there))
+            .or_else(|| self.stricter(rule(here.max(there)), rule(here.min(there))))
+            .map_or(Found::Nothing, Found::Rule)
+    }
+
+    /// The first of two rules, or the second if it denies or there is no first.
+    fn stricter(&self, first: Option<RuleId>, second: Option<RuleId>) -> Option<RuleId> {
+        let denying =
+            [first, second].into_iter().flatten().find(|id| self.rule(*id).grant.denies());
+        denying.or(first).or(second)
+    }
+}
+
+fn add(
+    merged: &mut BTreeMap<Pattern, MergedRule>,
+    pattern: Pattern,
+    grant: &Grant,
+    sources: Vec<Source>,
+) {
+    match merged.get_mut(&pattern) {
+        Some(known) => {
+            known.grant.merge(grant);
+            known.sources.extend(sources);
+        }
+        None => {
+            let merged_rule =
+                MergedRule { pattern: pattern.clone(), grant: grant.clone(), sources };
+            merged.insert(pattern, merged_rule);
+        }
+    }
+}
+
+/// Denies in lower case too what requests have in lower case alone. `depth`: the segments of their namespace.
+fn deny_folded_twins(merged: &mut BTreeMap<Pattern, MergedRule>, depth: usize) {
+    let denying = merged.values().filter(|rule| rule.grant.denies() && rule.pattern.has_wildcard());
+    let denying: Vec<_> = denying.map(|rule| (rule.pattern.text(), rule.sources.clone())).collect();
+    for (text, sources) in denying {
+        let (namespace, own) = split_behind(&text, depth);
+        let twins = fold::folded_twins(own).map(|twin| [namespace, &twin].concat());
+        for twin in twins.map(|twin| Pattern::derived(&twin)) {
+            add(merged, twin, &Grant::deny(), sources.clone());
+        }
+    }
+    // Likewise a glob that ends in Σ, the twins just added included.
+    let globs = merged.values().filter(|rule| rule.grant.denies() && rule.pattern.is_glob());
+    let twins: Vec<_> = globs
+        .filter_map(|rule| Some((fold::sigma_twin(rule.pattern.literal())?, rule.sources.clone())))
+        .collect();
+    for (twin, sources) in twins {
+        add(merged, Pattern::derived(&twin).into_glob(), &Grant::deny(), sources);
+    }
+}
+
+/// So many segments with their slashes, and the rest.
+fn split_behind(text: &str, segments: usize) -> (&str, &str) {
+    let rest = text.splitn(segments + 1, '/').nth(segments).unwrap_or_default();
+    text.split_at(text.len() - rest.len())
+}
+
+fn withholds(rule: &Rule, fault: TemplateFault, certain_prefix: &str) -> Option<Box<str>> {
+    match (fault, rule.grant.denies()) {
+        (TemplateFault::Missing, false) => None,
+        (TemplateFault::Forbidden, true) => Some("".into()),
+        (TemplateFault::Missing, true) | (TemplateFault::Forbidden, false) => {
+            Some(certain_prefix.into())
+        }
+    }
+}
+
+fn rule_ids(rules: &[MergedRule]) -> impl Iterator<Item = RuleId> + use<> {
+    let count = u32::try_from(rules.len()).expect("the rules of an ACL are bounded");
+    (0..count).map(RuleId)
+}
+
+fn exact(rules: &[MergedRule], id: RuleId) -> bool {
+    rules[id.0 as usize].pattern.is_exact()
+}
+
+const fn refusal(denied_because: Option<Denial<'_>>) -> Decision<'_> {
+    Decision {
+        allowed: false,
+        sudo: false,
+        root: false,
+        rule: None,
+        denied_because,
+        names_max: None,
+        list_filter: None,
+    }
+}

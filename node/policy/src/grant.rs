@@ -1,0 +1,208 @@
+//! What a rule gives, and under which conditions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::{Map, Value};
+
+use crate::capability::{Capabilities, Capability};
+use crate::conditions::{Conditions, Factor};
+use crate::list_filter::ListFilter;
+use crate::parameters::{ParameterRules, Permitted};
+use crate::question::{Denial, PageLimit, Question};
+
+/// The name under which LIST and SCAN take a page's size.
+pub(crate) const LIMIT: &str = "limit";
+
+/// Capabilities and their conditions. One that denies has no conditions.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Grant {
+    /// What it gives.
+    pub capabilities: Capabilities,
+    /// Parameters that may be sent; any where empty.
+    pub(crate) allowed: ParameterRules,
+    /// Parameters that may not be sent. They win over allowed ones.
+    pub(crate) denied: ParameterRules,
+    /// Parameters that must be sent, in lower case.
+    pub(crate) required: BTreeSet<Box<str>>,
+    /// The answer must be wrapped for at least as long.
+    pub(crate) wrap_ttl_ms_min: Option<u64>,
+    /// The answer must be wrapped, and for no longer.
+    pub(crate) wrap_ttl_ms_max: Option<u64>,
+    /// The most names that one LIST or SCAN shows.
+    pub(crate) page_max: Option<u64>,
+    /// Which names a LIST or SCAN shows.
+    pub(crate) list_filter: Option<ListFilter>,
+    /// The usage conditions of every merged rule. All must hold.
+    pub(crate) conditions: Vec<Arc<Conditions>>,
+    /// Of rules that give nothing here: the conditions that would widen those above if they were merged with them.
+    /// They hold beside them; the filter where there is no other.
+    pub(crate) beside: Option<Box<Grant>>,
+}
+
+impl Grant {
+    /// Gives nothing.
+    pub(crate) fn deny() -> Self {
+        Self { capabilities: [Capability::Deny].into_iter().collect(), ..Self::default() }
+    }
+
+    /// Its conditions without its capabilities.
+    pub(crate) fn into_conditions(mut self) -> Self {
+        let beside = Self {
+            allowed: std::mem::take(&mut self.allowed),
+            wrap_ttl_ms_min: self.wrap_ttl_ms_min.take(),
+            list_filter: self.list_filter.take(),
+            ..Self::default()
+        };
+        Self { capabilities: Capabilities::default(), beside: Some(Box::new(beside)), ..self }
+    }
+
+    /// Whether it denies.
+    pub fn denies(&self) -> bool {
+        self.capabilities.contains(Capability::Deny)
+    }
+
+    /// Whether what is sent plays a part.
+    pub fn reads_parameters(&self) -> bool {
+        self.with_beside().any(|grant| !grant.allowed.is_empty())
+            || !(self.denied.is_empty() && self.required.is_empty())
+    }
+
+    /// Which names a LIST or SCAN shows.
+    pub(crate) fn filter(&self) -> Option<&ListFilter> {
+        self.with_beside().find_map(|grant| grant.list_filter.as_ref())
+    }
+
+    /// Adds what another rule for the same pattern says. Capabilities and parameters add up, of
+    /// wrapping bounds and page sizes the smallest stands, and `deny` leaves nothing else.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        if self.denies() || other.denies() {
+            *self = Self::deny();
+            return;
+        }
+        self.capabilities = self.capabilities.union(other.capabilities);
+        self.conditions.extend_from_slice(&other.conditions);
+        self.allowed.merge(&other.allowed);
+        self.denied.merge(&other.denied);
+        for name in &other.required {
+            self.require(name);
+        }
+        self.wrap_ttl_ms_min = smaller(self.wrap_ttl_ms_min, other.wrap_ttl_ms_min);
+        self.wrap_ttl_ms_max = smaller(self.wrap_ttl_ms_max, other.wrap_ttl_ms_max);
+        self.page_max = smaller(self.page_max, other.page_max);
+        if self.list_filter.is_none() {
+            self.list_filter.clone_from(&other.list_filter);
+        }
+        if let Some(beside) = &other.beside {
+            self.beside.get_or_insert_default().merge(beside);
+        }
+    }
+
+    /// Makes a parameter a required one.
+    pub(crate) fn require(&mut self, name: &str) {
+        self.required.insert(name.to_lowercase().into());
+    }
+
+    /// Whether it gives what is asked for.
+    pub(crate) fn check(&self, question: &Question<'_>) -> Result<Option<u64>, Denial<'_>> {
+        if self.denies() {
+            return Err(Denial::Explicit);
+        }
+        if !self.capabilities.contains(question.capability) {
+            return Err(Denial::Capability(question.capability));
+        }
+        if question.needs_sudo && !self.capabilities.contains(Capability::Sudo) {
+            return Err(Denial::Sudo);
+        }
+        self.check_wrapping(question.wrap_ttl_ms)?;
+        if question.capability.takes_parameters() {
+            self.check_parameters(question.parameters)?;
+        }
+        let page = if question.capability.lists() { self.page(question.limit)? } else { None };
+        self.conditions.iter().try_for_each(|conditions| conditions.check(question.usage))?;
+        // Last, so that only a request that lacks nothing else waits for approval.
+        match self.factors(question.capability).find(|one| !question.approved.contains(one)) {
+            Some(factor) => Err(Denial::Approval(&factor.name)),
+            None => Ok(page),
+        }
+    }
+
+    /// The approvals that a capability needs.
+    pub fn factors(&self, capability: Capability) -> impl Iterator<Item = &Factor> {
+        let all = self.conditions.iter().flat_map(|conditions| &conditions.factors);
+        all.filter(move |factor| factor.controls(capability))
+    }
+
+    /// Whether an answer that it gives may be wrapped for so long.
+    pub fn may_wrap(&self, ttl_ms: u64) -> bool {
+        self.check_wrapping(Some(ttl_ms)).is_ok()
+    }
+
+    fn check_wrapping(&self, ttl_ms: Option<u64>) -> Result<(), Denial<'_>> {
+        let min = self.with_beside().filter_map(|grant| grant.wrap_ttl_ms_min).max();
+        let max = self.wrap_ttl_ms_max;
+        if min.is_none() && max.is_none() {
+            return Ok(());
+        }
+        if let (Some(min), Some(max)) = (min, max)
+            && max < min
+        {
+            return Err(Denial::WrapBounds);
+        }
+        let ttl_ms = ttl_ms.ok_or(Denial::WrapMissing)?;
+        match (min, max) {
+            (_, Some(max)) if ttl_ms > max => Err(Denial::WrapTooLong(max)),
+            (Some(min), _) if ttl_ms < min => Err(Denial::WrapTooShort(min)),
+            _ => Ok(()),
+        }
+    }
+
+    /// A required name must be sent as the rule's handler reads it, in lower case and not as `null`; for what is
+    /// forbidden or allowed, case makes no difference.
+    fn check_parameters(&self, sent: Option<&Map<String, Value>>) -> Result<(), Denial<'_>> {
+        for name in &self.required {
+            if sent.and_then(|sent| sent.get(&**name)).is_none_or(Value::is_null) {
+                return Err(Denial::ParameterMissing(name));
+            }
+        }
+        for (name, value) in sent.into_iter().flatten() {
+            if let Some(name) = self.denied.forbids(name, value) {
+                return Err(Denial::ParameterDenied(name));
+            }
+        }
+        for (name, value) in sent.into_iter().flatten() {
+            for grant in self.with_beside() {
+                match grant.allowed.permits(name, value) {
+                    Permitted::Yes => {}
+                    Permitted::ValueMissing(name) => return Err(Denial::ValueNotAllowed(name)),
+                    Permitted::NameMissing => return Err(Denial::ParameterNotAllowed),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn with_beside(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.beside.as_deref())
+    }
+
+    /// How many names may be shown. 0 would be all, so it is above every limit.
+    fn page(&self, limit: PageLimit) -> Result<Option<u64>, Denial<'_>> {
+        let Some(max) = self.page_max else { return Ok(None) };
+        match limit {
+            PageLimit::Absent if self.required.contains(LIMIT) => {
+                Err(Denial::ParameterMissing(LIMIT))
+            }
+            PageLimit::Absent | PageLimit::Max => Ok(Some(max)),
+            PageLimit::Count(count) if (1..=max).contains(&count) => Ok(None),
+            PageLimit::Count(_) | PageLimit::Unreadable => Err(Denial::PageLimit(max)),
+        }
+    }
+}
+
+fn smaller(a: Option<u64>, b: Option<u64>) -> Option<u64> {
+    match (a, b) {
+        (Some(a), Some(b)) => Some(a.min(b)),
+        _ => a.or(b),
+    }
+}

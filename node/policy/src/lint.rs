@@ -1,0 +1,160 @@
+//! What is legal in a policy and yet hardly meant.
+
+use std::collections::BTreeMap;
+
+use crate::capability::Capability;
+use crate::pattern::Pattern;
+use crate::template;
+use crate::trie::{Rank, Trie};
+use crate::written::{Policy, Position, Rule, RulePath};
+
+/// What a KV v2 engine reads beside the secret itself.
+const KV_FIELDS: [&str; 4] = ["data", "options", "version", "*"];
+
+/// So many of one rule are told of: each warning repeats the path.
+const UNKNOWN_SELECTORS_MAX: usize = 4;
+
+/// A doubtful rule.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{position}: path {path:?}: {doubt}")]
+pub struct Warning {
+    /// Where the rule begins.
+    pub(crate) position: Position,
+    /// Its path.
+    pub(crate) path: String,
+    /// What is doubtful.
+    pub(crate) doubt: Doubt,
+}
+
+/// What is doubtful about a rule.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Doubt {
+    /// A wider rule that goes first covers it.
+    #[error("never applies, because {0:?} has priority and covers all its paths; narrow that rule")]
+    Unreachable(String),
+    /// `*` elsewhere than at the end.
+    #[error("'*' is a wildcard only at the end of a path; use '+' for one segment")]
+    LiteralStar,
+    /// `+` beside other characters.
+    #[error("'+' is a wildcard only as a whole segment")]
+    LiteralPlus,
+    /// The same path again.
+    #[error("is also defined at {0}; the rules are merged, so combine them")]
+    Duplicate(Position),
+    /// `deny` beside others.
+    #[error("'deny' overrides the other capabilities; remove one or the other")]
+    DenyHidesOthers,
+    /// No capability.
+    #[error("grants nothing and shadows broader rules; add capabilities or 'deny'")]
+    GivesNothing,
+    /// A slash at the end that only LIST and SCAN have.
+    #[error("a trailing slash matches only LIST and SCAN; remove it, or grant 'list'")]
+    SlashWithoutList,
+    /// Parameter rules that look at the wrong level.
+    #[error("parameter rules see 'data' and 'options' of KV v2, not the fields inside 'data'")]
+    KvParameters,
+    /// A template that nobody has a value for.
+    #[error("unknown template parameter '{0}'")]
+    UnknownSelector(String),
+}
+
+impl Policy {
+    /// Everything doubtful, in the order of the text.
+    pub fn warnings(&self) -> Vec<Warning> {
+        let mut found = self.unreachable();
+        found.extend(self.duplicates());
+        for rule in &self.rules {
+            let mut doubts = Vec::new();
+            match &rule.path {
+                RulePath::Plain(pattern) => doubts.extend(doubts_of_pattern(pattern, rule)),
+                RulePath::Template(template) => {
+                    let unknown = template.selectors().filter(|name| !template::is_known(name));
+                    let unknown = unknown.take(UNKNOWN_SELECTORS_MAX);
+                    doubts.extend(unknown.map(|name| Doubt::UnknownSelector(name.into())));
+                }
+            }
+            if rule.deny_hides_others {
+                doubts.push(Doubt::DenyHidesOthers);
+            }
+            if rule.grant.capabilities.is_empty() {
+                doubts.push(Doubt::GivesNothing);
+            }
+            if looks_inside_kv_data(rule) {
+                doubts.push(Doubt::KvParameters);
+            }
+            found.extend(doubts.into_iter().map(|doubt| warning(rule, doubt)));
+        }
+        found.sort_by_key(|warning| warning.position);
+        found
+    }
+
+    /// Only a rule with a `+` can be covered by one that goes first. To see whether one covers it,
+    /// its own text is looked up, in which `+` is a segment that only `+` and `*` match.
+    fn unreachable(&self) -> Vec<Warning> {
+        let mut ranked: Vec<(&Pattern, &Rule)> =
+            self.plain().filter(|(pattern, _)| !pattern.is_exact()).collect();
+        ranked.sort_by_key(|(pattern, _)| pattern.precedence());
+        let mut trie = Trie::new();
+        for (rank, (pattern, _)) in (0..).map(Rank).zip(&ranked) {
+            trie.insert(pattern, rank, false);
+        }
+        let first = |pattern: &Pattern| Some(ranked[trie.best(pattern.literal())?.0 as usize].0);
+        ranked
+            .iter()
+            .filter(|(pattern, _)| pattern.has_wildcard())
+            .filter_map(|(pattern, rule)| {
+                let by = first(pattern).filter(|by| by != pattern && by.covers(pattern))?;
+                Some(warning(rule, Doubt::Unreachable(by.text())))
+            })
+            .collect()
+    }
+
+    fn duplicates(&self) -> Vec<Warning> {
+        let mut first: BTreeMap<String, Position> = BTreeMap::new();
+        let mut found = Vec::new();
+        for rule in &self.rules {
+            let known = *first.entry(rule.path.text()).or_insert(rule.position);
+            if known != rule.position {
+                found.push(warning(rule, Doubt::Duplicate(known)));
+            }
+        }
+        found
+    }
+
+    fn plain(&self) -> impl Iterator<Item = (&Pattern, &Rule)> {
+        self.rules.iter().filter_map(|rule| match &rule.path {
+            RulePath::Plain(pattern) => Some((pattern, rule)),
+            RulePath::Template(_) => None,
+        })
+    }
+}
+
+fn doubts_of_pattern(pattern: &Pattern, rule: &Rule) -> Vec<Doubt> {
+    let mut doubts = Vec::new();
+    if pattern.literal().contains('*') {
+        doubts.push(Doubt::LiteralStar);
+    }
+    if pattern.literal().split('/').any(|segment| segment != "+" && segment.contains('+')) {
+        doubts.push(Doubt::LiteralPlus);
+    }
+    let capabilities = rule.grant.capabilities;
+    let lists = [Capability::List, Capability::Scan].iter().any(|c| capabilities.contains(*c));
+    if !pattern.is_glob() && pattern.literal().ends_with('/') && capabilities.gives() && !lists {
+        doubts.push(Doubt::SlashWithoutList);
+    }
+    doubts
+}
+
+/// Whether a rule for `MOUNT/data/…` names parameters that no KV v2 request has outside `data`.
+fn looks_inside_kv_data(rule: &Rule) -> bool {
+    let grant = &rule.grant;
+    let mut names = (grant.allowed.names())
+        .chain(grant.denied.names())
+        .chain(grant.required.iter().map(|name| &**name));
+    rule.path.text().split('/').nth(1) == Some("data")
+        && names.any(|name| !KV_FIELDS.contains(&name))
+}
+
+fn warning(rule: &Rule, doubt: Doubt) -> Warning {
+    Warning { position: rule.position, path: rule.path.text(), doubt }
+}

@@ -1,0 +1,310 @@
+//! `allowed_parameters` and `denied_parameters`: which names, with which values.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use conclave_mount::fields::{DurationMs, Flag, Whole};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::fold::one_sigma;
+
+/// Names of parameters, in lower case, each with the values it is about. No values stands for any
+/// value; the name `*` for any name.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(crate) struct ParameterRules(BTreeMap<String, Vec<Value>>);
+
+/// The name that stands for every name.
+const ANY: &str = "*";
+
+/// Parts of a value that are compared with what is denied, each with every listed value.
+const PARTS_MAX: usize = 4_096;
+
+impl ParameterRules {
+    /// Adds `values` for `name`.
+    pub(crate) fn add(&mut self, name: &str, values: &[Value]) {
+        let any = values.is_empty();
+        let known = self.0.get_mut(&name.to_lowercase());
+        match known {
+            None => drop(self.0.insert(name.to_lowercase(), values.to_vec())),
+            Some(known) if any || known.is_empty() => known.clear(),
+            Some(known) => known.extend(values.iter().cloned()),
+        }
+    }
+
+    /// Adds everything in `other`.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        for (name, values) in &other.0 {
+            self.add(name, values);
+        }
+    }
+
+    /// Whether nothing is said.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The names, in lower case.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    /// The names with their values.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &[Value])> {
+        self.0.iter().map(|(name, values)| (name.as_str(), values.as_slice()))
+    }
+
+    /// Read as `denied_parameters`: the name whose rule forbids `name` to be `value`.
+    pub(crate) fn forbids(&self, name: &str, value: &Value) -> Option<&str> {
+        if let Some((any, _)) = self.0.get_key_value(ANY) {
+            return Some(any);
+        }
+        let (known, values) = self.find(name)?;
+        (values.is_empty() || any_part_in(value, values)).then_some(known)
+    }
+
+    /// Read as `allowed_parameters`: whether `name` may be `value`.
+    pub(crate) fn permits(&self, name: &str, value: &Value) -> Permitted<'_> {
+        match self.find(name) {
+            Some((_, values)) if values.is_empty() || every_part_in(value, values) => {
+                Permitted::Yes
+            }
+            Some((known, _)) => Permitted::ValueMissing(known),
+            None if self.is_empty() || self.0.contains_key(ANY) => Permitted::Yes,
+            None => Permitted::NameMissing,
+        }
+    }
+
+    /// `*` as a parameter's own name is not the rule for all names.
+    fn find(&self, name: &str) -> Option<(&str, &[Value])> {
+        let found = if name.chars().any(char::is_uppercase) {
+            self.0.get_key_value(&name.to_lowercase())
+        } else {
+            self.0.get_key_value(name)
+        };
+        let (known, values) = found?;
+        (known != ANY).then_some((known.as_str(), values.as_slice()))
+    }
+}
+
+/// Whether a parameter is permitted.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Permitted<'a> {
+    /// It is.
+    Yes,
+    /// Not with this value.
+    ValueMissing(&'a str),
+    /// The name is not listed.
+    NameMissing,
+}
+
+/// Whether `value` is listed, or all of its parts are. Handlers take a list as an array or as one
+/// string with commas, so both are looked into. A list without parts has none that is listed.
+fn every_part_in(value: &Value, values: &[Value]) -> bool {
+    is_in(value, values)
+        || match value {
+            Value::Array(parts) => !parts.is_empty() && parts.iter().all(|p| is_in(p, values)),
+            Value::String(text) => {
+                text.contains(',') && text.split(',').all(|part| text_is_in(part.trim(), values))
+            }
+            _ => false,
+        }
+}
+
+/// Whether `value` may mean what is listed, or one of its parts may: nothing forbidden hides in a list. A list
+/// that is too long to look through counts as forbidden.
+fn any_part_in(value: &Value, values: &[Value]) -> bool {
+    let is_meant = |value: &Value| values.iter().any(|listed| may_mean(listed, value));
+    let wholes = std::iter::once(value).chain(value.as_array().into_iter().flatten());
+    let parts = wholes.clone().filter_map(Value::as_str).flat_map(|text| text.split(','));
+    let mut all = wholes.map(Cow::Borrowed).chain(parts.map(|part| Cow::Owned(part.trim().into())));
+    all.by_ref().take(PARTS_MAX).any(|part| is_meant(&part)) || all.next().is_some()
+}
+
+/// Whether a handler may take `value` for `listed`. Handlers fold names, and read `"t"` as `true`, `"07"` as 7
+/// and `"1m"` as 60, and `null` as an empty list: what is forbidden is so in every spelling.
+fn may_mean(listed: &Value, value: &Value) -> bool {
+    fn read_alike<T: DeserializeOwned + PartialEq>(one: &Value, other: &Value) -> bool {
+        T::deserialize(one).is_ok_and(|one| T::deserialize(other).is_ok_and(|other| one == other))
+    }
+    let fold = |text: &str| one_sigma(&text.to_lowercase());
+    let is_named = match (listed, value) {
+        (Value::String(glob), Value::String(text)) => glob_matches(&fold(glob), &fold(text)),
+        // A handler reads a number or boolean as its text. A fraction's original text is not known here.
+        (Value::String(glob), Value::Number(_) | Value::Bool(_)) => {
+            value.is_f64() || glob_matches(&fold(glob), &value.to_string())
+        }
+        _ => same(listed, value),
+    };
+    let integer = |value: &Value| value.as_i64().or_else(|| value.as_str()?.parse().ok());
+    is_named
+        || integer(listed).is_some_and(|listed| integer(value) == Some(listed))
+        || (is_nothing(listed) && is_nothing(value))
+        || read_alike::<Flag>(listed, value)
+        || read_alike::<Whole>(listed, value)
+        || read_alike::<DurationMs>(listed, value)
+}
+
+fn is_nothing(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::String(text) => text.split(',').all(|part| part.trim().is_empty()),
+        Value::Array(parts) => parts.iter().all(is_nothing),
+        Value::Object(fields) => fields.is_empty(),
+        Value::Bool(_) | Value::Number(_) => false,
+    }
+}
+
+fn is_in(value: &Value, values: &[Value]) -> bool {
+    match value {
+        Value::String(text) => text_is_in(text, values),
+        _ => values.iter().any(|listed| same(listed, value)),
+    }
+}
+
+/// No `*` stands for a comma: `dev-*` would let `dev-a,admin` through, which handlers take for two names.
+fn text_is_in(text: &str, values: &[Value]) -> bool {
+    let commas = |text: &str| text.matches(',').count();
+    let mut globs = values.iter().filter_map(Value::as_str);
+    globs.any(|glob| glob_matches(glob, text) && commas(glob) == commas(text))
+}
+
+/// A `*` in front and one at the end stand for anything; a lone `*` is only itself.
+fn glob_matches(glob: &str, text: &str) -> bool {
+    if glob.len() < 2 {
+        return glob == text;
+    }
+    match (glob.strip_prefix('*'), glob.strip_suffix('*')) {
+        (Some(end), None) => text.ends_with(end),
+        (None, Some(start)) => text.starts_with(start),
+        (Some(_), Some(_)) => text.contains(&glob[1..glob.len() - 1]),
+        (None, None) => glob == text,
+    }
+}
+
+/// Deep equality in which `1` and `1.0` are one number.
+fn same(a: &Value, b: &Value) -> bool {
+    match (a, b) {
+        (Value::Number(a), Value::Number(b)) => {
+            a == b || ((a.is_f64() || b.is_f64()) && a.as_f64() == b.as_f64())
+        }
+        (Value::Array(a), Value::Array(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b))
+        }
+        (Value::Object(a), Value::Object(b)) => {
+            a.len() == b.len()
+                && a.iter().all(|(key, a)| b.get(key).is_some_and(|other| same(a, other)))
+        }
+        _ => a == b,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn rules(list: &[(&str, &[Value])]) -> ParameterRules {
+        let mut rules = ParameterRules::default();
+        for (name, values) in list {
+            rules.add(name, values);
+        }
+        rules
+    }
+
+    #[test]
+    fn globs_stand_at_the_ends_only() {
+        let cases = [
+            ("good", "good", true),
+            ("good", "goods", false),
+            ("bad*", "bad glob", true),
+            ("*good3", "glob good3", true),
+            ("*mid*", "a mid b", true),
+            ("a*b", "axb", false),
+            ("a*b", "a*b", true),
+            ("*", "anything", false),
+            ("*", "*", true),
+            ("**", "", true),
+            ("", "", true),
+        ];
+        for (glob, text, expected) in cases {
+            assert_eq!(glob_matches(glob, text), expected, "{glob} {text}");
+        }
+    }
+
+    #[test]
+    fn values_are_compared_deeply() {
+        assert!(same(&json!({"a": [1, {"b": null}]}), &json!({"a": [1.0, {"b": null}]})));
+        assert!(!same(&json!({"a": [1]}), &json!({"a": [1, 2]})));
+        assert!(!same(&json!({"a": 1}), &json!({"a": 1, "b": 2})));
+        assert!(!same(&json!(1), &json!("1")));
+        assert!(!same(&json!(false), &json!(null)));
+    }
+
+    #[test]
+    fn no_forbidden_value_hides_in_a_list() {
+        let denied = rules(&[("policies", &[json!("root")])]);
+        for value in [
+            json!("root"),
+            json!(["a", "root"]),
+            json!("a, root"),
+            json!(["a,root"]),
+            json!(["root"]),
+        ] {
+            assert_eq!(denied.forbids("Policies", &value), Some("policies"), "{value}");
+        }
+        for value in [json!("roots"), json!([]), json!(""), json!(null), json!(["a"])] {
+            assert_eq!(denied.forbids("policies", &value), None, "{value}");
+        }
+    }
+
+    #[test]
+    fn a_list_that_is_too_long_to_look_through_is_forbidden() {
+        let denied = rules(&[("a", &[json!("root")])]);
+        assert_eq!(denied.forbids("a", &json!("b,".repeat(PARTS_MAX - 2))), None);
+        assert_eq!(denied.forbids("a", &json!("b,".repeat(PARTS_MAX - 1))), Some("a"));
+    }
+
+    #[test]
+    fn no_forbidden_value_hides_in_another_spelling() {
+        for (listed, spellings, others) in [
+            (json!("Admin*"), json!(["ADMIN", "admins", ["a", " aDmin"]]), json!(["an-admin"])),
+            (json!("ΟΔΟΣ*"), json!(["ΟΔΟΣΑ", "οδος"]), json!(["ΟΔΟΙ"])),
+            (json!(true), json!(["true", "T", "1", 1]), json!([false, "false", "0"])),
+            (json!("12*"), json!([123, 1.5]), json!([21, true])),
+            (json!(-1), json!(["-1", "-01"]), json!([1, "1"])),
+            (json!(0), json!(["0", "+00", "", "0s"]), json!([1, "1"])),
+            (json!([]), json!([null, "", " , ", [""], {}]), json!([0, "a", ["a"]])),
+            (json!("1h"), json!([3600, "3600", "60m"]), json!([1, "2h"])),
+        ] {
+            let denied = rules(&[("a", std::slice::from_ref(&listed))]);
+            for (values, expected) in [(spellings, Some("a")), (others, None)] {
+                for value in values.as_array().unwrap() {
+                    assert_eq!(denied.forbids("a", value), expected, "{listed} {value}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn every_part_of_a_list_must_be_allowed() {
+        let allowed = rules(&[("policies", &[json!("a"), json!("b*"), json!("x,y*")])]);
+        for value in [json!("a"), json!("a, bc"), json!(["a", "bc"]), json!("x,yz")] {
+            assert_eq!(allowed.permits("POLICIES", &value), Permitted::Yes, "{value}");
+        }
+        let others = json!(["a,c", "b,c", ["b,c"], "x,y,c", ["a", "c"], [], "", null]);
+        for value in others.as_array().unwrap() {
+            let verdict = allowed.permits("policies", value);
+            assert_eq!(verdict, Permitted::ValueMissing("policies"), "{value}");
+        }
+        assert_eq!(allowed.permits("other", &json!(1)), Permitted::NameMissing);
+    }
+
+    #[test]
+    fn an_empty_list_takes_over_when_merged() {
+        let mut one = rules(&[("a", &[json!(1)]), ("b", &[])]);
+        one.merge(&rules(&[("A", &[]), ("b", &[json!(2)]), ("c", &[json!(3)])]));
+        assert_eq!(one, rules(&[("a", &[]), ("b", &[]), ("c", &[json!(3)])]));
+    }
+}

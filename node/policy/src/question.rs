@@ -1,0 +1,187 @@
+//! What the pipeline asks of an [`Acl`](super::Acl), and the answer.
+
+use serde_json::{Map, Value};
+
+use crate::acl::RuleId;
+use crate::capability::Capability;
+use crate::conditions::{Factor, Usage};
+use crate::list_filter::ListFilter;
+
+/// May the caller do this?
+#[derive(Debug, Clone, Copy)]
+pub struct Question<'a> {
+    /// The canonical path, relative to the namespace; that of a LIST or SCAN ends in a slash.
+    pub path: &'a str,
+    /// What the operation needs.
+    pub capability: Capability,
+    /// Whether the route is protected beyond its capability.
+    pub needs_sudo: bool,
+    /// The fields of the body, or the query of what has no body: exactly what the handler will see.
+    pub parameters: Option<&'a Map<String, Value>>,
+    /// For how long the answer is to be wrapped, where it is.
+    pub wrap_ttl_ms: Option<u64>,
+    /// How many names a LIST or SCAN asks for.
+    pub limit: PageLimit,
+    /// Without it, a rule with usage conditions allows nothing.
+    pub usage: Option<&'a Usage>,
+    /// The approvals that this request has received.
+    pub approved: &'a [Factor],
+}
+
+impl<'a> Question<'a> {
+    /// Asks for `capability` on `path`, without parameters or wrapping.
+    pub fn new(path: &'a str, capability: Capability) -> Self {
+        Self {
+            path,
+            capability,
+            needs_sudo: false,
+            parameters: None,
+            wrap_ttl_ms: None,
+            limit: PageLimit::Absent,
+            usage: None,
+            approved: &[],
+        }
+    }
+}
+
+/// The parameter `limit` of a LIST or SCAN.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum PageLimit {
+    /// There is none.
+    #[default]
+    Absent,
+    /// `max`: as many as the policy lets through.
+    Max,
+    /// This many; 0 is all.
+    Count(u64),
+    /// Whatever else: negative, a fraction, too large, not a number.
+    Unreadable,
+}
+
+impl PageLimit {
+    /// What the parameter says.
+    pub fn of(value: Option<&Value>) -> Self {
+        match value {
+            None => Self::Absent,
+            Some(Value::String(text)) if text == "max" => Self::Max,
+            Some(Value::String(text)) => text.parse().map_or(Self::Unreadable, Self::Count),
+            Some(value) => value.as_u64().map_or(Self::Unreadable, Self::Count),
+        }
+    }
+}
+
+/// The answer to a [`Question`].
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Decision<'a> {
+    /// Whether the caller may.
+    pub allowed: bool,
+    /// Whether the caller has `sudo` on the path.
+    pub sudo: bool,
+    /// Whether the policy `root` decided.
+    pub root: bool,
+    /// The rule that decided; none where nothing matched and for `root`.
+    pub rule: Option<RuleId>,
+    /// Why the caller may not.
+    pub denied_because: Option<Denial<'a>>,
+    /// How many names a LIST or SCAN may show, where the caller named no number and the policy does.
+    pub names_max: Option<u64>,
+    /// Which names a LIST or SCAN may show.
+    pub list_filter: Option<&'a ListFilter>,
+}
+
+/// Why the answer is no. Holds names that stand in policies only, never what the caller sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Denial<'a> {
+    /// Nothing in the caller's policies is about the path.
+    #[error("no policy has a rule for this path; add one")]
+    NoRule,
+    /// The deciding rule says `deny`.
+    #[error("the rule denies this path; remove 'deny', or add a more specific rule")]
+    Explicit,
+    /// The deciding rule lacks the capability.
+    #[error("the rule does not grant '{}'; add it to the rule's capabilities", .0.name())]
+    Capability(Capability),
+    /// The route is protected and the deciding rule lacks `sudo`.
+    #[error("this path is protected; add 'sudo' to the rule's capabilities")]
+    Sudo,
+    /// A rule that may be about the path could not be rendered.
+    #[error("a templated rule that may cover this path could not be rendered; {0}")]
+    Template(TemplateFault),
+    /// The rule asks for a wrapped answer.
+    #[error("the rule requires response wrapping; set a wrap TTL")]
+    WrapMissing,
+    /// The answer would be wrapped for too long.
+    #[error("the rule allows a wrap TTL of at most {} seconds", .0 / 1000)]
+    WrapTooLong(u64),
+    /// The answer would be wrapped for too short a time.
+    #[error("the rule requires a wrap TTL of at least {} seconds", .0 / 1000)]
+    WrapTooShort(u64),
+    /// Policies merged into bounds that nothing satisfies.
+    #[error("min_wrapping_ttl is above max_wrapping_ttl once the policies are merged; correct one")]
+    WrapBounds,
+    /// A parameter is missing.
+    #[error("the rule requires the parameter '{0}'")]
+    ParameterMissing(&'a str),
+    /// A parameter is forbidden, or its value is.
+    #[error("denied_parameters forbids the value of '{0}'")]
+    ParameterDenied(&'a str),
+    /// A parameter's value is not among the allowed ones.
+    #[error("allowed_parameters does not allow the value of '{0}'")]
+    ValueNotAllowed(&'a str),
+    /// A parameter is not among the allowed ones.
+    #[error("the request has a parameter that is not in allowed_parameters")]
+    ParameterNotAllowed,
+    /// More names than the policy lets through, or a limit that is no positive number.
+    #[error("the rule lists at most {0} names at once; send a limit from 1 to {0}, or 'max'")]
+    PageLimit(u64),
+    #[error("the client's address is not in the rule's source_cidrs")]
+    SourceNetwork,
+    #[error("the time is outside the rule's time_windows")]
+    TimeWindow,
+    #[error("the token was not issued by one of the rule's auth_methods")]
+    AuthMethod,
+    #[error("the rule's control_group requires approval by the factor '{0}'")]
+    Approval(&'a str),
+}
+
+/// Why a templated rule could not be rendered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum TemplateFault {
+    /// The caller has no such entity, alias, group or metadata, or the name says nothing.
+    #[error("the caller's identity lacks a value that the template uses")]
+    Missing,
+    /// The value would change what the rule covers.
+    #[error(
+        "a value of the caller's identity contains a character that is not allowed in a path rule"
+    )]
+    Forbidden,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn limits_are_whole_and_not_negative() {
+        let cases = [
+            (json!(3), PageLimit::Count(3)),
+            (json!("3"), PageLimit::Count(3)),
+            (json!("0"), PageLimit::Count(0)),
+            (json!("max"), PageLimit::Max),
+            (json!("MAX"), PageLimit::Unreadable),
+            (json!(-1), PageLimit::Unreadable),
+            (json!("-1"), PageLimit::Unreadable),
+            (json!(1e30), PageLimit::Unreadable),
+            (json!("1e3"), PageLimit::Unreadable),
+            (json!(1.5), PageLimit::Unreadable),
+            (json!(null), PageLimit::Unreadable),
+            (json!([1]), PageLimit::Unreadable),
+        ];
+        for (value, expected) in cases {
+            assert_eq!(PageLimit::of(Some(&value)), expected, "{value}");
+        }
+        assert_eq!(PageLimit::of(None), PageLimit::Absent);
+    }
+}

@@ -1,0 +1,341 @@
+//! The compiled matcher: a tree over the segments of patterns, in which `+` is a branch of its own.
+//!
+//! There is a node where patterns part or one ends, and so at most two for each pattern. A walk takes at
+//! most one step for each segment of the path. A step is one look into a hash table, however many patterns
+//! part there, and one more for each length of a stem (`app-*`) that could win. The walk remembers the `+`
+//! branches that it passes, and searches them afterwards, deepest first. Every node knows the best rank
+//! below it, so a branch that cannot win is left at its first node; that makes the search about as short,
+//! and never longer than looking at every rule with a `+` that begins like the path.
+
+use std::cmp::Reverse;
+
+use foldhash::HashMap;
+
+use crate::pattern::{ANY_SEGMENT, Pattern, first_segment};
+
+/// How a pattern compares to all others of its [`Trie`]: the greater wins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank(pub(crate) u32);
+
+/// Patterns, each with a rank. Nothing iterates over its hash tables.
+#[derive(Debug)]
+pub(crate) struct Trie {
+    /// The first is the root.
+    nodes: Vec<Node>,
+}
+
+type NodeId = usize;
+
+const ROOT: NodeId = 0;
+
+/// The patterns that begin with the same segments.
+#[derive(Debug, Default)]
+struct Node {
+    /// The segments between the one that leads from the parent and this node, each with a slash behind it.
+    run: Box<str>,
+    /// What follows a segment of this text.
+    children: HashMap<Box<str>, NodeId>,
+    /// What follows one segment, whichever it is.
+    plus: Option<NodeId>,
+    /// The pattern that ends here.
+    whole: Option<Rank>,
+    /// The pattern whose next segment is its `*`, as most are.
+    any_rest: Option<Rank>,
+    /// The patterns whose `*` ends the next segment.
+    globs: Globs,
+    /// The best rank here and below.
+    best: Option<Rank>,
+    /// Whether the rule of a pattern that ends here or below gives anything.
+    gives: bool,
+    /// The same without the one that ends here.
+    gives_below: bool,
+}
+
+/// Patterns that differ only in their stem: what stands between the last slash and the `*`.
+#[derive(Debug, Default)]
+struct Globs {
+    by_stem: HashMap<Box<str>, Rank>,
+    /// Each length that a stem has, the longest first, and the best rank among the stems so long.
+    lengths: Vec<(usize, Rank)>,
+}
+
+/// How a path stands to a node.
+#[derive(Clone, Copy)]
+enum Reach<'p> {
+    /// It ends within the node's run.
+    Short,
+    /// It ends at the node.
+    End,
+    /// It goes on with this segment, and what follows that one's slash, if it has one.
+    Beyond(&'p str, Option<&'p str>),
+}
+
+impl Trie {
+    pub(crate) fn new() -> Self {
+        Self { nodes: vec![Node::default()] }
+    }
+
+    /// Adds `pattern`, whose rule `gives` something or does not.
+    pub(crate) fn insert(&mut self, pattern: &Pattern, rank: Rank, gives: bool) {
+        let mut segments = pattern.literal().split('/');
+        let stem = if pattern.is_glob() { segments.next_back() } else { None };
+        let whole: String = segments.flat_map(|segment| [segment, "/"]).collect();
+        let (mut at, mut rest) = (ROOT, whole.as_str());
+        while let Some((segment, after)) = rest.split_once('/') {
+            self.nodes[at].pass(rank, gives, true);
+            at = self.descend(at, segment, after);
+            rest = &after[self.nodes[at].run.len()..];
+        }
+        let end = &mut self.nodes[at];
+        end.pass(rank, gives, stem.is_some());
+        match stem {
+            None => end.whole = end.whole.max(Some(rank)),
+            Some("") => end.any_rest = end.any_rest.max(Some(rank)),
+            Some(stem) => end.globs.insert(stem, rank),
+        }
+    }
+
+    /// The best rank among the patterns that match `path`.
+    pub(crate) fn best(&self, path: &str) -> Option<Rank> {
+        let mut best = None;
+        self.search(path, |node, reach| {
+            best = match reach {
+                Reach::Short => best,
+                Reach::End => best.max(node.whole),
+                Reach::Beyond(segment, _) => node.globs.best(segment, best.max(node.any_rest)),
+            };
+            node.best > best
+        });
+        best
+    }
+
+    /// Whether a rule that gives anything is about paths in `directory`, which is empty or ends in a
+    /// slash, or further down. A `*` above the directory does not count.
+    pub(crate) fn gives_below(&self, directory: &str) -> bool {
+        let Some(path) = directory.strip_suffix('/') else { return self.nodes[ROOT].gives_below };
+        let mut gives = false;
+        self.search(path, |node, reach| {
+            gives |= match reach {
+                Reach::Short => node.gives,
+                Reach::End => node.gives_below,
+                Reach::Beyond(..) => false,
+            };
+            !gives && node.gives_below
+        });
+        gives
+    }
+
+    /// Shows `visit` each node that `path` leads to or towards. What lies below a node is left out unless
+    /// `visit` answers `true`.
+    fn search(&self, path: &str, mut visit: impl FnMut(&Node, Reach<'_>) -> bool) {
+        let mut open = Vec::new();
+        let mut next = Some((ROOT, Some(path)));
+        while let Some((at, rest)) = next.take().or_else(|| open.pop()) {
+            let node = &self.nodes[at];
+            if let Some(reach) = node.reach(rest)
+                && visit(node, reach)
+                && let Reach::Beyond(segment, rest) = reach
+            {
+                open.extend(node.plus.map(|plus| (plus, rest)));
+                next = node.children.get(segment).map(|child| (*child, rest));
+            }
+        }
+    }
+
+    /// The node that `segment` of a pattern leads to from `at`, made so that the segments `after` that one
+    /// begin with its run.
+    fn descend(&mut self, at: NodeId, segment: &str, after: &str) -> NodeId {
+        let unused = self.nodes.len();
+        let child = self.nodes[at].branch(segment, unused);
+        if child == unused {
+            self.nodes.push(Node { run: after.into(), ..Node::default() });
+        }
+        let both = self.nodes[child].run.split_inclusive('/').zip(after.split_inclusive('/'));
+        let shared = both.take_while(|(own, other)| own == other).map(|(own, _)| own.len()).sum();
+        self.split(child, shared);
+        child
+    }
+
+    /// Cuts a node's run after `bytes`, if it is longer; what stood at the node goes to a new one below.
+    fn split(&mut self, at: NodeId, bytes: usize) {
+        let Node { run, best, gives, .. } = &self.nodes[at];
+        let Some((segment, lower_run)) = run[bytes..].split_once('/') else { return };
+        let (best, gives, run, lower_run) = (*best, *gives, run[..bytes].into(), lower_run.into());
+        let mut upper = Node { run, best, gives, gives_below: gives, ..Node::default() };
+        upper.branch(segment, self.nodes.len());
+        let lower = std::mem::replace(&mut self.nodes[at], upper);
+        self.nodes.push(Node { run: lower_run, ..lower });
+    }
+}
+
+impl Node {
+    /// How `rest` stands to it, which is what follows the segment that leads from the parent; `None` where
+    /// it parts from the run.
+    fn reach<'p>(&self, mut rest: Option<&'p str>) -> Option<Reach<'p>> {
+        let mut run = &*self.run;
+        while let (part, Some(later)) = first_segment(run) {
+            let Some((segment, after)) = rest.map(first_segment) else { return Some(Reach::Short) };
+            if part != segment && part != ANY_SEGMENT {
+                return None;
+            }
+            (run, rest) = (later, after);
+        }
+        Some(rest.map(first_segment).map_or(Reach::End, |(next, after)| Reach::Beyond(next, after)))
+    }
+
+    /// The child that `segment` of a pattern leads to, which is `new` where there was none.
+    fn branch(&mut self, segment: &str, new: NodeId) -> NodeId {
+        match segment {
+            ANY_SEGMENT => *self.plus.get_or_insert(new),
+            _ => *self.children.entry(segment.into()).or_insert(new),
+        }
+    }
+
+    /// Notes that a pattern ends here, or `goes_on`.
+    fn pass(&mut self, rank: Rank, gives: bool, goes_on: bool) {
+        self.best = self.best.max(Some(rank));
+        self.gives |= gives;
+        self.gives_below |= gives && goes_on;
+    }
+}
+
+impl Globs {
+    fn insert(&mut self, stem: &str, rank: Rank) {
+        let known = self.by_stem.entry(stem.into()).or_insert(rank);
+        *known = rank.max(*known);
+        let place = self.lengths.binary_search_by_key(&Reverse(stem.len()), |l| Reverse(l.0));
+        match place {
+            Ok(at) => self.lengths[at].1 = rank.max(self.lengths[at].1),
+            Err(at) => self.lengths.insert(at, (stem.len(), rank)),
+        }
+    }
+
+    /// The best of `best` and the ranks of the stems that `segment` begins with.
+    fn best(&self, segment: &str, mut best: Option<Rank>) -> Option<Rank> {
+        for (length, rank_max) in &self.lengths {
+            if Some(*rank_max) > best
+                && let Some(stem) = segment.get(..*length)
+            {
+                best = best.max(self.by_stem.get(stem).copied());
+            }
+        }
+        best
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Ranked from 1 upwards. The first gives nothing.
+    fn trie(patterns: &[&str]) -> Trie {
+        let mut trie = Trie::new();
+        for (rank, text) in (1..).zip(patterns) {
+            trie.insert(&Pattern::new(text).unwrap(), Rank(rank), rank != 1);
+        }
+        trie
+    }
+
+    #[test]
+    fn a_pattern_without_wildcards_matches_itself_alone() {
+        let paths = ["kv/apple", "kv/apply", "kv/app", "kv/b/", "kv"];
+        let trie = trie(&paths);
+        for (rank, path) in (1..).zip(paths) {
+            assert_eq!(trie.best(path), Some(Rank(rank)), "{path}");
+        }
+        for path in ["", "k", "kv/", "kv/appl", "kv/apples", "kv/b", "kw"] {
+            assert_eq!(trie.best(path), None, "{path}");
+        }
+    }
+
+    #[test]
+    fn the_best_rank_wins_through_every_branch() {
+        let trie = trie(&["*", "a/*", "+/b/c", "a/+/c", "a/b/+", "a/+/+", "a/+/"]);
+        for (path, rank) in
+            [("x", 1), ("a/", 2), ("x/b/c", 3), ("a/x/c", 6), ("a/b/c", 6), ("a/b/", 7), ("b/a", 1)]
+        {
+            assert_eq!(trie.best(path), Some(Rank(rank)), "{path}");
+        }
+        assert_eq!(Trie::new().best("a"), None);
+    }
+
+    #[test]
+    fn the_best_stem_wins_whatever_its_length() {
+        let trie = trie(&["kv/apple*", "kv/a*", "kv/b*", "kv/bé*"]);
+        for (path, rank) in [("kv/apples/x", 2), ("kv/béa", 4), ("kv/baé", 3), ("kv/b", 3)] {
+            assert_eq!(trie.best(path), Some(Rank(rank)), "{path}");
+        }
+        for path in ["kv", "kv/", "kv/é", "kv/x/a"] {
+            assert_eq!(trie.best(path), None, "{path}");
+        }
+    }
+
+    #[test]
+    fn giving_is_seen_from_above() {
+        let trie = trie(&["deny/x", "kv/data/a", "auth/+/login", "all/*", "bare"]);
+        for (directory, expected) in [
+            ("", true),
+            ("kv/", true),
+            ("kv/x/", false),
+            ("deny/", false),
+            ("auth/any/", true),
+            ("auth/any/x/", false),
+            ("all/", true),
+            ("all/x/", false),
+            ("bare/", false),
+        ] {
+            assert_eq!(trie.gives_below(directory), expected, "{directory}");
+        }
+    }
+
+    /// Else whoever may write a policy could fill a node's memory with slashes.
+    #[test]
+    fn a_pattern_takes_two_nodes_at_most_however_long_it_is() {
+        for segment in ["/", "/a", "/+"] {
+            let text = |number| format!("{}/{number}{}", number / 2, segment.repeat(1000));
+            let texts: Vec<_> = (0..100).map(text).collect();
+            let trie = trie(&texts.iter().map(String::as_str).collect::<Vec<_>>());
+            assert!(trie.nodes.len() <= 1 + 2 * texts.len(), "{}", trie.nodes.len());
+            assert_eq!(trie.best(&texts[99]), Some(Rank(100)));
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn it_agrees_with_looking_at_every_pattern(
+            texts in proptest::collection::vec(r"(a|ab|\+)(/(a|ab|\+|)){0,4}(/\*|/a\*)?", 1..8),
+            path in "(a|ab|x)(/(a|ab|x|)){0,5}",
+        ) {
+            let trie = trie(&texts.iter().map(String::as_str).collect::<Vec<_>>());
+            let ranked = || (1..).map(Rank).zip(texts.iter().map(|t| Pattern::new(t).unwrap()));
+            let best = ranked().filter(|(_, pattern)| pattern.matches(&path)).last();
+            assert_eq!(trie.best(&path), best.map(|(rank, _)| rank));
+            let lies_below = |pattern: &Pattern| {
+                let mut parts = pattern.literal().split('/');
+                let fits = |own| parts.next().is_some_and(|part| part == own || part == "+");
+                path.split('/').all(fits) && parts.next().is_some()
+            };
+            let gives = ranked().skip(1).any(|(_, pattern)| lies_below(&pattern));
+            assert_eq!(trie.gives_below(&format!("{path}/")), gives);
+        }
+    }
+
+    /// The nodes that a search looks at, which no machine's speed changes.
+    #[test]
+    fn a_search_takes_as_many_steps_among_ten_thousand_patterns_as_among_ten() {
+        for shape in ["team/data/app-N", "team/N/*", "team/+/app-N", "team/+/app-N*"] {
+            let steps = [10, 10_000].map(|count| {
+                let texts: Vec<_> =
+                    (0..count).map(|n| shape.replace('N', &n.to_string())).collect();
+                let trie = trie(&texts.iter().map(String::as_str).collect::<Vec<_>>());
+                let mut steps = 0;
+                trie.search(&texts[count - 1].replace(['+', '*'], "x"), |_, _| {
+                    steps += 1;
+                    true
+                });
+                steps
+            });
+            assert_eq!(steps[0], steps[1], "{shape}");
+        }
+    }
+}

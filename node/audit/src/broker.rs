@@ -64,14 +64,14 @@ impl Audit {
     /// # Errors
     /// [`Blocked`]: it must not be executed.
     pub async fn request(&self, record: &Record<'_>) -> Result<(), Blocked> {
-        self.log(Held::default(), record, None).await
+        self.log(DeferredLines::default(), record, None).await
     }
 
     /// Writes a request's record for its devices and hands it to none yet: for a read, whose answer
     /// waits for both its records.
-    pub fn hold_request(&self, record: &Record<'_>) -> Held {
+    pub fn hold_request(&self, record: &Record<'_>) -> DeferredLines {
         let lines = self.lines(record, None).into_iter();
-        Held(lines.filter_map(|(device, line)| Some((device.clone(), line?))).collect())
+        DeferredLines(lines.filter_map(|(device, line)| Some((device.clone(), line?))).collect())
     }
 
     /// Logs the answer before it is given.
@@ -83,7 +83,7 @@ impl Audit {
         record: &Record<'_>,
         response: &ResponsePart<'_>,
     ) -> Result<(), Blocked> {
-        self.response_after(Held::default(), record, response).await
+        self.response_after(DeferredLines::default(), record, response).await
     }
 
     /// The same after the request's own record, where that was held until now.
@@ -92,7 +92,7 @@ impl Audit {
     /// [`Blocked`]: no device took both.
     pub async fn response_after(
         &self,
-        held: Held,
+        held: DeferredLines,
         record: &Record<'_>,
         response: &ResponsePart<'_>,
     ) -> Result<(), Blocked> {
@@ -150,7 +150,7 @@ impl Audit {
     /// its kernel.
     async fn log(
         &self,
-        held: Held,
+        held: DeferredLines,
         record: &Record<'_>,
         response: Option<&ResponsePart<'_>>,
     ) -> Result<(), Blocked> {
@@ -171,7 +171,7 @@ impl Audit {
     /// Who is told that a device took the record, and all devices that accept it.
     fn offer(
         &self,
-        mut held: Held,
+        mut held: DeferredLines,
         record: &Record<'_>,
         response: Option<&ResponsePart<'_>>,
     ) -> (Vec<oneshot::Receiver<()>>, Vec<Arc<Device>>) {
@@ -223,9 +223,9 @@ impl Audit {
 /// A request's record that goes to its devices together with the answer's: one wake of each writer and
 /// one write for both. Where no answer comes, it goes alone.
 #[derive(Default)]
-pub struct Held(Vec<(Arc<Device>, OpenLine)>);
+pub struct DeferredLines(Vec<(Arc<Device>, OpenLine)>);
 
-impl Held {
+impl DeferredLines {
     /// Drops the record unwritten, because the request is logged again.
     pub fn discard(mut self) {
         self.0.clear();
@@ -237,7 +237,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for DeferredLines {
     fn drop(&mut self) {
         for (device, line) in self.0.drain(..) {
             // Nobody waits for it.

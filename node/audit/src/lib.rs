@@ -17,8 +17,8 @@
 
 // The order to read in.
 mod broker;
+mod field_cache;
 mod record;
-mod told;
 
 mod line;
 pub mod names;
@@ -34,8 +34,8 @@ mod filter;
 mod headers;
 mod key;
 
-mod bell;
 mod device;
+mod notifier;
 mod sink;
 mod writer;
 
@@ -44,9 +44,10 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use broker::{Audit, Blocked, Held, UnknownDevice};
+pub use broker::{Audit, Blocked, DeferredLines, UnknownDevice};
 pub use chain::{BadHead, Head};
 pub use device::{Device, DeviceOptions};
+pub use field_cache::FieldCache;
 pub use filter::{Filter, FilterError};
 pub use headers::HeaderRules;
 pub use key::HashKey;
@@ -56,8 +57,11 @@ pub use record::{
 };
 pub use sink::{AppendError, Sink, SinkError};
 pub use tail::{Ending, TAIL_BYTES_MAX, Tail, Torn};
-pub use told::Told;
 pub use verify::{Expectation, Fault, FaultKind, Prefix, Report, Verifier, verify};
+
+// The names of version 0.1.0.
+#[doc(hidden)]
+pub use self::{DeferredLines as Held, FieldCache as Told};
 
 /// The longest line of a device that has no shorter limit of its own. What is longer is written
 /// with one hash of each whole body.

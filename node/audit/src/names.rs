@@ -7,7 +7,7 @@
 use std::sync::LazyLock;
 
 /// Whether requests or answers of some route have a field of this name.
-pub fn is_word(name: &str) -> bool {
+pub fn is_api_field(name: &str) -> bool {
     WORDS.binary_search(&name).is_ok()
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{HeaderRules, Told};
+use crate::{FieldCache, HeaderRules};
 
 /// One request as the log sees it, before and after it was served.
 #[derive(Clone, Copy, Default)]
@@ -21,7 +21,7 @@ pub struct Record<'a> {
     /// The node that handed the request on.
     pub forwarded_from: &'a str,
     /// Shared by the records of one request, which differ in nothing but time, error and alarm.
-    pub told: Option<&'a Told>,
+    pub told: Option<&'a FieldCache>,
 }
 
 /// A token.

@@ -32,7 +32,7 @@ pub(crate) fn hashed(text: &str) -> String {
 
 /// Time that passes only when nothing else happens.
 #[derive(Default)]
-pub struct World {
+pub struct Executor {
     now: Mutex<Duration>,
     sleepers: Mutex<Vec<Duration>>,
     /// Of whoever found it too early; combinators poll only what was woken.
@@ -40,7 +40,7 @@ pub struct World {
     tasks: Mutex<Vec<BoxFuture<'static, ()>>>,
 }
 
-impl World {
+impl Executor {
     pub fn ports(self: &Arc<Self>) -> Ports {
         let handle = || Arc::new(Handle(self.clone()));
         Ports { clock: handle(), rng: handle(), spawn: handle() }
@@ -82,7 +82,7 @@ impl World {
     }
 }
 
-struct Handle(Arc<World>);
+struct Handle(Arc<Executor>);
 
 impl Clock for Handle {
     fn wall_ms(&self) -> u64 {
@@ -167,7 +167,7 @@ impl MemorySink {
         self.change(|memory| Tail::read(memory.files.last().unwrap(), ""))
     }
 
-    pub fn start(&self, options: DeviceOptions, world: &Arc<World>) -> Arc<Device> {
+    pub fn start(&self, options: DeviceOptions, world: &Arc<Executor>) -> Arc<Device> {
         Device::start(options, Box::new(self.clone()), self.tail(), None, &world.ports())
     }
 }

@@ -6,11 +6,11 @@ mod verification;
 
 use std::sync::Arc;
 
-use crate::testing::{MemorySink, World, key};
+use crate::testing::{Executor, MemorySink, key};
 use crate::*;
 
 /// One device in memory and its broker.
-fn audit(world: &Arc<World>, sink: &MemorySink, options: DeviceOptions) -> Audit {
+fn audit(world: &Arc<Executor>, sink: &MemorySink, options: DeviceOptions) -> Audit {
     Audit::new(vec![(sink.start(options, world), key())], world.ports())
 }
 

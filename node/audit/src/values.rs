@@ -40,7 +40,7 @@ pub(crate) struct Rules<'a> {
 impl Rules<'_> {
     /// Writes a field's name and its colon.
     pub(crate) fn write_name(&self, name: &str, out: &mut Vec<u8>) {
-        match self.hides_names && !names::is_word(name) && !self.shows(name) {
+        match self.hides_names && !names::is_api_field(name) && !self.shows(name) {
             true => self.key.write(name.as_bytes(), out),
             false => write_text(name, out),
         }

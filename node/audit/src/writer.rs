@@ -15,10 +15,10 @@ use conclave_ports::Ports;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::bell::Bell;
 use crate::chain::{Hashing, OpenLine};
 use crate::device::{DeviceOptions, QUEUE_MAX, Shared};
 use crate::marker::{Event, Marker};
+use crate::notifier::Notifier;
 use crate::sink::{Sink, SinkError};
 use crate::{Ending, Head, Tail, Torn};
 
@@ -65,7 +65,7 @@ pub(crate) struct Writer {
     shared: Arc<Shared>,
     jobs: mpsc::Receiver<Job>,
     /// For jobs alone: timers and the end of the device wake it directly.
-    bell: Bell,
+    notifier: Notifier,
     control: mpsc::Receiver<Control>,
     head: Head,
     durable: Head,
@@ -119,7 +119,7 @@ impl Writer {
             prefix: options.prefix.clone(),
             sync_each: options.sync,
             sink,
-            bell: Bell::start(&ports),
+            notifier: Notifier::start(&ports),
             ports,
             shared,
             jobs,
@@ -184,7 +184,7 @@ impl Writer {
         if let Poll::Ready(Some(control)) = self.control.poll_recv(context) {
             return Poll::Ready(Next::Control(control));
         }
-        match self.jobs.poll_recv(&mut self.bell.before(context)) {
+        match self.jobs.poll_recv(&mut self.notifier.before(context)) {
             Poll::Ready(Some(job)) => Poll::Ready(Next::Job(job)),
             Poll::Ready(None) => Poll::Ready(Next::Ended),
             Poll::Pending => Poll::Pending,

@@ -14,7 +14,7 @@ use crate::mounts::Target;
 use crate::namespaces::{self, NamespaceRecord, Place, Reach};
 use crate::policies::{Below, Standing};
 use crate::policy::{
-    Acl, Capability, Decision, Denial, Factor, PageLimit, Question, RuleId, Usage,
+    AccessRequest, Acl, Capability, Decision, Denial, Factor, PageLimit, RuleId, Usage,
 };
 use crate::shown::Shown;
 use crate::sys::EXPLAIN_PATH;
@@ -182,20 +182,20 @@ impl Core {
         }
         let (caller, rights) = self.caller(request, &place.namespace, now_ms, tx)?;
         let capability = self.capability(request, target, &caller, tx)?;
-        let asked = Question::new(place.path.as_str(), capability);
+        let asked = AccessRequest::new(place.path.as_str(), capability);
         let acl = self.deciding_acl(&asked, &caller.record, &rights, now_ms, tx)?;
         let parameters = acl.reads_parameters().then(|| parameters(request)).transpose()?;
         let path = letter_case::for_policy(&acl, place.path.as_str(), target.ok(), capability, tx)?;
         let usage = acl.has_conditions.then(|| self.usage(request, &caller.record, tx));
         let usage = usage.transpose()?.map(Arc::new);
-        let question = |capability| Question {
+        let question = |capability| AccessRequest {
             usage: usage.as_deref(),
             approved,
             needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
             parameters: parameters.as_ref(),
             wrap_ttl_ms: request.wrap.map(|wrap| wrap.ttl_ms),
             limit: limit(request),
-            ..Question::new(&path, capability)
+            ..AccessRequest::new(&path, capability)
         };
         let decision = acl.decide(&question(capability));
         if let (Some(Denial::Approval(_)), Some(rule)) = (decision.denied_because, decision.rule)
@@ -243,7 +243,7 @@ impl Core {
     /// rights that it has in its own, unless a rule allows or denies that path in the child.
     fn deciding_acl(
         &self,
-        asked: &Question<'_>,
+        asked: &AccessRequest<'_>,
         token: &TokenRecord,
         rights: &Standing,
         now_ms: u64,
@@ -441,7 +441,7 @@ fn exists(
 /// Who may ask for explanations of policies is told right away what was missing; nobody else learns
 /// more than that it was denied.
 fn denied(acl: &Acl, decision: &Decision<'_>) -> Error {
-    let explains = Question::new(EXPLAIN_PATH, Capability::Update);
+    let explains = AccessRequest::new(EXPLAIN_PATH, Capability::Update);
     match &decision.denied_because {
         Some(because) if acl.decide(&explains).allowed => {
             errors::permission_denied_because(because)
@@ -496,9 +496,13 @@ impl Rights for MountRights {
     fn may_send(&self, path: &str, fields: &[(&str, &str)]) -> bool {
         let path = [self.mount.as_str(), path].concat();
         let sent = fields.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-        let question = Question::new(&path, Capability::Update);
+        let question = AccessRequest::new(&path, Capability::Update);
         self.acl
-            .decide(&Question { parameters: Some(&sent), usage: self.usage.as_deref(), ..question })
+            .decide(&AccessRequest {
+                parameters: Some(&sent),
+                usage: self.usage.as_deref(),
+                ..question
+            })
             .allowed
     }
 
@@ -508,7 +512,7 @@ impl Rights for MountRights {
 
     fn are_parameters_ruled(&self, path: &str) -> bool {
         let path = [self.mount.as_str(), path].concat();
-        let rule = self.acl.decide(&Question::new(&path, Capability::Read)).rule;
+        let rule = self.acl.decide(&AccessRequest::new(&path, Capability::Read)).rule;
         rule.is_some_and(|rule| self.acl.rule(rule).grant.reads_parameters())
     }
 }
@@ -517,6 +521,6 @@ impl MountRights {
     fn allows(&self, capability: Capability, path: &str) -> bool {
         let path = [self.mount.as_str(), path].concat();
         let usage = self.usage.as_deref();
-        self.acl.decide(&Question { usage, ..Question::new(&path, capability) }).allowed
+        self.acl.decide(&AccessRequest { usage, ..AccessRequest::new(&path, capability) }).allowed
     }
 }

@@ -45,7 +45,7 @@ pub(crate) fn for_policy<'p>(
     };
     let Some(folded) = engine.fold_case(inside) else { return Ok(path.into()) };
     let Some(stored) = stored_path(&**engine, mount, path, tx)? else { return Ok(path.into()) };
-    let mut others = acl.spellings(&stored);
+    let mut others = acl.case_variants(&stored);
     others.insert([mount.path.as_str(), &folded].concat());
     others.remove(&stored);
     let mut spellings = Vec::new();
@@ -55,7 +55,7 @@ pub(crate) fn for_policy<'p>(
         }
     }
     spellings.push(stored);
-    Ok(acl.deciding_spelling(spellings, capability).map_or(path.into(), Cow::Owned))
+    Ok(acl.deciding_variant(spellings, capability).map_or(path.into(), Cow::Owned))
 }
 
 /// Both paths begin with the mount's. `None`: the path has no name that ignores case.

@@ -178,7 +178,7 @@ impl PolicyCache {
         let is_shared = is_shared.is_some_and(|acl| Arc::ptr_eq(&acl, &rights.acl));
         let of_acl = if is_shared { 0 } else { rights.acl.weight() };
         let of_holder = rights.holder.as_deref().map_or(0, Holder::weight);
-        self.keep(place, revision, of_acl + of_holder + weight::of_texts(names), |kept| {
+        self.keep(place, revision, of_acl + of_holder + weight::of_strings(names), |kept| {
             let of_entity = kept.rights.entry(entity_id.to_owned()).or_default();
             of_entity.insert(names.to_vec(), rights.clone());
         });
@@ -200,13 +200,13 @@ impl PolicyCache {
                 Some(below) => Written::of(tx, name)?.reaches(below.made_after),
                 None => true,
             };
-            policies.push(Arc::new(if gives { policy } else { policy.giving_nothing() }));
+            policies.push(Arc::new(if gives { policy } else { policy.without_capabilities() }));
         }
         let acl = Acl::compile(&policies, holder.map(|holder| &holder.view), now_ms);
-        let acl = Arc::new(acl.seen_from(below.map_or("", |below| below.path)));
-        if !policies.iter().any(|policy| policy.is_personal()) {
+        let acl = Arc::new(acl.for_namespace(below.map_or("", |below| below.path)));
+        if !policies.iter().any(|policy| policy.is_templated()) {
             let place = (tx.namespace(), below.map_or(tx.namespace(), |below| below.id));
-            self.keep(place, revision, acl.weight() + weight::of_texts(names), |kept| {
+            self.keep(place, revision, acl.weight() + weight::of_strings(names), |kept| {
                 kept.acls.insert(names.to_vec(), acl.clone());
             });
         }
@@ -326,7 +326,7 @@ fn load_parsed(tx: &mut Transaction, name: &str) -> Result<Option<Policy>, Error
     let Some(record) = load_even_ended(tx, name)? else { return Ok(None) };
     let parsed = Policy::parse(name, &record.text)
         .map_err(|error| Error::internal(format!("a stored policy does not parse: {error}")))?;
-    Ok(Some(if record.expires_ms == 0 { parsed } else { parsed.ending(record.expires_ms) }))
+    Ok(Some(if record.expires_ms == 0 { parsed } else { parsed.expiring_at(record.expires_ms) }))
 }
 
 /// Whether a policy can have this name.

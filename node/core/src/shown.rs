@@ -8,7 +8,7 @@ use conclave_mount::Page;
 use serde_json::{Map, Value};
 
 use crate::canonical::fold_path;
-use crate::policy::{Acl, Capability, Decision, ListFilter, Question};
+use crate::policy::{AccessRequest, Acl, Capability, Decision, ListFilter};
 use crate::{Error, ErrorCode, Request, Response};
 
 /// What is wanted and allowed of a list. The default changes nothing.
@@ -80,7 +80,7 @@ impl Shown {
         let may_know = |filter: &ListFilter| {
             let path = filter.path_for(path, name);
             let path = fold_path(&path);
-            let may = |capability| acl.decide(&Question::new(&path, capability)).allowed;
+            let may = |capability| acl.decide(&AccessRequest::new(&path, capability)).allowed;
             // The rule that lets the caller list matches every name below, too.
             may(Capability::Read) || path.ends_with('/') && may(Capability::List)
         };

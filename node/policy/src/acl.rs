@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::capability::{Capabilities, Capability};
+use crate::decision::{AccessRequest, Decision, Denial, TemplateFault};
 use crate::fold;
 use crate::grant::Grant;
 use crate::identity::IdentityView;
 use crate::pattern::Pattern;
-use crate::question::{Decision, Denial, Question, TemplateFault};
+use crate::policy::{Policy, Position, Rule, RulePath};
 use crate::trie::{Rank, Trie};
-use crate::written::{Policy, Position, Rule, RulePath};
 
 /// The answer of [`Acl::capabilities`] for the policy `root`.
-const ROOT: &str = super::written::ROOT;
+const ROOT: &str = super::policy::ROOT;
 
 /// Names a merged rule of one [`Acl`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,11 +35,11 @@ pub struct Acl {
     withheld: Trie,
     valid_until_ms: Option<u64>,
     reads_parameters: bool,
-    /// Whether any rule needs the `usage` of a [`Question`].
+    /// Whether any rule needs the `usage` of a [`AccessRequest`].
     pub has_conditions: bool,
     /// The rules whose patterns have capitals.
     pub(crate) capitalized: Vec<RuleId>,
-    /// What stands before each path that is asked about: see [`Acl::seen_from`].
+    /// What stands before each path that is asked about: see [`Acl::for_namespace`].
     pub(crate) base: Box<str>,
 }
 
@@ -56,7 +56,7 @@ pub struct MergedRule {
 
 impl MergedRule {
     /// What it gives where only the policies that `counts` names give anything. A deny holds whoever says it.
-    pub fn given_by(&self, counts: impl Fn(&str) -> bool) -> Capabilities {
+    pub fn granted_by(&self, counts: impl Fn(&str) -> bool) -> Capabilities {
         if self.grant.denies() {
             return self.grant.capabilities;
         }
@@ -162,7 +162,7 @@ impl Acl {
         let mut trie = Trie::new();
         for (rank, id) in (0..).map(Rank).zip(&by_rank) {
             let rule = &rules[id.0 as usize];
-            trie.insert(&rule.pattern, rank, rule.grant.capabilities.gives());
+            trie.insert(&rule.pattern, rank, rule.grant.capabilities.grants_any());
         }
         let mut withheld = Trie::new();
         for (rank, rule) in (0..).map(Rank).zip(&unrendered) {
@@ -194,7 +194,7 @@ impl Acl {
 
     /// The same as a namespace below that of the policies knows it, at this path from there, with its
     /// slash: its own paths are asked about, and the rules are about whole ones.
-    pub fn seen_from(mut self, base: &str) -> Self {
+    pub fn for_namespace(mut self, base: &str) -> Self {
         if self.root || base.is_empty() {
             return self;
         }
@@ -219,10 +219,10 @@ impl Acl {
 
     /// The same where only the policies that `counts` names give anything. **It is for what is shown and decides
     /// nothing**: the conditions of the others stay merged with theirs.
-    pub fn shown_by(&self, counts: impl Fn(&str) -> bool) -> Self {
+    pub fn display_only(&self, counts: impl Fn(&str) -> bool) -> Self {
         let mut rules = self.rules.clone();
         for rule in &mut rules {
-            rule.grant.capabilities = rule.given_by(&counts);
+            rule.grant.capabilities = rule.granted_by(&counts);
         }
         let by_rank = self.by_rank.iter().copied().filter(|id| !exact(&rules, *id)).collect();
         let (root, valid_until_ms, base) = (self.root, self.valid_until_ms, self.base.clone());
@@ -240,7 +240,7 @@ impl Acl {
         self.valid_until_ms
     }
 
-    /// Whether any rule looks at the parameters of a [`Question`]; else they may be left out of it.
+    /// Whether any rule looks at the parameters of a [`AccessRequest`]; else they may be left out of it.
     pub fn reads_parameters(&self) -> bool {
         self.reads_parameters
     }
@@ -261,7 +261,7 @@ impl Acl {
     }
 
     /// Decides.
-    pub fn decide(&self, question: &Question<'_>) -> Decision<'_> {
+    pub fn decide(&self, question: &AccessRequest<'_>) -> Decision<'_> {
         if self.root {
             return Decision { allowed: true, sudo: true, root: true, ..refusal(None) };
         }
@@ -299,7 +299,7 @@ impl Acl {
             return vec![ROOT];
         }
         match self.find(path, true) {
-            Found::Rule(id) if self.rule(id).grant.capabilities.gives() => {
+            Found::Rule(id) if self.rule(id).grant.capabilities.grants_any() => {
                 self.rule(id).grant.capabilities.names()
             }
             _ => vec![Capability::Deny.name()],
@@ -327,7 +327,7 @@ impl Acl {
         }
         match self.find(path, true) {
             Found::Withheld(_) => false,
-            Found::Rule(id) if self.rule(id).grant.capabilities.gives() => true,
+            Found::Rule(id) if self.rule(id).grant.capabilities.grants_any() => true,
             _ => self.trie.gives_below(&self.whole(path)),
         }
     }

@@ -125,7 +125,7 @@ impl Capabilities {
     }
 
     /// Whether it gives anything.
-    pub const fn gives(self) -> bool {
+    pub const fn grants_any(self) -> bool {
         self.0 != 0 && !self.contains(Capability::Deny)
     }
 
@@ -172,6 +172,6 @@ mod tests {
         let deny: Capabilities = [Capability::Sudo, Capability::Deny].into_iter().collect();
         assert_eq!(deny.names(), ["deny"]);
         assert_eq!(read.union(deny).names(), ["deny"]);
-        assert!(read.gives() && !deny.gives() && !Capabilities::default().gives());
+        assert!(read.grants_any() && !deny.grants_any() && !Capabilities::default().grants_any());
     }
 }

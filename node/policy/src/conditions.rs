@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use crate::capability::Capability;
-use crate::question::Denial;
+use crate::decision::Denial;
 use crate::time_window::TimeWindow;
 
 /// The facts of a request that conditions test.

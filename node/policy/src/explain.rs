@@ -7,9 +7,9 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::acl::{Acl, Found, MergedRule, RuleId, Source};
+use crate::decision::AccessRequest;
 use crate::pattern::Pattern;
-use crate::question::Question;
-use crate::written::{Position, ROOT};
+use crate::policy::{Position, ROOT};
 
 /// A decision with its reasons.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -110,7 +110,7 @@ pub(crate) enum Loss {
 
 impl Acl {
     /// Decides, and says why.
-    pub fn explain(&self, question: &Question<'_>) -> Explanation {
+    pub fn explain(&self, question: &AccessRequest<'_>) -> Explanation {
         let decision = self.decide(question);
         let found = if self.root {
             Found::Nothing
@@ -137,7 +137,7 @@ impl Acl {
         }
     }
 
-    fn lost(&self, question: &Question<'_>, winner: Option<RuleId>) -> Vec<LostRule> {
+    fn lost(&self, question: &AccessRequest<'_>, winner: Option<RuleId>) -> Vec<LostRule> {
         let path = &*self.whole(question.path);
         let bare = path.strip_suffix('/').filter(|_| question.capability.lists());
         let winner = winner.map(|id| &self.rule(id).pattern);

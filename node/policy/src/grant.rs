@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 
 use crate::capability::{Capabilities, Capability};
 use crate::conditions::{Conditions, Factor};
+use crate::decision::{AccessRequest, Denial, PageLimit};
 use crate::list_filter::ListFilter;
 use crate::parameters::{ParameterRules, Permitted};
-use crate::question::{Denial, PageLimit, Question};
 
 /// The name under which LIST and SCAN take a page's size.
 pub(crate) const LIMIT: &str = "limit";
@@ -104,7 +104,7 @@ impl Grant {
     }
 
     /// Whether it gives what is asked for.
-    pub(crate) fn check(&self, question: &Question<'_>) -> Result<Option<u64>, Denial<'_>> {
+    pub(crate) fn check(&self, question: &AccessRequest<'_>) -> Result<Option<u64>, Denial<'_>> {
         if self.denies() {
             return Err(Denial::Explicit);
         }

@@ -1,7 +1,7 @@
 //! Policies: who may do what.
 //!
 //! A policy's text becomes a [`Policy`]; the policies of one caller become an [`Acl`], which answers
-//! [`Question`]s. What it keeps:
+//! [`AccessRequest`]s. What it keeps:
 //!
 //! - Nothing is allowed that no rule allows, and exactly one merged rule decides about a path.
 //! - An exact rule goes before one with a wildcard, and among those the most specific one decides,
@@ -17,12 +17,12 @@
 
 // The order to read in.
 mod parse;
-mod written;
+mod policy;
 
 mod acl;
+mod decision;
 mod explain;
 mod lint;
-mod question;
 
 // What the above stands on.
 mod capability;
@@ -30,10 +30,10 @@ mod conditions;
 pub mod fold;
 mod grant;
 mod identity;
+mod letter_case;
 mod list_filter;
 mod parameters;
 mod pattern;
-mod spelling;
 mod template;
 mod time_window;
 mod trie;
@@ -45,6 +45,7 @@ mod tests;
 pub use acl::{Acl, MergedRule, RuleId, Source};
 pub use capability::{Capabilities, Capability};
 pub use conditions::{Factor, Usage};
+pub use decision::{AccessRequest, Decision, Denial, PageLimit, TemplateFault};
 pub use explain::Explanation;
 pub use grant::Grant;
 pub use identity::{AliasView, GroupView, IdentityView};
@@ -52,8 +53,7 @@ pub use lint::Warning;
 pub use list_filter::ListFilter;
 pub use parse::PolicyError;
 pub use pattern::Pattern;
-pub use question::{Decision, Denial, PageLimit, Question, TemplateFault};
-pub use written::{Policy, Position};
+pub use policy::{Policy, Position};
 
 #[cfg(test)]
 use self::{explain::Loss, lint::Doubt};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::capability::Capability;
 use crate::pattern::Pattern;
+use crate::policy::{Policy, Position, Rule, RulePath};
 use crate::template;
 use crate::trie::{Rank, Trie};
-use crate::written::{Policy, Position, Rule, RulePath};
 
 /// What a KV v2 engine reads beside the secret itself.
 const KV_FIELDS: [&str; 4] = ["data", "options", "version", "*"];
@@ -139,7 +139,8 @@ fn doubts_of_pattern(pattern: &Pattern, rule: &Rule) -> Vec<Doubt> {
     }
     let capabilities = rule.grant.capabilities;
     let lists = [Capability::List, Capability::Scan].iter().any(|c| capabilities.contains(*c));
-    if !pattern.is_glob() && pattern.literal().ends_with('/') && capabilities.gives() && !lists {
+    if !pattern.is_glob() && pattern.literal().ends_with('/') && capabilities.grants_any() && !lists
+    {
         doubts.push(Doubt::SlashWithoutList);
     }
     doubts

@@ -16,8 +16,8 @@ use crate::grant::Grant;
 use crate::list_filter::ListFilter;
 use crate::parameters::ParameterRules;
 use crate::pattern::Pattern;
+use crate::policy::{Policy, Position, ROOT, RULES_MAX, Rule, RulePath};
 use crate::template::Template;
-use crate::written::{Policy, Position, ROOT, RULES_MAX, Rule, RulePath};
 
 /// The deepest value in a list of parameters.
 const VALUE_DEPTH_MAX: usize = 32;

@@ -6,9 +6,9 @@
 
 use conclave_mount::path::is_plain;
 
+use crate::decision::TemplateFault;
 use crate::identity::IdentityView;
 use crate::pattern::{Pattern, PatternError};
-use crate::question::TemplateFault;
 
 /// The path of a rule, with places for values.
 #[derive(Debug, Clone, PartialEq, Eq)]

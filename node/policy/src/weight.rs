@@ -39,20 +39,20 @@ impl IdentityView {
     /// Its weight in bytes.
     pub fn weight(&self) -> usize {
         let aliases = self.aliases.iter().map(|(accessor, alias)| {
-            of_texts(&[accessor, &alias.id, &alias.name])
+            of_strings(&[accessor, &alias.id, &alias.name])
                 + of_metadata(&alias.metadata)
                 + of_metadata(&alias.custom_metadata)
         });
         let groups = self.groups.iter();
-        let groups =
-            groups.map(|group| of_texts(&[&group.id, &group.name]) + of_metadata(&group.metadata));
-        let own = of_texts(&[&self.id, &self.name]) + of_metadata(&self.metadata);
+        let groups = groups
+            .map(|group| of_strings(&[&group.id, &group.name]) + of_metadata(&group.metadata));
+        let own = of_strings(&[&self.id, &self.name]) + of_metadata(&self.metadata);
         own + aliases.chain(groups).sum::<usize>()
     }
 }
 
 /// The weight of these texts in bytes, each in a place of its own.
-pub fn of_texts(texts: &[impl AsRef<str>]) -> usize {
+pub fn of_strings(texts: &[impl AsRef<str>]) -> usize {
     texts.iter().map(|text| of_text(text.as_ref())).sum()
 }
 
@@ -61,7 +61,7 @@ fn of_text(text: &str) -> usize {
 }
 
 fn of_metadata(metadata: &BTreeMap<String, String>) -> usize {
-    of_map(metadata.iter().map(|(key, value)| of_texts(&[key, value])))
+    of_map(metadata.iter().map(|(key, value)| of_strings(&[key, value])))
 }
 
 /// Of a map whose entries have these weights.

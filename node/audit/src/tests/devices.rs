@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use super::*;
 
-fn begun() -> (Arc<World>, MemorySink, Audit) {
-    let (world, sink) = (Arc::new(World::default()), MemorySink::default());
+fn begun() -> (Arc<Executor>, MemorySink, Audit) {
+    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
     let audit = audit(&world, &sink, options("file/"));
     (world, sink, audit)
 }
@@ -23,7 +23,7 @@ fn events(text: &str) -> Vec<serde_json::Value> {
 
 #[test]
 fn nothing_is_refused_where_nothing_is_logged() {
-    let world = Arc::new(World::default());
+    let world = Arc::new(Executor::default());
     let audit = Audit::new(Vec::new(), world.ports());
     assert_eq!(world.run(audit.request(&record("1"))), Ok(()));
     assert_eq!(audit.blocked_for(), None);
@@ -51,7 +51,7 @@ fn an_idle_device_syncs_nothing() {
 
 #[test]
 fn with_sync_each_record_is_durable_first() {
-    let (world, sink) = (Arc::new(World::default()), MemorySink::default());
+    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
     let audit = audit(&world, &sink, DeviceOptions { sync: true, ..options("file/") });
     world.run(audit.request(&record("1"))).unwrap();
     assert_eq!(device(&audit).durable_head().seq, 2);
@@ -183,7 +183,7 @@ fn a_slow_device_is_waited_for_this_long_and_not_longer() {
 
 #[test]
 fn one_device_that_takes_the_record_is_enough() {
-    let world = Arc::new(World::default());
+    let world = Arc::new(Executor::default());
     let (good, bad) = (MemorySink::default(), MemorySink::default());
     let devices = [(&bad, "bad/"), (&good, "good/")];
     let devices = devices.map(|(sink, path)| (sink.start(options(path), &world), key()));
@@ -205,7 +205,7 @@ fn one_device_that_takes_the_record_is_enough() {
 
 #[test]
 fn filters_choose_and_the_fallback_takes_the_rest() {
-    let world = Arc::new(World::default());
+    let world = Arc::new(Executor::default());
     let (lists, rest) = (MemorySink::default(), MemorySink::default());
     let filter = Some(Filter::parse("operation == list").unwrap());
     let lists_options = DeviceOptions { filter, ..options("lists/") };

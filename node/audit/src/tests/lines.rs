@@ -136,7 +136,7 @@ impl Full {
 }
 
 fn written(full: &Full, options: DeviceOptions) -> String {
-    let (world, sink) = (Arc::new(World::default()), MemorySink::default());
+    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
     let audit = audit(&world, &sink, options);
     world.run(async {
         audit.request(&full.record()).await.unwrap();
@@ -156,8 +156,8 @@ fn golden_lines() {
 #[test]
 fn what_both_lines_of_a_request_say_is_the_same_written_once_or_twice() {
     let full = Full::new("!");
-    let lines_with = |told: Option<&Told>| {
-        let world = Arc::new(World::default());
+    let lines_with = |told: Option<&FieldCache>| {
+        let world = Arc::new(Executor::default());
         let (plain, hashed) = (MemorySink::default(), MemorySink::default());
         let hides_paths = DeviceOptions { hash_paths: true, ..options("hashed/") };
         let devices = [(&plain, options("file/")), (&hashed, hides_paths)];
@@ -170,7 +170,7 @@ fn what_both_lines_of_a_request_say_is_the_same_written_once_or_twice() {
         world.sleep(std::time::Duration::from_secs(1));
         (plain.text(), hashed.text())
     };
-    let once = lines_with(Some(&Told::default()));
+    let once = lines_with(Some(&FieldCache::default()));
     assert_eq!(once, lines_with(None));
     assert_eq!(records(&once.1).len(), 2);
 }
@@ -179,7 +179,7 @@ fn what_both_lines_of_a_request_say_is_the_same_written_once_or_twice() {
 fn a_token_looks_the_same_whether_its_hash_is_known_or_not() {
     let full = Full::new("!");
     let lines_with = |hash: Option<[u8; 32]>, options: &DeviceOptions| {
-        let (world, sink) = (Arc::new(World::default()), MemorySink::default());
+        let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
         let audit = audit(&world, &sink, options.clone());
         let mut record = full.record();
         record.request.token.hash = hash;
@@ -219,7 +219,7 @@ fn row_067_no_canary_is_in_any_line() {
 #[test]
 fn row_068_a_raw_device_leaks_on_no_other() {
     let full = Full::new("canary");
-    let world = Arc::new(World::default());
+    let world = Arc::new(Executor::default());
     let (raw, hashed) = (MemorySink::default(), MemorySink::default());
     let raw_options = DeviceOptions { danger_log_raw: true, ..options("raw/") };
     let devices = [(&raw, raw_options), (&hashed, options("file/"))];
@@ -256,7 +256,7 @@ fn what_a_mount_names_stays_readable() {
     let mut record = full.record();
     record.request.mount.readable_request_keys = &readable;
     record.request.mount.readable_response_keys = &readable;
-    let (world, sink) = (Arc::new(World::default()), MemorySink::default());
+    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
     let audit = audit(&world, &sink, options("file/"));
     world.run(audit.response(&record, &full.response())).unwrap();
     let line = &records(&sink.text())[0];
@@ -294,7 +294,7 @@ fn options_change_what_is_readable() {
 fn a_line_that_would_be_too_long_has_one_hash_for_each_body() {
     let mut full = Full::new("!");
     full.body = format!("{{\"a\":[{}1]}}", "1,".repeat(100)).into_bytes();
-    let (world, sink) = (Arc::new(World::default()), MemorySink::default());
+    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
     sink.change(|memory| memory.line_bytes_max = 4096);
     let device = audit(&world, &sink, options("file/"));
     world.run(device.request(&full.record())).unwrap();
@@ -327,7 +327,7 @@ fn nobody_makes_a_line_too_long_for_a_datagram() {
     record.auth = record.auth.map(|auth| AuthPart { display_name: &long, ..auth });
     (record.request.path, response.lease_id, response.auth) = (&path, &path, record.auth);
     response.wrap = response.wrap.map(|wrap| WrapPart { creation_path: &path, ..wrap });
-    let (world, sink) = (Arc::new(World::default()), MemorySink::default());
+    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
     sink.change(|memory| memory.line_bytes_max = 60 << 10);
     let audit = audit(&world, &sink, options("file/"));
     world.run(audit.response(&record, &response)).unwrap();
@@ -338,7 +338,7 @@ fn nobody_makes_a_line_too_long_for_a_datagram() {
 
 #[test]
 fn an_error_is_told_and_bounded() {
-    let (world, sink) = (Arc::new(World::default()), MemorySink::default());
+    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
     let audit = audit(&world, &sink, options("file/"));
     let error = "permission denied".repeat(1000);
     let record = Record { error: &error, ..record("1") };
@@ -350,7 +350,7 @@ fn an_error_is_told_and_bounded() {
 
 #[test]
 fn a_person_finds_a_value_by_its_hash() {
-    let (world, sink) = (Arc::new(World::default()), MemorySink::default());
+    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
     let audit = audit(&world, &sink, options("file/"));
     let record = Record {
         request: RequestPart { body: b"{\"a\":\"x\",\"b\":7}", ..record("1").request },

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use serde::Deserialize;
 
 use crate::audit::{
-    AuthPart, GrantingPolicy, HeaderRules, MountPart, NamespacePart, PolicyResults, Record,
-    RequestPart, ResponsePart, TokenPart, Told, WrapPart,
+    AuthPart, FieldCache, GrantingPolicy, HeaderRules, MountPart, NamespacePart, PolicyResults,
+    Record, RequestPart, ResponsePart, TokenPart, WrapPart,
 };
 use crate::authority::Permit;
 use crate::built_in::BuiltIn;
@@ -39,7 +39,7 @@ pub(super) struct Entry {
     /// What policy decided, where it did.
     decision: Option<Decision>,
     remote_address: String,
-    told: Told,
+    told: FieldCache,
 }
 
 struct Decision {
@@ -115,7 +115,7 @@ impl Entry {
             all_policies: None,
             decision: None,
             remote_address: request.client.map(|address| address.to_string()).unwrap_or_default(),
-            told: Told::default(),
+            told: FieldCache::default(),
         }
     }
 

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::audit::testing::{MemorySink, World};
+use crate::audit::testing::{Executor, MemorySink};
 use crate::audit::{Device, DeviceOptions, Expectation, FaultKind, Filter, Head, verify};
 use crate::testing::{Bench, code};
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
 
 /// A node's places: each device has a file in memory.
 struct Places {
-    world: Arc<World>,
+    world: Arc<Executor>,
     configured: Vec<WantedDevice>,
     sinks: Mutex<BTreeMap<[u8; 16], Opened>>,
 }
@@ -78,13 +78,13 @@ impl AuditPlaces for Places {
 struct Node {
     core: Core,
     places: Arc<Places>,
-    world: Arc<World>,
+    world: Arc<Executor>,
 }
 
 impl Node {
     /// A node whose configuration names these devices, with their filters.
     fn with(bench: &Bench, devices: &[(&str, Option<&str>)]) -> Self {
-        let world = Arc::new(World::default());
+        let world = Arc::new(Executor::default());
         let configured = devices.iter().map(|(path, filter)| {
             let filter = filter.map(|filter| ("filter".to_owned(), filter.to_owned()));
             wanted(path, filter.into_iter().collect())

@@ -9,7 +9,7 @@ use conclave_ports::Ports;
 
 use super::Enabled;
 use super::parts::{Answer, Entry, Refusal};
-use crate::audit::{Blocked, Held};
+use crate::audit::{Blocked, DeferredLines};
 use crate::authority::Permit;
 use crate::mounts::Target;
 use crate::namespaces::Place;
@@ -44,11 +44,11 @@ struct Logged {
     enabled: Arc<Enabled>,
     entry: Entry,
     /// The request's record, where it waits for the answer's.
-    held: Mutex<Held>,
+    held: Mutex<DeferredLines>,
 }
 
 impl Logged {
-    fn take_held(&self) -> Held {
+    fn take_held(&self) -> DeferredLines {
         std::mem::take(&mut *self.held.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -174,11 +174,11 @@ impl<'a> Trail<'a> {
             self.set(State::Blocked);
             return Err(blocked());
         }
-        self.logged(enabled, entry, Held::default());
+        self.logged(enabled, entry, DeferredLines::default());
         Ok(())
     }
 
-    fn logged(&self, enabled: Arc<Enabled>, entry: Entry, held: Held) {
+    fn logged(&self, enabled: Arc<Enabled>, entry: Entry, held: DeferredLines) {
         let held = Mutex::new(held);
         self.set(State::Logged(Arc::new(Logged { enabled, entry, held })));
     }

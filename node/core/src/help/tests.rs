@@ -154,7 +154,7 @@ fn the_routes_tell_of_the_fields_that_are_read() {
         differ.extend(faults(&path, route.bodies));
         let fields = fields(route.bodies);
         assert!(fields.is_empty() || !operation.lists() && operation != Operation::Read, "{path}");
-        let hidden = fields.iter().filter(|field| !crate::audit::names::is_word(field.name));
+        let hidden = fields.iter().filter(|field| !crate::audit::names::is_api_field(field.name));
         differ.extend(hidden.map(|field| format!("audit/names.txt lacks {}", field.name)));
         let refused = |name: &str| {
             let mut body = serde_json::Map::new();

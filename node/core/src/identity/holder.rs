@@ -32,7 +32,7 @@ impl Holder {
 
     /// About how much memory it takes, in bytes.
     pub(crate) fn weight(&self) -> usize {
-        self.view.weight() + weight::of_texts(&self.policies)
+        self.view.weight() + weight::of_strings(&self.policies)
     }
 
     /// The policies of a token of this holder with those that it has by itself.

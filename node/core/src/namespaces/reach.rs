@@ -55,7 +55,7 @@ impl Reach {
         let whole = [self.home.as_str(), rule.pattern.literal()].concat();
         let (named, _) = self.table.split(&whole);
         match named.filter(|named| named.below(&self.home).is_some()) {
-            Some(named) => rule.given_by(|policy| self.counts(policy, named.made_after)),
+            Some(named) => rule.granted_by(|policy| self.counts(policy, named.made_after)),
             None => rule.grant.capabilities,
         }
     }
@@ -84,7 +84,7 @@ impl Reach {
         let mut shown = Vec::new();
         for (too_old, (made_after, paths)) in by_too_old {
             let counts = |policy: &str| self.counts(policy, made_after);
-            let narrowed = (too_old > 0).then(|| self.acl.shown_by(counts));
+            let narrowed = (too_old > 0).then(|| self.acl.display_only(counts));
             let acl: &Acl = narrowed.as_ref().unwrap_or(&self.acl);
             shown.extend(paths.into_iter().filter(|path| acl.shows_mount(path)));
         }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::canonical::CanonicalPath;
-use crate::policy::{Capability, PageLimit, Question, Usage};
+use crate::policy::{AccessRequest, Capability, PageLimit, Usage};
 use crate::routes::Ask;
 use crate::token::TokenRecord;
 use crate::{Error, ErrorCode, Operation, Response, auth_token, namespaces, token};
@@ -25,13 +25,13 @@ pub(super) fn explain(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let mounts = core.at_home(ask.tx, namespace.id()?, |tx| core.mounts.at(tx))?;
     let target = mounts.route(&path, operation, &core.engines);
     let usage = usage(core.usage(call.request, &record, ask.tx)?, &body)?;
-    let question = Question {
+    let question = AccessRequest {
         usage: Some(&usage),
         needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
         parameters: body.parameters.as_ref(),
         wrap_ttl_ms: body.wrap_ttl.map(|DurationMs(ms)| ms).filter(|ms| *ms > 0),
         limit: PageLimit::of(body.limit.as_ref()),
-        ..Question::new(path.as_str(), capability)
+        ..AccessRequest::new(path.as_str(), capability)
     };
     let mut explanation = acl.explain(&question);
     explanation.path.insert_str(0, &asked[..asked.len() - own.len()]);

@@ -28,7 +28,7 @@ pub(super) fn resultant_acl(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let reach = Reach::new(ask.core, ask.caller.record.namespace()?, ask.acl.clone(), ask.tx)?;
     let view = |rule: &MergedRule| {
         let given = reach.capabilities(rule);
-        let capabilities = if given.gives() { given.names() } else { vec!["deny"] };
+        let capabilities = if given.grants_any() { given.names() } else { vec!["deny"] };
         (rule.pattern.literal().to_owned(), RuleView { capabilities })
     };
     let (glob, exact): (Vec<_>, Vec<_>) =

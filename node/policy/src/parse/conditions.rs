@@ -25,7 +25,7 @@ pub(super) fn conditions(block: &Item) -> Result<Conditions> {
             continue;
         }
         let values = list(field)?;
-        conditions.weight += weight::of_texts(&values);
+        conditions.weight += weight::of_strings(&values);
         match key {
             "source_cidrs" => {
                 let invalid = |_| wrong_field(field, "expected networks such as \"10.0.0.0/8\"");

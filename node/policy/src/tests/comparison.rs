@@ -10,7 +10,7 @@ use crate::acl::{MergedRule, RuleId};
 use crate::grant::Grant;
 use crate::parameters::ParameterRules;
 use crate::pattern::{Pattern, Precedence};
-use crate::{Acl, Capabilities, Capability, Decision, PageLimit, Policy, Question};
+use crate::{AccessRequest, Acl, Capabilities, Capability, Decision, PageLimit, Policy};
 
 /// The cases of one run, and how many of them one set of policies serves.
 const CASES: u64 = 1_000_000;
@@ -180,7 +180,8 @@ fn other_questions_agree_with_decisions() {
                 assert!(shown, "seed {seed}: {mount} {stanzas:#?}");
             }
             if question.capability.lists() {
-                let plain = Question { needs_sudo: false, wrap_ttl_ms: Some(7_000), ..question };
+                let plain =
+                    AccessRequest { needs_sudo: false, wrap_ttl_ms: Some(7_000), ..question };
                 let given = acl.capabilities(&ask.path).contains(&ask.word);
                 assert!(given || !acl.decide(&plain).allowed, "seed {seed}: {ask:#?}");
             }
@@ -188,7 +189,7 @@ fn other_questions_agree_with_decisions() {
     }
 }
 
-type Mutant = Box<dyn Fn(&Question<'_>) -> Outcome>;
+type Mutant = Box<dyn Fn(&AccessRequest<'_>) -> Outcome>;
 
 /// Rebuilds the matcher after changing its rules.
 fn edited(policies: &[Arc<Policy>], edit: impl Fn(&mut MergedRule)) -> Mutant {
@@ -231,7 +232,7 @@ fn reranked<K: Ord>(
     Box::new(move |question| acl.decide(question).into())
 }
 
-fn asking(policies: &[Arc<Policy>], change: impl Fn(&mut Question<'_>) + 'static) -> Mutant {
+fn asking(policies: &[Arc<Policy>], change: impl Fn(&mut AccessRequest<'_>) + 'static) -> Mutant {
     let acl = Acl::compile(policies, None, 0);
     Box::new(move |question| {
         let mut question = *question;
@@ -270,9 +271,9 @@ fn mutants() -> Vec<(&'static str, Build)> {
         ("the least specific wins", |p| reranked(p, |f, w, s, l, t| Reverse((f, w, s, l, t)))),
         ("deny does not win", |p| {
             edited(p, |rule| {
-                let given = rule.sources.iter().filter(|s| s.capabilities.gives());
+                let given = rule.sources.iter().filter(|s| s.capabilities.grants_any());
                 let given = given.fold(Capabilities::default(), |a, s| a.union(s.capabilities));
-                if rule.grant.denies() && given.gives() {
+                if rule.grant.denies() && given.grants_any() {
                     rule.grant.capabilities = given;
                 }
             })
@@ -318,7 +319,7 @@ fn mutants() -> Vec<(&'static str, Build)> {
         ("LIST misses the deny of everything below", |p| {
             let acl = Acl::compile(p, None, 0);
             Box::new(move |question| {
-                let short = Question { path: bare(question.path), ..*question };
+                let short = AccessRequest { path: bare(question.path), ..*question };
                 match acl.decide(&short) {
                     decision if decision.rule.is_some() => decision.into(),
                     _ => acl.decide(question).into(),

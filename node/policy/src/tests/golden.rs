@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Acl, Capability, Denial, Doubt, Explanation, IdentityView, Loss, Policy, PolicyError, Question,
-    Warning,
+    AccessRequest, Acl, Capability, Denial, Doubt, Explanation, IdentityView, Loss, Policy,
+    PolicyError, Warning,
 };
 
 fn parse(name: &str, text: &str) -> Arc<Policy> {
@@ -27,7 +27,8 @@ fn an_explanation_names_the_winner_and_why_others_lost() {
     );
     let ops = parse("ops", "\n  path \"secret/data/app\" { capabilities = [\"update\"] }\n");
     let acl = Acl::compile(&[dev, ops], None, 0);
-    let explanation: Explanation = acl.explain(&Question::new("secret/data/app", Capability::Read));
+    let explanation: Explanation =
+        acl.explain(&AccessRequest::new("secret/data/app", Capability::Read));
     assert_eq!(
         explanation.to_string(),
         "read secret/data/app: denied, the rule does not grant 'read'; add it to the rule's capabilities\n  \
@@ -59,7 +60,7 @@ fn each_reason_to_lose_has_its_name() {
         );
         let text = text.replace("} path", "}\npath");
         let acl = Acl::compile(&[parse("p", &text)], None, 0);
-        let explanation = acl.explain(&Question::new("a/b/c", Capability::Read));
+        let explanation = acl.explain(&AccessRequest::new("a/b/c", Capability::Read));
         assert!(explanation.allowed, "{winner} {loser}");
         assert_eq!(explanation.lost.len(), 1, "{winner} {loser}");
         assert_eq!(explanation.lost[0].reason, reason, "{winner} {loser}");
@@ -74,7 +75,7 @@ fn a_template_that_refuses_is_explained() {
          path \"kv/{{identity.entity.metadata.team}}/*\" { policy = \"deny\" }\n",
     );
     let acl = Acl::compile(&[policy], Some(&IdentityView::default()), 0);
-    let explanation = acl.explain(&Question::new("kv/a", Capability::Read));
+    let explanation = acl.explain(&AccessRequest::new("kv/a", Capability::Read));
     assert_eq!(
         explanation.to_string(),
         "read kv/a: denied, a templated rule that may cover this path could not be rendered; \
@@ -90,14 +91,14 @@ fn a_template_that_refuses_is_explained() {
 #[test]
 fn root_is_explained_and_cannot_be_written() {
     let acl = Acl::compile(&[Arc::new(Policy::root())], None, 0);
-    let explanation = acl.explain(&Question::new("sys/seal", Capability::Update));
+    let explanation = acl.explain(&AccessRequest::new("sys/seal", Capability::Update));
     assert_eq!(explanation.to_string(), "update sys/seal: allowed\n  decided by path \"*\" [root]");
     assert_eq!(acl.capabilities("any"), ["root"]);
     assert!(Policy::parse("root", "").is_err());
     assert_eq!(&*parse("p", "name = \"q\"").name, "p");
     let beside = [Arc::new(Policy::root()), parse("p", "")];
     let beside = Acl::compile(&beside, None, 0);
-    let decision = beside.decide(&Question::new("a", Capability::Read));
+    let decision = beside.decide(&AccessRequest::new("a", Capability::Read));
     assert_eq!(decision.denied_because, Some(Denial::NoRule));
 }
 

@@ -9,8 +9,8 @@ use crate::capability::Capability;
 use crate::grant::Grant;
 use crate::parameters::ParameterRules;
 use crate::pattern::Pattern;
-use crate::written::{Rule, RulePath};
-use crate::{ListFilter, PageLimit, Policy, Position, Question};
+use crate::policy::{Rule, RulePath};
+use crate::{AccessRequest, ListFilter, PageLimit, Policy, Position};
 
 /// How many policies a caller has.
 const POLICIES: usize = NEWER.len() + OLDER.len();
@@ -298,7 +298,7 @@ pub(super) fn policies(stanzas: &[Stanza]) -> Vec<Arc<Policy>> {
 pub(super) fn in_namespace(written: impl Fn(usize) -> Policy) -> Vec<Arc<Policy>> {
     let counted = |number: usize| {
         let policy = written(number);
-        Arc::new(if OLDER.contains(&number) { policy.giving_nothing() } else { policy })
+        Arc::new(if OLDER.contains(&number) { policy.without_capabilities() } else { policy })
     };
     (0..POLICIES).map(counted).collect()
 }
@@ -335,8 +335,8 @@ fn filter_text(stanza: &Stanza) -> Option<String> {
 }
 
 /// The same question.
-pub(super) fn question(ask: &Ask) -> Question<'_> {
-    Question {
+pub(super) fn question(ask: &Ask) -> AccessRequest<'_> {
+    AccessRequest {
         path: &ask.path,
         capability: Capability::from_name(ask.word).unwrap(),
         needs_sudo: ask.protected,

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use crate::{Acl, AliasView, Capability, GroupView, IdentityView, PageLimit, Policy, Question};
+use crate::{
+    AccessRequest, Acl, AliasView, Capability, GroupView, IdentityView, PageLimit, Policy,
+};
 
 fn acl(text: &str, caller: Option<&IdentityView>) -> Acl {
     Acl::compile(&[Arc::new(Policy::parse("p", text).unwrap())], caller, 0)
 }
 
 fn may(acl: &Acl, capability: Capability, path: &str) -> bool {
-    acl.decide(&Question::new(path, capability)).allowed
+    acl.decide(&AccessRequest::new(path, capability)).allowed
 }
 
 fn with_scope(scope: &str) -> IdentityView {
@@ -68,7 +70,8 @@ fn row_003_list_does_not_slip_past_a_narrower_rule() {
 #[test]
 fn row_004_page_limits_hold() {
     let acl = acl("path \"kv/*\" {\n capabilities = [\"list\"]\n pagination_limit = 10\n}", None);
-    let ask = |limit| acl.decide(&Question { limit, ..Question::new("kv/", Capability::List) });
+    let ask =
+        |limit| acl.decide(&AccessRequest { limit, ..AccessRequest::new("kv/", Capability::List) });
     for bad in [json!(0), json!("0"), json!(-1), json!("-1"), json!(1e30), json!("1e30"), json!(11)]
     {
         assert!(!ask(PageLimit::of(Some(&bad))).allowed, "{bad}");
@@ -163,8 +166,8 @@ fn row_105_parameters_are_judged_in_every_spelling() {
     );
     let ask = |sent: serde_json::Value| {
         let parameters = sent.as_object();
-        let question = Question::new("auth/token/create", Capability::Update);
-        acl.decide(&Question { parameters, ..question }).allowed
+        let question = AccessRequest::new("auth/token/create", Capability::Update);
+        acl.decide(&AccessRequest { parameters, ..question }).allowed
     };
     for sent in [
         json!({"policies": "root"}),
@@ -186,11 +189,12 @@ fn row_007_a_policy_that_gives_nothing_allows_no_parameter() {
         let text = format!("path \"a\" {{\n capabilities = [\"update\"]\n {allowed}\n}}");
         Policy::parse("p", &text).unwrap()
     };
-    let acl = Acl::compile(&[policy("*").giving_nothing().into(), policy("x").into()], None, 0);
+    let acl =
+        Acl::compile(&[policy("*").without_capabilities().into(), policy("x").into()], None, 0);
     for (name, is_allowed) in [("x", true), ("y", false)] {
         let sent = json!({ name: 1 });
-        let question = Question::new("a", Capability::Update);
-        let decision = acl.decide(&Question { parameters: sent.as_object(), ..question });
+        let question = AccessRequest::new("a", Capability::Update);
+        let decision = acl.decide(&AccessRequest { parameters: sent.as_object(), ..question });
         assert_eq!(decision.allowed, is_allowed, "{name}");
     }
 }
@@ -207,20 +211,20 @@ fn row_007_the_conditions_of_a_policy_that_gives_nothing_hold_beside_a_newer_rul
         "allowed_parameters = { x = [] }\nmin_wrapping_ttl = \"1m\"\n\
          list_scan_response_keys_filter_path = \"b/{{ .key }}\"\n",
     );
-    let (older, newer) = (Arc::new(older.giving_nothing()), Arc::new(policy("")));
+    let (older, newer) = (Arc::new(older.without_capabilities()), Arc::new(policy("")));
     for policies in [[older.clone(), newer.clone()], [newer, older]] {
         let acl = Acl::compile(&policies, None, 0);
         assert!(acl.reads_parameters());
-        let ask = |capability, ttl_ms| Question {
+        let ask = |capability, ttl_ms| AccessRequest {
             wrap_ttl_ms: Some(ttl_ms),
-            ..Question::new("a/", capability)
+            ..AccessRequest::new("a/", capability)
         };
         for (name, ttl_ms, is_allowed) in
             [("x", 60_000, true), ("y", 60_000, false), ("x", 1, false)]
         {
             let sent = json!({ name: 1 });
             let question =
-                Question { parameters: sent.as_object(), ..ask(Capability::Update, ttl_ms) };
+                AccessRequest { parameters: sent.as_object(), ..ask(Capability::Update, ttl_ms) };
             assert_eq!(acl.decide(&question).allowed, is_allowed, "{name} {ttl_ms}");
         }
         assert!(acl.decide(&ask(Capability::List, 60_000)).list_filter.is_some());
@@ -235,7 +239,7 @@ fn row_002_a_deny_with_a_plus_holds_whatever_its_case() {
             "path \"{namespace}identity/*\" {{ policy = \"write\" }}\n\
              path \"{namespace}identity/+/name/Ops\" {{ policy = \"deny\" }}"
         );
-        let acl = acl(&text, None).seen_from(namespace);
+        let acl = acl(&text, None).for_namespace(namespace);
         assert!(!may(&acl, Capability::Delete, "identity/group/name/ops"), "{namespace}");
         assert!(may(&acl, Capability::Delete, "identity/group/name/other"), "{namespace}");
     }
@@ -252,7 +256,7 @@ fn row_002_a_deny_holds_where_its_prefix_ends_in_sigma() {
                 "path \"{namespace}identity/*\" {{ policy = \"write\" }}\n\
                  path \"{namespace}identity/{denied}\" {{ policy = \"deny\" }}"
             );
-            let acl = acl(&text, None).seen_from(namespace);
+            let acl = acl(&text, None).for_namespace(namespace);
             let path = crate::fold::fold_path("identity/group/name/ΟΔΟΣ.PROD");
             assert!(!may(&acl, Capability::Delete, &path), "{namespace}{denied}");
             assert!(may(&acl, Capability::Delete, "identity/group/name/other"));

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::{Acl, Capability, Policy, Question};
+use crate::{AccessRequest, Acl, Capability, Policy};
 
 const SHAPES: [&str; 5] =
     ["team/data/app-N", "team/data/app-N/*", "team/data/app-N*", "team/+/app-N", "team/+/app-N/*"];
@@ -35,7 +35,7 @@ impl Subject {
     fn time_ns(&self) -> u128 {
         let start = Instant::now();
         for path in self.paths.iter().cycle().take(50) {
-            assert!(self.acl.decide(&Question::new(path, Capability::Read)).allowed);
+            assert!(self.acl.decide(&AccessRequest::new(path, Capability::Read)).allowed);
         }
         start.elapsed().as_nanos()
     }

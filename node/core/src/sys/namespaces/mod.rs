@@ -21,7 +21,7 @@ use super::rekey::START_REKEY;
 use super::route;
 use crate::leases::Ending;
 use crate::namespaces::{self, NamespaceRecord, NamespaceTable, UNLOCK_PATH};
-use crate::policy::{Capability, Question};
+use crate::policy::{AccessRequest, Capability};
 use crate::routes::Handler::{AnybodyNow, Now};
 use crate::routes::Kind::{Reads, WritesRows};
 use crate::routes::Tokenless::Always;
@@ -371,8 +371,8 @@ fn managed_path(ask: &mut Ask<'_>) -> Result<String, Error> {
         let (parent, own) = call.place.follow(&table, &own);
         namespaces::check_unlocked(&table, &parent, own)?;
         let acl = core.acl_in(&ask.caller.record, &parent, call.now_ms, ask.tx)?;
-        let question = Question::new(own, Capability::of(ask.request.operation, true));
-        if !acl.decide(&Question { needs_sudo: route.sudo, ..question }).allowed {
+        let question = AccessRequest::new(own, Capability::of(ask.request.operation, true));
+        if !acl.decide(&AccessRequest { needs_sudo: route.sudo, ..question }).allowed {
             return Err(errors::permission_denied());
         }
     }

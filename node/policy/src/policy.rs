@@ -66,7 +66,7 @@ impl Policy {
     }
 
     /// The same, saying nothing from `end_ms` on.
-    pub fn ending(mut self, end_ms: u64) -> Self {
+    pub fn expiring_at(mut self, end_ms: u64) -> Self {
         for rule in &mut self.rules {
             rule.expires_ms = Some(rule.expires_ms.map_or(end_ms, |own_ms| own_ms.min(end_ms)));
         }
@@ -75,7 +75,7 @@ impl Policy {
 
     /// The same without capabilities: its rules still deny, set conditions, and go before wider ones. Nothing
     /// is left that would widen another policy's rule for the same path.
-    pub fn giving_nothing(mut self) -> Self {
+    pub fn without_capabilities(mut self) -> Self {
         for rule in self.rules.iter_mut().filter(|rule| !rule.grant.denies()) {
             rule.grant = std::mem::take(&mut rule.grant).into_conditions();
         }
@@ -88,7 +88,7 @@ impl Policy {
     }
 
     /// Whether a path in it depends on who asks.
-    pub fn is_personal(&self) -> bool {
+    pub fn is_templated(&self) -> bool {
         self.rules.iter().any(|rule| matches!(rule.path, RulePath::Template(_)))
     }
 

@@ -8,7 +8,7 @@ use crate::object::Object;
 /// The fields that the line of an answer repeats from the line of its request, as each device has
 /// them. Hiding their values and hashing them is most of the work of a line, so it is done once.
 #[derive(Default)]
-pub struct Told(Mutex<Vec<Fields>>);
+pub struct FieldCache(Mutex<Vec<Fields>>);
 
 struct Fields {
     device: String,
@@ -16,7 +16,7 @@ struct Fields {
     hashing: Hashing,
 }
 
-impl Told {
+impl FieldCache {
     /// Writes behind a line's start the fields that `write` wrote when this device was last asked for;
     /// the first time, `write` does. They are in the hash that comes back.
     pub(crate) fn repeat(

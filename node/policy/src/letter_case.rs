@@ -11,7 +11,7 @@ use crate::pattern::Pattern;
 
 impl Acl {
     /// `path` in the letter case of each rule that has capitals and would match it so.
-    pub fn spellings(&self, path: &str) -> BTreeSet<String> {
+    pub fn case_variants(&self, path: &str) -> BTreeSet<String> {
         let whole = self.whole(path);
         let patterns = self.capitalized.iter().map(|id| &self.rule(*id).pattern);
         let spellings = patterns.filter_map(|pattern| respell(pattern, &whole));
@@ -20,7 +20,7 @@ impl Acl {
 
     /// The spelling whose rule decides. Equally specific rules act as if they were merged: a deny wins,
     /// then one with usage conditions, then one that grants the capability.
-    pub fn deciding_spelling(
+    pub fn deciding_variant(
         &self,
         spellings: impl IntoIterator<Item = String>,
         capability: Capability,

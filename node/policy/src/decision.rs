@@ -9,7 +9,7 @@ use crate::list_filter::ListFilter;
 
 /// May the caller do this?
 #[derive(Debug, Clone, Copy)]
-pub struct Question<'a> {
+pub struct AccessRequest<'a> {
     /// The canonical path, relative to the namespace; that of a LIST or SCAN ends in a slash.
     pub path: &'a str,
     /// What the operation needs.
@@ -28,7 +28,7 @@ pub struct Question<'a> {
     pub approved: &'a [Factor],
 }
 
-impl<'a> Question<'a> {
+impl<'a> AccessRequest<'a> {
     /// Asks for `capability` on `path`, without parameters or wrapping.
     pub fn new(path: &'a str, capability: Capability) -> Self {
         Self {
@@ -70,7 +70,7 @@ impl PageLimit {
     }
 }
 
-/// The answer to a [`Question`].
+/// The answer to a [`AccessRequest`].
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Decision<'a> {
     /// Whether the caller may.

@@ -1,4 +1,4 @@
-//! What a request passes twice: before it is executed and before it is answered.
+//! Sends request and response records to the audit devices.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -17,10 +17,10 @@ use crate::record::{Record, ResponsePart};
 use crate::sink::SinkError;
 use crate::{Device, HashKey, Head};
 
-/// How long a request waits for a device that is slow.
+/// How long a request waits for a slow device.
 const RECORD_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// No device took the record: the request must end here, and its answer must not be given.
+/// No device accepted the record. The request must fail and its response must be withheld.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "no audit device can be written, so requests are refused; check the devices' disk space and \
@@ -33,51 +33,48 @@ pub struct Blocked;
 #[error("unknown audit backend; see `conclave audit list`")]
 pub struct UnknownDevice;
 
-/// All devices of a node, each with the key that hides values in its log. Made when the node is
-/// unsealed, dropped with the keys; the devices themselves live on.
+/// The devices of an unsealed node, each with its HMAC key. Sealing drops only the keys.
 pub struct Audit {
     devices: Vec<(Arc<Device>, HashKey)>,
-    /// Those that could have taken the record that was refused last; before the first, all.
+    /// The devices eligible for the last rejected record; initially all.
     refusers: Mutex<Vec<Arc<Device>>>,
     ports: Ports,
-    /// Counts what was taken. It is looked up once.
+    /// Counts accepted records.
     records: Counter,
 }
 
 impl Audit {
-    /// Takes every enabled device. Without one, nothing is logged and nothing is refused.
+    /// Creates a broker for the enabled devices. With none, no request is logged or blocked.
     pub fn new(devices: Vec<(Arc<Device>, HashKey)>, ports: Ports) -> Self {
         let refusers = Mutex::new(devices.iter().map(|(device, _)| device.clone()).collect());
         let records = metrics::counter!("conclave_audit_records_total");
         Self { devices, refusers, ports, records }
     }
 
-    /// Whether there is no device, so that nothing is logged and nothing refused.
+    /// Whether no device is enabled.
     #[must_use]
     pub fn is_silent(&self) -> bool {
         self.devices.is_empty()
     }
 
-    /// Logs a request before it is executed: returns once at least one device has handed it to
-    /// its kernel.
+    /// Logs a request before it runs. Returns once one device has passed it to the kernel.
     ///
     /// # Errors
-    /// [`Blocked`]: it must not be executed.
+    /// [`Blocked`]: the request must not run.
     pub async fn request(&self, record: &Record<'_>) -> Result<(), Blocked> {
         self.log(DeferredLines::default(), record, None).await
     }
 
-    /// Writes a request's record for its devices and hands it to none yet: for a read, whose answer
-    /// waits for both its records.
+    /// Formats the record of a read request, to be written together with its response.
     pub fn hold_request(&self, record: &Record<'_>) -> DeferredLines {
         let lines = self.lines(record, None).into_iter();
         DeferredLines(lines.filter_map(|(device, line)| Some((device.clone(), line?))).collect())
     }
 
-    /// Logs the answer before it is given.
+    /// Logs a response before it is sent.
     ///
     /// # Errors
-    /// [`Blocked`]: it must not be given, though the request was executed.
+    /// [`Blocked`]: the response must be withheld, although the request has run.
     pub async fn response(
         &self,
         record: &Record<'_>,
@@ -86,10 +83,10 @@ impl Audit {
         self.response_after(DeferredLines::default(), record, response).await
     }
 
-    /// The same after the request's own record, where that was held until now.
+    /// Logs a deferred request record, then its response.
     ///
     /// # Errors
-    /// [`Blocked`]: no device took both.
+    /// [`Blocked`]: no device accepted both.
     pub async fn response_after(
         &self,
         held: DeferredLines,
@@ -99,19 +96,18 @@ impl Audit {
         self.log(held, record, Some(response)).await
     }
 
-    /// For how long requests have been refused, or would have been: a leader hands over after 2 s.
-    /// `None` while any device takes records that could have taken the last refused one.
+    /// How long requests have been blocked; a leader steps down after 2 s. `None` if a device
+    /// eligible for the last rejected record is healthy.
     #[must_use]
     pub fn blocked_for(&self) -> Option<Duration> {
         let refusers = self.refusers.lock().unwrap_or_else(PoisonError::into_inner);
         let troubles: Option<Vec<_>> =
-            refusers.iter().map(|device| device.trouble_since()).collect();
+            refusers.iter().map(|device| device.stalled_since()).collect();
         let since = troubles?.into_iter().max()?;
         Some(self.ports.clock.monotonic().saturating_sub(since))
     }
 
-    /// What `input` looks like in a device's log: `sys/audit-hash`. The slash at the path's end may
-    /// be left out.
+    /// Hashes `input` with a device's key, for `sys/audit-hash`. The trailing slash is optional.
     ///
     /// # Errors
     /// There is no such device.
@@ -127,7 +123,7 @@ impl Audit {
         self.devices.iter().map(|(device, _)| device)
     }
 
-    /// What may be committed as each device's anchor.
+    /// The head of each device that can be committed as an anchor.
     #[must_use]
     pub fn durable_heads(&self) -> Vec<(String, Head)> {
         self.devices()
@@ -135,7 +131,7 @@ impl Audit {
             .collect()
     }
 
-    /// Opens every device's place anew: for rotation.
+    /// Reopens every sink, for log rotation.
     pub async fn reopen(&self) -> Vec<(String, Result<(), SinkError>)> {
         let mut outcomes = Vec::new();
         for device in self.devices() {
@@ -146,8 +142,7 @@ impl Audit {
         outcomes
     }
 
-    /// Returns once at least one device has handed the record, and what was held of its request, to
-    /// its kernel.
+    /// Returns once one device has passed the record and any deferred lines to the kernel.
     async fn log(
         &self,
         held: DeferredLines,
@@ -168,7 +163,7 @@ impl Audit {
         Err(Blocked)
     }
 
-    /// Who is told that a device took the record, and all devices that accept it.
+    /// Queues the record. Returns the acknowledgement channels and the eligible devices.
     fn offer(
         &self,
         mut held: DeferredLines,
@@ -186,8 +181,8 @@ impl Audit {
         (waiting, accepting)
     }
 
-    /// A line for each device that accepts the record; none where it would be too long. An answer's is
-    /// longer than its request's, so that no device has the former alone.
+    /// Formats a line for each eligible device, unless it is too long. A response line is longer
+    /// than its request line, so no device logs only the response.
     fn lines(
         &self,
         record: &Record<'_>,
@@ -220,8 +215,7 @@ impl Audit {
     }
 }
 
-/// A request's record that goes to its devices together with the answer's: one wake of each writer and
-/// one write for both. Where no answer comes, it goes alone.
+/// Request lines that share one write with their response. Dropping them writes them alone.
 #[derive(Default)]
 pub struct DeferredLines(Vec<(Arc<Device>, OpenLine)>);
 
@@ -240,13 +234,12 @@ impl DeferredLines {
 impl Drop for DeferredLines {
     fn drop(&mut self) {
         for (device, line) in self.0.drain(..) {
-            // Nobody waits for it.
             let _ = device.offer(vec![line]);
         }
     }
 }
 
-/// Whether any of the devices took it, as soon as one did.
+/// Waits for the first acknowledgement. Returns `false` if every device fails.
 async fn first(mut waiting: Vec<oneshot::Receiver<()>>) -> bool {
     poll_fn(move |context| {
         let mut taken = false;

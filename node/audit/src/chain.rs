@@ -1,4 +1,4 @@
-//! The chain of one device's lines.
+//! The hash chain of a device's log.
 //!
 //! ```text
 //! line    = start ‖ rest ‖ closing ‖ `,"hash":"` ‖ hex(hash) ‖ `"}`
@@ -7,9 +7,9 @@
 //! hash    = SHA-256(u8(|domain|) ‖ domain ‖ rest ‖ closing ‖ start ‖ u64(|start|))    (FIPS 180-4)
 //! ```
 //!
-//! The start comes last into the hash, since both lines of a request go on alike behind it: what they
-//! share is hashed once. The first line has number 1 and follows 32 zero bytes. A device's prefix
-//! stands before the line and is not hashed: collectors put their own there.
+//! The start is hashed last, so the fields that a request and its response share are hashed once.
+//! The first line has number 1 and follows 32 zero bytes. The prefix is not hashed, because log
+//! collectors add their own.
 
 use std::fmt;
 use std::ops::Range;
@@ -17,7 +17,7 @@ use std::str::FromStr;
 
 use ring::digest::{Context, SHA256};
 
-/// Where a chain has come to.
+/// The end of a hash chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Head {
     /// The number of the newest line; 0 before the first.
@@ -31,14 +31,14 @@ impl Head {
     pub const START: Self = Self { seq: 0, hash: [0; 32] };
 }
 
-/// `SEQ:HASH`, as people hand it around.
+/// Formats as `SEQ:HASH`.
 impl fmt::Display for Head {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.seq, hex::encode(self.hash))
     }
 }
 
-/// A text is no head.
+/// The string is not a valid `SEQ:HASH`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid audit log head; expected a sequence number, a colon and 64 hexadecimal digits")]
 pub struct BadHead;
@@ -54,11 +54,11 @@ impl FromStr for Head {
     }
 }
 
-/// A line's hash on its way: of what comes after the line's start.
+/// The running hash of the fields after a line's start.
 #[derive(Clone)]
 pub(crate) struct Hashing {
     context: Context,
-    /// How much of that is in it.
+    /// The number of bytes hashed.
     bytes: usize,
 }
 
@@ -67,7 +67,6 @@ impl Hashing {
         Self { context: context(DOMAIN), bytes: 0 }
     }
 
-    /// Takes the line's next fields.
     pub(crate) fn add(&mut self, fields: &[u8]) {
         self.context.update(fields);
         self.bytes += fields.len();
@@ -81,17 +80,16 @@ impl Hashing {
     }
 }
 
-/// A line that has no place in the chain yet.
+/// A line that is not yet linked into the chain.
 pub(crate) struct OpenLine {
-    /// With a device's prefix, without what closes it.
+    /// Includes the prefix, but not the chain fields.
     text: Vec<u8>,
     start: Range<usize>,
     hashing: Hashing,
 }
 
 impl OpenLine {
-    /// Of a line that lacks its closing brace and begins with a prefix of so many bytes. `hashing` has
-    /// none, some or all of what comes after the line's start.
+    /// `text` lacks its closing brace. `hashing` may already cover some or all of its fields.
     pub(crate) fn new(text: Vec<u8>, prefix_bytes: usize, mut hashing: Hashing) -> Self {
         let start = prefix_bytes..prefix_bytes + start_bytes(&text[prefix_bytes..]);
         let hashed = start.end + hashing.bytes;
@@ -99,12 +97,11 @@ impl OpenLine {
         Self { text, start, hashing }
     }
 
-    /// How long it is so far.
     pub(crate) fn bytes(&self) -> usize {
         self.text.len()
     }
 
-    /// The whole line in its place after `head`, and where the chain is then.
+    /// Links the line after `head`. Returns the complete line and the new head.
     pub(crate) fn close(self, head: Head) -> (Vec<u8>, Head) {
         let Self { text: mut line, start, hashing } = self;
         let (seq, end) = (head.seq + 1, line.len());
@@ -122,7 +119,7 @@ impl OpenLine {
     }
 }
 
-/// How much of a line stands before its third field.
+/// The offset of a line's third field.
 fn start_bytes(line: &[u8]) -> usize {
     let mut commas = line.iter().enumerate().filter(|(_, byte)| **byte == b',');
     commas.nth(1).map_or(line.len(), |(at, _)| at)
@@ -134,10 +131,10 @@ fn write_digits(hash: &[u8; 32], line: &mut Vec<u8>) {
     line.extend_from_slice(&digits);
 }
 
-/// [`OpenLine::close`] makes a line longer by at most this.
+/// The maximum number of bytes that [`OpenLine::close`] appends.
 pub(crate) const CLOSING_BYTES_MAX: usize = 192;
 
-/// A line's place in the chain, as it says itself.
+/// The chain fields of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Link {
     pub(crate) head: Head,
@@ -145,8 +142,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Of a line without prefix and newline. `None` where it does not end as a line does or has
-    /// another hash than it says.
+    /// Parses a line without prefix and newline. `None` if it is malformed or its hash is wrong.
     pub(crate) fn of(line: &[u8]) -> Option<Self> {
         let rest = line.strip_suffix(END)?;
         let (text, digits) = rest.split_at_checked(rest.len().checked_sub(DIGITS)?)?;
@@ -174,11 +170,11 @@ impl Link {
 fn decode(digits: &[u8]) -> Option<[u8; 32]> {
     let mut hash = [0; 32];
     hex::decode_to_slice(digits, &mut hash).ok()?;
-    // One spelling: an upper-case digit is an edit.
+    // An upper-case digit counts as an edit.
     (!digits.iter().any(u8::is_ascii_uppercase)).then_some(hash)
 }
 
-/// Of a line up to its hash, whose closing comes after so many bytes.
+/// Hashes a line up to its hash field. The chain fields start at `fields_bytes`.
 fn hash(text: &[u8], fields_bytes: usize) -> [u8; 32] {
     let (fields, closing) = text.split_at(fields_bytes);
     let (start, rest) = fields.split_at(start_bytes(fields));
@@ -187,8 +183,8 @@ fn hash(text: &[u8], fields_bytes: usize) -> [u8; 32] {
     hashing.finish(closing, start)
 }
 
-/// What lines had before, and logs that were begun then have for ever:
-/// `SHA-256(u8(|domain|) ‖ domain ‖ hash of the line before ‖ start ‖ rest ‖ closing)`.
+/// The legacy hash, which older logs contain: `SHA-256(u8(|domain|) ‖ domain ‖ previous hash ‖
+/// start ‖ rest ‖ closing)`.
 fn hash_v1(prev: &[u8; 32], text: &[u8]) -> [u8; 32] {
     let mut context = context(DOMAIN_V1);
     context.update(prev);

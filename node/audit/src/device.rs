@@ -1,4 +1,4 @@
-//! One device as the broker sees it: what it wants, a bounded queue, and how it fares.
+//! An audit device: its options, bounded queue and health.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -13,43 +13,42 @@ use crate::sink::{Sink, SinkError};
 use crate::writer::{Control, Job, Writer};
 use crate::{Filter, Head, Tail};
 
-/// The most jobs that wait for one device.
+/// The maximum number of queued jobs per device.
 pub(crate) const QUEUE_MAX: usize = 1024;
 
-/// The most bytes that wait for one device.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 
-/// The most requests to open anew or to close that wait.
+/// The maximum number of queued reopen and close commands.
 const CONTROL_MAX: usize = 4;
 
-/// How a device writes, whatever its kind.
+/// Options common to all device types.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceOptions {
-    /// Its name, with a slash at its end: `file/`.
+    /// The device path, with a trailing slash: `file/`.
     pub path: String,
     /// `file`, `syslog` or `socket`.
     pub kind: &'static str,
-    /// For people.
+    /// The operator's description.
     pub description: String,
-    /// The options as they were given, for people.
+    /// The options as specified, for display.
     pub shown: BTreeMap<String, String>,
-    /// Stands before each line.
+    /// Written before each line.
     pub prefix: String,
-    /// Which records it takes; all where there is none.
+    /// Selects the records to log; all if `None`.
     pub filter: Option<Filter>,
-    /// It takes what no other device's filter lets in, and only that.
+    /// Logs only the records that no other device's filter accepts.
     pub fallback: bool,
-    /// Hides paths, too.
+    /// Whether paths are hashed.
     pub hash_paths: bool,
-    /// Writes counts instead of the names that a LIST answers.
+    /// Replaces the keys of a LIST response by their count.
     pub elide_list_responses: bool,
-    /// Whether accessors are hidden.
+    /// Whether accessors are hashed.
     pub hmac_accessor: bool,
-    /// Whether names of fields are hidden, but for the words of this API.
+    /// Whether field names that the API does not define are hashed.
     pub hmac_names: bool,
-    /// Nothing is hidden: for tests.
+    /// Disables hashing, for tests.
     pub danger_log_raw: bool,
-    /// Each record is durable before its request goes on.
+    /// Syncs each record before its request continues.
     pub sync: bool,
 }
 
@@ -73,8 +72,7 @@ impl Default for DeviceOptions {
     }
 }
 
-/// A device whose writer runs. It belongs to the node and outlives sealing; the last reference ends
-/// the writer after what waits was written.
+/// A running device, which outlives sealing. Dropping it drains the queue and stops the writer.
 pub struct Device {
     options: DeviceOptions,
     line_bytes_max: usize,
@@ -84,8 +82,8 @@ pub struct Device {
 }
 
 impl Device {
-    /// Starts the writer. `tail` is what the sink found; `known` is the newest head that the
-    /// cluster has of this device, for a log whose file is gone or that is no file: numbers go on from there.
+    /// Starts the writer after `tail`. If the log is missing or is not a file, numbering continues
+    /// from `known`, the cluster's latest anchor for the device.
     pub fn start(
         options: DeviceOptions,
         sink: Box<dyn Sink>,
@@ -96,8 +94,7 @@ impl Device {
         Self::begin(options, sink, Some(tail), known, ports)
     }
 
-    /// Starts the writer of a sink that is not open yet. The writer opens it and, where that fails,
-    /// tries again by itself; until then the device takes nothing.
+    /// Starts a writer that opens the sink itself, with retries. Until then it rejects records.
     pub fn start_unopened(
         options: DeviceOptions,
         sink: Box<dyn Sink>,
@@ -124,7 +121,7 @@ impl Device {
         Arc::new(Self { options, line_bytes_max, queue, control, shared })
     }
 
-    /// How it writes.
+    /// The device's options.
     #[must_use]
     pub fn options(&self) -> &DeviceOptions {
         &self.options
@@ -136,22 +133,21 @@ impl Device {
         self.shared.heads().written
     }
 
-    /// The newest line that a power failure does not take: what may be committed as an anchor.
+    /// The newest synced line, which can be committed as an anchor.
     #[must_use]
     pub fn durable_head(&self) -> Head {
         self.shared.heads().durable
     }
 
-    /// The cluster turns out to have this head of it. Where its log was cut before it was opened, the
-    /// numbers go on after that head, so that the gap shows.
+    /// Supplies the cluster's anchor. A truncated log continues after it, so the gap is detectable.
     pub fn go_on_after(&self, known: Head) {
         self.shared.know(known);
     }
 
-    /// Opens the device's place anew, after its file was moved away. Waits for what is under way.
+    /// Reopens the sink after log rotation, once the current write has finished.
     ///
     /// # Errors
-    /// It cannot be opened; the old one goes on being used.
+    /// The sink cannot be opened; the old one stays in use.
     pub async fn reopen(&self) -> Result<(), SinkError> {
         let (answer, answered) = oneshot::channel();
         let sent = self.control.send(Control::Reopen(answer)).await.is_ok();
@@ -161,7 +157,7 @@ impl Device {
         }
     }
 
-    /// Writes what waits, makes it durable and ends the writer.
+    /// Drains the queue, syncs the sink and stops the writer.
     pub async fn close(&self) {
         let (answer, answered) = oneshot::channel();
         if self.control.send(Control::Close(answer)).await.is_ok() {
@@ -173,8 +169,8 @@ impl Device {
         self.line_bytes_max
     }
 
-    /// Hands lines of one request to the writer. The receiver gets an error where the device does not
-    /// take them all; `None`: the queue is full.
+    /// Queues the lines of one request, or returns `None` if the queue is full. The receiver fails
+    /// unless all are written.
     pub(crate) fn offer(&self, lines: Vec<OpenLine>) -> Option<oneshot::Receiver<()>> {
         let (taken, answer) = oneshot::channel();
         let job = Job { lines, taken };
@@ -193,20 +189,20 @@ impl Device {
         self.shared.miss(1);
     }
 
-    /// Since when it has taken nothing.
-    pub(crate) fn trouble_since(&self) -> Option<Duration> {
-        self.shared.trouble_since()
+    /// When the device stopped accepting records.
+    pub(crate) fn stalled_since(&self) -> Option<Duration> {
+        self.shared.stalled_since()
     }
 }
 
-/// What writer and broker share.
+/// State shared by the writer and the broker.
 pub(crate) struct Shared {
     /// Monotonic milliseconds plus one; 0 while nothing is wrong.
-    trouble_since_ms: AtomicU64,
+    stalled_since_ms: AtomicU64,
     missed: AtomicU64,
     waiting_bytes: AtomicUsize,
     heads: Mutex<Heads>,
-    /// What the cluster has, learnt since the writer looked last.
+    /// An anchor that the writer has not seen yet.
     known: Mutex<Option<Head>>,
 }
 
@@ -219,7 +215,7 @@ struct Heads {
 impl Shared {
     fn new(head: Head) -> Self {
         Self {
-            trouble_since_ms: AtomicU64::new(0),
+            stalled_since_ms: AtomicU64::new(0),
             missed: AtomicU64::new(0),
             waiting_bytes: AtomicUsize::new(0),
             heads: Mutex::new(Heads { written: head, durable: head }),
@@ -227,18 +223,18 @@ impl Shared {
         }
     }
 
-    /// An attempt to write begins: until it succeeds, the device takes nothing.
+    /// Marks the device as stalled until the write succeeds.
     pub(crate) fn begin(&self, now: Duration) {
         let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX - 1) + 1;
-        let _ = self.trouble_since_ms.compare_exchange(0, now, Ordering::AcqRel, Ordering::Acquire);
+        let _ = self.stalled_since_ms.compare_exchange(0, now, Ordering::AcqRel, Ordering::Acquire);
     }
 
     pub(crate) fn succeed(&self) {
-        self.trouble_since_ms.store(0, Ordering::Release);
+        self.stalled_since_ms.store(0, Ordering::Release);
     }
 
-    fn trouble_since(&self) -> Option<Duration> {
-        let ms = self.trouble_since_ms.load(Ordering::Acquire).checked_sub(1)?;
+    fn stalled_since(&self) -> Option<Duration> {
+        let ms = self.stalled_since_ms.load(Ordering::Acquire).checked_sub(1)?;
         Some(Duration::from_millis(ms))
     }
 
@@ -247,7 +243,7 @@ impl Shared {
         metrics::counter!("conclave_audit_missed_records_total").increment(records);
     }
 
-    /// Records missed since it was last asked.
+    /// Returns and resets the count of missed records.
     pub(crate) fn take_missed(&self) -> u64 {
         self.missed.swap(0, Ordering::AcqRel)
     }
@@ -264,7 +260,7 @@ impl Shared {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Where the log that was found goes on.
+    /// Continues the chain from an existing log.
     pub(crate) fn restart_at(&self, head: Head) {
         *self.lock() = Heads { written: head, durable: head };
     }

@@ -1,12 +1,11 @@
-//! What both lines of a request say of it.
+//! Fields shared by a request line and its response line.
 
 use std::sync::{Mutex, PoisonError};
 
 use crate::chain::Hashing;
 use crate::object::Object;
 
-/// The fields that the line of an answer repeats from the line of its request, as each device has
-/// them. Hiding their values and hashing them is most of the work of a line, so it is done once.
+/// Caches the shared fields per device, because hashing them is most of the cost of a line.
 #[derive(Default)]
 pub struct FieldCache(Mutex<Vec<Fields>>);
 
@@ -17,16 +16,15 @@ struct Fields {
 }
 
 impl FieldCache {
-    /// Writes behind a line's start the fields that `write` wrote when this device was last asked for;
-    /// the first time, `write` does. They are in the hash that comes back.
+    /// Appends the device's cached fields, calling `write` on first use. Returns their hash.
     pub(crate) fn repeat(
         &self,
         device: &str,
         line: &mut Object<'_>,
         write: impl FnOnce(&mut Object<'_>),
     ) -> Hashing {
-        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = told.iter().find(|known| known.device == device) {
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = cache.iter().find(|known| known.device == device) {
             line.text_so_far().extend_from_slice(&known.text);
             return known.hashing.clone();
         }
@@ -35,7 +33,7 @@ impl FieldCache {
         let text = line.text_so_far()[start..].to_vec();
         let mut hashing = Hashing::begin();
         hashing.add(&text);
-        told.push(Fields { device: device.to_owned(), text, hashing: hashing.clone() });
+        cache.push(Fields { device: device.to_owned(), text, hashing: hashing.clone() });
         hashing
     }
 }

@@ -1,4 +1,4 @@
-//! Which records a device takes.
+//! Filter expressions, which select the records that a device logs.
 //!
 //! ```text
 //! expression = all ("or" all)*
@@ -22,7 +22,7 @@ const DEPTH_MAX: usize = 32;
 /// The largest compiled regular expression.
 const REGEX_BYTES_MAX: usize = 1 << 20;
 
-/// What a filter looks at.
+/// The fields that a filter can test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Subject<'a> {
     pub(crate) mount_type: &'a str,
@@ -45,7 +45,7 @@ pub struct Filter {
 pub struct FilterError {
     /// Counted from 1.
     pub column: usize,
-    /// What would be right.
+    /// The expected syntax.
     pub expected: &'static str,
 }
 
@@ -53,7 +53,7 @@ impl Filter {
     /// Compiles `text`.
     ///
     /// # Errors
-    /// [`FilterError`] with the place.
+    /// [`FilterError`] with the column.
     pub fn parse(text: &str) -> Result<Self, FilterError> {
         let mut parser = Parser { text, at: 0 };
         if text.len() > TEXT_BYTES_MAX {
@@ -66,7 +66,7 @@ impl Filter {
         }
     }
 
-    /// As it was written.
+    /// The source text.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
@@ -239,7 +239,7 @@ impl<'t> Parser<'t> {
         }
     }
 
-    /// What comes next, without spaces before it.
+    /// Skips whitespace and returns the remaining input.
     fn rest(&mut self) -> &'t str {
         let rest = self.text[self.at..].trim_start();
         self.at = self.text.len() - rest.len();

@@ -1,4 +1,4 @@
-//! Which headers of a client's request the log may hold.
+//! The request headers to log.
 
 use std::collections::BTreeMap;
 
@@ -7,23 +7,23 @@ use std::collections::BTreeMap;
 pub struct HeaderRules(BTreeMap<String, bool>);
 
 impl HeaderRules {
-    /// Lets a header in, `hmac`: with its values hidden. Case does not matter.
+    /// Logs a header, hashed if `hmac` is set. Names are case-insensitive.
     pub fn allow(&mut self, name: &str, hmac: bool) {
         self.0.insert(name.to_ascii_lowercase(), hmac);
     }
 
-    /// Keeps a header out again.
+    /// Stops logging a header.
     pub fn forbid(&mut self, name: &str) {
         self.0.remove(&name.to_ascii_lowercase());
     }
 
-    /// Whether the header's values are hidden; `None` where the header is kept out.
+    /// Whether the header is hashed; `None` if it is not logged.
     #[must_use]
     pub fn hmac(&self, name: &str) -> Option<bool> {
         self.0.get(&name.to_ascii_lowercase()).copied()
     }
 
-    /// Names in lower case, and whether their values are hidden.
+    /// The lower-case names, and whether each header is hashed.
     pub fn iter(&self) -> impl Iterator<Item = (&str, bool)> {
         self.0.iter().map(|(name, hmac)| (name.as_str(), *hmac))
     }

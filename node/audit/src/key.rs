@@ -1,4 +1,4 @@
-//! The key that hides values in one device's log.
+//! The HMAC key of an audit device.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -8,21 +8,20 @@ use conclave_ports::Rng;
 use ring::hmac;
 use zeroize::Zeroizing;
 
-/// Hides values: equal ones look equal within one device's log, and nowhere else. It has no `Debug`
-/// and no `Clone`.
+/// Hashes values so that they are comparable only within one device's log.
 pub struct HashKey {
     key: Locked<hmac::Key>,
-    /// What texts look like that stand in most bodies, each at its [`common_place`].
-    common: Vec<Hidden>,
-    /// What tokens and their accessors look like, by the hash that stands for the token. A token whose
-    /// text somebody chose may be made again, with another accessor: so that stands there, too.
-    tokens: Mutex<BTreeMap<[u8; 32], HiddenToken>>,
+    /// Precomputed hashes of frequent values, at their [`common_index`].
+    common: Vec<Hashed>,
+    /// Cached hashes by token hash. A custom token ID can be reused with a new accessor, so each
+    /// entry also stores the accessor.
+    tokens: Mutex<BTreeMap<[u8; 32], HashedToken>>,
 }
 
-/// A hidden value as a JSON string.
-type Hidden = [u8; HIDDEN_BYTES];
-/// An accessor, and what it and its token look like.
-type HiddenToken = (String, [Hidden; 2]);
+/// A hash as a JSON string.
+type Hashed = [u8; HASHED_BYTES];
+/// An accessor, and the hashes of the token and the accessor.
+type HashedToken = (String, [Hashed; 2]);
 
 impl HashKey {
     /// `K = keyed_hash(u8(|domain|) ‖ domain ‖ salt)`, with the barrier's hash for the audit log
@@ -35,8 +34,7 @@ impl HashKey {
         Self::new(&Zeroizing::new(keyed_hash(&message)))
     }
 
-    /// A key that nobody keeps, for what happens while the barrier is closed: values are hidden and
-    /// cannot be compared later.
+    /// A random key for use while sealed. Its hashes cannot be compared later.
     pub fn make_throwaway(rng: &dyn Rng) -> Self {
         let mut secret = Zeroizing::new([0; 32]);
         rng.fill(&mut *secret);
@@ -59,17 +57,17 @@ impl HashKey {
         text
     }
 
-    /// The same as a JSON string, without an allocation.
+    /// Appends the hash as a JSON string, without allocating.
     pub(crate) fn write(&self, input: &[u8], out: &mut Vec<u8>) {
-        match common_place(input) {
+        match common_index(input) {
             Some(place) => out.extend_from_slice(&self.common[place]),
             None => out.extend_from_slice(&hide(self.key.expose(), input)),
         }
     }
 
-    /// A token and its accessor as [`Self::write`] has them, kept for when the token asks again.
-    /// **`hash` stands for this text alone**, and tells nothing of it.
-    pub(crate) fn hide_token(&self, hash: [u8; 32], text: &str, accessor: &str) -> [Hidden; 2] {
+    /// Hashes a token and its accessor, with caching. **`hash` must identify `text` uniquely**
+    /// without revealing it.
+    pub(crate) fn hash_token(&self, hash: [u8; 32], text: &str, accessor: &str) -> [Hashed; 2] {
         let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, hidden)) = tokens.get(&hash).filter(|(known, _)| known == accessor) {
             return *hidden;
@@ -83,7 +81,7 @@ impl HashKey {
     }
 }
 
-fn common_place(input: &[u8]) -> Option<usize> {
+fn common_index(input: &[u8]) -> Option<usize> {
     match input {
         [one @ b'0'..=b'9'] => Some(WORDS.len() + usize::from(one - b'0')),
         [ten @ b'1'..=b'9', one @ b'0'..=b'9'] => {
@@ -93,25 +91,24 @@ fn common_place(input: &[u8]) -> Option<usize> {
     }
 }
 
-fn hide(key: &hmac::Key, input: &[u8]) -> Hidden {
-    let mut hidden = [b'"'; HIDDEN_BYTES];
-    let (prefix, digits) = hidden[1..HIDDEN_BYTES - 1].split_at_mut(PREFIX.len());
+fn hide(key: &hmac::Key, input: &[u8]) -> Hashed {
+    let mut hidden = [b'"'; HASHED_BYTES];
+    let (prefix, digits) = hidden[1..HASHED_BYTES - 1].split_at_mut(PREFIX.len());
     prefix.copy_from_slice(PREFIX.as_bytes());
     hex::encode_to_slice(hmac::sign(key, input), digits).expect("a tag has 32 bytes");
     hidden
 }
 
-/// The most tokens whose hidden texts are kept: some 250 KiB.
+/// The capacity of the token cache, about 250 KiB.
 const TOKENS_MAX: usize = 1024;
 
-/// Scalars that stand in most bodies are hidden once for each key: these words, and numbers up to a usual
-/// secret's version.
+/// These values and small integers are hashed once per key.
 const WORDS: [&str; 3] = ["", "true", "false"];
 const NUMBERS: usize = 100;
 
 const PREFIX: &str = "hmac-sha256:";
 /// With the quotation marks.
-const HIDDEN_BYTES: usize = PREFIX.len() + 64 + 2;
+const HASHED_BYTES: usize = PREFIX.len() + 64 + 2;
 const DOMAIN: &[u8] = b"conclave v1 audit device";
 
 #[cfg(test)]
@@ -152,7 +149,7 @@ mod tests {
             let mut hash = [0; 32];
             hash[..8].copy_from_slice(&number.to_be_bytes());
             let text = format!("hvs.{number}");
-            let hidden = key.hide_token(hash, &text, accessor);
+            let hidden = key.hash_token(hash, &text, accessor);
             for (text, hidden) in [text.as_str(), accessor].into_iter().zip(hidden) {
                 assert_eq!(
                     hidden.to_vec(),

@@ -1,21 +1,17 @@
-//! The audit log: who asked for what and was told what, without the values.
+//! The audit log: records, value hashing, filters, hash chains and their verification.
 //!
-//! Owns the records, the hiding of values, the hash chain of each device, its verification, filters,
-//! and the broker that a request passes twice: before it is executed and before it is answered. What
-//! it keeps:
+//! Start with [`Audit`], which logs each request before it runs and again before its response.
 //!
-//! - Fail closed. Where no device takes a record, [`Audit`] says [`Blocked`] and the request must end.
-//! - Every scalar of a body is `HMAC-SHA-256` under the device's own key, numbers and booleans too.
-//!   Readable are names of fields, paths, and what a mount's settings name. `null` stays `null`: it
-//!   says that something is absent.
-//! - Each line of a device follows from the one before by hash; sequence numbers go on across files
-//!   and restarts. What a crash tore is kept and named by the next record, never cut.
-//! - Nothing here waits without a bound, and nothing is parsed without one.
+//! - It fails closed: if no device accepts a record, the request fails with [`Blocked`].
+//! - Every scalar of a body except `null` is hashed with the device's HMAC-SHA-256 key. Paths, API
+//!   field names and a mount's non-HMAC keys stay readable.
+//! - Each line contains the hash of the previous one. Sequence numbers continue across files and
+//!   restarts. A line torn by a crash is kept, and the next record describes it.
+//! - Every wait and every parser is bounded.
 //!
-//! It must never know files, sockets, tokens' storage or the log: devices are behind [`Sink`], keys
-//! and times are handed in.
+//! All I/O goes through [`Sink`]. The caller supplies keys and time.
 
-// The order to read in.
+// In reading order.
 mod broker;
 mod field_cache;
 mod record;
@@ -63,6 +59,5 @@ pub use verify::{Expectation, Fault, FaultKind, Prefix, Report, Verifier, verify
 #[doc(hidden)]
 pub use self::{DeferredLines as Held, FieldCache as Told};
 
-/// The longest line of a device that has no shorter limit of its own. What is longer is written
-/// with one hash of each whole body.
+/// The default line length limit. In a longer line, each body is replaced by one hash.
 pub const LINE_BYTES_MAX: usize = 4 << 20;

@@ -1,4 +1,4 @@
-//! One device's line of one record: JSON in the shape that tools for Vault's audit log read.
+//! Formats a record as a JSON line compatible with Vault's audit log.
 
 use std::collections::BTreeMap;
 
@@ -10,20 +10,19 @@ use crate::object::{Object, cut, format_time, write_text};
 use crate::record::{AuthPart, MountPart, Record, RequestPart, ResponsePart, TokenPart, WrapPart};
 use crate::values::{Form, Rules, write_body, write_whole};
 
-/// The longest error, warning and header that a line holds whole.
+/// Longer errors, warnings and headers are truncated.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// The same of a brief line.
 const BRIEF_TEXT_BYTES_MAX: usize = 256;
 
 /// The most warnings, and values of headers, in one line.
 const TEXTS_MAX: usize = 64;
 
-/// Even at its briefest the line is longer than the device takes.
+/// The line exceeds the device's limit even with the least detail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TooLong;
 
-/// Writes lines as one device wants them.
+/// The line format of one device.
 #[derive(Clone, Copy)]
 pub(crate) struct Format<'a> {
     pub(crate) options: &'a DeviceOptions,
@@ -32,7 +31,7 @@ pub(crate) struct Format<'a> {
 }
 
 impl Format<'_> {
-    /// The line, with the device's prefix, up to its place in the chain.
+    /// Formats a line with its prefix, but without the chain fields.
     pub(crate) fn line(
         self,
         record: &Record<'_>,
@@ -49,7 +48,6 @@ impl Format<'_> {
     }
 }
 
-/// What filters look at.
 pub(crate) fn subject<'a>(record: &Record<'a>) -> filter::Subject<'a> {
     let request = &record.request;
     filter::Subject {
@@ -67,20 +65,20 @@ struct Line<'a> {
     detail: Detail,
 }
 
-/// How much a line tells: as much as its device takes.
+/// The level of detail, which is reduced until the line fits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Detail {
     /// Bodies value by value.
     Values,
     /// One hash for each body, and one for the query.
     Bodies,
-    /// Nor anything else that a caller can make long, so that nobody keeps itself out of a log: no metadata,
-    /// policies, headers or warnings. Who asked, for what, and how it ended is still there.
+    /// Also omits metadata, policies, headers and warnings, which a caller could inflate to evade
+    /// the log. The caller, the operation and the outcome remain.
     Brief,
 }
 
 impl Line<'_> {
-    /// The text, and its hash as far as that is known already.
+    /// Returns the line and its partial hash.
     fn write(self, record: &Record<'_>, response: Option<&ResponsePart<'_>>) -> (Vec<u8>, Hashing) {
         let request = &record.request;
         let bodies = request.body.len() + response.map_or(0, |response| response.data.len());
@@ -253,8 +251,8 @@ impl Line<'_> {
         Rules { key: self.format.key, readable, count_lists, hides_names, raw }
     }
 
-    /// An error or a warning. What it has in double quotes or in brackets came from the caller, and is hidden.
-    /// Paths stand in it without either, so where they are hidden all of it is.
+    /// Hashes the quoted or bracketed parts of an error or warning, which are caller input. Paths
+    /// are not quoted, so with `hash_paths` the entire message is hashed.
     fn message(self, text: &str) -> String {
         let DeviceOptions { hash_paths, danger_log_raw, .. } = *self.format.options;
         if hash_paths && !danger_log_raw && !text.is_empty() {
@@ -264,7 +262,7 @@ impl Line<'_> {
         while let Some(at) = rest.find(['"', '[']).filter(|_| !danger_log_raw) {
             let (said, quoted) = rest.split_at(at + 1);
             let closing = if said.ends_with('[') { "]" } else { "\"" };
-            // The last one: no quote or bracket of the caller's ends it early.
+            // Match the last delimiter, because the input may contain one.
             let (hidden, after) = quoted.rsplit_once(closing).unwrap_or((quoted, ""));
             message.extend([said, &self.format.key.hash(hidden.as_bytes()), closing]);
             rest = after;
@@ -272,7 +270,7 @@ impl Line<'_> {
         self.cut(&(message + rest)).to_owned()
     }
 
-    /// `data`, and `data_form` where it is one hash.
+    /// Writes `data`, and `data_form` if the body is a single hash.
     fn body(self, body: &[u8], rules: Rules<'_>, object: &mut Object<'_>) {
         if body.is_empty() {
             return;
@@ -331,7 +329,7 @@ impl Line<'_> {
             self.secret(names[0], token.text, object);
             return self.accessor(names[1], token.accessor, object);
         };
-        let hidden = self.format.key.hide_token(hash, token.text, token.accessor);
+        let hidden = self.format.key.hash_token(hash, token.text, token.accessor);
         for (name, hidden) in names.into_iter().zip(&hidden) {
             object.field(name).extend_from_slice(hidden);
         }

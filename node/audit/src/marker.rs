@@ -1,17 +1,17 @@
-//! Records of the device itself: when its log was opened, what a crash tore, what it missed.
+//! Markers: records about the device itself, such as reopening, torn lines and missed records.
 
 use crate::object::{Object, format_time, write_text};
 use crate::tail::Torn;
 use serde::Deserialize;
 
-/// Why a device writes a record of its own.
+/// The reason for a marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Event {
     /// The log was opened, or opened again for rotation.
     Opened,
-    /// The device takes records again.
+    /// The device accepts records again.
     Recovered,
-    /// What was written last may not have reached the disk.
+    /// The latest lines may not have reached the disk.
     SyncFailed,
     /// It was too slow for some records.
     Missed,
@@ -28,13 +28,12 @@ impl Event {
     }
 }
 
-/// A record of the device itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Marker {
     pub(crate) event: Event,
-    /// What stands before it and is no record.
+    /// The torn line that precedes the marker.
     pub(crate) torn: Option<Torn>,
-    /// Records that it did not take: refused, or taken by other devices only.
+    /// The number of records that this device did not log.
     pub(crate) missed: u64,
 }
 
@@ -60,13 +59,13 @@ impl Marker {
     }
 }
 
-/// Whether a device's own record says that its log was opened.
+/// Whether the line is an `Opened` marker.
 pub(crate) fn is_opened(line: &[u8]) -> bool {
     let line = serde_json::from_slice::<serde_json::Value>(line);
     line.is_ok_and(|line| line["device"]["event"] == Event::Opened.name())
 }
 
-/// What a device's own record says was torn before it.
+/// The torn line that a marker describes.
 pub(crate) fn torn_before(line: &[u8]) -> Option<Torn> {
     #[derive(Deserialize)]
     struct Line {

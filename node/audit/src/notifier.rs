@@ -1,9 +1,7 @@
-//! Waking a device's writer once for all requests that come together.
+//! Coalesces the wake-ups of a device's writer.
 //!
-//! The writer has a thread of its own, and to wake that costs more than a record does. Requests come in
-//! bursts, as a read barrier or a commit lets them go: woken by the first, it would write one record, sleep,
-//! and be woken by the second. So they ring a notifier, and a task among theirs wakes the writer after those that
-//! were runnable have run. No record waits for one that is not there yet.
+//! Waking the writer's thread costs more than writing a record, and requests arrive in bursts. A
+//! relay task therefore yields to the runnable requests and then wakes the writer once.
 
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
@@ -12,14 +10,13 @@ use conclave_ports::{Ports, yield_once};
 use futures::task::AtomicWaker;
 use tokio::sync::mpsc;
 
-/// Stands between the requests and whoever waits for their records.
 pub(crate) struct Notifier {
     signal: Waker,
     writer: Arc<AtomicWaker>,
 }
 
 impl Notifier {
-    /// Its task ends when nobody can ring any more.
+    /// Starts the relay task, which ends when its last waker is dropped.
     pub(crate) fn start(ports: &Ports) -> Self {
         let (sender, mut signals) = mpsc::channel(1);
         let writer = Arc::new(AtomicWaker::new());
@@ -34,7 +31,7 @@ impl Notifier {
         notifier
     }
 
-    /// What is polled with the new context wakes `context` through the notifier.
+    /// Returns a context that wakes `context` through the relay.
     pub(crate) fn before(&self, context: &Context<'_>) -> Context<'_> {
         self.writer.register(context.waker());
         Context::from_waker(&self.signal)
@@ -45,7 +42,7 @@ struct Signal(mpsc::Sender<()>);
 
 impl Wake for Signal {
     fn wake(self: Arc<Self>) {
-        // Where it is full, a ring is on its way.
+        // A full channel means that a wake-up is already pending.
         let _ = self.0.try_send(());
     }
 }
@@ -68,17 +65,17 @@ mod tests {
 
     #[test]
     fn a_burst_wakes_once_and_after_its_end() {
-        let world = Arc::new(Executor::default());
-        let (notifier, wakes) = (Notifier::start(&world.ports()), Arc::new(Wakes::default()));
+        let executor = Arc::new(Executor::default());
+        let (notifier, wakes) = (Notifier::start(&executor.ports()), Arc::new(Wakes::default()));
         let writer = Waker::from(wakes.clone());
         for bursts in 0..3 {
             for _ in 0..5 {
                 notifier.before(&Context::from_waker(&writer)).waker().wake_by_ref();
             }
             // The notifier's task has heard it, and gives the others a turn before it wakes anybody.
-            world.run(yield_once());
+            executor.run(yield_once());
             assert_eq!(wakes.0.load(Ordering::Relaxed), bursts);
-            world.run(yield_once());
+            executor.run(yield_once());
             assert_eq!(wakes.0.load(Ordering::Relaxed), bursts + 1);
         }
     }

@@ -1,6 +1,5 @@
-//! Writes a JSON object field by field; what is empty is left out.
+//! A streaming JSON object writer that omits empty fields.
 
-/// An object that is being written.
 pub(crate) struct Object<'o> {
     out: &'o mut Vec<u8>,
     first: bool,
@@ -12,13 +11,12 @@ impl<'o> Object<'o> {
         Self { out, first: true }
     }
 
-    /// The object up to here. **What is appended is whole fields with a comma before each**, and some
-    /// field stands there already.
+    /// The buffer. **Append only complete, comma-prefixed fields**, and only after the first field.
     pub(crate) fn text_so_far(&mut self) -> &mut Vec<u8> {
         self.out
     }
 
-    /// Writes the field's name, **which needs no escapes**; its value is the caller's.
+    /// Writes a field name, **which must need no escaping**. The caller writes the value.
     pub(crate) fn field(&mut self, name: &'static str) -> &mut Vec<u8> {
         self.separate();
         self.out.push(b'"');
@@ -27,7 +25,7 @@ impl<'o> Object<'o> {
         self.out
     }
 
-    /// The same for a name that somebody else chose.
+    /// Writes and escapes an untrusted field name.
     pub(crate) fn chosen_field(&mut self, name: &str) -> &mut Vec<u8> {
         self.separate();
         write_text(name, self.out);
@@ -103,7 +101,7 @@ pub(crate) fn format_time(ms: u64) -> String {
     time.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
-/// At most so many bytes of `text`, cut between two characters.
+/// Truncates `text` to `bytes_max` at a character boundary.
 pub(crate) fn cut(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }

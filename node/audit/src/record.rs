@@ -1,64 +1,64 @@
-//! What is told of one request, borrowed from whoever serves it. The parts have no `Debug`: they
-//! hold what must be hidden. Empty texts, zeros and `false` are left out of the line.
+//! The borrowed contents of an audit record. The types hold secrets, so they lack `Debug`. Empty
+//! strings, zeros and `false` are omitted from the line.
 
 use std::collections::BTreeMap;
 
 use crate::{FieldCache, HeaderRules};
 
-/// One request as the log sees it, before and after it was served.
+/// The audit record of a request.
 #[derive(Clone, Copy, Default)]
 pub struct Record<'a> {
     /// Milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// Who asks, once it is known.
+    /// The caller, if authenticated.
     pub auth: Option<AuthPart<'a>>,
-    /// What is asked.
+    /// The request.
     pub request: RequestPart<'a>,
-    /// Why it was refused; bounded, and free of secrets as every error of ours.
+    /// The error message, which contains no secrets.
     pub error: &'a str,
-    /// What somebody should look into, in one fixed word.
+    /// A fixed keyword for an event that needs investigation.
     pub alarm: &'a str,
-    /// The node that handed the request on.
+    /// The node that forwarded the request.
     pub forwarded_from: &'a str,
-    /// Shared by the records of one request, which differ in nothing but time, error and alarm.
+    /// Shared by the records of one request, which differ only in time, error and alarm.
     pub told: Option<&'a FieldCache>,
 }
 
 /// A token.
 #[derive(Clone, Copy, Default)]
 pub struct TokenPart<'a> {
-    /// Hidden.
+    /// The token, which is logged as a hash.
     pub text: &'a str,
-    /// Hidden, unless the device says `hmac_accessor = false`.
+    /// Hashed unless the device has `hmac_accessor = false`.
     pub accessor: &'a str,
-    /// What stands for exactly this text and tells nothing of it, where there is something.
+    /// A one-way hash of `text`, used as a cache key.
     pub hash: Option<[u8; 32]>,
 }
 
-/// A token and whose it is.
+/// A token and its identity.
 #[derive(Clone, Copy, Default)]
 pub struct AuthPart<'a> {
     /// The token.
     pub token: TokenPart<'a>,
-    /// For people.
+    /// The token's display name.
     pub display_name: &'a str,
     /// All policies.
     pub policies: &'a [String],
-    /// Those of the token itself.
+    /// The policies attached to the token.
     pub token_policies: &'a [String],
-    /// Those of its entity and groups.
+    /// The policies of its entity and groups.
     pub identity_policies: &'a [String],
     /// Whether `default` is left out.
     pub no_default_policy: bool,
-    /// Of the token; no secret by contract.
+    /// Token metadata, which must contain no secrets.
     pub metadata: Option<&'a BTreeMap<String, String>>,
-    /// How often it may be used; 0 for ever.
+    /// The use limit; 0 for unlimited.
     pub num_uses: u64,
-    /// How often still.
+    /// The number of uses left.
     pub remaining_uses: u64,
     /// The entity.
     pub entity_id: &'a str,
-    /// Whether this request made the entity.
+    /// Whether this request created the entity.
     pub entity_created: bool,
     /// `service` or `batch`.
     pub token_type: &'a str,
@@ -66,16 +66,16 @@ pub struct AuthPart<'a> {
     pub token_ttl_s: u64,
     /// Milliseconds since the Unix epoch; 0 where unknown.
     pub token_issue_time_ms: u64,
-    /// What policy decided, once it did.
+    /// The authorization result, if evaluated.
     pub policy_results: Option<PolicyResults<'a>>,
 }
 
-/// What policy decided.
+/// An authorization result.
 #[derive(Clone, Copy)]
 pub struct PolicyResults<'a> {
     /// Whether the request may run.
     pub allowed: bool,
-    /// Which policies said so.
+    /// The policies that allowed it.
     pub granting_policies: &'a [GrantingPolicy],
 }
 
@@ -84,51 +84,51 @@ pub struct PolicyResults<'a> {
 pub struct GrantingPolicy {
     /// Its name.
     pub name: String,
-    /// The namespace it stands in.
+    /// The policy's namespace.
     pub namespace_id: String,
     /// `acl`.
     pub kind: &'static str,
 }
 
-/// What is asked.
+/// The request fields of a record.
 #[derive(Clone, Copy, Default)]
 pub struct RequestPart<'a> {
     /// Unique; the same in the response's record.
     pub id: &'a str,
-    /// The entity, or what stands for one.
+    /// The entity ID, or a substitute for a token without one.
     pub client_id: &'a str,
-    /// As `Operation::name` says it, or `create`, `help`.
+    /// `Operation::name`, `create` or `help`.
     pub operation: &'a str,
-    /// Where the path leads.
+    /// The mount that serves the path.
     pub mount: MountPart<'a>,
-    /// Of the client.
+    /// The client's token.
     pub token: TokenPart<'a>,
-    /// In which namespace.
+    /// The request's namespace.
     pub namespace: NamespacePart<'a>,
-    /// Canonical.
+    /// The canonical path.
     pub path: &'a str,
-    /// JSON, or whatever was sent instead; empty where nothing was.
+    /// The raw body, which may be empty or not JSON.
     pub body: &'a [u8],
-    /// Query parameters: they are the data where there is no body.
+    /// The query parameters, logged as the data if there is no body.
     pub query: Option<&'a BTreeMap<String, String>>,
-    /// Where the client connected from.
+    /// The client's address.
     pub remote_address: &'a str,
-    /// And from which port.
+    /// The client's port.
     pub remote_port: u16,
-    /// Seconds; 0 where the answer is not to be wrapped.
+    /// The wrapping TTL in seconds; 0 for no wrapping.
     pub wrap_ttl_s: u64,
     /// The client's headers.
     pub headers: Option<&'a BTreeMap<String, Vec<String>>>,
-    /// Which of them the log may hold.
+    /// The headers to log.
     pub header_rules: Option<&'a HeaderRules>,
-    /// Of the client's certificate.
+    /// The serial number of the client certificate.
     pub client_certificate_serial_number: &'a str,
 }
 
 /// A mount.
 #[derive(Clone, Copy, Default)]
 pub struct MountPart<'a> {
-    /// With a slash at its end.
+    /// The mount path, with a trailing slash.
     pub point: &'a str,
     /// `kv`, `userpass`.
     pub kind: &'a str,
@@ -147,40 +147,40 @@ pub struct MountPart<'a> {
 pub struct NamespacePart<'a> {
     /// `root` or the id.
     pub id: &'a str,
-    /// With a slash at its end; empty for the root namespace.
+    /// The path with a trailing slash; empty for the root namespace.
     pub path: &'a str,
 }
 
-/// What the client is about to be told.
+/// The response fields of a record.
 #[derive(Clone, Copy, Default)]
 pub struct ResponsePart<'a> {
-    /// A token that was made.
+    /// The issued token.
     pub auth: Option<AuthPart<'a>>,
-    /// JSON; empty where there is nothing to say.
+    /// The JSON data, or empty.
     pub data: &'a [u8],
-    /// The lease of what is handed out.
+    /// The ID of the issued lease.
     pub lease_id: &'a str,
-    /// Hints for the caller, free of secrets.
+    /// Warnings, which contain no secrets.
     pub warnings: &'a [String],
-    /// Where the client is sent instead.
+    /// The redirect target.
     pub redirect: &'a str,
-    /// What wraps the answer.
+    /// The wrapping information.
     pub wrap: Option<WrapPart<'a>>,
 }
 
-/// A wrapped answer.
+/// A wrapped response.
 #[derive(Clone, Copy, Default)]
 pub struct WrapPart<'a> {
     /// Seconds.
     pub ttl_s: u64,
-    /// Hidden.
+    /// The wrapping token, which is logged as a hash.
     pub token: &'a str,
-    /// Hidden like every accessor.
+    /// The wrapping token's accessor.
     pub accessor: &'a str,
-    /// As the caller is told it.
+    /// The creation time, as returned to the caller.
     pub creation_time: &'a str,
-    /// The path whose answer it is.
+    /// The path of the wrapped request.
     pub creation_path: &'a str,
-    /// Of a token inside.
+    /// The accessor of the wrapped token, if any.
     pub wrapped_accessor: &'a str,
 }

@@ -1,4 +1,4 @@
-//! Where a device's lines go: a file, a system log, a socket, or a test's memory.
+//! The output interface of a device.
 
 use std::io;
 
@@ -7,56 +7,55 @@ use futures::future::BoxFuture;
 
 use crate::Tail;
 
-/// Takes lines. One task uses a sink, one call at a time, and lets every call come to its end. The
-/// task runs apart from all others, so an append may block.
+/// A destination for lines. One dedicated task runs each call to completion, so `append` may block.
 pub trait Sink: Send + 'static {
-    /// Hands whole lines, each with its newline, to the kernel.
+    /// Passes complete, newline-terminated lines to the kernel.
     ///
     /// # Errors
-    /// How much it took before it failed.
+    /// Reports how much was written before the failure.
     fn append(&mut self, lines: Vec<Bytes>) -> BoxFuture<'_, Result<(), AppendError>>;
 
-    /// Makes durable what was appended before the call. It runs beside later appends.
+    /// Syncs all earlier appends. It may run concurrently with later ones.
     ///
     /// # Errors
-    /// Some of it may be lost.
+    /// Appended lines may be lost.
     fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>>;
 
-    /// Opens the same place anew: for rotation, and after a failure.
+    /// Reopens the destination after log rotation or a failure.
     ///
     /// # Errors
-    /// It cannot be opened; what was open before goes on being used.
+    /// The destination cannot be opened; the old one stays in use.
     fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>>;
 
-    /// The longest line that it takes.
+    /// The maximum line length.
     fn line_bytes_max(&self) -> usize;
 }
 
-/// Why lines were not all taken.
+/// An incomplete append.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
 pub struct AppendError {
-    /// Lines that were taken whole.
+    /// The number of complete lines written.
     pub lines: usize,
-    /// Bytes that were taken of the next one, and to which its rest may still be appended.
+    /// The bytes written of the next line, which a later append can complete.
     pub bytes: usize,
-    /// What went wrong.
+    /// The cause.
     pub error: SinkError,
 }
 
-/// What can go wrong with a sink.
+/// A sink failure.
 #[derive(Debug, thiserror::Error)]
 pub enum SinkError {
-    /// There is no room.
+    /// No space is left.
     #[error("no space left for the audit log; logging resumes when space is freed")]
     Full,
-    /// It did not take the lines in its time.
+    /// The write timed out.
     #[error("the audit device timed out; check that its receiver is running")]
     TimedOut,
-    /// Something else stands in its place.
+    /// The destination is unsuitable or unreachable.
     #[error("{0}")]
     Unusable(String),
-    /// The operating system's reason.
+    /// An I/O error.
     #[error("the audit device failed and will be retried ({0})")]
     Io(#[source] io::Error),
 }

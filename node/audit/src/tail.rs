@@ -1,42 +1,42 @@
-//! The end of a log that exists: where its chain has come to, and what a crash left behind it.
+//! Recovers the chain head and any torn line from the end of an existing log.
 
 use ring::digest::{SHA256, digest};
 
 use crate::chain::Link;
 use crate::{Head, LINE_BYTES_MAX};
 
-/// How much of a log's end is read: a torn line and a whole one before it always fit.
+/// The number of trailing bytes to read: enough for a complete line and a torn one.
 pub const TAIL_BYTES_MAX: usize = 2 * LINE_BYTES_MAX + (64 << 10);
 
 /// The end of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tail {
-    /// Of its last whole line; `None` where it has none.
+    /// The head at the last complete line, if any.
     pub head: Option<Head>,
-    /// What comes after that line.
+    /// The bytes after that line.
     pub ending: Ending,
 }
 
-/// What comes after the last whole line.
+/// The state of a log after its last complete line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// Nothing.
+    /// The log ends with the line's newline.
     Whole,
-    /// Not even its newline.
+    /// The newline is missing.
     Unterminated,
-    /// A part of a line, which stays.
+    /// A partial line follows, and is kept.
     Torn {
-        /// What it is.
+        /// Its length and hash.
         torn: Torn,
         /// Whether a newline ends it.
         terminated: bool,
     },
 }
 
-/// Bytes that are no record: of a line that was being written when the node or its disk ended.
+/// A partial line left by a crash or disk failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Torn {
-    /// How many, without a newline at their end.
+    /// The length, excluding a trailing newline.
     pub bytes: u64,
     /// `SHA-256(bytes)` (FIPS 180-4).
     pub sha256: [u8; 32],
@@ -53,12 +53,11 @@ impl Torn {
 }
 
 impl Tail {
-    /// Of a log without a line.
+    /// The tail of an empty log.
     pub const EMPTY: Self = Self { head: None, ending: Ending::Whole };
 
-    /// Of a log whose last bytes are `bytes`. What is no line of ours stays and is named by the next
-    /// record: the file may have been there before the device was, or others may write to it, too.
-    /// Only `verify` judges.
+    /// Parses the last bytes of a log. Foreign content is treated as a torn line, because the file
+    /// may predate the device or be shared.
     #[must_use]
     pub fn read(bytes: &[u8], prefix: &str) -> Self {
         let mut end = bytes.len();
@@ -79,7 +78,7 @@ impl Tail {
     }
 }
 
-/// `after` the last whole line, which has its newline where `terminated`.
+/// Classifies the bytes after the last complete line.
 fn ending(after: &[u8], terminated: bool) -> Ending {
     match (after.is_empty(), terminated) {
         (true, true) => Ending::Whole,

@@ -1,4 +1,4 @@
-//! A world for the tests here: one thread, virtual time, sinks in memory.
+//! Test doubles: a virtual-time executor and an in-memory sink.
 
 #![allow(clippy::unwrap_used, missing_docs, reason = "test support")]
 
@@ -30,12 +30,12 @@ pub(crate) fn hashed(text: &str) -> String {
     format!("\"{}\"", key().hash(text.as_bytes()))
 }
 
-/// Time that passes only when nothing else happens.
+/// A single-threaded executor that advances time when all tasks are idle.
 #[derive(Default)]
 pub struct Executor {
     now: Mutex<Duration>,
     sleepers: Mutex<Vec<Duration>>,
-    /// Of whoever found it too early; combinators poll only what was woken.
+    /// The wakers of pending sleeps.
     wakers: Mutex<Vec<Waker>>,
     tasks: Mutex<Vec<BoxFuture<'static, ()>>>,
 }
@@ -96,12 +96,12 @@ impl Clock for Handle {
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
         let due = self.monotonic() + duration;
         self.0.sleepers.lock().unwrap().push(due);
-        let world = self.0.clone();
+        let executor = self.0.clone();
         Box::pin(std::future::poll_fn(move |context| {
-            if *world.now.lock().unwrap() >= due {
+            if *executor.now.lock().unwrap() >= due {
                 return Poll::Ready(());
             }
-            world.wakers.lock().unwrap().push(context.waker().clone());
+            executor.wakers.lock().unwrap().push(context.waker().clone());
             Poll::Pending
         }))
     }
@@ -119,13 +119,13 @@ impl Spawn for Handle {
     }
 }
 
-/// What a memory sink holds and how it behaves.
+/// The contents and injected faults of a [`MemorySink`].
 pub struct Memory {
     /// The files, the newest last.
     pub files: Vec<Vec<u8>>,
     /// Bytes that still fit.
     pub space: usize,
-    /// Nothing comes to its end.
+    /// Appends never complete.
     pub stalled: bool,
     /// Syncs fail.
     pub sync_fails: bool,
@@ -167,8 +167,8 @@ impl MemorySink {
         self.change(|memory| Tail::read(memory.files.last().unwrap(), ""))
     }
 
-    pub fn start(&self, options: DeviceOptions, world: &Arc<Executor>) -> Arc<Device> {
-        Device::start(options, Box::new(self.clone()), self.tail(), None, &world.ports())
+    pub fn start(&self, options: DeviceOptions, executor: &Arc<Executor>) -> Arc<Device> {
+        Device::start(options, Box::new(self.clone()), self.tail(), None, &executor.ports())
     }
 }
 

@@ -10,8 +10,8 @@ use crate::testing::{Executor, MemorySink, key};
 use crate::*;
 
 /// One device in memory and its broker.
-fn audit(world: &Arc<Executor>, sink: &MemorySink, options: DeviceOptions) -> Audit {
-    Audit::new(vec![(sink.start(options, world), key())], world.ports())
+fn audit(executor: &Arc<Executor>, sink: &MemorySink, options: DeviceOptions) -> Audit {
+    Audit::new(vec![(sink.start(options, executor), key())], executor.ports())
 }
 
 fn options(path: &str) -> DeviceOptions {

@@ -1,12 +1,12 @@
-//! Bodies without their values.
+//! Hashes the values of a JSON body.
 //!
 //! ```text
 //! {"ttl": 1, "b": ["x", null]}  →  {"ttl": "hmac-sha256:…", "hmac-sha256:…": ["hmac-sha256:…", null]}
 //! ```
 //!
-//! A number is hashed as its shortest decimal text, a boolean as `true` or `false`, a string as its
-//! UTF-8 bytes: what a person types into `sys/audit-hash` finds all three. What is no JSON, too deep
-//! or has too many values becomes one hash of its bytes.
+//! A number is hashed as its shortest decimal form, a boolean as `true` or `false`, and a string as
+//! UTF-8, so `sys/audit-hash` matches all three. A body that is not JSON or exceeds a limit becomes
+//! a single hash.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -16,7 +16,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqA
 use crate::object::write_text;
 use crate::{HashKey, names};
 
-/// The deepest nesting that is written value by value. The doors let no deeper body in.
+/// The maximum nesting that is hashed value by value. The gateway rejects deeper bodies.
 const DEPTH_MAX: usize = 66;
 
 /// The most values of one body that are hashed one by one.
@@ -26,12 +26,11 @@ const VALUES_MAX: usize = 20_000;
 #[derive(Clone, Copy)]
 pub(crate) struct Rules<'a> {
     pub(crate) key: &'a HashKey,
-    /// Top-level fields whose scalars stay readable, and the elements of their arrays. Objects
-    /// inside are hidden all the same.
+    /// Top-level fields whose scalars and arrays stay readable. Nested objects are still hashed.
     pub(crate) readable: &'a [String],
-    /// A list's names and their details become counts.
+    /// Replaces `keys` and `key_info` by counts.
     pub(crate) count_lists: bool,
-    /// Names that are no words of this API are hidden, too.
+    /// Hashes field names that the API does not define.
     pub(crate) hides_names: bool,
     /// Everything stays readable.
     pub(crate) raw: bool,
@@ -58,11 +57,11 @@ impl Rules<'_> {
 pub(crate) enum Form {
     /// Value by value.
     Values,
-    /// As one hash, because of this.
+    /// As a single hash, for the given reason.
     Whole(&'static str),
 }
 
-/// Writes a body, of which nothing else is known.
+/// Writes an untrusted body.
 pub(crate) fn write_body(body: &[u8], rules: Rules<'_>, out: &mut Vec<u8>) -> Form {
     let start = out.len();
     let mut state = State { out, rules, values: 0, fault: None };
@@ -278,7 +277,7 @@ impl<'de> Visitor<'de> for NameVisitor {
     }
 }
 
-/// Where an answer to LIST has its names, and what is told of each.
+/// The fields of a LIST response.
 const LISTED: [&str; 2] = ["keys", "key_info"];
 
 #[cfg(test)]

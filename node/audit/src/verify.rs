@@ -1,9 +1,7 @@
-//! Reads a log from its oldest line to its newest and names the first one that is not as it was
-//! written.
+//! Verifies a log from its oldest line and reports the first modification.
 //!
-//! The chain alone shows every change but one: who may write the log can write all of it anew from
-//! some line on. An anchor, a head that the cluster committed, ends that: up to the newest anchor the
-//! log is what it was. What comes after it is the unanchored tail.
+//! The chain detects every change except a rewrite of all lines from some point on. An anchor, a
+//! head committed by the cluster, detects that too. Lines after the last anchor are unanchored.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,26 +13,26 @@ use crate::chain::Link;
 use crate::marker::{is_opened, torn_before};
 use crate::{Head, LINE_BYTES_MAX, Torn};
 
-/// The longest piece that is looked at as a line, prefix included.
+/// The maximum line length, including the prefix.
 const PIECE_BYTES_MAX: u64 = LINE_BYTES_MAX as u64 + (64 << 10);
 
-/// What is known of a log beforehand.
+/// The expected properties of a log.
 #[derive(Debug, Clone, Default)]
 pub struct Expectation {
     /// Heads that the cluster committed.
     pub anchors: Vec<Head>,
-    /// The log is given from its very first line on.
+    /// Whether the input must start at sequence number 1.
     pub from_start: bool,
-    /// What stands before each line.
+    /// The line prefix.
     pub prefix: Prefix,
 }
 
-/// What stands before each line.
+/// The expected prefix of each line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Prefix {
-    /// This.
+    /// This exact string.
     Exactly(String),
-    /// Whatever a collector put there.
+    /// Any prefix, such as one added by a log collector.
     Any,
 }
 
@@ -53,74 +51,74 @@ impl Prefix {
     }
 }
 
-/// What was found.
+/// The result of a verification.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Report {
-    /// Lines that are as they were written, up to the fault.
+    /// The number of valid lines before the fault.
     pub lines: u64,
     /// The number of the first line; 0 where there is none.
     pub begins: u64,
-    /// The last line that is as it was written.
+    /// The last valid line.
     pub head: Option<Head>,
-    /// Lines that a crash tore, each named by the record that follows it.
+    /// The number of torn lines, each confirmed by the following marker.
     pub torn: u64,
-    /// The log ends in a part of a line: of a node that ended while it wrote, unless it was cut.
+    /// The log ends in a partial line, from a crash or truncation.
     pub torn_end: bool,
     /// The number of the first line that no anchor covers; `None` where anchors cover all.
     pub unanchored_from: Option<u64>,
-    /// The first thing that is wrong.
+    /// The first fault.
     pub fault: Option<Fault>,
 }
 
-/// What is wrong, and where.
+/// A verification failure and its location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// The file, as it was named.
+    /// The file name.
     pub file: String,
     /// Its line, counted from 1.
     pub line: u64,
-    /// What is wrong with it.
+    /// The kind of failure.
     pub kind: FaultKind,
 }
 
-/// What is wrong with a line.
+/// The ways in which a line fails verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultKind {
-    /// It is not what its own hash says, or no record at all.
+    /// The line is malformed or does not match its hash.
     Edited,
-    /// It is a record, but not the one that the next line follows.
+    /// The line is valid, but the next line links to a different one.
     Replaced {
         /// Its number.
         seq: u64,
     },
-    /// Before it, lines are missing.
+    /// Lines are missing before this one.
     Missing {
         /// The first number that is missing.
         from: u64,
         /// The last one.
         to: u64,
     },
-    /// It stands before a line that was written earlier.
+    /// The line precedes one that was written earlier.
     Reordered {
         /// The number of that earlier line.
         seq: u64,
     },
-    /// A line with its number stands before it.
+    /// The sequence number has already appeared.
     Duplicated {
         /// The number.
         seq: u64,
     },
-    /// The device was opened here, and went on at a number that stands before it.
+    /// The device was reopened and reused an earlier sequence number.
     Restarted {
         /// The number.
         seq: u64,
     },
-    /// The log was written anew up to here: the anchor of this number knows another line.
+    /// The line does not match its anchor, so the log was rewritten.
     Rewritten {
         /// The number.
         seq: u64,
     },
-    /// It says that a torn line stands before it, and there is none.
+    /// The marker describes a torn line that is absent.
     TornLineMissing,
 }
 
@@ -153,7 +151,7 @@ impl fmt::Display for FaultKind {
     }
 }
 
-/// Checks one log that lies in one piece.
+/// Verifies a log in a single file.
 ///
 /// # Errors
 /// It cannot be read.
@@ -163,17 +161,17 @@ pub fn verify(log: &mut dyn BufRead, expectation: Expectation) -> io::Result<Rep
     Ok(verifier.finish())
 }
 
-/// Checks a log that lies in several files. Memory does not grow with the log.
+/// Verifies a log that spans several files, in constant memory.
 pub struct Verifier {
     anchors: BTreeMap<u64, [u8; 32]>,
     prefix: Prefix,
     at: Position,
     last_line_at: Position,
-    /// Where the chain is; before the first line `None`, unless the log begins with it.
+    /// The current head. Initially `None`, unless `from_start` is set.
     head: Option<Head>,
-    /// The number of the last line that is the one its anchor knows; 0 where there is none.
+    /// The last sequence number that matched its anchor, or 0.
     confirmed: u64,
-    /// Where the device began again after a line that its anchor does not know, and at which number.
+    /// The position and sequence number of a restart after an anchor mismatch.
     restart: Option<(Position, u64)>,
     garbage: Option<Garbage>,
     gap: Option<Gap>,
@@ -186,7 +184,7 @@ struct Position {
     line: u64,
 }
 
-/// Pieces that are no lines: edited, or torn if the next line says so.
+/// Invalid lines: edited, unless the next marker describes them as torn.
 struct Garbage {
     at: Position,
     bytes: u64,
@@ -195,7 +193,7 @@ struct Garbage {
     ended: bool,
 }
 
-/// A line came too early. Whether the ones before it are missing shows at the end.
+/// Skipped sequence numbers, which are either missing or reordered.
 struct Gap {
     at: Position,
     from: u64,
@@ -203,7 +201,7 @@ struct Gap {
 }
 
 impl Verifier {
-    /// A verifier that has read nothing.
+    /// Creates a verifier.
     #[must_use]
     pub fn new(expectation: Expectation) -> Self {
         Self {
@@ -220,7 +218,7 @@ impl Verifier {
         }
     }
 
-    /// Reads the next file; after the first fault no other is looked for.
+    /// Reads the next file. Only the first fault is reported.
     ///
     /// # Errors
     /// It cannot be read.
@@ -238,7 +236,7 @@ impl Verifier {
         Ok(())
     }
 
-    /// What was found.
+    /// Returns the result.
     #[must_use]
     pub fn finish(mut self) -> Report {
         self.end();
@@ -249,12 +247,12 @@ impl Verifier {
         self.report
     }
 
-    /// Its number; 0 where there is none.
+    /// The sequence number of the latest anchor, or 0.
     fn newest_anchor(&self) -> u64 {
         self.anchors.last_key_value().map_or(0, |(seq, _)| *seq)
     }
 
-    /// An anchor may know another line because the device took that number again, which shows further on.
+    /// A later restart can explain an anchor mismatch, so reading continues after one.
     fn reads_on(&self) -> bool {
         let fault = self.report.fault.as_ref();
         fault.is_none_or(|fault| matches!(fault.kind, FaultKind::Rewritten { .. }))
@@ -292,7 +290,7 @@ impl Verifier {
         }
     }
 
-    /// It was a crash where the device began again, and the line that the anchor knows comes after that.
+    /// A mismatch came from a crash if the device restarted and the anchored line follows.
     fn line_after_rewritten(&mut self, json: &[u8], link: &Link) {
         let Head { seq, hash } = link.head;
         if self.restart.is_none() && self.is_restart(json, link) {
@@ -331,7 +329,7 @@ impl Verifier {
             }
             return;
         }
-        let torn = if is_of_device(json) { torn_before(json) } else { None };
+        let torn = if is_marker(json) { torn_before(json) } else { None };
         match (self.garbage.take(), torn) {
             (Some(garbage), torn) if torn != Some(garbage.torn()) => {
                 return self.fault(garbage.at, FaultKind::Edited);
@@ -353,7 +351,7 @@ impl Verifier {
             {
                 self.fault(self.at.clone(), FaultKind::Rewritten { seq: link.head.seq - 1 });
             }
-            // Numbered anew from beyond every anchor, any log would pass.
+            // Otherwise any log renumbered beyond the last anchor would pass.
             None if !self.anchors.is_empty() && self.newest_anchor() < link.head.seq - 1 => {
                 let (from, to) = (self.newest_anchor() + 1, link.head.seq - 1);
                 self.fault(self.at.clone(), FaultKind::Missing { from, to });
@@ -362,11 +360,11 @@ impl Verifier {
         }
     }
 
-    /// Whether the device was opened here and took up numbers again of which no anchor knows the old lines.
+    /// Whether the device was reopened here and reused only unanchored sequence numbers.
     fn is_restart(&self, json: &[u8], link: &Link) -> bool {
         let certain = self.report.begins.max(self.confirmed);
         self.head.is_some_and(|head| (certain + 1..=head.seq).contains(&link.head.seq))
-            && is_of_device(json)
+            && is_marker(json)
             && is_opened(json)
     }
 
@@ -415,8 +413,8 @@ impl Garbage {
     }
 }
 
-/// Whether a line is a record of the device itself; cheaper than parsing every line.
-fn is_of_device(json: &[u8]) -> bool {
+/// Whether a line is a marker. This is cheaper than parsing it.
+fn is_marker(json: &[u8]) -> bool {
     const TYPE: &[u8] = b",\"type\":\"device\",";
     json.get(..TYPE_WITHIN).unwrap_or(json).windows(TYPE.len()).any(|window| window == TYPE)
 }

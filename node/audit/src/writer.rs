@@ -1,9 +1,7 @@
-//! The one task that writes a device's log: links lines, groups them, and heals.
+//! The task that links, batches and writes a device's lines, and recovers from failures.
 //!
-//! While a write fails, everything that arrives is refused at once, and the writer tries again by
-//! itself, ever later up to [`BACK_OFF_MAX`]. A line of which a part was written is completed then;
-//! where that cannot be, the record that follows names it. Whatever was refused or missed is counted
-//! in the next record of the device's own.
+//! After a failed write it rejects new records and retries with back-off up to [`BACK_OFF_MAX`]. It
+//! then completes a partial line if it can. A marker reports torn lines and missed records.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -28,14 +26,14 @@ const BATCH_MAX: usize = 256;
 /// No line is added to a write of this size.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// A line is on its way to the disk at the latest after this; durable by 100 ms on a healthy disk.
+/// The maximum delay before a sync starts. A healthy disk completes it within 100 ms.
 const SYNC_DELAY_MAX: Duration = Duration::from_millis(50);
 
-/// Between two attempts of a device that fails.
+/// The initial retry delay.
 const BACK_OFF_MIN: Duration = Duration::from_millis(50);
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
 
-/// Lines, and who waits for them: told once all are taken, dropped where one is not.
+/// Lines to write. The sender is notified if all are written, and dropped otherwise.
 pub(crate) struct Job {
     pub(crate) lines: Vec<OpenLine>,
     pub(crate) taken: oneshot::Sender<()>,
@@ -64,34 +62,34 @@ pub(crate) struct Writer {
     ports: Ports,
     shared: Arc<Shared>,
     jobs: mpsc::Receiver<Job>,
-    /// For jobs alone: timers and the end of the device wake it directly.
+    /// Used only for jobs; timers and commands wake the writer directly.
     notifier: Notifier,
     control: mpsc::Receiver<Control>,
     head: Head,
     durable: Head,
-    /// A record of the device's own that must be written before any other.
-    owed: Option<Marker>,
-    /// What stands at the end of the log lacks its newline.
-    newline_owed: bool,
+    /// A marker that must precede the next record.
+    pending_marker: Option<Marker>,
+    /// The log lacks its final newline.
+    needs_newline: bool,
     partial: Option<Partial>,
     reopen_first: bool,
-    /// Nothing was opened yet, so what is found says where the chain goes on.
+    /// The sink was never opened, so its tail determines the head.
     unopened: bool,
     back_off: Duration,
-    /// Present while the device fails: the next attempt.
+    /// The retry timer, set while the device is failing.
     retry: Option<BoxFuture<'static, ()>>,
     sync_due: Option<BoxFuture<'static, ()>>,
     syncing: Option<(Head, BoxFuture<'static, Result<(), SinkError>>)>,
 }
 
-/// A line of which a part was written.
+/// A partially written line.
 struct Partial {
     line: Bytes,
     written: usize,
     head: Head,
 }
 
-/// A whole line and where the chain is after it.
+/// A complete line and the resulting head.
 type Line = (Bytes, Head);
 
 enum Next {
@@ -126,8 +124,8 @@ impl Writer {
             control,
             head,
             durable: head,
-            owed: Some(Marker::new(Event::Opened)),
-            newline_owed: false,
+            pending_marker: Some(Marker::new(Event::Opened)),
+            needs_newline: false,
             partial: None,
             reopen_first: true,
             unopened: true,
@@ -191,17 +189,17 @@ impl Writer {
         }
     }
 
-    /// Writes what waits, or refuses it while the device fails.
+    /// Writes the queued jobs, or rejects them while the device is failing.
     async fn take(&mut self, first: Job) {
         let jobs = self.batch(first);
         if self.retry.is_some() {
             return self.shared.miss(jobs.iter().map(Job::records).sum());
         }
-        self.heed_known();
+        self.apply_anchor();
         self.owe_missed();
-        let mut lines: Vec<Line> = self.own_line().into_iter().collect();
+        let mut lines: Vec<Line> = self.marker_line().into_iter().collect();
         let own_lines = lines.len();
-        let own = (self.owed.take(), std::mem::take(&mut self.newline_owed));
+        let own = (self.pending_marker.take(), std::mem::take(&mut self.needs_newline));
         let mut head = lines.last().map_or(self.head, |(_, head)| *head);
         let mut waiting = Vec::with_capacity(jobs.len());
         for job in jobs {
@@ -215,7 +213,7 @@ impl Writer {
         let all = lines.len();
         let written = self.append(lines).await;
         if written < own_lines && self.partial.is_none() {
-            (self.owed, self.newline_owed) = own;
+            (self.pending_marker, self.needs_newline) = own;
         }
         let mut taken = written.max(own_lines);
         if taken > own_lines && self.sync_each && !self.sync_now().await {
@@ -239,8 +237,7 @@ impl Writer {
         jobs
     }
 
-    /// Appends the lines; tells how many were taken whole. Where that is not all, the device fails
-    /// from here on.
+    /// Returns the number of complete lines written. A short write marks the device as failing.
     async fn append(&mut self, lines: Vec<Line>) -> usize {
         self.shared.begin(self.ports.clock.monotonic());
         let bytes = lines.iter().map(|(line, _)| line.clone()).collect();
@@ -273,21 +270,21 @@ impl Writer {
         }
     }
 
-    /// One attempt of a device that has something of its own to write, or fails.
+    /// Writes a pending marker, or retries after a failure.
     async fn attempt(&mut self) {
         self.shared.begin(self.ports.clock.monotonic());
         if !(self.reopen_if_due().await && self.complete_partial().await) {
             return;
         }
         self.owe_missed();
-        while let Some(line) = self.own_line() {
-            let marker = self.owed.take();
-            let newline = std::mem::take(&mut self.newline_owed);
+        while let Some(line) = self.marker_line() {
+            let marker = self.pending_marker.take();
+            let newline = std::mem::take(&mut self.needs_newline);
             if self.append(vec![line]).await == 1 {
                 continue;
             }
             if self.partial.is_none() {
-                (self.owed, self.newline_owed) = (marker, newline);
+                (self.pending_marker, self.needs_newline) = (marker, newline);
             }
             return;
         }
@@ -302,7 +299,9 @@ impl Writer {
         }
         match self.sink.reopen().await {
             Ok(tail) => {
-                let event = self.owed.map_or(Event::Recovered, |owed| owed.event);
+                let event = self
+                    .pending_marker
+                    .map_or(Event::Recovered, |pending_marker| pending_marker.event);
                 self.opened(tail, event);
                 true
             }
@@ -329,31 +328,32 @@ impl Writer {
         }
     }
 
-    /// Takes note of what stands at the end of a log that was just opened.
+    /// Adopts the tail of a newly opened log.
     fn opened(&mut self, tail: Tail, event: Event) {
         self.reopen_first = false;
         if std::mem::take(&mut self.unopened) {
             self.go_on_after(tail.head.unwrap_or(Head::START));
         }
-        // Where nothing but the newline is missing, the line is whole.
+        // A line that lacks only its newline is complete.
         if let Some(whole) = self.partial.take_if(|begun| begun.written + 1 == begun.line.len()) {
             self.advance(whole.head);
         }
         let partial = self.partial.take().map(|partial| Torn::of(&partial.line[..partial.written]));
-        // One that is still to be named may lie where the sink cannot look.
-        let partial = partial.or(self.owed.and_then(|owed| owed.torn));
+        // The sink may be unable to see a torn line that is still unreported.
+        let partial =
+            partial.or(self.pending_marker.and_then(|pending_marker| pending_marker.torn));
         let (torn, newline) = match tail.ending {
             Ending::Whole => (partial, false),
             Ending::Unterminated => (partial, true),
             Ending::Torn { torn, terminated } => (Some(torn), !terminated),
         };
-        let missed = self.owed.map_or(0, |owed| owed.missed);
-        self.owed = Some(Marker { event, torn, missed });
-        self.newline_owed = newline;
+        let missed = self.pending_marker.map_or(0, |pending_marker| pending_marker.missed);
+        self.pending_marker = Some(Marker { event, torn, missed });
+        self.needs_newline = newline;
     }
 
-    /// A device that began while the node had no key learns later how far the cluster saw it.
-    fn heed_known(&mut self) {
+    /// Applies a late anchor: a device that started while sealed had none.
+    fn apply_anchor(&mut self) {
         let Some(known) = self.shared.take_known().filter(|known| known.seq > self.head.seq) else {
             return;
         };
@@ -373,7 +373,7 @@ impl Writer {
         );
     }
 
-    /// The chain goes on where the log ends, unless the cluster knows of later lines.
+    /// Continues from the end of the log, or from the anchor if that is later.
     fn go_on_after(&mut self, found: Head) {
         let known = self.head;
         if known.seq >= found.seq && known != found {
@@ -386,7 +386,7 @@ impl Writer {
         }
     }
 
-    /// For rotation: what was written is made durable where it is, then a new place is opened.
+    /// Syncs the old file and opens the new one.
     async fn reopen(&mut self) -> Result<(), SinkError> {
         let head = self.head;
         match self.sink.sync().await {
@@ -403,14 +403,14 @@ impl Writer {
     fn owe_missed(&mut self) {
         let missed = self.shared.take_missed();
         if missed > 0 {
-            self.owed.get_or_insert(Marker::new(Event::Missed)).missed += missed;
+            self.pending_marker.get_or_insert(Marker::new(Event::Missed)).missed += missed;
         }
     }
 
-    /// The owed record as a whole line.
-    fn own_line(&self) -> Option<Line> {
-        let marker = self.owed.as_ref()?;
-        let newline = if self.newline_owed { "\n" } else { "" };
+    /// Formats the pending marker.
+    fn marker_line(&self) -> Option<Line> {
+        let marker = self.pending_marker.as_ref()?;
+        let newline = if self.needs_newline { "\n" } else { "" };
         let mut line = [newline, &self.prefix].concat().into_bytes();
         let prefix_bytes = line.len();
         marker.write(self.ports.clock.wall_ms(), &self.path, &mut line);
@@ -422,7 +422,7 @@ impl Writer {
         if self.back_off.is_zero() {
             tracing::error!(device = self.path, %error, "the audit device is failing");
         }
-        self.owed.get_or_insert(Marker::new(event));
+        self.pending_marker.get_or_insert(Marker::new(event));
         self.reopen_first |= !matches!(error, SinkError::Full);
         self.back_off = (self.back_off * 2).clamp(BACK_OFF_MIN, BACK_OFF_MAX);
         self.retry = Some(self.ports.clock.sleep(self.back_off));
@@ -465,7 +465,7 @@ impl Writer {
         }
     }
 
-    /// Writes what waits, once, and makes it durable.
+    /// Drains the queue and syncs, without retries.
     async fn finish(&mut self) {
         self.jobs.close();
         for _ in 0..QUEUE_MAX {
@@ -482,7 +482,7 @@ impl Writer {
     }
 }
 
-/// Whether the time has come; forgets it then.
+/// Polls a timer, and clears it if it has fired.
 fn elapsed(timer: &mut Option<BoxFuture<'static, ()>>, context: &mut Context<'_>) -> bool {
     let due = timer.as_mut().is_some_and(|timer| timer.as_mut().poll(context).is_ready());
     if due {

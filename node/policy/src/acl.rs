@@ -1,4 +1,4 @@
-//! What one caller may do: the caller's policies, merged and compiled.
+//! A caller's policies, merged and compiled.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use crate::pattern::Pattern;
 use crate::policy::{Policy, Position, Rule, RulePath};
 use crate::trie::{Rank, Trie};
 
-/// The answer of [`Acl::capabilities`] for the policy `root`.
+/// The result of [`Acl::capabilities`] for the `root` policy.
 const ROOT: &str = super::policy::ROOT;
 
 /// Names a merged rule of one [`Acl`].
@@ -26,36 +26,36 @@ pub struct Acl {
     pub(crate) root: bool,
     /// The merged rules, sorted by pattern.
     pub(crate) rules: Vec<MergedRule>,
-    /// The rules from the least to the most specific; a rank in `trie` is a place here.
+    /// The rules from least to most specific, indexed by their rank in `trie`.
     by_rank: Vec<RuleId>,
     trie: Trie,
     /// Rules that could not be rendered.
     pub(crate) unrendered: Vec<UnrenderedRule>,
-    /// What those withhold; a rank here is a place in `unrendered`.
+    /// The prefixes that those rules deny. A rank is an index into `unrendered`.
     withheld: Trie,
     valid_until_ms: Option<u64>,
     reads_parameters: bool,
-    /// Whether any rule needs the `usage` of a [`AccessRequest`].
+    /// Whether any rule needs [`AccessRequest::usage`].
     pub has_conditions: bool,
     /// The rules whose patterns have capitals.
     pub(crate) capitalized: Vec<RuleId>,
-    /// What stands before each path that is asked about: see [`Acl::for_namespace`].
+    /// The prefix of every request path; see [`Acl::for_namespace`].
     pub(crate) base: Box<str>,
 }
 
-/// What all policies together say about one pattern.
+/// The union of all rules with the same pattern.
 #[derive(Debug, Clone)]
 pub struct MergedRule {
-    /// What it is about.
+    /// The path pattern.
     pub pattern: Pattern,
-    /// What it gives.
+    /// The merged capabilities and constraints.
     pub grant: Grant,
-    /// Where it comes from.
+    /// The contributing rules.
     pub sources: Vec<Source>,
 }
 
 impl MergedRule {
-    /// What it gives where only the policies that `counts` names give anything. A deny holds whoever says it.
+    /// The capabilities granted by the policies that `counts` accepts. Any policy's deny applies.
     pub fn granted_by(&self, counts: impl Fn(&str) -> bool) -> Capabilities {
         if self.grant.denies() {
             return self.grant.capabilities;
@@ -70,9 +70,9 @@ impl MergedRule {
 pub struct Source {
     /// The policy.
     pub policy: Arc<str>,
-    /// Where in it.
+    /// The rule's position in the policy.
     pub position: Position,
-    /// What this rule alone gives.
+    /// The capabilities of this rule alone.
     pub capabilities: Capabilities,
 }
 
@@ -82,11 +82,11 @@ pub(crate) struct UnrenderedRule {
     pub(crate) template: Box<str>,
     pub(crate) source: Source,
     pub(crate) fault: TemplateFault,
-    /// Every path that begins so is refused; `None` where the rule is as if it were not there.
+    /// The path prefix to deny; `None` if the rule is ignored.
     pub(crate) withholds: Option<Box<str>>,
 }
 
-/// What decides about a path.
+/// The result of a path lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Found {
     Nothing,
@@ -95,14 +95,13 @@ pub(crate) enum Found {
 }
 
 impl Acl {
-    /// Merges and compiles `policies` for one caller. `root` counts only where it is the only one.
+    /// Merges and compiles a caller's policies. `root` applies only if it is the sole policy.
     ///
     /// A rule that expires by `now_ms` is left out; see [`valid_until_ms`](Self::valid_until_ms).
     ///
-    /// A templated rule that cannot be rendered gives nothing. It takes something away where leaving
-    /// it out could widen what the caller may do: whatever it might have covered is refused if it
-    /// denies or if a value of the caller's has a forbidden character, and everything is refused if
-    /// both are so.
+    /// A template that cannot be rendered grants nothing. If it is a deny rule, or if an identity
+    /// value has a forbidden character, every path that it might match is denied. If both hold, all
+    /// paths are denied.
     pub fn compile(policies: &[Arc<Policy>], caller: Option<&IdentityView>, now_ms: u64) -> Self {
         if let [only] = policies
             && only.is_root()
@@ -140,7 +139,7 @@ impl Acl {
                 }
             }
         }
-        deny_folded_twins(&mut merged, 0);
+        deny_folded_variants(&mut merged, 0);
         Self { valid_until_ms, ..Self::of(merged, unrendered) }
     }
 
@@ -167,7 +166,7 @@ impl Acl {
         let mut withheld = Trie::new();
         for (rank, rule) in (0..).map(Rank).zip(&unrendered) {
             if let Some(prefix) = &rule.withholds {
-                let twin = fold::sigma_twin(prefix);
+                let twin = fold::sigma_variant(prefix);
                 for spelling in std::iter::once(&**prefix).chain(twin.as_deref()) {
                     withheld.insert(&Pattern::derived(spelling).into_glob(), rank, false);
                 }
@@ -192,13 +191,12 @@ impl Acl {
         }
     }
 
-    /// The same as a namespace below that of the policies knows it, at this path from there, with its
-    /// slash: its own paths are asked about, and the rules are about whole ones.
+    /// Adapts the ACL to paths relative to the descendant namespace `base`, which ends in a slash.
     pub fn for_namespace(mut self, base: &str) -> Self {
         if self.root || base.is_empty() {
             return self;
         }
-        // Requests are folded behind their namespace, so these rules are as well.
+        // Request paths are folded after the namespace, so rules must be too.
         let depth = base.matches('/').count();
         let fold = |text: &str| {
             let (namespace, own) = split_behind(text, depth);
@@ -209,7 +207,7 @@ impl Acl {
             let pattern = Pattern::derived(&fold(&rule.pattern.text()));
             add(&mut merged, pattern, &rule.grant, rule.sources);
         }
-        deny_folded_twins(&mut merged, depth);
+        deny_folded_variants(&mut merged, depth);
         for prefix in self.unrendered.iter_mut().filter_map(|rule| rule.withholds.as_mut()) {
             *prefix = fold(prefix).into();
         }
@@ -217,8 +215,8 @@ impl Acl {
         Self { valid_until_ms, base, ..Self::of(merged, self.unrendered) }
     }
 
-    /// The same where only the policies that `counts` names give anything. **It is for what is shown and decides
-    /// nothing**: the conditions of the others stay merged with theirs.
+    /// Keeps only the capabilities of the policies that `counts` accepts. **Not for
+    /// authorization**: the constraints of the other policies stay merged.
     pub fn display_only(&self, counts: impl Fn(&str) -> bool) -> Self {
         let mut rules = self.rules.clone();
         for rule in &mut rules {
@@ -229,23 +227,23 @@ impl Acl {
         Self { root, valid_until_ms, base, ..Self::ranked(rules, by_rank, self.unrendered.clone()) }
     }
 
-    /// The path as the rules have it.
+    /// Prepends the namespace.
     pub(crate) fn whole<'p>(&self, path: &'p str) -> Cow<'p, str> {
         let path = path.trim_start_matches('/');
         if self.base.is_empty() { path.into() } else { [&*self.base, path].concat().into() }
     }
 
-    /// When it must be compiled anew because a rule expires.
+    /// When the first rule expires and the ACL must be recompiled.
     pub fn valid_until_ms(&self) -> Option<u64> {
         self.valid_until_ms
     }
 
-    /// Whether any rule looks at the parameters of a [`AccessRequest`]; else they may be left out of it.
+    /// Whether any rule needs [`AccessRequest::parameters`].
     pub fn reads_parameters(&self) -> bool {
         self.reads_parameters
     }
 
-    /// Whether it is that of the policy `root`, which has no rules.
+    /// Whether this is the ACL of the `root` policy, which has no rules.
     pub fn is_root(&self) -> bool {
         self.root
     }
@@ -260,12 +258,12 @@ impl Acl {
         &self.rules[id.0 as usize]
     }
 
-    /// Decides.
-    pub fn decide(&self, question: &AccessRequest<'_>) -> Decision<'_> {
+    /// Authorizes a request.
+    pub fn decide(&self, request: &AccessRequest<'_>) -> Decision<'_> {
         if self.root {
             return Decision { allowed: true, sudo: true, root: true, ..refusal(None) };
         }
-        let id = match self.find(question.path, question.capability.lists()) {
+        let id = match self.find(request.path, request.capability.lists()) {
             Found::Nothing => return refusal(Some(Denial::NoRule)),
             Found::Withheld(fault) => return refusal(Some(Denial::Template(fault))),
             Found::Rule(id) => id,
@@ -276,24 +274,22 @@ impl Acl {
             rule: Some(id),
             ..refusal(None)
         };
-        match grant.check(question) {
+        match grant.check(request) {
             Err(denial) => Decision { denied_because: Some(denial), ..decision },
             Ok(names_max) => {
-                let list_filter = grant.filter().filter(|_| question.capability.lists());
+                let list_filter = grant.filter().filter(|_| request.capability.lists());
                 Decision { allowed: true, names_max, list_filter, ..decision }
             }
         }
     }
 
-    /// Whether `denied_parameters` forbids this text for `name` in a write to `path`: for handlers that take
-    /// several spellings for one value.
+    /// Whether `denied_parameters` forbids this value, for handlers that normalize their input.
     pub fn forbids(&self, path: &str, name: &str, text: &str) -> bool {
         let Found::Rule(id) = self.find(path, false) else { return false };
         self.rule(id).grant.denied.forbids(name, &serde_json::Value::from(text)).is_some()
     }
 
-    /// What the caller may do with `path`, as `sys/capabilities` answers: sorted names, or `root`
-    /// or `deny` alone. Conditions play no part.
+    /// The result of `sys/capabilities`: sorted names, `root` or `deny`. Ignores constraints.
     pub fn capabilities(&self, path: &str) -> Vec<&'static str> {
         if self.root {
             return vec![ROOT];
@@ -306,8 +302,8 @@ impl Acl {
         }
     }
 
-    /// Whether the rule that decides about `path` says `deny`, might if it could be rendered, or has
-    /// usage conditions.
+    /// Whether the rule for `path` denies it, is an unrendered template that might, or has usage
+    /// conditions.
     pub fn denies(&self, path: &str) -> bool {
         match self.find(path, false) {
             Found::Nothing => false,
@@ -319,8 +315,7 @@ impl Acl {
         }
     }
 
-    /// Whether the mount at `path`, with its slash at the end, is shown to the caller: whether
-    /// anything at or below it might be allowed.
+    /// Whether anything at or below the mount might be allowed. `path` ends in a slash.
     pub fn shows_mount(&self, path: &str) -> bool {
         if self.root {
             return true;
@@ -328,16 +323,15 @@ impl Acl {
         match self.find(path, true) {
             Found::Withheld(_) => false,
             Found::Rule(id) if self.rule(id).grant.capabilities.grants_any() => true,
-            _ => self.trie.gives_below(&self.whole(path)),
+            _ => self.trie.grants_below(&self.whole(path)),
         }
     }
 
-    /// The rule that decides about `path`. A LIST is looked up with and without its slash, because
-    /// rules are written either way: exact ones first, as always, else the more specific of the two,
-    /// unless the other denies. So nobody can list what a rule denies everything below.
+    /// Finds the deciding rule. A LIST is looked up with and without its trailing slash. Exact
+    /// rules come first, then the more specific match, unless the other one denies.
     pub(crate) fn find(&self, path: &str, lists: bool) -> Found {
         let path = &*self.whole(path);
-        // What is withheld without the slash is withheld with it.
+        // A prefix that matches without the slash also matches with it.
         if let Some(rank) = self.withheld.best(path) {
             return Found::Withheld(self.unrendered[rank.0 as usize].fault);
         }
@@ -380,13 +374,13 @@ fn add(
     }
 }
 
-/// Denies in lower case too what requests have in lower case alone. `depth`: the segments of their namespace.
-fn deny_folded_twins(merged: &mut BTreeMap<Pattern, MergedRule>, depth: usize) {
+/// Extends deny rules to case-folded paths. `depth` is the number of namespace segments.
+fn deny_folded_variants(merged: &mut BTreeMap<Pattern, MergedRule>, depth: usize) {
     let denying = merged.values().filter(|rule| rule.grant.denies() && rule.pattern.has_wildcard());
     let denying: Vec<_> = denying.map(|rule| (rule.pattern.text(), rule.sources.clone())).collect();
     for (text, sources) in denying {
         let (namespace, own) = split_behind(&text, depth);
-        let twins = fold::folded_twins(own).map(|twin| [namespace, &twin].concat());
+        let twins = fold::folded_variants(own).map(|twin| [namespace, &twin].concat());
         for twin in twins.map(|twin| Pattern::derived(&twin)) {
             add(merged, twin, &Grant::deny(), sources.clone());
         }
@@ -394,14 +388,16 @@ fn deny_folded_twins(merged: &mut BTreeMap<Pattern, MergedRule>, depth: usize) {
     // Likewise a glob that ends in Σ, the twins just added included.
     let globs = merged.values().filter(|rule| rule.grant.denies() && rule.pattern.is_glob());
     let twins: Vec<_> = globs
-        .filter_map(|rule| Some((fold::sigma_twin(rule.pattern.literal())?, rule.sources.clone())))
+        .filter_map(|rule| {
+            Some((fold::sigma_variant(rule.pattern.literal())?, rule.sources.clone()))
+        })
         .collect();
     for (twin, sources) in twins {
         add(merged, Pattern::derived(&twin).into_glob(), &Grant::deny(), sources);
     }
 }
 
-/// So many segments with their slashes, and the rest.
+/// Splits after the given number of segments and their slashes.
 fn split_behind(text: &str, segments: usize) -> (&str, &str) {
     let rest = text.splitn(segments + 1, '/').nth(segments).unwrap_or_default();
     text.split_at(text.len() - rest.len())

@@ -1,36 +1,36 @@
-//! What a rule may give: the words of `capabilities = […]`.
+//! The values of `capabilities = […]`.
 
 use conclave_mount::Operation;
 
 /// One capability.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Capability {
-    /// Writing where nothing stands yet.
+    /// Writing a new resource.
     Create,
     /// Deleting.
     Delete,
-    /// Nothing at all, whatever else is said about the same path.
+    /// No access, regardless of other rules for the same pattern.
     Deny,
-    /// Asking for the names below a path.
+    /// Listing keys.
     List,
-    /// Changing part of what stands.
+    /// Updating part of a resource.
     Patch,
     /// Reading.
     Read,
     /// Restoring from a loaded snapshot.
     Recover,
-    /// Asking for all names below a path, at any depth.
+    /// Listing keys recursively.
     Scan,
-    /// Following events.
+    /// Subscribing to events.
     Subscribe,
-    /// Using paths that are protected beyond their capability.
+    /// Accessing root-protected paths.
     Sudo,
-    /// Writing over what stands.
+    /// Writing an existing resource.
     Update,
 }
 
 impl Capability {
-    /// All of them, in the order in which `sys/capabilities` answers.
+    /// All capabilities, in the order of `sys/capabilities`.
     pub const ALL: [Self; 11] = [
         Self::Create,
         Self::Delete,
@@ -45,7 +45,7 @@ impl Capability {
         Self::Update,
     ];
 
-    /// The word that policies use.
+    /// The name used in policies.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Create => "create",
@@ -67,8 +67,7 @@ impl Capability {
         Self::ALL.into_iter().find(|capability| capability.name() == name)
     }
 
-    /// What `operation` needs. Whether something stands at the path already tells a write's
-    /// `create` from its `update`; the engine's existence check knows.
+    /// The capability that `operation` needs. A write needs `update` if the resource exists.
     pub const fn of(operation: Operation, exists: bool) -> Self {
         match operation {
             Operation::Read => Self::Read,
@@ -81,12 +80,12 @@ impl Capability {
         }
     }
 
-    /// Whether it asks for names below a path.
+    /// Whether this is `list` or `scan`.
     pub const fn lists(self) -> bool {
         matches!(self, Self::List | Self::Scan)
     }
 
-    /// Whether parameter rules apply: to what reads or writes the thing itself.
+    /// Whether parameter constraints apply.
     pub(crate) const fn takes_parameters(self) -> bool {
         matches!(self, Self::Create | Self::Read | Self::Update | Self::Patch | Self::Recover)
     }
@@ -112,19 +111,19 @@ impl Capabilities {
         Self(self.0 | capability.bit())
     }
 
-    /// Everything that either gives; nothing but `deny` where one of them denies.
+    /// The union, or only `deny` if either set contains it.
     #[must_use]
     pub(crate) const fn union(self, other: Self) -> Self {
         Self(self.0 | other.0).settled()
     }
 
-    /// Nothing but `deny` where `deny` is in the set.
+    /// Reduces a set that contains `deny` to `deny`.
     #[must_use]
     pub const fn settled(self) -> Self {
         if self.contains(Capability::Deny) { Self(Capability::Deny.bit()) } else { self }
     }
 
-    /// Whether it gives anything.
+    /// Whether the set grants any access.
     pub const fn grants_any(self) -> bool {
         self.0 != 0 && !self.contains(Capability::Deny)
     }

@@ -1,4 +1,4 @@
-//! What the pipeline asks of an [`Acl`](super::Acl), and the answer.
+//! The input and result of an [`Acl`](super::Acl) check.
 
 use serde_json::{Map, Value};
 
@@ -7,20 +7,20 @@ use crate::capability::Capability;
 use crate::conditions::{Factor, Usage};
 use crate::list_filter::ListFilter;
 
-/// May the caller do this?
+/// A request to authorize.
 #[derive(Debug, Clone, Copy)]
 pub struct AccessRequest<'a> {
     /// The canonical path, relative to the namespace; that of a LIST or SCAN ends in a slash.
     pub path: &'a str,
-    /// What the operation needs.
+    /// The required capability.
     pub capability: Capability,
-    /// Whether the route is protected beyond its capability.
+    /// Whether the route is root-protected.
     pub needs_sudo: bool,
-    /// The fields of the body, or the query of what has no body: exactly what the handler will see.
+    /// The body fields, or the query if there is no body, exactly as the handler sees them.
     pub parameters: Option<&'a Map<String, Value>>,
-    /// For how long the answer is to be wrapped, where it is.
+    /// The requested wrapping TTL.
     pub wrap_ttl_ms: Option<u64>,
-    /// How many names a LIST or SCAN asks for.
+    /// The requested page size of a LIST or SCAN.
     pub limit: PageLimit,
     /// Without it, a rule with usage conditions allows nothing.
     pub usage: Option<&'a Usage>,
@@ -29,7 +29,7 @@ pub struct AccessRequest<'a> {
 }
 
 impl<'a> AccessRequest<'a> {
-    /// Asks for `capability` on `path`, without parameters or wrapping.
+    /// A request without parameters or wrapping.
     pub fn new(path: &'a str, capability: Capability) -> Self {
         Self {
             path,
@@ -47,19 +47,19 @@ impl<'a> AccessRequest<'a> {
 /// The parameter `limit` of a LIST or SCAN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum PageLimit {
-    /// There is none.
+    /// Not specified.
     #[default]
     Absent,
-    /// `max`: as many as the policy lets through.
+    /// `max`: the policy's limit.
     Max,
-    /// This many; 0 is all.
+    /// A number of keys; 0 for all.
     Count(u64),
-    /// Whatever else: negative, a fraction, too large, not a number.
+    /// Negative, fractional, too large or not a number.
     Unreadable,
 }
 
 impl PageLimit {
-    /// What the parameter says.
+    /// Parses the parameter.
     pub fn of(value: Option<&Value>) -> Self {
         match value {
             None => Self::Absent,
@@ -70,10 +70,10 @@ impl PageLimit {
     }
 }
 
-/// The answer to a [`AccessRequest`].
+/// The result of an [`AccessRequest`].
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Decision<'a> {
-    /// Whether the caller may.
+    /// Whether the request is allowed.
     pub allowed: bool,
     /// Whether the caller has `sudo` on the path.
     pub sudo: bool,
@@ -81,18 +81,18 @@ pub struct Decision<'a> {
     pub root: bool,
     /// The rule that decided; none where nothing matched and for `root`.
     pub rule: Option<RuleId>,
-    /// Why the caller may not.
+    /// The reason for a denial.
     pub denied_because: Option<Denial<'a>>,
-    /// How many names a LIST or SCAN may show, where the caller named no number and the policy does.
+    /// The policy's page size, if the caller specified no number.
     pub names_max: Option<u64>,
-    /// Which names a LIST or SCAN may show.
+    /// The filter for listed keys.
     pub list_filter: Option<&'a ListFilter>,
 }
 
-/// Why the answer is no. Holds names that stand in policies only, never what the caller sent.
+/// The reason for a denial. It contains names from policies, never caller input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Denial<'a> {
-    /// Nothing in the caller's policies is about the path.
+    /// No rule matches the path.
     #[error("no policy has a rule for this path; add one")]
     NoRule,
     /// The deciding rule says `deny`.
@@ -104,19 +104,19 @@ pub enum Denial<'a> {
     /// The route is protected and the deciding rule lacks `sudo`.
     #[error("this path is protected; add 'sudo' to the rule's capabilities")]
     Sudo,
-    /// A rule that may be about the path could not be rendered.
+    /// A template that might match could not be rendered.
     #[error("a templated rule that may cover this path could not be rendered; {0}")]
     Template(TemplateFault),
-    /// The rule asks for a wrapped answer.
+    /// The rule requires response wrapping.
     #[error("the rule requires response wrapping; set a wrap TTL")]
     WrapMissing,
-    /// The answer would be wrapped for too long.
+    /// The wrapping TTL exceeds the maximum.
     #[error("the rule allows a wrap TTL of at most {} seconds", .0 / 1000)]
     WrapTooLong(u64),
-    /// The answer would be wrapped for too short a time.
+    /// The wrapping TTL is below the minimum.
     #[error("the rule requires a wrap TTL of at least {} seconds", .0 / 1000)]
     WrapTooShort(u64),
-    /// Policies merged into bounds that nothing satisfies.
+    /// The merged minimum wrapping TTL exceeds the maximum.
     #[error("min_wrapping_ttl is above max_wrapping_ttl once the policies are merged; correct one")]
     WrapBounds,
     /// A parameter is missing.
@@ -131,7 +131,7 @@ pub enum Denial<'a> {
     /// A parameter is not among the allowed ones.
     #[error("the request has a parameter that is not in allowed_parameters")]
     ParameterNotAllowed,
-    /// More names than the policy lets through, or a limit that is no positive number.
+    /// The page size exceeds the policy's limit or is not a positive integer.
     #[error("the rule lists at most {0} names at once; send a limit from 1 to {0}, or 'max'")]
     PageLimit(u64),
     #[error("the client's address is not in the rule's source_cidrs")]
@@ -147,7 +147,7 @@ pub enum Denial<'a> {
 /// Why a templated rule could not be rendered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum TemplateFault {
-    /// The caller has no such entity, alias, group or metadata, or the name says nothing.
+    /// The caller has no such entity, alias, group or metadata, or the selector is unknown.
     #[error("the caller's identity lacks a value that the template uses")]
     Missing,
     /// The value would change what the rule covers.

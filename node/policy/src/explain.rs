@@ -1,6 +1,6 @@
-//! Why a decision came out as it did: the rule that decided, and why the others did not.
+//! Explains a decision: the deciding rule, and why each other match lost.
 //!
-//! It looks at every rule, one after the other; it is for people, not for the way of a request.
+//! This scans every rule, so request authorization does not use it.
 
 use std::fmt;
 
@@ -14,67 +14,58 @@ use crate::policy::{Position, ROOT};
 /// A decision with its reasons.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Explanation {
-    /// The path that was asked about.
+    /// The request path.
     pub path: String,
     /// The capability that the operation needs.
     pub(crate) capability: &'static str,
-    /// Whether the caller may.
     pub(crate) allowed: bool,
     /// Whether the caller has `sudo` on the path.
     pub(crate) sudo: bool,
-    /// Why the caller may not, and what would change that.
+    /// The reason for a denial.
     pub(crate) denied_because: Option<String>,
     /// The rule that decided.
     pub(crate) decided_by: Option<ExplainedRule>,
-    /// The rules that are about the path, too, but did not decide.
+    /// The other matching rules.
     pub(crate) lost: Vec<LostRule>,
     /// Templated rules that have no path for this caller.
     pub(crate) unrendered: Vec<UnrenderedTemplate>,
 }
 
-/// A rule, and where it stands.
+/// A merged rule and its sources.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct ExplainedRule {
     /// Its path, rendered for the caller.
     pub(crate) path: String,
-    /// What it gives, all policies taken together.
     pub(crate) capabilities: Vec<&'static str>,
-    /// Where it stands.
     pub(crate) sources: Vec<ExplainedSource>,
 }
 
-/// A place in a policy.
+/// One rule of one policy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct ExplainedSource {
-    /// The policy.
     pub(crate) policy: String,
-    /// Where in it.
     #[serde(flatten)]
     pub(crate) position: Position,
-    /// What it gives there.
     pub(crate) capabilities: Vec<&'static str>,
 }
 
-/// A rule that is about the path and did not decide.
+/// A matching rule that another one overrides.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct LostRule {
-    /// The rule.
     #[serde(flatten)]
     pub(crate) rule: ExplainedRule,
-    /// Why it lost.
     pub(crate) reason: Loss,
 }
 
 /// A templated rule that has no path for this caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct UnrenderedTemplate {
-    /// As the policy has it.
+    /// The template's source text.
     pub(crate) path: String,
-    /// Where it stands.
     pub(crate) source: ExplainedSource,
-    /// Why it has none.
+    /// Why rendering failed.
     pub(crate) reason: String,
-    /// Whether the path that was asked about is refused because of it.
+    /// Whether it causes the denial.
     pub(crate) refuses: bool,
 }
 
@@ -100,22 +91,22 @@ pub(crate) enum Loss {
     /// The fifth.
     #[error("it sorts before the deciding rule")]
     SortsEarlier,
-    /// LIST and SCAN look two spellings up.
+    /// LIST and SCAN match with and without the trailing slash.
     #[error("it matches the LIST path only with, or only without, its trailing slash")]
     OtherSpelling,
-    /// Nothing decided because of a template.
+    /// An unrendered template denies the path.
     #[error("a templated rule that could not be rendered denies this path")]
     Withheld,
 }
 
 impl Acl {
-    /// Decides, and says why.
-    pub fn explain(&self, question: &AccessRequest<'_>) -> Explanation {
-        let decision = self.decide(question);
+    /// Authorizes a request and explains the result.
+    pub fn explain(&self, request: &AccessRequest<'_>) -> Explanation {
+        let decision = self.decide(request);
         let found = if self.root {
             Found::Nothing
         } else {
-            self.find(question.path, question.capability.lists())
+            self.find(request.path, request.capability.lists())
         };
         let winner = match found {
             Found::Rule(id) => Some(id),
@@ -123,8 +114,8 @@ impl Acl {
         };
         let refused = matches!(found, Found::Withheld(_));
         Explanation {
-            path: question.path.into(),
-            capability: question.capability.name(),
+            path: request.path.into(),
+            capability: request.capability.name(),
             allowed: decision.allowed,
             sudo: decision.sudo,
             denied_because: decision.denied_because.map(|denial| denial.to_string()),
@@ -132,14 +123,14 @@ impl Acl {
                 Some(id) => Some(explained(self.rule(id))),
                 None => self.root.then(explained_root),
             },
-            lost: self.lost(question, winner),
-            unrendered: self.unrendered(question.path, refused),
+            lost: self.lost(request, winner),
+            unrendered: self.unrendered(request.path, refused),
         }
     }
 
-    fn lost(&self, question: &AccessRequest<'_>, winner: Option<RuleId>) -> Vec<LostRule> {
-        let path = &*self.whole(question.path);
-        let bare = path.strip_suffix('/').filter(|_| question.capability.lists());
+    fn lost(&self, request: &AccessRequest<'_>, winner: Option<RuleId>) -> Vec<LostRule> {
+        let path = &*self.whole(request.path);
+        let bare = path.strip_suffix('/').filter(|_| request.capability.lists());
         let winner = winner.map(|id| &self.rule(id).pattern);
         self.rules
             .iter()

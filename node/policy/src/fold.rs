@@ -2,14 +2,12 @@
 
 use std::borrow::Cow;
 
-/// One spelling of a person's name, whichever way it was written: what counts two users as one errs on
-/// the right side wherever somebody could gain by being somebody new.
+/// Normalizes a name, so that a change of case or padding cannot evade a per-user limit.
 pub fn fold_name(name: &str) -> String {
     name.trim().to_lowercase()
 }
 
-/// The path with its name in lower case, where it names something whose case means nothing. The rules
-/// of policies are folded as well, so that none is about a spelling that no request has.
+/// Lower-cases a path that contains a case-insensitive name.
 pub fn fold_path(path: &str) -> Cow<'_, str> {
     if FOLDED_BELOW.iter().any(|prefix| path.starts_with(prefix)) {
         return path.to_lowercase().into();
@@ -17,9 +15,9 @@ pub fn fold_path(path: &str) -> Cow<'_, str> {
     path.into()
 }
 
-/// What else a rule is about whose `+` stands for a part of such a path: `identity/+/name/Ops` is also about
-/// `identity/group/name/ops`, which it does not match.
-pub(crate) fn folded_twins(pattern: &str) -> impl Iterator<Item = String> {
+/// The folded paths that a `+` pattern implies but does not match: `identity/+/name/Ops` implies
+/// `identity/group/name/ops`.
+pub(crate) fn folded_variants(pattern: &str) -> impl Iterator<Item = String> {
     FOLDED_BELOW.into_iter().filter_map(move |prefix| {
         let name = prefix.split_terminator('/').try_fold(pattern, |rest, wanted| {
             let (segment, rest) = rest.split_once('/')?;
@@ -30,21 +28,21 @@ pub(crate) fn folded_twins(pattern: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// A text in lower case with σ for every ς, to be compared with a glob: beside a `*` it is not known which a Σ is.
+/// Replaces ς by σ for glob matching, because the lower case of Σ is ambiguous next to `*`.
 pub fn one_sigma(text: &str) -> String {
     text.replace('ς', "σ")
 }
 
-/// The other spelling of a folded prefix that ends in Σ. That is ς at the end of a word, as in the prefix, and σ in
-/// a path where the word goes on (Unicode §3.13, `Final_Sigma`).
-pub(crate) fn sigma_twin(prefix: &str) -> Option<String> {
+/// The variant of a folded prefix that ends in Σ, which folds to ς at the end of a word and to σ
+/// inside one (Unicode §3.13, `Final_Sigma`).
+pub(crate) fn sigma_variant(prefix: &str) -> Option<String> {
     let (before, after) = prefix.rsplit_once('ς')?;
     let may_go_on = format!("aΣ{after}a").to_lowercase().starts_with("aσ");
     let is_folded = FOLDED_BELOW.iter().any(|below| before.contains(below));
     (may_go_on && is_folded).then(|| format!("{before}σ{after}"))
 }
 
-/// Policies, headers of requests, entities and groups. Their handlers rely on it.
+/// Prefixes of case-insensitive names. Their handlers rely on the folding.
 const FOLDED_BELOW: [&str; 5] = [
     "sys/policy/",
     "sys/policies/acl/",

@@ -1,4 +1,4 @@
-//! What a rule gives, and under which conditions.
+//! The capabilities and constraints of a rule.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use crate::decision::{AccessRequest, Denial, PageLimit};
 use crate::list_filter::ListFilter;
 use crate::parameters::{ParameterRules, Permitted};
 
-/// The name under which LIST and SCAN take a page's size.
+/// The page size parameter of LIST and SCAN.
 pub(crate) const LIMIT: &str = "limit";
 
 /// Capabilities and their conditions. One that denies has no conditions.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Grant {
-    /// What it gives.
+    /// The granted capabilities.
     pub capabilities: Capabilities,
     /// Parameters that may be sent; any where empty.
     pub(crate) allowed: ParameterRules,
@@ -25,23 +25,20 @@ pub struct Grant {
     pub(crate) denied: ParameterRules,
     /// Parameters that must be sent, in lower case.
     pub(crate) required: BTreeSet<Box<str>>,
-    /// The answer must be wrapped for at least as long.
     pub(crate) wrap_ttl_ms_min: Option<u64>,
-    /// The answer must be wrapped, and for no longer.
+    /// Either bound makes response wrapping mandatory.
     pub(crate) wrap_ttl_ms_max: Option<u64>,
-    /// The most names that one LIST or SCAN shows.
+    /// The maximum page size of a LIST or SCAN.
     pub(crate) page_max: Option<u64>,
-    /// Which names a LIST or SCAN shows.
     pub(crate) list_filter: Option<ListFilter>,
     /// The usage conditions of every merged rule. All must hold.
     pub(crate) conditions: Vec<Arc<Conditions>>,
-    /// Of rules that give nothing here: the conditions that would widen those above if they were merged with them.
-    /// They hold beside them; the filter where there is no other.
+    /// Constraints of rules without capabilities. Merging them could widen access, so they are
+    /// checked separately. Their list filter applies only if there is no other.
     pub(crate) beside: Option<Box<Grant>>,
 }
 
 impl Grant {
-    /// Gives nothing.
     pub(crate) fn deny() -> Self {
         Self { capabilities: [Capability::Deny].into_iter().collect(), ..Self::default() }
     }
@@ -62,19 +59,19 @@ impl Grant {
         self.capabilities.contains(Capability::Deny)
     }
 
-    /// Whether what is sent plays a part.
+    /// Whether it has parameter constraints.
     pub fn reads_parameters(&self) -> bool {
         self.with_beside().any(|grant| !grant.allowed.is_empty())
             || !(self.denied.is_empty() && self.required.is_empty())
     }
 
-    /// Which names a LIST or SCAN shows.
+    /// The effective list filter.
     pub(crate) fn filter(&self) -> Option<&ListFilter> {
         self.with_beside().find_map(|grant| grant.list_filter.as_ref())
     }
 
-    /// Adds what another rule for the same pattern says. Capabilities and parameters add up, of
-    /// wrapping bounds and page sizes the smallest stands, and `deny` leaves nothing else.
+    /// Merges a rule with the same pattern. Capabilities and parameters are combined, the smaller
+    /// wrapping bounds and page size win, and `deny` overrides everything.
     pub(crate) fn merge(&mut self, other: &Self) {
         if self.denies() || other.denies() {
             *self = Self::deny();
@@ -98,30 +95,29 @@ impl Grant {
         }
     }
 
-    /// Makes a parameter a required one.
     pub(crate) fn require(&mut self, name: &str) {
         self.required.insert(name.to_lowercase().into());
     }
 
-    /// Whether it gives what is asked for.
-    pub(crate) fn check(&self, question: &AccessRequest<'_>) -> Result<Option<u64>, Denial<'_>> {
+    /// Checks a request, and returns the page size to apply.
+    pub(crate) fn check(&self, request: &AccessRequest<'_>) -> Result<Option<u64>, Denial<'_>> {
         if self.denies() {
             return Err(Denial::Explicit);
         }
-        if !self.capabilities.contains(question.capability) {
-            return Err(Denial::Capability(question.capability));
+        if !self.capabilities.contains(request.capability) {
+            return Err(Denial::Capability(request.capability));
         }
-        if question.needs_sudo && !self.capabilities.contains(Capability::Sudo) {
+        if request.needs_sudo && !self.capabilities.contains(Capability::Sudo) {
             return Err(Denial::Sudo);
         }
-        self.check_wrapping(question.wrap_ttl_ms)?;
-        if question.capability.takes_parameters() {
-            self.check_parameters(question.parameters)?;
+        self.check_wrapping(request.wrap_ttl_ms)?;
+        if request.capability.takes_parameters() {
+            self.check_parameters(request.parameters)?;
         }
-        let page = if question.capability.lists() { self.page(question.limit)? } else { None };
-        self.conditions.iter().try_for_each(|conditions| conditions.check(question.usage))?;
+        let page = if request.capability.lists() { self.page(request.limit)? } else { None };
+        self.conditions.iter().try_for_each(|conditions| conditions.check(request.usage))?;
         // Last, so that only a request that lacks nothing else waits for approval.
-        match self.factors(question.capability).find(|one| !question.approved.contains(one)) {
+        match self.factors(request.capability).find(|one| !request.approved.contains(one)) {
             Some(factor) => Err(Denial::Approval(&factor.name)),
             None => Ok(page),
         }
@@ -133,7 +129,7 @@ impl Grant {
         all.filter(move |factor| factor.controls(capability))
     }
 
-    /// Whether an answer that it gives may be wrapped for so long.
+    /// Whether this wrapping TTL is allowed.
     pub fn may_wrap(&self, ttl_ms: u64) -> bool {
         self.check_wrapping(Some(ttl_ms)).is_ok()
     }
@@ -157,8 +153,8 @@ impl Grant {
         }
     }
 
-    /// A required name must be sent as the rule's handler reads it, in lower case and not as `null`; for what is
-    /// forbidden or allowed, case makes no difference.
+    /// A required parameter must be in lower case and not `null`, as its handler reads it. Allowed
+    /// and denied names are case-insensitive.
     fn check_parameters(&self, sent: Option<&Map<String, Value>>) -> Result<(), Denial<'_>> {
         for name in &self.required {
             if sent.and_then(|sent| sent.get(&**name)).is_none_or(Value::is_null) {
@@ -186,7 +182,7 @@ impl Grant {
         std::iter::once(self).chain(self.beside.as_deref())
     }
 
-    /// How many names may be shown. 0 would be all, so it is above every limit.
+    /// The page size to apply. A requested 0 means all keys, so it exceeds every limit.
     fn page(&self, limit: PageLimit) -> Result<Option<u64>, Denial<'_>> {
         let Some(max) = self.page_max else { return Ok(None) };
         match limit {

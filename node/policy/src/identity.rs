@@ -1,10 +1,10 @@
-//! What templates may name of a caller.
+//! The identity values available to templates.
 
 use std::collections::BTreeMap;
 
 use crate::fold::fold_name;
 
-/// An entity and its groups, as they stand in the namespace whose policies are evaluated.
+/// An entity and its groups in the namespace of the evaluated policies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IdentityView {
     /// Its id.
@@ -13,9 +13,9 @@ pub struct IdentityView {
     pub name: String,
     /// Its metadata.
     pub metadata: BTreeMap<String, String>,
-    /// Its aliases by the accessor of their mount: each mount has its own, and none is the first.
+    /// Its aliases, by mount accessor.
     pub aliases: BTreeMap<String, AliasView>,
-    /// The groups that it is in, directly or through others.
+    /// Its direct and inherited groups.
     pub groups: Vec<GroupView>,
 }
 
@@ -26,9 +26,9 @@ pub struct AliasView {
     pub id: String,
     /// Its name.
     pub name: String,
-    /// What the auth method said about it.
+    /// Metadata set by the auth method.
     pub metadata: BTreeMap<String, String>,
-    /// What an operator said about it.
+    /// Metadata set by an operator.
     pub custom_metadata: BTreeMap<String, String>,
 }
 
@@ -44,8 +44,7 @@ pub struct GroupView {
 }
 
 impl IdentityView {
-    /// The value that a template names, as in `identity.entity.metadata.team`. An empty value is
-    /// none.
+    /// Resolves a selector such as `identity.entity.metadata.team`. Empty values are `None`.
     pub fn value(&self, selector: &str) -> Option<&str> {
         let value = if let Some(rest) = selector.strip_prefix("identity.entity.") {
             self.entity_value(rest)

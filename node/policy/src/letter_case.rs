@@ -1,7 +1,7 @@
-//! Rules about names that ignore case.
+//! Rules for case-insensitive names.
 //!
-//! A rule on `auth/approle/role/Shop` and one on `auth/approle/role/shop` are about the same role. A
-//! request is checked in the spelling with the most specific rule, whichever spelling it used.
+//! `auth/approle/role/Shop` and `auth/approle/role/shop` are the same role. A request is checked
+//! against the case variant with the most specific rule.
 
 use std::collections::BTreeSet;
 
@@ -14,18 +14,18 @@ impl Acl {
     pub fn case_variants(&self, path: &str) -> BTreeSet<String> {
         let whole = self.whole(path);
         let patterns = self.capitalized.iter().map(|id| &self.rule(*id).pattern);
-        let spellings = patterns.filter_map(|pattern| respell(pattern, &whole));
-        spellings.filter_map(|path| path.strip_prefix(&*self.base).map(str::to_owned)).collect()
+        let variants = patterns.filter_map(|pattern| match_case(pattern, &whole));
+        variants.filter_map(|path| path.strip_prefix(&*self.base).map(str::to_owned)).collect()
     }
 
-    /// The spelling whose rule decides. Equally specific rules act as if they were merged: a deny wins,
-    /// then one with usage conditions, then one that grants the capability.
+    /// The variant whose rule decides. Among equally specific rules a deny wins, then one with
+    /// usage conditions, then one that grants the capability.
     pub fn deciding_variant(
         &self,
-        spellings: impl IntoIterator<Item = String>,
+        variants: impl IntoIterator<Item = String>,
         capability: Capability,
     ) -> Option<String> {
-        spellings.into_iter().max_by_key(|path| match self.find(path, capability.lists()) {
+        variants.into_iter().max_by_key(|path| match self.find(path, capability.lists()) {
             Found::Nothing => (false, None),
             Found::Withheld(_) => (true, None),
             Found::Rule(id) => {
@@ -40,9 +40,9 @@ impl Acl {
     }
 }
 
-fn respell(pattern: &Pattern, path: &str) -> Option<String> {
+fn match_case(pattern: &Pattern, path: &str) -> Option<String> {
     let mut parts = pattern.literal().split('/');
-    let respell_segment = |segment: &str| {
+    let convert_segment = |segment: &str| {
         let part = parts.next().unwrap_or_default();
         match segment.strip_prefix(&part.to_lowercase()) {
             Some(rest) => [part, rest].concat(),
@@ -52,6 +52,6 @@ fn respell(pattern: &Pattern, path: &str) -> Option<String> {
             },
         }
     };
-    let spelled = path.split('/').map(respell_segment).collect::<Vec<_>>().join("/");
-    pattern.matches(&spelled).then_some(spelled)
+    let variant = path.split('/').map(convert_segment).collect::<Vec<_>>().join("/");
+    pattern.matches(&variant).then_some(variant)
 }

@@ -1,21 +1,18 @@
-//! Policies: who may do what.
+//! ACL policies: parsing, compilation and evaluation.
 //!
-//! A policy's text becomes a [`Policy`]; the policies of one caller become an [`Acl`], which answers
-//! [`AccessRequest`]s. What it keeps:
+//! A document parses into a [`Policy`]. A caller's policies compile into an [`Acl`], which decides
+//! each [`AccessRequest`].
 //!
-//! - Nothing is allowed that no rule allows, and exactly one merged rule decides about a path.
-//! - An exact rule goes before one with a wildcard, and among those the most specific one decides,
-//!   by the five rules that Vault documents (`Precedence` in `pattern.rs`). Rules for the same
-//!   pattern are merged across policies, and `deny` among them leaves nothing else.
-//! - What cannot be evaluated refuses: a template that cannot be rendered never widens what a caller
-//!   may do.
+//! - Access is denied by default, and exactly one merged rule decides.
+//! - An exact rule precedes wildcard rules, which follow Vault's five priority rules
+//!   (`pattern.rs`). Rules with the same pattern are merged, and `deny` overrides the others.
+//! - A template that cannot be rendered never widens access.
 //! - A decision's work is bounded by the path, not by the number of rules (`trie.rs`).
 //!
-//! It reads no clock and no storage and knows no token: who calls it hands in the parsed policies,
-//! the caller's identity and the time. It must see the canonical path, the same one that routing,
-//! audit and storage see, and the same parameters that the handler will see.
+//! The crate uses no clock, storage or tokens. The caller must pass the canonical path and the same
+//! parameters that the handler receives.
 
-// The order to read in.
+// In reading order.
 mod parse;
 mod policy;
 
@@ -24,7 +21,7 @@ mod decision;
 mod explain;
 mod lint;
 
-// What the above stands on.
+// Building blocks.
 mod capability;
 mod conditions;
 pub mod fold;
@@ -56,7 +53,7 @@ pub use pattern::Pattern;
 pub use policy::{Policy, Position};
 
 #[cfg(test)]
-use self::{explain::Loss, lint::Doubt};
+use self::{explain::Loss, lint::WarningKind};
 
 /// The maximum size of a policy document.
 pub const TEXT_BYTES_MAX: usize = 512 << 10;

@@ -1,4 +1,4 @@
-//! What is legal in a policy and yet hardly meant.
+//! Warnings about valid rules that are probably mistakes.
 
 use std::collections::BTreeMap;
 
@@ -8,28 +8,24 @@ use crate::policy::{Policy, Position, Rule, RulePath};
 use crate::template;
 use crate::trie::{Rank, Trie};
 
-/// What a KV v2 engine reads beside the secret itself.
+/// The top-level parameters of a KV v2 request.
 const KV_FIELDS: [&str; 4] = ["data", "options", "version", "*"];
 
-/// So many of one rule are told of: each warning repeats the path.
+/// The limit per rule, because each warning repeats the path.
 const UNKNOWN_SELECTORS_MAX: usize = 4;
 
-/// A doubtful rule.
+/// A rule that is probably a mistake.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{position}: path {path:?}: {doubt}")]
+#[error("{position}: path {path:?}: {kind}")]
 pub struct Warning {
-    /// Where the rule begins.
     pub(crate) position: Position,
-    /// Its path.
     pub(crate) path: String,
-    /// What is doubtful.
-    pub(crate) doubt: Doubt,
+    pub(crate) kind: WarningKind,
 }
 
-/// What is doubtful about a rule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Doubt {
-    /// A wider rule that goes first covers it.
+pub(crate) enum WarningKind {
+    /// A wider rule with higher priority shadows it.
     #[error("never applies, because {0:?} has priority and covers all its paths; narrow that rule")]
     Unreachable(String),
     /// `*` elsewhere than at the end.
@@ -46,20 +42,20 @@ pub(crate) enum Doubt {
     DenyHidesOthers,
     /// No capability.
     #[error("grants nothing and shadows broader rules; add capabilities or 'deny'")]
-    GivesNothing,
+    GrantsNothing,
     /// A slash at the end that only LIST and SCAN have.
     #[error("a trailing slash matches only LIST and SCAN; remove it, or grant 'list'")]
     SlashWithoutList,
     /// Parameter rules that look at the wrong level.
     #[error("parameter rules see 'data' and 'options' of KV v2, not the fields inside 'data'")]
     KvParameters,
-    /// A template that nobody has a value for.
+    /// A template selector that never resolves.
     #[error("unknown template parameter '{0}'")]
     UnknownSelector(String),
 }
 
 impl Policy {
-    /// Everything doubtful, in the order of the text.
+    /// All warnings, in source order.
     pub fn warnings(&self) -> Vec<Warning> {
         let mut found = self.unreachable();
         found.extend(self.duplicates());
@@ -70,26 +66,26 @@ impl Policy {
                 RulePath::Template(template) => {
                     let unknown = template.selectors().filter(|name| !template::is_known(name));
                     let unknown = unknown.take(UNKNOWN_SELECTORS_MAX);
-                    doubts.extend(unknown.map(|name| Doubt::UnknownSelector(name.into())));
+                    doubts.extend(unknown.map(|name| WarningKind::UnknownSelector(name.into())));
                 }
             }
             if rule.deny_hides_others {
-                doubts.push(Doubt::DenyHidesOthers);
+                doubts.push(WarningKind::DenyHidesOthers);
             }
             if rule.grant.capabilities.is_empty() {
-                doubts.push(Doubt::GivesNothing);
+                doubts.push(WarningKind::GrantsNothing);
             }
             if looks_inside_kv_data(rule) {
-                doubts.push(Doubt::KvParameters);
+                doubts.push(WarningKind::KvParameters);
             }
-            found.extend(doubts.into_iter().map(|doubt| warning(rule, doubt)));
+            found.extend(doubts.into_iter().map(|kind| warning(rule, kind)));
         }
         found.sort_by_key(|warning| warning.position);
         found
     }
 
-    /// Only a rule with a `+` can be covered by one that goes first. To see whether one covers it,
-    /// its own text is looked up, in which `+` is a segment that only `+` and `*` match.
+    /// Only a `+` rule can be shadowed. Its text is looked up as a path, whose `+` segments only
+    /// wildcards match.
     fn unreachable(&self) -> Vec<Warning> {
         let mut ranked: Vec<(&Pattern, &Rule)> =
             self.plain().filter(|(pattern, _)| !pattern.is_exact()).collect();
@@ -104,7 +100,7 @@ impl Policy {
             .filter(|(pattern, _)| pattern.has_wildcard())
             .filter_map(|(pattern, rule)| {
                 let by = first(pattern).filter(|by| by != pattern && by.covers(pattern))?;
-                Some(warning(rule, Doubt::Unreachable(by.text())))
+                Some(warning(rule, WarningKind::Unreachable(by.text())))
             })
             .collect()
     }
@@ -115,7 +111,7 @@ impl Policy {
         for rule in &self.rules {
             let known = *first.entry(rule.path.text()).or_insert(rule.position);
             if known != rule.position {
-                found.push(warning(rule, Doubt::Duplicate(known)));
+                found.push(warning(rule, WarningKind::Duplicate(known)));
             }
         }
         found
@@ -129,19 +125,19 @@ impl Policy {
     }
 }
 
-fn doubts_of_pattern(pattern: &Pattern, rule: &Rule) -> Vec<Doubt> {
+fn doubts_of_pattern(pattern: &Pattern, rule: &Rule) -> Vec<WarningKind> {
     let mut doubts = Vec::new();
     if pattern.literal().contains('*') {
-        doubts.push(Doubt::LiteralStar);
+        doubts.push(WarningKind::LiteralStar);
     }
     if pattern.literal().split('/').any(|segment| segment != "+" && segment.contains('+')) {
-        doubts.push(Doubt::LiteralPlus);
+        doubts.push(WarningKind::LiteralPlus);
     }
     let capabilities = rule.grant.capabilities;
     let lists = [Capability::List, Capability::Scan].iter().any(|c| capabilities.contains(*c));
     if !pattern.is_glob() && pattern.literal().ends_with('/') && capabilities.grants_any() && !lists
     {
-        doubts.push(Doubt::SlashWithoutList);
+        doubts.push(WarningKind::SlashWithoutList);
     }
     doubts
 }
@@ -156,6 +152,6 @@ fn looks_inside_kv_data(rule: &Rule) -> bool {
         && names.any(|name| !KV_FIELDS.contains(&name))
 }
 
-fn warning(rule: &Rule, doubt: Doubt) -> Warning {
-    Warning { position: rule.position, path: rule.path.text(), doubt }
+fn warning(rule: &Rule, kind: WarningKind) -> Warning {
+    Warning { position: rule.position, path: rule.path.text(), kind }
 }

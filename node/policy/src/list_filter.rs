@@ -1,5 +1,5 @@
-//! `list_scan_response_keys_filter_path`: which path a caller must be able to read, or of a directory
-//! to list, for a name to appear in the answer to a LIST or SCAN.
+//! `list_scan_response_keys_filter_path`: a key is listed only if the caller can read the rendered
+//! path, or list it if the key is a directory.
 
 /// A path made of text, `{{ .path }}` (the path that was listed) and `{{ .key }}` (the name).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,13 +14,12 @@ enum Part {
     Key,
 }
 
-/// Why a text is no filter.
+/// An invalid filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ListFilterError {
-    /// Braces without a partner.
     #[error("unable to compile template: unbalanced '{{{{' and '}}}}'; write each as a pair")]
     Unbalanced,
-    /// Something between the braces that nothing is known about.
+    /// An unknown placeholder.
     #[error("unable to compile template: only {{{{ .path }}}} and {{{{ .key }}}} are supported")]
     Unknown,
     /// Every name would lead to the same path.
@@ -29,7 +28,7 @@ pub(crate) enum ListFilterError {
 }
 
 impl ListFilter {
-    /// The text of each part; empty where it is filled in.
+    /// The literal parts; placeholders are empty.
     pub(crate) fn parts(&self) -> impl Iterator<Item = &str> {
         self.parts.iter().map(|part| match part {
             Part::Text(text) => &**text,
@@ -37,10 +36,10 @@ impl ListFilter {
         })
     }
 
-    /// Takes the text of a policy.
+    /// Parses a filter.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The syntax is invalid, or `{{ .key }}` is missing.
     pub(crate) fn new(text: &str) -> Result<Self, ListFilterError> {
         let mut parts = Vec::new();
         let mut rest = text;
@@ -67,7 +66,7 @@ impl ListFilter {
         Ok(Self { parts })
     }
 
-    /// The path to look at for `key` in the answer to a LIST of `path`.
+    /// Renders the path to check for `key` in a LIST of `path`.
     pub fn path_for(&self, path: &str, key: &str) -> String {
         let mut made = String::new();
         for part in &self.parts {

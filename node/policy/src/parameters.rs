@@ -1,4 +1,4 @@
-//! `allowed_parameters` and `denied_parameters`: which names, with which values.
+//! `allowed_parameters` and `denied_parameters`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,19 +9,17 @@ use serde_json::Value;
 
 use crate::fold::one_sigma;
 
-/// Names of parameters, in lower case, each with the values it is about. No values stands for any
-/// value; the name `*` for any name.
+/// Values by lower-case parameter name. An empty list matches any value.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct ParameterRules(BTreeMap<String, Vec<Value>>);
 
-/// The name that stands for every name.
+/// Matches any parameter name.
 const ANY: &str = "*";
 
-/// Parts of a value that are compared with what is denied, each with every listed value.
+/// The maximum number of list elements compared with denied values.
 const PARTS_MAX: usize = 4_096;
 
 impl ParameterRules {
-    /// Adds `values` for `name`.
     pub(crate) fn add(&mut self, name: &str, values: &[Value]) {
         let any = values.is_empty();
         let known = self.0.get_mut(&name.to_lowercase());
@@ -32,14 +30,12 @@ impl ParameterRules {
         }
     }
 
-    /// Adds everything in `other`.
     pub(crate) fn merge(&mut self, other: &Self) {
         for (name, values) in &other.0 {
             self.add(name, values);
         }
     }
 
-    /// Whether nothing is said.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -90,7 +86,6 @@ impl ParameterRules {
 /// Whether a parameter is permitted.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Permitted<'a> {
-    /// It is.
     Yes,
     /// Not with this value.
     ValueMissing(&'a str),
@@ -98,8 +93,8 @@ pub(crate) enum Permitted<'a> {
     NameMissing,
 }
 
-/// Whether `value` is listed, or all of its parts are. Handlers take a list as an array or as one
-/// string with commas, so both are looked into. A list without parts has none that is listed.
+/// Whether `value` or all its elements are listed. A list is an array or a comma-separated string,
+/// and an empty one has no listed element.
 fn every_part_in(value: &Value, values: &[Value]) -> bool {
     is_in(value, values)
         || match value {
@@ -111,8 +106,7 @@ fn every_part_in(value: &Value, values: &[Value]) -> bool {
         }
 }
 
-/// Whether `value` may mean what is listed, or one of its parts may: nothing forbidden hides in a list. A list
-/// that is too long to look through counts as forbidden.
+/// Whether `value` or any element may equal a listed value. An oversized list counts as a match.
 fn any_part_in(value: &Value, values: &[Value]) -> bool {
     let is_meant = |value: &Value| values.iter().any(|listed| may_mean(listed, value));
     let wholes = std::iter::once(value).chain(value.as_array().into_iter().flatten());
@@ -121,8 +115,8 @@ fn any_part_in(value: &Value, values: &[Value]) -> bool {
     all.by_ref().take(PARTS_MAX).any(|part| is_meant(&part)) || all.next().is_some()
 }
 
-/// Whether a handler may take `value` for `listed`. Handlers fold names, and read `"t"` as `true`, `"07"` as 7
-/// and `"1m"` as 60, and `null` as an empty list: what is forbidden is so in every spelling.
+/// Whether a handler might parse `value` as `listed`. Handlers fold names, and read `"t"` as
+/// `true`, `"07"` as 7, `"1m"` as 60 and `null` as an empty list.
 fn may_mean(listed: &Value, value: &Value) -> bool {
     fn read_alike<T: DeserializeOwned + PartialEq>(one: &Value, other: &Value) -> bool {
         T::deserialize(one).is_ok_and(|one| T::deserialize(other).is_ok_and(|other| one == other))
@@ -162,14 +156,14 @@ fn is_in(value: &Value, values: &[Value]) -> bool {
     }
 }
 
-/// No `*` stands for a comma: `dev-*` would let `dev-a,admin` through, which handlers take for two names.
+/// `*` never matches a comma, or `dev-*` would allow the list `dev-a,admin`.
 fn text_is_in(text: &str, values: &[Value]) -> bool {
     let commas = |text: &str| text.matches(',').count();
     let mut globs = values.iter().filter_map(Value::as_str);
     globs.any(|glob| glob_matches(glob, text) && commas(glob) == commas(text))
 }
 
-/// A `*` in front and one at the end stand for anything; a lone `*` is only itself.
+/// A leading or trailing `*` matches anything; a lone `*` is literal.
 fn glob_matches(glob: &str, text: &str) -> bool {
     if glob.len() < 2 {
         return glob == text;

@@ -1,7 +1,6 @@
-//! The text of a policy, HCL or JSON.
+//! Parses policies in HCL or JSON.
 //!
-//! Everything that is not understood is an error, a key written twice among it: a rule that says
-//! something other than its author thinks must not be stored.
+//! Unknown and duplicate keys are errors, so that a mistyped rule is never stored.
 
 mod conditions;
 
@@ -22,10 +21,9 @@ use crate::template::Template;
 /// The deepest value in a list of parameters.
 const VALUE_DEPTH_MAX: usize = 32;
 
-/// Wrong keys that one error names.
+/// The maximum number of invalid keys reported in one error.
 const WRONG_KEYS_MAX: usize = 16;
 
-/// What a rule may say.
 const RULE_KEYS: [&str; 14] = [
     "conditions",
     "control_group",
@@ -43,7 +41,7 @@ const RULE_KEYS: [&str; 14] = [
     "subscribe_event_types",
 ];
 
-/// What is wrong with a policy. It repeats parts of the policy's text, which is no secret.
+/// An invalid policy. The message quotes the policy, which is not secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("failed to parse policy: {message}")]
 pub struct PolicyError {
@@ -53,10 +51,10 @@ pub struct PolicyError {
 type Result<T> = std::result::Result<T, PolicyError>;
 
 impl Policy {
-    /// Parses the text that is to be stored as `name`. A `name` in the text says nothing.
+    /// Parses the policy `name`. A `name` key in the document is ignored.
     ///
     /// # Errors
-    /// What is wrong, and where.
+    /// The document is invalid; the error includes the position.
     pub fn parse(name: &str, text: &str) -> Result<Self> {
         if name == ROOT {
             return Err(error("the 'root' policy is reserved; choose another name"));
@@ -83,15 +81,14 @@ impl Policy {
     }
 }
 
-/// `path "a" { … }`, and what it is in JSON.
+/// `path "a" { … }`, or its JSON equivalent.
 struct Stanza<'a> {
     path: &'a str,
     position: Position,
     body: &'a Body,
 }
 
-/// The rules in one `path`: one in HCL, one for each member of the object in JSON, where objects may
-/// stand in lists, too.
+/// The rules of a `path` item: one in HCL, and one per object member in JSON.
 fn stanzas(item: &Item) -> Result<Vec<Stanza<'_>>> {
     match (item.keys.as_slice(), &item.value) {
         ([_, path], value) => {
@@ -152,7 +149,7 @@ fn rule(stanza: &Stanza<'_>) -> Result<Rule> {
     Ok(Rule { path: rule_path, position, grant, deny_hides_others, expires_ms })
 }
 
-/// A rule while it is read.
+/// A partially parsed rule.
 #[derive(Default)]
 struct Draft {
     words: Vec<Capability>,
@@ -182,7 +179,7 @@ impl Draft {
             "control_group" => grant.conditions.push(conditions::control_group(field)?.into()),
             "min_wrapping_ttl" => grant.wrap_ttl_ms_min = duration_ms(field)?,
             "max_wrapping_ttl" => grant.wrap_ttl_ms_max = duration_ms(field)?,
-            "pagination_limit" => grant.page_max = whole(field)?,
+            "pagination_limit" => grant.page_max = integer(field)?,
             "expiration" => self.expires_ms = Some(time_ms(field)?),
             "list_scan_response_keys_filter_path" => {
                 let filter = ListFilter::new(string(field)?);
@@ -195,7 +192,7 @@ impl Draft {
         Ok(())
     }
 
-    /// The grant, and whether `deny` stood beside others. One that denies has no conditions.
+    /// Returns the grant, and whether `deny` overrides other capabilities in it.
     fn finish(&mut self, position: Position) -> Result<(Grant, bool)> {
         let denies = self.words.contains(&Capability::Deny);
         let hides = denies && self.words.iter().any(|word| *word != Capability::Deny);
@@ -223,7 +220,7 @@ impl Draft {
     }
 }
 
-/// What `policy = "…"` stood for before there were capabilities.
+/// Expands the legacy `policy = "…"` form.
 fn old_style(field: &Item) -> Result<Vec<Capability>> {
     use Capability::{Create, Delete, Deny, List, Read, Sudo, Update};
     Ok(match string(field)? {
@@ -307,8 +304,8 @@ fn strings(field: &Item) -> Result<Vec<(&str, Position)>> {
         .collect()
 }
 
-/// A whole number; `None` for 0, which sets no limit.
-fn whole(field: &Item) -> Result<Option<u64>> {
+/// An integer; `None` for 0, which sets no limit.
+fn integer(field: &Item) -> Result<Option<u64>> {
     let text = match (&field.value, field.keys.as_slice()) {
         (Value::Number(number), [_]) => number.as_str(),
         (Value::String(text), [_]) => text,

@@ -6,26 +6,25 @@ use conclave_mount::path::{PATH_BYTES_MAX, is_plain};
 
 use crate::fold;
 
-/// The segment of a pattern that stands for any one segment of a path.
+/// Matches any one path segment.
 pub(crate) const ANY_SEGMENT: &str = "+";
 
-/// Which paths a rule is about.
+/// The path pattern of a rule.
 ///
-/// `*` counts only as the last character and stands for any rest. `+` counts only as a whole segment
-/// and stands for any one segment, an empty one too: that is how `a/+` covers the LIST of `a/`.
-/// Everywhere else both are ordinary characters.
+/// A final `*` matches any suffix. A `+` segment matches any one segment, even an empty one, so
+/// `a/+` covers a LIST of `a/`. Elsewhere both are literal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pattern {
     /// Without the `*` at the end.
     literal: Box<str>,
-    /// Whether a `*` stood at the end.
+    /// Whether the pattern ends in `*`.
     glob: bool,
     /// Whether a segment begins with `+`. Such a pattern never counts as exact, even where the
     /// segment is longer than the `+` and therefore literal.
     wildcard: bool,
 }
 
-/// Why a text is no pattern.
+/// An invalid pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PatternError {
     /// `+*`.
@@ -40,24 +39,23 @@ pub(crate) enum PatternError {
 /// documented rules, in their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Precedence<'a> {
-    /// Where the first `+` or the final `*` stands: the later, the better.
+    /// The offset of the first wildcard; later is better.
     pub(crate) first_wildcard: usize,
-    /// Not to end in `*` is better.
+    /// No final `*` is better.
     pub(crate) whole: bool,
     /// Fewer `+` segments are better.
     pub(crate) segments: Reverse<usize>,
     /// Longer is better.
     pub(crate) length: usize,
-    /// What sorts later is better.
+    /// Lexicographically greater is better.
     pub(crate) text: &'a str,
 }
 
 impl Pattern {
-    /// Takes the path of a rule as written. One slash in front is dropped: paths begin after the
-    /// API's own.
+    /// Parses a rule's path, ignoring one leading slash.
     ///
     /// # Errors
-    /// Which rule it breaks.
+    /// The pattern contains `+*` or is too long.
     pub(crate) fn new(text: &str) -> Result<Self, PatternError> {
         if text.contains("+*") {
             return Err(PatternError::PlusGlob);
@@ -69,8 +67,7 @@ impl Pattern {
         Ok(pattern)
     }
 
-    /// Takes a part or another spelling of a path that was accepted. In lower case that may be longer than any
-    /// that is.
+    /// Derives a pattern from validated text. Case folding may take it beyond the length limit.
     pub(crate) fn derived(text: &str) -> Self {
         let text = &*fold::fold_path(text.strip_prefix('/').unwrap_or(text));
         let (literal, glob) = match text.strip_suffix('*') {
@@ -81,12 +78,12 @@ impl Pattern {
         Self { literal: literal.into(), glob, wildcard }
     }
 
-    /// The same with a `*` at its end.
+    /// Appends `*`.
     pub(crate) fn into_glob(self) -> Self {
         Self { glob: true, ..self }
     }
 
-    /// As a policy writes it.
+    /// The pattern in policy syntax.
     pub(crate) fn text(&self) -> String {
         [&*self.literal, if self.glob { "*" } else { "" }].concat()
     }
@@ -123,8 +120,7 @@ impl Pattern {
         }
     }
 
-    /// Whether `path` is one of its paths. The compiled matcher does not use this; explanations and
-    /// warnings do, which look at every rule.
+    /// Whether `path` matches. Used for explanations and warnings; decisions use the trie.
     pub(crate) fn matches(&self, path: &str) -> bool {
         if !self.wildcard {
             return if self.glob {
@@ -149,13 +145,13 @@ impl Pattern {
         rest.is_none()
     }
 
-    /// Whether every path of `other` is one of its own, too.
+    /// Whether this matches every path that `other` matches.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         (self.glob || !other.glob) && self.matches(&other.literal)
     }
 }
 
-/// The segment that `path` begins with, and what follows its slash, if it has one.
+/// Splits at the first slash.
 pub(crate) fn first_segment(path: &str) -> (&str, Option<&str>) {
     match path.bytes().position(|byte| byte == b'/') {
         Some(end) => (&path[..end], Some(&path[end + 1..])),

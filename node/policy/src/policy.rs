@@ -1,4 +1,4 @@
-//! A policy as it was written: its rules in order, each with the place where it stands.
+//! A parsed policy: its rules in source order, with their positions.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,10 +7,9 @@ use crate::grant::Grant;
 use crate::pattern::Pattern;
 use crate::template::{self, Template};
 
-/// The name of the policy that may do everything. It has no text.
+/// The name of the built-in policy that allows everything.
 pub(crate) const ROOT: &str = "root";
 
-/// The most rules in one policy.
 pub(crate) const RULES_MAX: usize = 20_000;
 
 /// A parsed policy.
@@ -23,15 +22,12 @@ pub struct Policy {
 /// One `path "…" { … }`.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Rule {
-    /// What it is about.
     pub(crate) path: RulePath,
-    /// Where it begins.
     pub(crate) position: Position,
-    /// What it gives.
     pub(crate) grant: Grant,
-    /// Whether `deny` stood beside other capabilities, which it leaves without effect.
+    /// Whether `deny` overrides other capabilities of this rule.
     pub(crate) deny_hides_others: bool,
-    /// From when on it says nothing, in milliseconds since the epoch.
+    /// The expiry time, in Unix milliseconds.
     pub(crate) expires_ms: Option<u64>,
 }
 
@@ -40,16 +36,16 @@ pub(crate) struct Rule {
 pub(crate) enum RulePath {
     /// The same for every caller.
     Plain(Pattern),
-    /// Made for each caller.
+    /// Rendered for each caller.
     Template(Template),
 }
 
-/// A place in a policy's text; both count from 1.
+/// A one-based position in a policy document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub struct Position {
     /// The line.
     pub line: u32,
-    /// The character in it.
+    /// The column, in characters.
     pub column: u32,
 }
 
@@ -60,12 +56,12 @@ impl fmt::Display for Position {
 }
 
 impl Policy {
-    /// The policy that may do everything.
+    /// The policy that allows everything.
     pub fn root() -> Self {
         Self { name: ROOT.into(), rules: Vec::new() }
     }
 
-    /// The same, saying nothing from `end_ms` on.
+    /// Makes every rule expire by `end_ms`.
     pub fn expiring_at(mut self, end_ms: u64) -> Self {
         for rule in &mut self.rules {
             rule.expires_ms = Some(rule.expires_ms.map_or(end_ms, |own_ms| own_ms.min(end_ms)));
@@ -73,8 +69,8 @@ impl Policy {
         self
     }
 
-    /// The same without capabilities: its rules still deny, set conditions, and go before wider ones. Nothing
-    /// is left that would widen another policy's rule for the same path.
+    /// Removes all capabilities. The rules still deny, constrain and shadow wider rules, but cannot
+    /// widen another policy's rule for the same path.
     pub fn without_capabilities(mut self) -> Self {
         for rule in self.rules.iter_mut().filter(|rule| !rule.grant.denies()) {
             rule.grant = std::mem::take(&mut rule.grant).into_conditions();
@@ -87,27 +83,27 @@ impl Policy {
         self.rules.iter().any(|rule| !rule.grant.conditions.is_empty())
     }
 
-    /// Whether a path in it depends on who asks.
+    /// Whether any path depends on the caller's identity.
     pub fn is_templated(&self) -> bool {
         self.rules.iter().any(|rule| matches!(rule.path, RulePath::Template(_)))
     }
 
-    /// Whether a path in it depends on what an auth method tells of the caller at a login.
+    /// Whether any path depends on values that an auth method sets at login.
     pub fn depends_on_logins(&self) -> bool {
         self.rules.iter().any(|rule| match &rule.path {
             RulePath::Plain(_) => false,
-            RulePath::Template(path) => path.selectors().any(template::is_told_at_logins),
+            RulePath::Template(path) => path.selectors().any(template::is_set_at_login),
         })
     }
 
-    /// Parsing refuses the name, so only [`Policy::root`] makes one that is it.
+    /// The parser rejects this name, so only [`Policy::root`] has it.
     pub(crate) fn is_root(&self) -> bool {
         &*self.name == ROOT
     }
 }
 
 impl RulePath {
-    /// As the policy has it.
+    /// The source text.
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Plain(pattern) => pattern.text(),

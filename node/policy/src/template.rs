@@ -1,8 +1,6 @@
-//! Paths with values of the caller's identity in them: `kv/{{identity.entity.id}}/*`.
+//! Templated paths, such as `kv/{{identity.entity.id}}/*`.
 //!
-//! A template fails closed. A value may fill its place and do nothing else: what could widen the
-//! rule, add segments to it or be read in two ways is refused, and the caller of [`Template::render`]
-//! decides what a rule that cannot be rendered costs.
+//! Rendering fails if a value is ambiguous, adds segments or could widen the rule.
 
 use conclave_mount::path::is_plain;
 
@@ -10,7 +8,7 @@ use crate::decision::TemplateFault;
 use crate::identity::IdentityView;
 use crate::pattern::{Pattern, PatternError};
 
-/// The path of a rule, with places for values.
+/// A path with placeholders.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Template {
     text: Box<str>,
@@ -23,25 +21,24 @@ enum Part {
     Value(Box<str>),
 }
 
-/// Why a text is no template.
+/// An invalid template.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TemplateError {
-    /// Braces without a partner.
     #[error(
         "failed to validate policy templating: unbalanced templating characters; write each \
          '{{{{' with its '}}}}'"
     )]
     Unbalanced,
-    /// The text around the values breaks a rule of patterns.
+    /// The literal text is not a valid pattern.
     #[error(transparent)]
     Pattern(#[from] PatternError),
 }
 
 impl Template {
-    /// Takes the path of a rule; `None` where it has no place for a value.
+    /// Parses a rule's path; `None` if it has no placeholder.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The braces are unbalanced or the pattern is invalid.
     pub(crate) fn new(text: &str) -> Result<Option<Self>, TemplateError> {
         let text = text.strip_prefix('/').unwrap_or(text);
         let mut pieces = text.split("{{");
@@ -66,12 +63,11 @@ impl Template {
         Ok(Some(template))
     }
 
-    /// As the policy has it.
+    /// The source text.
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
 
-    /// What it names.
     pub(crate) fn selectors(&self) -> impl Iterator<Item = &str> {
         self.parts.iter().filter_map(|part| match part {
             Part::Value(selector) => Some(&**selector),
@@ -82,7 +78,7 @@ impl Template {
     /// The pattern for one caller.
     ///
     /// # Errors
-    /// Why there is none.
+    /// A value is missing or has a forbidden character.
     pub(crate) fn render(&self, caller: Option<&IdentityView>) -> Result<Pattern, TemplateFault> {
         let text = self.filled(|selector| {
             let value = caller.and_then(|caller| caller.value(selector));
@@ -92,7 +88,7 @@ impl Template {
         Pattern::new(&text).map_err(|_| TemplateFault::Forbidden)
     }
 
-    /// What every path begins with that the rule could be about, whatever the values are.
+    /// The prefix common to every possible rendering.
     pub(crate) fn certain_prefix(&self) -> &str {
         let before = self.text.split("{{").next().unwrap_or_default();
         before.split('+').next().unwrap_or_default()
@@ -113,12 +109,12 @@ impl Template {
     }
 }
 
-/// Whether a value can only ever stand for itself, inside one segment.
+/// Whether a value is a literal within one path segment.
 fn fits_a_path(value: &str) -> bool {
     !value.contains(['*', '+', '/', '{', '}']) && !matches!(value, "." | "..") && is_plain(value)
 }
 
-/// Whether templates know `selector`, were the caller to have everything.
+/// Whether `selector` is valid.
 pub(crate) fn is_known(selector: &str) -> bool {
     let leaf = |rest: &str, more: &[&str]| {
         matches!(rest, "id" | "name")
@@ -138,8 +134,8 @@ pub(crate) fn is_known(selector: &str) -> bool {
     rest.and_then(|rest| rest.split_once('.')).is_some_and(|(_, rest)| leaf(rest, &["metadata."]))
 }
 
-/// Whether it is for auth methods to say what `selector` stands for, at each login anew.
-pub(crate) fn is_told_at_logins(selector: &str) -> bool {
+/// Whether auth methods set the selector's value at each login.
+pub(crate) fn is_set_at_login(selector: &str) -> bool {
     let alias = selector.strip_prefix("identity.entity.aliases.");
     let field = alias.and_then(|alias| alias.split_once('.'));
     field.is_some_and(|(_, field)| field.starts_with("metadata."))

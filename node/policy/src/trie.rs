@@ -1,11 +1,9 @@
 //! The compiled matcher: a tree over the segments of patterns, in which `+` is a branch of its own.
 //!
-//! There is a node where patterns part or one ends, and so at most two for each pattern. A walk takes at
-//! most one step for each segment of the path. A step is one look into a hash table, however many patterns
-//! part there, and one more for each length of a stem (`app-*`) that could win. The walk remembers the `+`
-//! branches that it passes, and searches them afterwards, deepest first. Every node knows the best rank
-//! below it, so a branch that cannot win is left at its first node; that makes the search about as short,
-//! and never longer than looking at every rule with a `+` that begins like the path.
+//! Nodes exist only where patterns branch or end, so there are at most two per pattern. Each path
+//! segment costs one hash lookup, plus one per length of a stem (`app-*`) that could win. The `+`
+//! branches are searched afterwards, deepest first. Each node stores the best rank below it, which
+//! prunes branches that cannot win.
 
 use std::cmp::Reverse;
 
@@ -31,11 +29,11 @@ const ROOT: NodeId = 0;
 /// The patterns that begin with the same segments.
 #[derive(Debug, Default)]
 struct Node {
-    /// The segments between the one that leads from the parent and this node, each with a slash behind it.
+    /// The compressed segments after the edge from the parent, each with a trailing slash.
     run: Box<str>,
-    /// What follows a segment of this text.
+    /// The children for literal segments.
     children: HashMap<Box<str>, NodeId>,
-    /// What follows one segment, whichever it is.
+    /// The child for `+`.
     plus: Option<NodeId>,
     /// The pattern that ends here.
     whole: Option<Rank>,
@@ -45,28 +43,28 @@ struct Node {
     globs: Globs,
     /// The best rank here and below.
     best: Option<Rank>,
-    /// Whether the rule of a pattern that ends here or below gives anything.
-    gives: bool,
-    /// The same without the one that ends here.
-    gives_below: bool,
+    /// Whether a rule at or below this node grants anything.
+    grants: bool,
+    /// Whether a rule strictly below this node grants anything.
+    grants_below: bool,
 }
 
-/// Patterns that differ only in their stem: what stands between the last slash and the `*`.
+/// Patterns that differ only in their stem, the text between the last slash and `*`.
 #[derive(Debug, Default)]
 struct Globs {
     by_stem: HashMap<Box<str>, Rank>,
-    /// Each length that a stem has, the longest first, and the best rank among the stems so long.
+    /// The best rank for each stem length, longest first.
     lengths: Vec<(usize, Rank)>,
 }
 
-/// How a path stands to a node.
+/// Where a path ends relative to a node.
 #[derive(Clone, Copy)]
 enum Reach<'p> {
     /// It ends within the node's run.
     Short,
     /// It ends at the node.
     End,
-    /// It goes on with this segment, and what follows that one's slash, if it has one.
+    /// It continues with this segment and remainder.
     Beyond(&'p str, Option<&'p str>),
 }
 
@@ -75,19 +73,19 @@ impl Trie {
         Self { nodes: vec![Node::default()] }
     }
 
-    /// Adds `pattern`, whose rule `gives` something or does not.
-    pub(crate) fn insert(&mut self, pattern: &Pattern, rank: Rank, gives: bool) {
+    /// Adds a pattern, noting whether its rule grants anything.
+    pub(crate) fn insert(&mut self, pattern: &Pattern, rank: Rank, grants: bool) {
         let mut segments = pattern.literal().split('/');
         let stem = if pattern.is_glob() { segments.next_back() } else { None };
         let whole: String = segments.flat_map(|segment| [segment, "/"]).collect();
         let (mut at, mut rest) = (ROOT, whole.as_str());
         while let Some((segment, after)) = rest.split_once('/') {
-            self.nodes[at].pass(rank, gives, true);
+            self.nodes[at].pass(rank, grants, true);
             at = self.descend(at, segment, after);
             rest = &after[self.nodes[at].run.len()..];
         }
         let end = &mut self.nodes[at];
-        end.pass(rank, gives, stem.is_some());
+        end.pass(rank, grants, stem.is_some());
         match stem {
             None => end.whole = end.whole.max(Some(rank)),
             Some("") => end.any_rest = end.any_rest.max(Some(rank)),
@@ -109,24 +107,23 @@ impl Trie {
         best
     }
 
-    /// Whether a rule that gives anything is about paths in `directory`, which is empty or ends in a
-    /// slash, or further down. A `*` above the directory does not count.
-    pub(crate) fn gives_below(&self, directory: &str) -> bool {
-        let Some(path) = directory.strip_suffix('/') else { return self.nodes[ROOT].gives_below };
-        let mut gives = false;
+    /// Whether a rule grants anything below `directory`, which is empty or ends in a slash. A `*`
+    /// above the directory does not count.
+    pub(crate) fn grants_below(&self, directory: &str) -> bool {
+        let Some(path) = directory.strip_suffix('/') else { return self.nodes[ROOT].grants_below };
+        let mut grants = false;
         self.search(path, |node, reach| {
-            gives |= match reach {
-                Reach::Short => node.gives,
-                Reach::End => node.gives_below,
+            grants |= match reach {
+                Reach::Short => node.grants,
+                Reach::End => node.grants_below,
                 Reach::Beyond(..) => false,
             };
-            !gives && node.gives_below
+            !grants && node.grants_below
         });
-        gives
+        grants
     }
 
-    /// Shows `visit` each node that `path` leads to or towards. What lies below a node is left out unless
-    /// `visit` answers `true`.
+    /// Visits each node along `path`, descending only if `visit` returns `true`.
     fn search(&self, path: &str, mut visit: impl FnMut(&Node, Reach<'_>) -> bool) {
         let mut open = Vec::new();
         let mut next = Some((ROOT, Some(path)));
@@ -142,8 +139,7 @@ impl Trie {
         }
     }
 
-    /// The node that `segment` of a pattern leads to from `at`, made so that the segments `after` that one
-    /// begin with its run.
+    /// Finds or creates the child for `segment`, with a run that is a prefix of `after`.
     fn descend(&mut self, at: NodeId, segment: &str, after: &str) -> NodeId {
         let unused = self.nodes.len();
         let child = self.nodes[at].branch(segment, unused);
@@ -156,12 +152,13 @@ impl Trie {
         child
     }
 
-    /// Cuts a node's run after `bytes`, if it is longer; what stood at the node goes to a new one below.
+    /// Splits a node's run after `bytes`, moving its contents to a new child.
     fn split(&mut self, at: NodeId, bytes: usize) {
-        let Node { run, best, gives, .. } = &self.nodes[at];
+        let Node { run, best, grants, .. } = &self.nodes[at];
         let Some((segment, lower_run)) = run[bytes..].split_once('/') else { return };
-        let (best, gives, run, lower_run) = (*best, *gives, run[..bytes].into(), lower_run.into());
-        let mut upper = Node { run, best, gives, gives_below: gives, ..Node::default() };
+        let (best, grants, run, lower_run) =
+            (*best, *grants, run[..bytes].into(), lower_run.into());
+        let mut upper = Node { run, best, grants, grants_below: grants, ..Node::default() };
         upper.branch(segment, self.nodes.len());
         let lower = std::mem::replace(&mut self.nodes[at], upper);
         self.nodes.push(Node { run: lower_run, ..lower });
@@ -169,8 +166,7 @@ impl Trie {
 }
 
 impl Node {
-    /// How `rest` stands to it, which is what follows the segment that leads from the parent; `None` where
-    /// it parts from the run.
+    /// Matches `rest` against the run; `None` if they diverge.
     fn reach<'p>(&self, mut rest: Option<&'p str>) -> Option<Reach<'p>> {
         let mut run = &*self.run;
         while let (part, Some(later)) = first_segment(run) {
@@ -183,7 +179,7 @@ impl Node {
         Some(rest.map(first_segment).map_or(Reach::End, |(next, after)| Reach::Beyond(next, after)))
     }
 
-    /// The child that `segment` of a pattern leads to, which is `new` where there was none.
+    /// Returns the child for `segment`, inserting `new` if there is none.
     fn branch(&mut self, segment: &str, new: NodeId) -> NodeId {
         match segment {
             ANY_SEGMENT => *self.plus.get_or_insert(new),
@@ -191,11 +187,11 @@ impl Node {
         }
     }
 
-    /// Notes that a pattern ends here, or `goes_on`.
-    fn pass(&mut self, rank: Rank, gives: bool, goes_on: bool) {
+    /// Notes that a pattern ends here, or `continues`.
+    fn pass(&mut self, rank: Rank, grants: bool, continues: bool) {
         self.best = self.best.max(Some(rank));
-        self.gives |= gives;
-        self.gives_below |= gives && goes_on;
+        self.grants |= grants;
+        self.grants_below |= grants && continues;
     }
 }
 
@@ -284,7 +280,7 @@ mod tests {
             ("all/x/", false),
             ("bare/", false),
         ] {
-            assert_eq!(trie.gives_below(directory), expected, "{directory}");
+            assert_eq!(trie.grants_below(directory), expected, "{directory}");
         }
     }
 
@@ -315,8 +311,8 @@ mod tests {
                 let fits = |own| parts.next().is_some_and(|part| part == own || part == "+");
                 path.split('/').all(fits) && parts.next().is_some()
             };
-            let gives = ranked().skip(1).any(|(_, pattern)| lies_below(&pattern));
-            assert_eq!(trie.gives_below(&format!("{path}/")), gives);
+            let grants = ranked().skip(1).any(|(_, pattern)| lies_below(&pattern));
+            assert_eq!(trie.grants_below(&format!("{path}/")), grants);
         }
     }
 

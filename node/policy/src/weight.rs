@@ -1,4 +1,4 @@
-//! About how much memory compiled policies take, for whoever keeps them.
+//! Memory estimates for cache accounting.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use crate::grant::Grant;
 use crate::identity::IdentityView;
 
 impl Acl {
-    /// Its weight in bytes.
+    /// The approximate size in bytes.
     pub fn weight(&self) -> usize {
-        // A pattern stands in its rule, and again in the matcher.
+        // A pattern is stored in its rule and in the trie.
         let rule = |pattern: &str| RULE_BYTES + 2 * pattern.len();
         let merged = self.rules.iter().map(|merged| {
             let sources = merged.sources.len() * size_of::<Source>();
@@ -25,18 +25,18 @@ impl Acl {
 impl Grant {
     fn weight(&self) -> usize {
         let parameters = [&self.allowed, &self.denied].into_iter().map(|rules| {
-            of_map(rules.iter().map(|(name, values)| of_text(name) + of_values(values)))
+            of_map(rules.iter().map(|(name, values)| of_string(name) + of_values(values)))
         });
-        let filter = self.list_filter.iter().flat_map(|filter| filter.parts()).map(of_text);
+        let filter = self.list_filter.iter().flat_map(|filter| filter.parts()).map(of_string);
         let beside = self.beside.as_ref().map_or(0, |beside| size_of::<Self>() + beside.weight());
-        let required = of_map(self.required.iter().map(|name| of_text(name)));
+        let required = of_map(self.required.iter().map(|name| of_string(name)));
         let conditions = self.conditions.iter().map(|one| size_of_val(&**one) + one.weight);
         parameters.chain(filter).chain(conditions).sum::<usize>() + required + beside
     }
 }
 
 impl IdentityView {
-    /// Its weight in bytes.
+    /// The approximate size in bytes.
     pub fn weight(&self) -> usize {
         let aliases = self.aliases.iter().map(|(accessor, alias)| {
             of_strings(&[accessor, &alias.id, &alias.name])
@@ -51,20 +51,19 @@ impl IdentityView {
     }
 }
 
-/// The weight of these texts in bytes, each in a place of its own.
+/// The approximate size of separately allocated strings, in bytes.
 pub fn of_strings(texts: &[impl AsRef<str>]) -> usize {
-    texts.iter().map(|text| of_text(text.as_ref())).sum()
+    texts.iter().map(|text| of_string(text.as_ref())).sum()
 }
 
-fn of_text(text: &str) -> usize {
-    PLACE_BYTES + text.len()
+fn of_string(text: &str) -> usize {
+    ENTRY_BYTES + text.len()
 }
 
 fn of_metadata(metadata: &BTreeMap<String, String>) -> usize {
     of_map(metadata.iter().map(|(key, value)| of_strings(&[key, value])))
 }
 
-/// Of a map whose entries have these weights.
 fn of_map(entries: impl Iterator<Item = usize>) -> usize {
     entries.reduce(|sum, entry| sum + entry).map_or(0, |sum| MAP_BYTES + sum)
 }
@@ -76,19 +75,19 @@ fn of_values(values: &[Value]) -> usize {
 /// The parser bounds the depth.
 fn of_value(value: &Value) -> usize {
     match value {
-        Value::Null | Value::Bool(_) | Value::Number(_) => PLACE_BYTES,
-        Value::String(text) => of_text(text),
-        Value::Array(values) => PLACE_BYTES + of_values(values),
+        Value::Null | Value::Bool(_) | Value::Number(_) => ENTRY_BYTES,
+        Value::String(text) => of_string(text),
+        Value::Array(values) => ENTRY_BYTES + of_values(values),
         Value::Object(fields) => {
-            let fields = fields.iter().map(|(name, value)| of_text(name) + of_value(value));
-            PLACE_BYTES + of_map(fields)
+            let fields = fields.iter().map(|(name, value)| of_string(name) + of_value(value));
+            ENTRY_BYTES + of_map(fields)
         }
     }
 }
 
 /// A rule, and the two nodes of the matcher that it may need.
 const RULE_BYTES: usize = 768;
-/// The first node of a map, however little is in it.
+/// The minimum allocation of a map.
 const MAP_BYTES: usize = 640;
-/// What points to a text, with its share of the map or list that it stands in.
-const PLACE_BYTES: usize = 96;
+/// The overhead of one entry in a map or list.
+const ENTRY_BYTES: usize = 96;

@@ -3,9 +3,9 @@ use std::time::Duration;
 use super::*;
 
 fn begun() -> (Arc<Executor>, MemorySink, Audit) {
-    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
-    let audit = audit(&world, &sink, options("file/"));
-    (world, sink, audit)
+    let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
+    let audit = audit(&executor, &sink, options("file/"));
+    (executor, sink, audit)
 }
 
 fn device(audit: &Audit) -> Arc<Device> {
@@ -23,19 +23,19 @@ fn events(text: &str) -> Vec<serde_json::Value> {
 
 #[test]
 fn nothing_is_refused_where_nothing_is_logged() {
-    let world = Arc::new(Executor::default());
-    let audit = Audit::new(Vec::new(), world.ports());
-    assert_eq!(world.run(audit.request(&record("1"))), Ok(()));
+    let executor = Arc::new(Executor::default());
+    let audit = Audit::new(Vec::new(), executor.ports());
+    assert_eq!(executor.run(audit.request(&record("1"))), Ok(()));
     assert_eq!(audit.blocked_for(), None);
 }
 
 #[test]
 fn a_record_is_handed_over_before_its_request_goes_on_and_synced_soon() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
     assert_eq!(records(&sink.text()).len(), 1);
     assert_eq!(device(&audit).head().seq, 2);
-    world.sleep(Duration::from_millis(99));
+    executor.sleep(Duration::from_millis(99));
     assert!(sink.change(|memory| memory.syncs) >= 1);
     assert_eq!(device(&audit).durable_head(), device(&audit).head());
     assert_eq!(audit.durable_heads(), [("file/".to_owned(), device(&audit).head())]);
@@ -43,35 +43,36 @@ fn a_record_is_handed_over_before_its_request_goes_on_and_synced_soon() {
 
 #[test]
 fn an_idle_device_syncs_nothing() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
-    world.sleep(Duration::from_secs(60));
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
+    executor.sleep(Duration::from_secs(60));
     assert_eq!(sink.change(|memory| memory.syncs), 1);
 }
 
 #[test]
 fn with_sync_each_record_is_durable_first() {
-    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
-    let audit = audit(&world, &sink, DeviceOptions { sync: true, ..options("file/") });
-    world.run(audit.request(&record("1"))).unwrap();
+    let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
+    let audit = audit(&executor, &sink, DeviceOptions { sync: true, ..options("file/") });
+    executor.run(audit.request(&record("1"))).unwrap();
     assert_eq!(device(&audit).durable_head().seq, 2);
     sink.change(|memory| memory.sync_fails = true);
-    assert_eq!(world.run(audit.request(&record("2"))), Err(Blocked));
+    assert_eq!(executor.run(audit.request(&record("2"))), Err(Blocked));
     sink.change(|memory| memory.sync_fails = false);
-    world.sleep(Duration::from_secs(2));
-    world.run(audit.request(&record("3"))).unwrap();
+    executor.sleep(Duration::from_secs(2));
+    executor.run(audit.request(&record("3"))).unwrap();
     assert_eq!(events(&sink.text())[1]["event"], "sync_failed");
     assert_eq!(checked(&sink.text(), true).fault, None);
 }
 
 #[test]
 fn records_that_wait_together_are_written_together() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("0"))).unwrap();
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("0"))).unwrap();
     let before = sink.change(|memory| memory.appends);
     let ids: Vec<_> = (0..100).map(|id| id.to_string()).collect();
     let many = ids.iter().map(|id| record(id)).collect::<Vec<_>>();
-    let outcomes = world.run(futures::future::join_all(many.iter().map(|one| audit.request(one))));
+    let outcomes =
+        executor.run(futures::future::join_all(many.iter().map(|one| audit.request(one))));
     assert!(outcomes.iter().all(Result::is_ok));
     assert_eq!(sink.change(|memory| memory.appends) - before, 1);
     assert_eq!(records(&sink.text()).len(), 101);
@@ -80,17 +81,17 @@ fn records_that_wait_together_are_written_together() {
 
 #[test]
 fn a_held_record_is_written_with_its_answers_or_alone() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
     let before = sink.change(|memory| memory.appends);
     let held = audit.hold_request(&record("2"));
-    world.sleep(Duration::from_secs(1));
+    executor.sleep(Duration::from_secs(1));
     assert_eq!(records(&sink.text()).len(), 1);
     let answer = ResponsePart::default();
-    world.run(audit.response_after(held, &record("2"), &answer)).unwrap();
+    executor.run(audit.response_after(held, &record("2"), &answer)).unwrap();
     assert_eq!(sink.change(|memory| memory.appends) - before, 1);
     drop(audit.hold_request(&record("3")));
-    world.sleep(Duration::from_secs(1));
+    executor.sleep(Duration::from_secs(1));
     let lines = records(&sink.text());
     let told = |line: &serde_json::Value| format!("{} {}", line["request"]["id"], line["type"]);
     assert_eq!(
@@ -102,16 +103,16 @@ fn a_held_record_is_written_with_its_answers_or_alone() {
 
 #[test]
 fn an_answer_is_blocked_where_only_its_requests_record_fits() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
     let line_bytes = sink.text().lines().last().unwrap().len() + 1;
     let held = audit.hold_request(&record("2"));
     sink.change(|memory| memory.space = line_bytes + 10);
     let answer = ResponsePart::default();
-    let outcome = world.run(audit.response_after(held, &record("2"), &answer));
+    let outcome = executor.run(audit.response_after(held, &record("2"), &answer));
     assert_eq!(outcome, Err(Blocked));
     sink.change(|memory| memory.space = usize::MAX);
-    world.sleep(Duration::from_secs(2));
+    executor.sleep(Duration::from_secs(2));
     assert_eq!(events(&sink.text())[1]["missed"], 1);
     assert_eq!(checked(&sink.text(), true).fault, None);
 }
@@ -119,21 +120,21 @@ fn an_answer_is_blocked_where_only_its_requests_record_fits() {
 #[test]
 fn a_full_disk_blocks_requests_and_heals_by_itself() {
     for space in [0, 1, 300, 700] {
-        let (world, sink, audit) = begun();
-        world.run(audit.request(&record("1"))).unwrap();
+        let (executor, sink, audit) = begun();
+        executor.run(audit.request(&record("1"))).unwrap();
         sink.change(|memory| memory.space = space);
         let mut refused = 0;
-        while world.run(audit.request(&record("2"))).is_ok() {}
+        while executor.run(audit.request(&record("2"))).is_ok() {}
         for _ in 0..5 {
-            refused += u64::from(world.run(audit.request(&record("2"))) == Err(Blocked));
+            refused += u64::from(executor.run(audit.request(&record("2"))) == Err(Blocked));
         }
         assert_eq!(refused, 5);
-        world.sleep(Duration::from_secs(3));
+        executor.sleep(Duration::from_secs(3));
         assert!(audit.blocked_for().unwrap() >= Duration::from_secs(3));
         sink.change(|memory| memory.space = usize::MAX);
-        world.sleep(Duration::from_secs(2));
+        executor.sleep(Duration::from_secs(2));
         assert_eq!(audit.blocked_for(), None, "it heals without a request");
-        world.run(audit.request(&record("3"))).unwrap();
+        executor.run(audit.request(&record("3"))).unwrap();
         let report = checked(&sink.text(), true);
         assert_eq!((report.fault, report.torn), (None, 0), "the torn line was completed");
         let recovered = events(&sink.text());
@@ -144,37 +145,38 @@ fn a_full_disk_blocks_requests_and_heals_by_itself() {
 
 #[test]
 fn space_that_comes_bit_by_bit_ends_well() {
-    let (world, sink, audit) = begun();
+    let (executor, sink, audit) = begun();
     sink.change(|memory| memory.space = 0);
-    assert_eq!(world.run(audit.request(&record("1"))), Err(Blocked));
+    assert_eq!(executor.run(audit.request(&record("1"))), Err(Blocked));
     for _ in 0..100 {
         sink.change(|memory| memory.space += 7);
-        world.sleep(Duration::from_secs(2));
+        executor.sleep(Duration::from_secs(2));
     }
     sink.change(|memory| memory.space = usize::MAX);
-    world.sleep(Duration::from_secs(2));
-    world.run(audit.request(&record("2"))).unwrap();
+    executor.sleep(Duration::from_secs(2));
+    executor.run(audit.request(&record("2"))).unwrap();
     assert_eq!(checked(&sink.text(), true).fault, None);
 }
 
 #[test]
 fn a_slow_device_is_waited_for_this_long_and_not_longer() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
     sink.change(|memory| memory.stalled = true);
-    let clock = world.ports().clock;
+    let clock = executor.ports().clock;
     let before = clock.monotonic();
-    assert_eq!(world.run(audit.request(&record("2"))), Err(Blocked));
+    assert_eq!(executor.run(audit.request(&record("2"))), Err(Blocked));
     let waited = clock.monotonic() - before;
     assert!(waited >= Duration::from_secs(3) && waited < Duration::from_secs(4), "{waited:?}");
     assert!(audit.blocked_for().unwrap() >= Duration::from_secs(2));
     let many: Vec<_> = (0..2000).map(|_| record("3")).collect();
-    let outcomes = world.run(futures::future::join_all(many.iter().map(|one| audit.request(one))));
+    let outcomes =
+        executor.run(futures::future::join_all(many.iter().map(|one| audit.request(one))));
     assert!(outcomes.iter().all(Result::is_err));
     sink.change(|memory| memory.stalled = false);
-    world.sleep(Duration::from_secs(1));
+    executor.sleep(Duration::from_secs(1));
     assert_eq!(audit.blocked_for(), None);
-    world.run(audit.request(&record("4"))).unwrap();
+    executor.run(audit.request(&record("4"))).unwrap();
     assert_eq!(checked(&sink.text(), true).fault, None);
     let missed: u64 =
         events(&sink.text()).iter().filter_map(|event| event["missed"].as_u64()).sum();
@@ -183,40 +185,40 @@ fn a_slow_device_is_waited_for_this_long_and_not_longer() {
 
 #[test]
 fn one_device_that_takes_the_record_is_enough() {
-    let world = Arc::new(Executor::default());
+    let executor = Arc::new(Executor::default());
     let (good, bad) = (MemorySink::default(), MemorySink::default());
     let devices = [(&bad, "bad/"), (&good, "good/")];
-    let devices = devices.map(|(sink, path)| (sink.start(options(path), &world), key()));
-    let audit = Audit::new(devices.into(), world.ports());
+    let devices = devices.map(|(sink, path)| (sink.start(options(path), &executor), key()));
+    let audit = Audit::new(devices.into(), executor.ports());
     bad.change(|memory| memory.space = 0);
     for _ in 0..3 {
-        world.run(audit.request(&record("1"))).unwrap();
+        executor.run(audit.request(&record("1"))).unwrap();
     }
     assert_eq!(records(&good.text()).len(), 3);
     assert_eq!(audit.blocked_for(), None);
     good.change(|memory| memory.space = 0);
-    assert_eq!(world.run(audit.request(&record("2"))), Err(Blocked));
-    world.sleep(Duration::from_secs(1));
+    assert_eq!(executor.run(audit.request(&record("2"))), Err(Blocked));
+    executor.sleep(Duration::from_secs(1));
     assert!(audit.blocked_for().is_some());
     good.change(|memory| memory.space = usize::MAX);
-    world.sleep(Duration::from_secs(2));
+    executor.sleep(Duration::from_secs(2));
     assert_eq!(audit.blocked_for(), None, "nor must both come back");
 }
 
 #[test]
 fn filters_choose_and_the_fallback_takes_the_rest() {
-    let world = Arc::new(Executor::default());
+    let executor = Arc::new(Executor::default());
     let (lists, rest) = (MemorySink::default(), MemorySink::default());
     let filter = Some(Filter::parse("operation == list").unwrap());
     let lists_options = DeviceOptions { filter, ..options("lists/") };
     let rest_options = DeviceOptions { fallback: true, ..options("rest/") };
     let devices = [(&lists, lists_options), (&rest, rest_options)];
-    let devices = devices.map(|(sink, options)| (sink.start(options, &world), key()));
-    let audit = Audit::new(devices.into(), world.ports());
+    let devices = devices.map(|(sink, options)| (sink.start(options, &executor), key()));
+    let audit = Audit::new(devices.into(), executor.ports());
     let list =
         Record { request: RequestPart { operation: "list", ..record("l").request }, ..record("l") };
-    world.run(audit.request(&record("r"))).unwrap();
-    world.run(audit.request(&list)).unwrap();
+    executor.run(audit.request(&record("r"))).unwrap();
+    executor.run(audit.request(&list)).unwrap();
     let ids = |sink: &MemorySink| {
         let records = records(&sink.text());
         records.iter().map(|record| record["request"]["id"].to_string()).collect::<Vec<_>>()
@@ -224,24 +226,24 @@ fn filters_choose_and_the_fallback_takes_the_rest() {
     assert_eq!((ids(&lists), ids(&rest)), (vec!["\"l\"".into()], vec!["\"r\"".into()]));
     // Only the device that must take it counts: the other one is no way out.
     lists.change(|memory| memory.space = 0);
-    assert_eq!(world.run(audit.request(&list)), Err(Blocked));
+    assert_eq!(executor.run(audit.request(&list)), Err(Blocked));
     assert!(audit.blocked_for().is_some());
-    assert_eq!(world.run(audit.request(&record("r"))), Ok(()));
+    assert_eq!(executor.run(audit.request(&record("r"))), Ok(()));
 }
 
 #[test]
 fn numbers_go_on_across_rotations_and_restarts() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
     sink.change(|memory| memory.rotated = true);
-    let outcomes = world.run(audit.reopen());
+    let outcomes = executor.run(audit.reopen());
     assert!(matches!(&outcomes[..], [(path, Ok(()))] if path == "file/"));
-    world.run(audit.request(&record("2"))).unwrap();
-    world.run(device(&audit).close());
-    assert_eq!(world.run(audit.request(&record("3"))), Err(Blocked), "it is closed");
-    assert!(world.run(device(&audit).reopen()).is_err());
-    let second = super::audit(&world, &sink, options("file/"));
-    world.run(second.request(&record("4"))).unwrap();
+    executor.run(audit.request(&record("2"))).unwrap();
+    executor.run(device(&audit).close());
+    assert_eq!(executor.run(audit.request(&record("3"))), Err(Blocked), "it is closed");
+    assert!(executor.run(device(&audit).reopen()).is_err());
+    let second = super::audit(&executor, &sink, options("file/"));
+    executor.run(second.request(&record("4"))).unwrap();
     assert_eq!(sink.change(|memory| memory.files.len()), 2);
     assert_eq!(device(&second).head().seq, 6);
     let report = checked(&sink.text(), true);
@@ -250,30 +252,30 @@ fn numbers_go_on_across_rotations_and_restarts() {
 
 #[test]
 fn a_line_that_lacks_only_its_newline_keeps_its_number_when_the_log_is_opened_again() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
     let bytes = sink.text().lines().last().unwrap().len();
     sink.change(|memory| memory.space = bytes);
-    assert_eq!(world.run(audit.request(&record("2"))), Err(Blocked));
+    assert_eq!(executor.run(audit.request(&record("2"))), Err(Blocked));
     sink.change(|memory| memory.space = usize::MAX);
-    assert!(world.run(audit.reopen())[0].1.is_ok());
-    world.run(audit.request(&record("3"))).unwrap();
+    assert!(executor.run(audit.reopen())[0].1.is_ok());
+    executor.run(audit.request(&record("3"))).unwrap();
     assert_eq!(checked(&sink.text(), true).fault, None);
 }
 
 #[test]
 fn a_torn_line_is_kept_and_named() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
-    world.run(audit.request(&record("2"))).unwrap();
-    world.run(device(&audit).close());
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
+    executor.run(audit.request(&record("2"))).unwrap();
+    executor.run(device(&audit).close());
     let whole = sink.text().len();
     let last = sink.text().trim_end().rfind('\n').unwrap() + 1;
     for end in [last + 1, last + 100, whole - 2, whole - 1] {
         let torn = MemorySink::default();
         torn.change(|memory| memory.files = vec![sink.text().as_bytes()[..end].to_vec()]);
-        let again = super::audit(&world, &torn, options("file/"));
-        world.run(again.request(&record("3"))).unwrap();
+        let again = super::audit(&executor, &torn, options("file/"));
+        executor.run(again.request(&record("3"))).unwrap();
         let text = torn.text();
         assert!(text.as_bytes().starts_with(&sink.text().as_bytes()[..end]), "nothing was cut");
         let report = checked(&text, true);
@@ -294,20 +296,20 @@ fn a_torn_line_is_kept_and_named() {
 
 #[test]
 fn a_log_whose_file_is_gone_goes_on_at_the_known_head() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
     let known = device(&audit).head();
-    world.run(device(&audit).close());
+    executor.run(device(&audit).close());
     let fresh = MemorySink::default();
     let device = Device::start(
         options("file/"),
         Box::new(fresh.clone()),
         fresh.tail(),
         Some(known),
-        &world.ports(),
+        &executor.ports(),
     );
-    let again = Audit::new(vec![(device, key())], world.ports());
-    world.run(again.request(&record("2"))).unwrap();
+    let again = Audit::new(vec![(device, key())], executor.ports());
+    executor.run(again.request(&record("2"))).unwrap();
     let both = [sink.text(), fresh.text()].concat();
     assert_eq!(checked(&both, true).fault, None);
     // A log that was cut below what the cluster knows shows exactly the gap.
@@ -318,17 +320,17 @@ fn a_log_whose_file_is_gone_goes_on_at_the_known_head() {
 
 #[test]
 fn a_receivers_log_tells_where_a_crashed_node_began_again() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
     let (known, anchored) = (device(&audit).head(), sink.text());
     for id in ["2", "3", "4"] {
-        world.run(audit.request(&record(id))).unwrap();
+        executor.run(audit.request(&record(id))).unwrap();
     }
     let fresh = MemorySink::default();
-    let (options, ports) = (options("file/"), world.ports());
+    let (options, ports) = (options("file/"), executor.ports());
     let again = Device::start(options, Box::new(fresh.clone()), Tail::EMPTY, Some(known), &ports);
     let again = Audit::new(vec![(again, key())], ports);
-    world.run(again.request(&record("5"))).unwrap();
+    executor.run(again.request(&record("5"))).unwrap();
     let (lost, newest) = (device(&audit).head(), device(&again).head());
     let fault = |log: &str, anchors: &[Head]| {
         let expectation = Expectation { anchors: anchors.to_vec(), ..Expectation::default() };
@@ -350,16 +352,16 @@ fn a_receivers_log_tells_where_a_crashed_node_began_again() {
 
 #[test]
 fn a_line_torn_by_a_full_disk_is_named_in_the_next_file() {
-    let (world, sink, audit) = begun();
-    world.run(audit.request(&record("1"))).unwrap();
+    let (executor, sink, audit) = begun();
+    executor.run(audit.request(&record("1"))).unwrap();
     sink.change(|memory| memory.space = 50);
-    assert_eq!(world.run(audit.request(&record("2"))), Err(Blocked));
+    assert_eq!(executor.run(audit.request(&record("2"))), Err(Blocked));
     sink.change(|memory| {
         memory.rotated = true;
         memory.space = usize::MAX;
     });
-    assert!(world.run(audit.reopen())[0].1.is_ok());
-    world.run(audit.request(&record("3"))).unwrap();
+    assert!(executor.run(audit.reopen())[0].1.is_ok());
+    executor.run(audit.request(&record("3"))).unwrap();
     let mut verifier = Verifier::new(Expectation { from_start: true, ..Expectation::default() });
     let files = sink.change(|memory| memory.files.clone());
     for (number, file) in files.iter().enumerate() {

@@ -136,9 +136,9 @@ impl Full {
 }
 
 fn written(full: &Full, options: DeviceOptions) -> String {
-    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
-    let audit = audit(&world, &sink, options);
-    world.run(async {
+    let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
+    let audit = audit(&executor, &sink, options);
+    executor.run(async {
         audit.request(&full.record()).await.unwrap();
         audit.response(&full.record(), &full.response()).await.unwrap();
     });
@@ -157,17 +157,17 @@ fn golden_lines() {
 fn what_both_lines_of_a_request_say_is_the_same_written_once_or_twice() {
     let full = Full::new("!");
     let lines_with = |told: Option<&FieldCache>| {
-        let world = Arc::new(Executor::default());
+        let executor = Arc::new(Executor::default());
         let (plain, hashed) = (MemorySink::default(), MemorySink::default());
         let hides_paths = DeviceOptions { hash_paths: true, ..options("hashed/") };
         let devices = [(&plain, options("file/")), (&hashed, hides_paths)];
-        let devices = devices.map(|(sink, options)| (sink.start(options, &world), key()));
-        let audit = Audit::new(devices.into(), world.ports());
+        let devices = devices.map(|(sink, options)| (sink.start(options, &executor), key()));
+        let audit = Audit::new(devices.into(), executor.ports());
         let record = Record { told, ..full.record() };
-        world.run(audit.request(&record)).unwrap();
+        executor.run(audit.request(&record)).unwrap();
         let late = Record { time_ms: record.time_ms + 7, error: "late", ..record };
-        world.run(audit.response(&late, &full.response())).unwrap();
-        world.sleep(std::time::Duration::from_secs(1));
+        executor.run(audit.response(&late, &full.response())).unwrap();
+        executor.sleep(std::time::Duration::from_secs(1));
         (plain.text(), hashed.text())
     };
     let once = lines_with(Some(&FieldCache::default()));
@@ -179,16 +179,16 @@ fn what_both_lines_of_a_request_say_is_the_same_written_once_or_twice() {
 fn a_token_looks_the_same_whether_its_hash_is_known_or_not() {
     let full = Full::new("!");
     let lines_with = |hash: Option<[u8; 32]>, options: &DeviceOptions| {
-        let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
-        let audit = audit(&world, &sink, options.clone());
+        let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
+        let audit = audit(&executor, &sink, options.clone());
         let mut record = full.record();
         record.request.token.hash = hash;
         record.auth = record.auth.map(|auth| AuthPart { token: record.request.token, ..auth });
         for _ in 0..2 {
-            world.run(audit.request(&record)).unwrap();
+            executor.run(audit.request(&record)).unwrap();
         }
         record.request.token.accessor = "";
-        world.run(audit.request(&record)).unwrap();
+        executor.run(audit.request(&record)).unwrap();
         sink.text()
     };
     for options in [
@@ -219,17 +219,17 @@ fn row_067_no_canary_is_in_any_line() {
 #[test]
 fn row_068_a_raw_device_leaks_on_no_other() {
     let full = Full::new("canary");
-    let world = Arc::new(Executor::default());
+    let executor = Arc::new(Executor::default());
     let (raw, hashed) = (MemorySink::default(), MemorySink::default());
     let raw_options = DeviceOptions { danger_log_raw: true, ..options("raw/") };
     let devices = [(&raw, raw_options), (&hashed, options("file/"))];
-    let devices = devices.map(|(sink, options)| (sink.start(options, &world), key()));
-    let audit = Audit::new(devices.into(), world.ports());
-    world.run(async {
+    let devices = devices.map(|(sink, options)| (sink.start(options, &executor), key()));
+    let audit = Audit::new(devices.into(), executor.ports());
+    executor.run(async {
         audit.request(&full.record()).await.unwrap();
         audit.response(&full.record(), &full.response()).await.unwrap();
     });
-    world.sleep(std::time::Duration::from_secs(1));
+    executor.sleep(std::time::Duration::from_secs(1));
     assert!(records(&raw.text())[0]["request"]["data"]["data"]["password"] == "canarya");
     assert_eq!(records(&hashed.text()).len(), 2);
     assert!(!hashed.text().contains("canary"));
@@ -256,9 +256,9 @@ fn what_a_mount_names_stays_readable() {
     let mut record = full.record();
     record.request.mount.readable_request_keys = &readable;
     record.request.mount.readable_response_keys = &readable;
-    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
-    let audit = audit(&world, &sink, options("file/"));
-    world.run(audit.response(&record, &full.response())).unwrap();
+    let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
+    let audit = audit(&executor, &sink, options("file/"));
+    executor.run(audit.response(&record, &full.response())).unwrap();
     let line = &records(&sink.text())[0];
     assert_eq!(line["response"]["data"]["value"], "!e");
     assert_eq!(line["response"]["data"]["version"], 4);
@@ -294,10 +294,10 @@ fn options_change_what_is_readable() {
 fn a_line_that_would_be_too_long_has_one_hash_for_each_body() {
     let mut full = Full::new("!");
     full.body = format!("{{\"a\":[{}1]}}", "1,".repeat(100)).into_bytes();
-    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
+    let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
     sink.change(|memory| memory.line_bytes_max = 4096);
-    let device = audit(&world, &sink, options("file/"));
-    world.run(device.request(&full.record())).unwrap();
+    let device = audit(&executor, &sink, options("file/"));
+    executor.run(device.request(&full.record())).unwrap();
     let record = &records(&sink.text())[0];
     assert_eq!(record["request"]["data"]["body"], key().hash(&full.body));
     assert_eq!(record["request"]["data_form"], "too long for one line");
@@ -305,13 +305,13 @@ fn a_line_that_would_be_too_long_has_one_hash_for_each_body() {
     let path = "x".repeat(5000);
     let mut long = full.record();
     long.request.path = &path;
-    world.run(device.request(&long)).unwrap();
+    executor.run(device.request(&long)).unwrap();
     assert_eq!(records(&sink.text())[1]["request"]["path"], key().hash(path.as_bytes()));
     // Not even a brief record fits a line that is this short.
     let sink = MemorySink::default();
     sink.change(|memory| memory.line_bytes_max = 512);
-    let device = audit(&world, &sink, options("file/"));
-    assert_eq!(world.run(device.request(&long)), Err(Blocked), "it could not be logged");
+    let device = audit(&executor, &sink, options("file/"));
+    assert_eq!(executor.run(device.request(&long)), Err(Blocked), "it could not be logged");
 }
 
 #[test]
@@ -327,10 +327,10 @@ fn nobody_makes_a_line_too_long_for_a_datagram() {
     record.auth = record.auth.map(|auth| AuthPart { display_name: &long, ..auth });
     (record.request.path, response.lease_id, response.auth) = (&path, &path, record.auth);
     response.wrap = response.wrap.map(|wrap| WrapPart { creation_path: &path, ..wrap });
-    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
+    let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
     sink.change(|memory| memory.line_bytes_max = 60 << 10);
-    let audit = audit(&world, &sink, options("file/"));
-    world.run(audit.response(&record, &response)).unwrap();
+    let audit = audit(&executor, &sink, options("file/"));
+    executor.run(audit.response(&record, &response)).unwrap();
     let line = &records(&sink.text())[0];
     assert!(line["brief"] == true && line["request"]["path"] == path);
     assert_eq!(line["auth"]["accessor"], key().hash(b"!accessor"));
@@ -338,11 +338,11 @@ fn nobody_makes_a_line_too_long_for_a_datagram() {
 
 #[test]
 fn an_error_is_told_and_bounded() {
-    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
-    let audit = audit(&world, &sink, options("file/"));
+    let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
+    let audit = audit(&executor, &sink, options("file/"));
     let error = "permission denied".repeat(1000);
     let record = Record { error: &error, ..record("1") };
-    world.run(audit.response(&record, &ResponsePart::default())).unwrap();
+    executor.run(audit.response(&record, &ResponsePart::default())).unwrap();
     let line = &records(&sink.text())[0];
     assert_eq!(line["type"], "response");
     assert_eq!(line["error"].as_str().unwrap().len(), 4096);
@@ -350,13 +350,13 @@ fn an_error_is_told_and_bounded() {
 
 #[test]
 fn a_person_finds_a_value_by_its_hash() {
-    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
-    let audit = audit(&world, &sink, options("file/"));
+    let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
+    let audit = audit(&executor, &sink, options("file/"));
     let record = Record {
         request: RequestPart { body: b"{\"a\":\"x\",\"b\":7}", ..record("1").request },
         ..record("1")
     };
-    world.run(audit.request(&record)).unwrap();
+    executor.run(audit.request(&record)).unwrap();
     let data = &records(&sink.text())[0]["request"]["data"];
     for path in ["file/", "file"] {
         let hash = |text: &[u8]| audit.hash(path, text).unwrap();

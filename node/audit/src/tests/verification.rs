@@ -4,10 +4,10 @@ use super::*;
 
 /// A log of this many requests, and its head.
 fn log(requests: usize) -> (Vec<String>, Head) {
-    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
-    let audit = audit(&world, &sink, options("file/"));
+    let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
+    let audit = audit(&executor, &sink, options("file/"));
     for number in 0..requests {
-        world.run(audit.request(&record(&number.to_string()))).unwrap();
+        executor.run(audit.request(&record(&number.to_string()))).unwrap();
     }
     let head = audit.devices().next().unwrap().head();
     (sink.text().lines().map(|line| format!("{line}\n")).collect(), head)
@@ -87,10 +87,10 @@ fn each_change_has_its_name() {
 fn a_log_that_was_written_anew_shows_against_its_anchor() {
     let (mut lines, head) = log(5);
     let (other, _) = {
-        let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
-        let audit = audit(&world, &sink, options("file/"));
+        let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
+        let audit = audit(&executor, &sink, options("file/"));
         for number in ["0", "other", "2", "3", "4"] {
-            world.run(audit.request(&record(number))).unwrap();
+            executor.run(audit.request(&record(number))).unwrap();
         }
         (sink.text().lines().map(|line| format!("{line}\n")).collect::<Vec<_>>(), ())
     };
@@ -107,10 +107,10 @@ fn a_log_that_was_written_anew_shows_against_its_anchor() {
 #[test]
 fn a_log_whose_first_lines_were_hashed_as_they_once_were_goes_on() {
     let old = include_str!("../golden/chain-v1.txt").split_inclusive('\n').next().unwrap();
-    let (world, sink) = (Arc::new(Executor::default()), MemorySink::default());
+    let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
     sink.change(|memory| memory.files = vec![old.into()]);
-    let audit = audit(&world, &sink, options("file/"));
-    world.run(audit.request(&record("1"))).unwrap();
+    let audit = audit(&executor, &sink, options("file/"));
+    executor.run(audit.request(&record("1"))).unwrap();
     let report = checked(&sink.text(), true);
     assert_eq!((report.lines, report.begins, report.torn, report.fault), (3, 1, 0, None));
 }

@@ -5,7 +5,7 @@ use conclave_mount::Networks;
 use jiff::tz::TimeZone;
 
 use super::{
-    Result, duration_ms, known_keys, objects, place, stanzas, string, strings, whole, wrong_field,
+    Result, duration_ms, integer, known_keys, objects, place, stanzas, string, strings, wrong_field,
 };
 use crate::conditions::{Conditions, Factor};
 use crate::fold::fold_name;
@@ -81,7 +81,7 @@ fn factor(block: &Item, name: &str, body: &Body) -> Result<Factor> {
         }
         for field in fields(item, &["group_names", "group_ids", "approvals"])? {
             match field.keys[0].text.as_str() {
-                "approvals" => factor.approvals = whole(field)?.unwrap_or_default(),
+                "approvals" => factor.approvals = integer(field)?.unwrap_or_default(),
                 "group_ids" => factor.group_ids = list(field)?,
                 _ => {
                     let names = list(field)?;

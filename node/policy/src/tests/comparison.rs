@@ -100,7 +100,7 @@ fn compare(seeds: std::ops::Range<u64>) -> Counts {
         let acl = Acl::compile(&random::policies(&stanzas), None, 0);
         for ask in asks {
             let ruling = oracle::rule(&stanzas, &ask);
-            let decision = acl.decide(&random::question(&ask));
+            let decision = acl.decide(&random::request(&ask));
             let path = decision.rule.map(|id| acl.rule(id).pattern.text());
             let same = Outcome::from(&ruling) == decision.into() && path == ruling.path;
             assert!(
@@ -146,7 +146,7 @@ fn parsed_policies_decide_like_the_model() {
         let acl = Acl::compile(&random::in_namespace(parse), None, 0);
         for ask in asks {
             let ruling = oracle::rule(&stanzas, &ask);
-            let decision = acl.decide(&random::question(&ask));
+            let decision = acl.decide(&random::request(&ask));
             assert_eq!(
                 Outcome::from(&ruling),
                 decision.into(),
@@ -163,9 +163,9 @@ fn other_questions_agree_with_decisions() {
         let (stanzas, asks) = case_set(seed);
         let acl = Acl::compile(&random::policies(&stanzas), None, 0);
         for ask in asks {
-            let question = random::question(&ask);
-            let decision = acl.decide(&question);
-            let explanation = acl.explain(&question);
+            let request = random::request(&ask);
+            let decision = acl.decide(&request);
+            let explanation = acl.explain(&request);
             assert_eq!(explanation.allowed, decision.allowed);
             let ruling = oracle::rule(&stanzas, &ask);
             assert_eq!(explanation.decided_by.map(|rule| rule.path), ruling.path, "seed {seed}");
@@ -179,9 +179,9 @@ fn other_questions_agree_with_decisions() {
                     acl.shows_mount(mount) || !decision.rule.is_some_and(|id| reaches(mount, id));
                 assert!(shown, "seed {seed}: {mount} {stanzas:#?}");
             }
-            if question.capability.lists() {
+            if request.capability.lists() {
                 let plain =
-                    AccessRequest { needs_sudo: false, wrap_ttl_ms: Some(7_000), ..question };
+                    AccessRequest { needs_sudo: false, wrap_ttl_ms: Some(7_000), ..request };
                 let given = acl.capabilities(&ask.path).contains(&ask.word);
                 assert!(given || !acl.decide(&plain).allowed, "seed {seed}: {ask:#?}");
             }
@@ -197,7 +197,7 @@ fn edited(policies: &[Arc<Policy>], edit: impl Fn(&mut MergedRule)) -> Mutant {
     rules.iter_mut().for_each(edit);
     let acl =
         ranked(rules, |p| (p.first_wildcard, p.whole, p.segments, p.length, p.text.to_string()));
-    Box::new(move |question| acl.decide(question).into())
+    Box::new(move |request| acl.decide(request).into())
 }
 
 fn granting(policies: &[Arc<Policy>], edit: impl Fn(&mut Grant)) -> Mutant {
@@ -229,15 +229,15 @@ fn reranked<K: Ord>(
     let rules = Acl::compile(policies, None, 0).rules;
     let acl =
         ranked(rules, |p| key(p.first_wildcard, p.whole, p.segments, p.length, p.text.to_string()));
-    Box::new(move |question| acl.decide(question).into())
+    Box::new(move |request| acl.decide(request).into())
 }
 
 fn asking(policies: &[Arc<Policy>], change: impl Fn(&mut AccessRequest<'_>) + 'static) -> Mutant {
     let acl = Acl::compile(policies, None, 0);
-    Box::new(move |question| {
-        let mut question = *question;
-        change(&mut question);
-        acl.decide(&question).into()
+    Box::new(move |request| {
+        let mut request = *request;
+        change(&mut request);
+        acl.decide(&request).into()
     })
 }
 
@@ -282,7 +282,7 @@ fn mutants() -> Vec<(&'static str, Build)> {
             let mut rules = Acl::compile(p, None, 0).rules;
             rules.retain(|rule| !rule.grant.denies());
             let acl = ranked(rules, |precedence| precedence.length);
-            Box::new(move |question| acl.decide(question).into())
+            Box::new(move |request| acl.decide(request).into())
         }),
         ("+ crosses /", |p| {
             edited(p, |rule| {
@@ -310,25 +310,25 @@ fn mutants() -> Vec<(&'static str, Build)> {
             let mut rules = all.rules.clone();
             rules.retain(|rule| !rule.pattern.is_exact());
             let wild = ranked(rules, |p| (p.first_wildcard, p.whole, p.segments, p.length));
-            Box::new(move |question| match wild.decide(question) {
+            Box::new(move |request| match wild.decide(request) {
                 decision if decision.rule.is_some() => decision.into(),
-                _ => all.decide(question).into(),
+                _ => all.decide(request).into(),
             })
         }),
         ("LIST only without its slash", |p| asking(p, |q| q.path = bare(q.path))),
         ("LIST misses the deny of everything below", |p| {
             let acl = Acl::compile(p, None, 0);
-            Box::new(move |question| {
-                let short = AccessRequest { path: bare(question.path), ..*question };
+            Box::new(move |request| {
+                let short = AccessRequest { path: bare(request.path), ..*request };
                 match acl.decide(&short) {
                     decision if decision.rule.is_some() => decision.into(),
-                    _ => acl.decide(question).into(),
+                    _ => acl.decide(request).into(),
                 }
             })
         }),
         ("only the first policy", |p| {
             let acl = Acl::compile(&p[..1], None, 0);
-            Box::new(move |question| acl.decide(question).into())
+            Box::new(move |request| acl.decide(request).into())
         }),
         ("update gives create", |p| {
             asking(p, |q| {
@@ -389,7 +389,7 @@ fn every_mutant_is_caught() {
             let (stanzas, asks) = case_set(seed);
             let mutant = build(&random::policies(&stanzas));
             asks.iter().any(|ask| {
-                Outcome::from(&oracle::rule(&stanzas, ask)) != mutant(&random::question(ask))
+                Outcome::from(&oracle::rule(&stanzas, ask)) != mutant(&random::request(ask))
             })
         });
         assert!(caught, "{name} was not caught");
@@ -410,7 +410,7 @@ fn an_unchanged_matcher_is_not_caught() {
         ] {
             for ask in &asks {
                 let ruling = oracle::rule(&stanzas, ask);
-                assert_eq!(Outcome::from(&ruling), same(&random::question(ask)), "seed {seed}");
+                assert_eq!(Outcome::from(&ruling), same(&random::request(ask)), "seed {seed}");
             }
         }
     }

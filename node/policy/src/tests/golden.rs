@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::{
-    AccessRequest, Acl, Capability, Denial, Doubt, Explanation, IdentityView, Loss, Policy,
-    PolicyError, Warning,
+    AccessRequest, Acl, Capability, Denial, Explanation, IdentityView, Loss, Policy, PolicyError,
+    Warning, WarningKind,
 };
 
 fn parse(name: &str, text: &str) -> Arc<Policy> {
@@ -182,7 +182,7 @@ fn warnings_say_what_is_doubtful() {
     );
     let warnings: Vec<Warning> = policy.warnings();
     let texts: Vec<String> = warnings.iter().map(ToString::to_string).collect();
-    assert_eq!(warnings[0].doubt, Doubt::Unreachable("foo/metadata/*".into()));
+    assert_eq!(warnings[0].kind, WarningKind::Unreachable("foo/metadata/*".into()));
     assert_eq!(
         texts,
         [

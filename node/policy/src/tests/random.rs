@@ -335,7 +335,7 @@ fn filter_text(stanza: &Stanza) -> Option<String> {
 }
 
 /// The same question.
-pub(super) fn question(ask: &Ask) -> AccessRequest<'_> {
+pub(super) fn request(ask: &Ask) -> AccessRequest<'_> {
     AccessRequest {
         path: &ask.path,
         capability: Capability::from_name(ask.word).unwrap(),

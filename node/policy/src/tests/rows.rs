@@ -166,8 +166,8 @@ fn row_105_parameters_are_judged_in_every_spelling() {
     );
     let ask = |sent: serde_json::Value| {
         let parameters = sent.as_object();
-        let question = AccessRequest::new("auth/token/create", Capability::Update);
-        acl.decide(&AccessRequest { parameters, ..question }).allowed
+        let request = AccessRequest::new("auth/token/create", Capability::Update);
+        acl.decide(&AccessRequest { parameters, ..request }).allowed
     };
     for sent in [
         json!({"policies": "root"}),
@@ -193,8 +193,8 @@ fn row_007_a_policy_that_gives_nothing_allows_no_parameter() {
         Acl::compile(&[policy("*").without_capabilities().into(), policy("x").into()], None, 0);
     for (name, is_allowed) in [("x", true), ("y", false)] {
         let sent = json!({ name: 1 });
-        let question = AccessRequest::new("a", Capability::Update);
-        let decision = acl.decide(&AccessRequest { parameters: sent.as_object(), ..question });
+        let request = AccessRequest::new("a", Capability::Update);
+        let decision = acl.decide(&AccessRequest { parameters: sent.as_object(), ..request });
         assert_eq!(decision.allowed, is_allowed, "{name}");
     }
 }
@@ -223,9 +223,9 @@ fn row_007_the_conditions_of_a_policy_that_gives_nothing_hold_beside_a_newer_rul
             [("x", 60_000, true), ("y", 60_000, false), ("x", 1, false)]
         {
             let sent = json!({ name: 1 });
-            let question =
+            let request =
                 AccessRequest { parameters: sent.as_object(), ..ask(Capability::Update, ttl_ms) };
-            assert_eq!(acl.decide(&question).allowed, is_allowed, "{name} {ttl_ms}");
+            assert_eq!(acl.decide(&request).allowed, is_allowed, "{name} {ttl_ms}");
         }
         assert!(acl.decide(&ask(Capability::List, 60_000)).list_filter.is_some());
     }

@@ -88,6 +88,7 @@ mod raw;
 mod request;
 mod router;
 mod storage;
+#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod time;
 mod token_fields;

@@ -1,7 +1,7 @@
 //! The outside world of a node's logic: time, randomness and tasks.
 //!
 //! Everything that decides takes these as parameters, so that a whole cluster runs in one thread
-//! under one seed. The real implementations live in `conclave-server`, the simulated ones in
+//! under one seed. The real implementations live in `conclave-system`, the simulated ones in
 //! `conclave-sim`; nothing else reads a clock or a random source or starts a task.
 
 use std::pin::Pin;

@@ -1,16 +1,18 @@
 //! The port to the file system: what the log, the vote, the mark and snapshots are written through.
 //!
 //! Paths are relative to the data directory and use `/`; the empty path is the directory itself.
-//! The real disk is [`RealDisk`]; tests and the simulation use [`MemoryDisk`], which loses what was
+//! The real disk is [`RealDisk`]; tests and the simulation use `MemoryDisk`, which loses what was
 //! not synced when its power is cut.
 
 mod files;
+#[cfg(any(test, feature = "testing"))]
 mod memory;
 mod path;
 mod real;
 mod usage;
 
 pub use files::{READ_ALL_BYTES_MAX, read_all, write_atomically};
+#[cfg(any(test, feature = "testing"))]
 pub use memory::{Damage, DamageKind, MemoryDisk, SyncKind};
 pub use real::RealDisk;
 

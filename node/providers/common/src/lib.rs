@@ -8,6 +8,7 @@ mod federation;
 mod login;
 pub mod rotation;
 mod schedule;
+#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 use conclave_mount::{Context, EngineError, Json, Response};

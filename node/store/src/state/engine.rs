@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 pub(super) mod interrupted;
+#[cfg(any(test, feature = "testing"))]
 pub(super) mod memory;
 mod page_file;
 pub(super) mod recent;
@@ -23,7 +24,7 @@ pub type Writes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 /// The port to an ordered map that may lose, tear or roll back what was not flushed.
 ///
-/// Implementations: [`RedbEngine`] and [`SledEngine`], and [`MemoryEngine`](memory::MemoryEngine) for
+/// Implementations: [`RedbEngine`] and [`SledEngine`], and `MemoryEngine` for
 /// simulation.
 pub trait StateEngine: Send + Sync + 'static {
     /// The value of a key.

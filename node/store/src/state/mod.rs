@@ -44,6 +44,7 @@ mod tests;
 use std::sync::Arc;
 
 pub use directory::{Rebuilt, open_directory};
+#[cfg(any(test, feature = "testing"))]
 pub use engine::memory::{Loss, MemoryEngine};
 pub use engine::{EngineError, EngineKind, StateEngine, Verified, Writes};
 pub use epoch::EPOCH_CHANGES_MAX;

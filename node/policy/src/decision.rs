@@ -134,12 +134,16 @@ pub enum Denial<'a> {
     /// The page size exceeds the policy's limit or is not a positive integer.
     #[error("the rule lists at most {0} names at once; send a limit from 1 to {0}, or 'max'")]
     PageLimit(u64),
+    /// The client address is outside the allowed networks.
     #[error("the client's address is not in the rule's source_cidrs")]
     SourceNetwork,
+    /// The request is outside the allowed time windows.
     #[error("the time is outside the rule's time_windows")]
     TimeWindow,
+    /// The token was issued by an auth method that is not allowed.
     #[error("the token was not issued by one of the rule's auth_methods")]
     AuthMethod,
+    /// The named approval is missing.
     #[error("the rule's control_group requires approval by the factor '{0}'")]
     Approval(&'a str),
 }

@@ -46,14 +46,14 @@ pub use decision::{AccessRequest, Decision, Denial, PageLimit, TemplateFault};
 pub use explain::Explanation;
 pub use grant::Grant;
 pub use identity::{AliasView, GroupView, IdentityView};
-pub use lint::Warning;
+pub use lint::{Warning, WarningKind};
 pub use list_filter::ListFilter;
 pub use parse::PolicyError;
 pub use pattern::Pattern;
 pub use policy::{Policy, Position};
 
 #[cfg(test)]
-use self::{explain::Loss, lint::WarningKind};
+use explain::Loss;
 
 /// The maximum size of a policy document.
 pub const TEXT_BYTES_MAX: usize = 512 << 10;

@@ -18,13 +18,17 @@ const UNKNOWN_SELECTORS_MAX: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{position}: path {path:?}: {kind}")]
 pub struct Warning {
-    pub(crate) position: Position,
-    pub(crate) path: String,
-    pub(crate) kind: WarningKind,
+    /// The start of the rule.
+    pub position: Position,
+    /// The rule's path.
+    pub path: String,
+    /// The problem.
+    pub kind: WarningKind,
 }
 
+/// The problem with a rule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum WarningKind {
+pub enum WarningKind {
     /// A wider rule with higher priority shadows it.
     #[error("never applies, because {0:?} has priority and covers all its paths; narrow that rule")]
     Unreachable(String),

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use conclave_mount::path::{PATH_BYTES_MAX, is_plain};
+use conclave_mount::path::PATH_BYTES_MAX;
 
 use crate::fold;
 

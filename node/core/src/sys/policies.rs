@@ -144,7 +144,7 @@ pub(super) fn lint(ask: &mut Ask<'_>) -> Result<Response, Error> {
                 "line": warning.position.line,
                 "column": warning.position.column,
                 "path": warning.path,
-                "message": warning.doubt.to_string(),
+                "message": warning.kind.to_string(),
             })
         })
         .collect();

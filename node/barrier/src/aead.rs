@@ -51,6 +51,8 @@ pub(crate) enum RecordKind {
     RootKey = 6,
     /// A root key under the one before it.
     HandOver = 7,
+    /// The events of one commit; it has no name.
+    Event = 8,
 }
 
 /// Where a record belongs. It opens there and nowhere else.

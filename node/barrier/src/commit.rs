@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::aead::{OVERHEAD_BYTES, Place, RecordKind};
 use crate::barrier::Barrier;
 use crate::error::BarrierError;
+use crate::event::PendingEvent;
 use crate::keyring::Keyring;
 use crate::ledger::{Batch, Committed, Condition, Key, LedgerError, RequestId, Write};
 use crate::path::{MountId, NamespaceId};
@@ -98,7 +99,9 @@ impl Transaction {
     /// How many messages [`Self::seal`] seals: what must be counted before.
     pub(crate) fn messages(&self, tag: Option<&RequestTag>) -> u64 {
         let puts = self.writes.values().filter(|pending| pending.value.is_some()).count();
-        puts as u64 + u64::from(tag.is_some_and(|tag| !kept(&tag.reply).is_empty()))
+        puts as u64
+            + u64::from(self.event.is_some())
+            + u64::from(tag.is_some_and(|tag| !kept(&tag.reply).is_empty()))
     }
 
     /// All of it as one batch. The view is given up: an open one keeps undo records alive below.
@@ -114,6 +117,7 @@ impl Transaction {
             writes,
             erased,
             session,
+            event,
         } = self;
         let looked_at = rows.into_iter().map(|seen| (seen.key, seen.revision));
         let mut rows: Vec<_> = looked_at.chain(relied_on).collect();
@@ -131,18 +135,23 @@ impl Transaction {
                 .map(|(key, pending)| barrier.seal_write(keyring, key, &pending))
                 .chain(erased.into_iter().map(|key| Write { key, value: None }))
                 .collect(),
-            event: None,
+            event: event.map(|event| event.seal(&barrier, keyring)),
             session,
         }
     }
 
-    fn check_size(&self, tag: Option<&RequestTag>) -> Result<(), BarrierError> {
+    /// Checks that the writes fit into one log entry.
+    ///
+    /// # Errors
+    /// `Ledger`, with `TooLarge`.
+    pub fn check_size(&self, tag: Option<&RequestTag>) -> Result<(), BarrierError> {
         let writes = self.writes.iter().map(|(key, pending)| {
             name_bytes(key) + pending.value.as_ref().map_or(0, |value| value.len() + OVERHEAD_BYTES)
         });
         let erased = self.erased.iter().map(name_bytes);
         let bytes =
-            writes.chain(erased).sum::<usize>() + tag.map_or(0, |tag| kept(&tag.reply).len());
+            writes.chain(erased).chain(self.event.as_ref().map(PendingEvent::bytes)).sum::<usize>()
+                + tag.map_or(0, |tag| kept(&tag.reply).len());
         if bytes > BATCH_BYTES_MAX {
             return Err(LedgerError::TooLarge { bytes, bytes_max: BATCH_BYTES_MAX }.into());
         }

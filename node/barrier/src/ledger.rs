@@ -30,6 +30,15 @@ pub struct Row {
     pub revision: u64,
 }
 
+/// Consecutive events of the change history.
+#[derive(Debug)]
+pub struct EventPage {
+    /// Each [`Batch::event`] with the revision of its batch, oldest first.
+    pub rows: Vec<Row>,
+    /// The page is complete up to this revision.
+    pub revision: u64,
+}
+
 /// One child of a directory.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Child {
@@ -210,6 +219,11 @@ pub trait Ledger: Send + Sync + 'static {
         false
     }
 
+    /// Completes once this node has applied `revision`. A ledger without a history never does.
+    fn wait_applied(&self, _revision: u64) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
+
     /// Proposes `batch` and waits until it is applied here. Works on the leader only.
     fn commit(&self, batch: Batch) -> BoxFuture<'_, Result<Committed, LedgerError>>;
 }
@@ -264,6 +278,14 @@ pub trait LedgerView: Send + Sync {
         after: Option<&Child>,
         limit: usize,
     ) -> Result<Vec<Child>, LedgerError>;
+
+    /// About `bytes_max` of the events after a revision; `None` if the history does not cover it.
+    ///
+    /// # Errors
+    /// `ViewExpired`, `Damaged`.
+    fn events(&self, _after: u64, _bytes_max: usize) -> Result<Option<EventPage>, LedgerError> {
+        Ok(None)
+    }
 
     /// How many rows stand in a directory, and the names of the directories in it. A real ledger knows
     /// the number and reads no row's name.

@@ -63,6 +63,7 @@ mod transaction;
 
 mod commit;
 mod count;
+mod event;
 mod listing;
 mod survey;
 
@@ -82,6 +83,7 @@ pub use commit::{CommitOutcome, RequestTag};
 pub use count::{KeyStatus, MessageLimits};
 pub use envelope::{EnvelopeError, EnvelopeId, PeerSealer, Route};
 pub use error::BarrierError;
+pub use event::event_namespace;
 pub use keyring::HashPurpose;
 pub use listing::Names;
 pub use name_secrets::NameScope;

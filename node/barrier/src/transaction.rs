@@ -10,6 +10,7 @@ use bytes::Bytes;
 use crate::aead::{OVERHEAD_BYTES, Place, RecordKind};
 use crate::barrier::Barrier;
 use crate::error::{BarrierError, damaged};
+use crate::event::PendingEvent;
 use crate::keyring::Keyring;
 use crate::ledger::{Child, Key, LedgerView, SessionChange};
 use crate::listing::{DIRECTORY_BYTES_MAX, Names, Selection, name_bytes};
@@ -90,6 +91,7 @@ pub struct Transaction {
     /// Rows that go by their sealed names: those of [`Self::erase`], and old spellings of what is written.
     pub(crate) erased: BTreeSet<Key>,
     pub(crate) session: Option<SessionChange>,
+    pub(crate) event: Option<PendingEvent>,
 }
 
 impl Transaction {
@@ -105,6 +107,7 @@ impl Transaction {
             writes: BTreeMap::new(),
             erased: BTreeSet::new(),
             session: None,
+            event: None,
         }
     }
 

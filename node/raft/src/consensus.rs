@@ -213,6 +213,9 @@ pub trait Consensus: Send + Sync + 'static {
     /// one for its own applies, or six while it leads.
     fn read_barrier(&self) -> BoxFuture<'_, Result<v1::ReadPoint, ReadError>>;
 
+    /// Completes once this node has applied the entry with this index.
+    fn wait_applied(&self, index: u64) -> BoxFuture<'_, ()>;
+
     /// A point to begin a write at, without asking anybody: this node leads as far as it knows, and
     /// heard of a quorum a moment ago. Somebody else may lead nevertheless, so nothing that is read
     /// here counts before an entry with its conditions is committed.

@@ -197,6 +197,10 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
         self.propose_timed(command).boxed()
     }
 
+    fn wait_applied(&self, index: u64) -> BoxFuture<'_, ()> {
+        Box::pin(self.applied.reached(index))
+    }
+
     fn read_barrier(&self) -> BoxFuture<'_, Result<v1::ReadPoint, ReadError>> {
         self.read_point().boxed()
     }

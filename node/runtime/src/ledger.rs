@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::ledger::{
-    Batch, BoxFuture, Child, Committed, Condition, Key, Ledger, LedgerError, LedgerView, ReadPoint,
-    RequestId, Row, SessionChange,
+    Batch, BoxFuture, Child, Committed, Condition, EventPage, Key, Ledger, LedgerError, LedgerView,
+    ReadPoint, RequestId, Row, SessionChange,
 };
 use conclave_proto::v1;
 use conclave_raft::{ProposeError, Raft, ReadError};
@@ -39,6 +39,10 @@ impl Ledger for RaftLedger {
             let point = self.raft.read_barrier().await.map_err(from_read_error)?;
             Ok(ReadPoint { revision: point.index, leader_ms: point.leader_ms })
         })
+    }
+
+    fn wait_applied(&self, revision: u64) -> BoxFuture<'_, ()> {
+        self.raft.wait_applied(revision)
     }
 
     fn follows(&self) -> bool {
@@ -113,6 +117,14 @@ impl LedgerView for RaftView {
             .into_iter()
             .map(|child| Child { name: child.name, directory: child.directory })
             .collect())
+    }
+
+    fn events(&self, after: u64, bytes_max: usize) -> Result<Option<EventPage>, LedgerError> {
+        let page = self.view.events(after, bytes_max).map_err(from_state_error)?;
+        Ok(page.map(|(rows, revision)| {
+            let rows = rows.into_iter().map(|row| Row { value: row.value, revision: row.revision });
+            EventPage { rows: rows.collect(), revision }
+        }))
     }
 
     fn tally(&self, directory: &[Bytes]) -> Result<(u64, Vec<Bytes>), LedgerError> {

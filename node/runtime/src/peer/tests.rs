@@ -43,6 +43,10 @@ fn refused() -> PeerError {
 }
 
 impl Consensus for Echo {
+    fn wait_applied(&self, _: u64) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
+
     fn bootstrap(&self, _member: v1::Member) -> BoxFuture<'_, Result<(), MembershipError>> {
         std::future::ready(Ok(())).boxed()
     }

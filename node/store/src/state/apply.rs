@@ -18,7 +18,7 @@ use super::revisions::Revisions;
 use super::shared::{ApplyTurn, Position, Shared};
 use super::types::{Outcome, StateError};
 use super::undo::Undo;
-use super::{session, tree};
+use super::{history, session, tree};
 use crate::v1::cluster_change::Kind as ClusterKind;
 use crate::v1::entry::Payload;
 use crate::v1::{Command, Entry, LogId, StoredMembership};
@@ -238,6 +238,9 @@ fn execute(
         return Ok(outcome);
     }
     tree::write(changes, &command.writes)?;
+    if !command.event.is_empty() {
+        history::append(changes, &command.event)?;
+    }
     if let Some(request) = &command.request_id {
         session::remember(changes, request)?;
     }

@@ -10,6 +10,8 @@
 //! 0x05 ‖ expiry in ms (8) ‖ session (16)        when to look at a session
 //! 0x06 ‖ owner                                  how many sessions an owner has
 //! 0x07                                          the cluster's epochs
+//! 0x08                                          the bounds of the change history
+//! 0x08 ‖ sequence (8)                           an event of the change history
 //! ```
 //!
 //! The directory id is the first half of
@@ -216,6 +218,16 @@ pub(crate) fn epoch() -> Bytes {
     Bytes::from_static(&[SPACE_EPOCH])
 }
 
+/// The key of the change history's bounds.
+pub(crate) fn history() -> Bytes {
+    Bytes::from_static(&[SPACE_HISTORY])
+}
+
+/// The key of an event of the change history.
+pub(crate) fn event(sequence: u64) -> Bytes {
+    join(SPACE_HISTORY, &[&sequence.to_be_bytes()])
+}
+
 /// Whether a record is one of rows and directories: what a restore brings back.
 pub(crate) fn is_of_tree(key: &[u8]) -> bool {
     matches!(key.first(), Some(&(SPACE_TREE | SPACE_ROOT)))
@@ -229,7 +241,7 @@ pub(crate) fn place_of(key: &[u8], places: usize) -> usize {
 
 /// Every logical key.
 pub(crate) fn everything() -> Range<Bytes> {
-    Bytes::from_static(&[SPACE_TREE])..Bytes::from_static(&[SPACE_EPOCH + 1])
+    Bytes::from_static(&[SPACE_TREE])..Bytes::from_static(&[SPACE_HISTORY + 1])
 }
 
 /// Whether a key could have been made here: what an import checks.
@@ -245,6 +257,7 @@ pub(crate) fn is_plausible(key: &[u8]) -> bool {
             None => false,
         },
         SPACE_ROOT | SPACE_EPOCH => rest.is_empty(),
+        SPACE_HISTORY => matches!(rest.len(), 0 | 8),
         SPACE_SESSION => rest.len() == SESSION_ID_BYTES,
         SPACE_REQUEST | SPACE_EXPIRY => rest.len() == SESSION_ID_BYTES + 8,
         SPACE_OWNER => rest.len() <= KEY_BYTES_MAX,
@@ -273,6 +286,7 @@ const SPACE_REQUEST: u8 = 0x04;
 const SPACE_EXPIRY: u8 = 0x05;
 const SPACE_OWNER: u8 = 0x06;
 const SPACE_EPOCH: u8 = 0x07;
+const SPACE_HISTORY: u8 = 0x08;
 const DIRECTORY_LABEL: &[u8] = b"conclave/directory/1";
 /// With [`RECENT_PATH_BYTES_MAX`] a quarter of a megabyte a thread at most.
 const RECENT_IDS_MAX: usize = 512;

@@ -21,6 +21,7 @@ mod epoch;
 mod export;
 mod flush;
 pub mod hash;
+mod history;
 mod import;
 mod key;
 mod key_filter;

@@ -3,6 +3,7 @@
 mod absence;
 mod crash;
 mod golden;
+mod history;
 mod model;
 mod pauses;
 mod replace;

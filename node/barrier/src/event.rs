@@ -1,0 +1,73 @@
+//! The encrypted event that a commit adds to the change history.
+//!
+//! ```text
+//! namespace 16 │ record, encrypted with that namespace's data key
+//! ```
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::aead::{OVERHEAD_BYTES, Place, RecordKind};
+use crate::barrier::Barrier;
+use crate::error::BarrierError;
+use crate::keyring::Keyring;
+use crate::namespace::{self, NamespaceKeys};
+use crate::path::{MountId, NamespaceId};
+use crate::transaction::{Transaction, VALUE_BYTES_MAX};
+
+/// The namespace whose keys decrypt a stored event.
+pub fn event_namespace(event: &[u8]) -> Option<NamespaceId> {
+    event.first_chunk().copied().map(NamespaceId)
+}
+
+impl Transaction {
+    /// Appends bytes to the commit's event. **All calls must be made in the same namespace.**
+    ///
+    /// # Errors
+    /// `TooLarge` if the event no longer fits into one record.
+    pub fn append_event(&mut self, bytes: &[u8]) -> Result<(), BarrierError> {
+        let empty = || PendingEvent { home: self.home.clone(), plaintext: Vec::new() };
+        let event = self.event.get_or_insert_with(empty);
+        event.plaintext.extend_from_slice(bytes);
+        match event.bytes() {
+            ..=VALUE_BYTES_MAX => Ok(()),
+            bytes => Err(BarrierError::TooLarge { bytes, bytes_max: VALUE_BYTES_MAX }),
+        }
+    }
+
+    /// Decrypts a stored event of the namespace that the transaction is in.
+    ///
+    /// # Errors
+    /// `Damaged`, also for an event of another namespace.
+    pub fn open_event(&self, event: &[u8]) -> Result<Bytes, BarrierError> {
+        let record = event.get(size_of::<NamespaceId>()..).unwrap_or_default();
+        let place = place(&self.barrier, self.namespace());
+        self.barrier.open_record(&*self.view, self.home.as_deref(), &place, record)
+    }
+}
+
+pub(crate) struct PendingEvent {
+    home: Option<Arc<NamespaceKeys>>,
+    plaintext: Vec<u8>,
+}
+
+impl PendingEvent {
+    /// The size when encrypted.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<NamespaceId>() + OVERHEAD_BYTES + self.plaintext.len()
+    }
+
+    pub(crate) fn seal(&self, barrier: &Barrier, keyring: &Keyring) -> Bytes {
+        let home = self.home.as_deref();
+        let place = place(barrier, namespace::id_of(home));
+        let key = keyring.sealing_key(home);
+        let record = key.seal(keyring.term, barrier.make_nonce(), &place, &self.plaintext);
+        [&place.namespace.0[..], &record].concat().into()
+    }
+}
+
+fn place(barrier: &Barrier, namespace: NamespaceId) -> Place<'_> {
+    let cluster_id = &barrier.cluster_id;
+    Place { cluster_id, namespace, mount: MountId::CORE, name: &[], kind: RecordKind::Event }
+}

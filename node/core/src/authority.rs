@@ -396,7 +396,7 @@ impl Core {
 /// An approved request runs on the leader, and its response is that of an unwrap. The typed gRPC
 /// calls have no field for a wrapping token.
 fn can_be_held(request: &Request, target: &Target) -> bool {
-    const TYPED: [&str; 8] = [
+    const TYPED: [&str; 9] = [
         "sys/sessions/close",
         "sys/sessions/open",
         "sys/step-down",
@@ -405,6 +405,7 @@ fn can_be_held(request: &Request, target: &Target) -> bool {
         "sys/storage/raft/join-token",
         "sys/storage/raft/promote",
         "sys/storage/raft/remove-peer",
+        "sys/txn",
     ];
     request.kv_mount.is_empty()
         && !target.is_for_this_node()

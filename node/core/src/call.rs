@@ -27,6 +27,8 @@ pub(crate) struct Call<'a> {
     pub(crate) unique: [u8; 16],
     /// What was computed for it, shared by all attempts.
     pub(crate) computed: &'a Computed,
+    /// Its audit context.
+    pub(crate) trail: &'a crate::audited::Trail<'a>,
 }
 
 impl Call<'_> {

@@ -64,6 +64,7 @@ pub struct Core {
     pub(crate) lease_rounds: Rounds,
     pub(crate) services: Services,
     pub(crate) jobs: Jobs,
+    pub(crate) watchers: Arc<crate::watch::Hub>,
 }
 
 impl Core {
@@ -112,6 +113,7 @@ impl Core {
             lease_rounds: Rounds::default(),
             services,
             jobs: Jobs::default(),
+            watchers: Arc::default(),
         })
     }
 

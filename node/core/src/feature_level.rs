@@ -6,6 +6,9 @@ use crate::{Core, Error};
 /// which older members cannot process raises it by one.
 pub const FEATURE_LEVEL: u32 = 1;
 
+/// The name of the cluster secret that stores the cluster's level.
+pub const FEATURE_LEVEL_RECORD: &str = "feature-level";
+
 impl Core {
     /// The highest level that all members have reported. A member that is down does not lower it.
     pub fn feature_level(&self) -> u32 {

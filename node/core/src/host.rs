@@ -85,6 +85,10 @@ impl Storage for MountHost<'_> {
         self.rows().delete(path)
     }
 
+    fn emit(&mut self, event: conclave_mount::Event<'_>) -> Result<(), StorageError> {
+        crate::watch::emit(self.core, self.tx, &self.mount.path, event)
+    }
+
     fn list(
         &mut self,
         path: &str,

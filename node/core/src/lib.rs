@@ -52,6 +52,7 @@ mod openapi;
 mod reply;
 
 mod control_group;
+mod watch;
 mod wrapping;
 
 mod auth_token;
@@ -101,7 +102,7 @@ pub use conclave_mount::{
     Access, Client, EngineError as Error, ErrorCode, Networks, Operation, Raw, format_time,
 };
 pub use diagnostics::Diagnostics;
-pub use feature_level::FEATURE_LEVEL;
+pub use feature_level::{FEATURE_LEVEL, FEATURE_LEVEL_RECORD};
 pub use idempotency::{IdempotencyKey, KEY_NOT_KEPT};
 pub use identity::mfa::PassCodes;
 pub use join_tokens::JoinToken;
@@ -114,4 +115,5 @@ pub use registry::EngineRegistry;
 pub use request::{Idempotency, ReadLevel, Request, RequestNumber, Response, Token};
 pub use settings::{Settings, UserLockout};
 pub use sys::{API_VERSION, AutopilotConfig, CorsRules};
+pub use watch::{WatchBatch, WatchEvent, WatchStream};
 pub use wrapping::{Wrap, WrapFormat};

@@ -18,6 +18,7 @@ mod dispatch;
 mod issue;
 mod settle;
 mod stream;
+pub(crate) mod txn;
 
 use conclave_barrier::Transaction;
 use conclave_mount::Computed;
@@ -141,7 +142,8 @@ impl Core {
         if pays_ahead && !Box::pin(self.pay_ahead(&target, &permit, &tx)).await? {
             return Ok(None);
         }
-        let call = Call { request, place: &place, permit: &permit, now_ms, unique, computed };
+        let call =
+            Call { request, place: &place, permit: &permit, now_ms, unique, computed, trail };
         let writes = target.writes_rows(request.operation) || trail.is_write();
         let mut sequel = Sequel { is_read: !writes, ..Sequel::default() };
         let answer = self.dispatch(&target, &call, &mut tx, progress, &mut sequel).await;
@@ -173,7 +175,7 @@ impl Core {
     }
 
     /// Where the request leads, and the proof that its caller may go there.
-    fn decide<'a>(
+    pub(crate) fn decide<'a>(
         &self,
         request: &Request,
         path: &'a CanonicalPath,

@@ -361,6 +361,8 @@ pub(crate) fn all() -> impl Iterator<Item = &'static CoreRoute> {
         sys::DIAGNOSTIC_ROUTES,
         sys::NAMESPACE_ROUTES,
         crate::control_group::ROUTES,
+        crate::pipeline::txn::ROUTES,
+        crate::watch::ROUTES,
         auth_token::ROUTES,
         identity::ROUTES,
         mfa::ROUTES,
@@ -424,7 +426,8 @@ mod tests {
         let leases = |route: &CoreRoute| route.pattern.contains("revoke-");
         for route in all().filter(|route| !leases(route)) {
             let of_rows = matches!(route.kind, Kind::Reads | Kind::WritesRows);
-            assert!(of_rows || route.is_of_cluster(), "{}", route.pattern);
+            let of_events = route.pattern.starts_with("sys/events/");
+            assert!(of_rows || of_events || route.is_of_cluster(), "{}", route.pattern);
         }
         for prefix in OF_CLUSTER {
             assert!(all().any(|route| route.pattern.starts_with(prefix)), "{prefix}");

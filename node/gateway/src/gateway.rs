@@ -29,6 +29,7 @@ use crate::http::HttpDoor;
 use crate::inbound::{Discarder, Inbound, is_long};
 use crate::refusal::Refusal;
 use crate::runtime::{PortsExecutor, PortsTimer};
+use crate::subscriptions::Subscriptions;
 use crate::wire::{Signals, Wire};
 use crate::{GatewayConfig, Proxies, ResponseHeaders, Service};
 
@@ -136,6 +137,25 @@ impl Gateway {
         io: I,
         address: IpAddr,
         chain: Vec<Vec<u8>>,
+        shutdown: watch::Receiver<bool>,
+    ) -> Ending
+    where
+        I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
+    {
+        let certificates = Certificates::of(chain, address, self.certificate_header.as_ref());
+        let subscriptions = Subscriptions::new(shutdown.clone());
+        let ending =
+            self.serve_requests(io, address, certificates, subscriptions.clone(), shutdown).await;
+        subscriptions.serve_web_socket().await;
+        ending
+    }
+
+    async fn serve_requests<I>(
+        &self,
+        io: I,
+        address: IpAddr,
+        certificates: Option<Certificates>,
+        subscriptions: Subscriptions,
         mut shutdown: watch::Receiver<bool>,
     ) -> Ending
     where
@@ -143,7 +163,6 @@ impl Gateway {
     {
         let peer = Peer { address, tls: self.inner.tls };
         let inner = Arc::clone(&self.inner);
-        let certificates = Certificates::of(chain, address, self.certificate_header.as_ref());
         let signals = Signals::new();
         let io = Wire::new(io, signals.clone(), inner.ports.clone(), inner.limits.head_time);
         let service = service_fn({
@@ -152,6 +171,7 @@ impl Gateway {
                 if let Some(certificates) = &certificates {
                     request.extensions_mut().insert(certificates.clone());
                 }
+                subscriptions.attach(&mut request);
                 let is_http_2 = request.version() == Version::HTTP_2;
                 let is_long = is_long(request.body());
                 let (inner, signals) = (Arc::clone(&inner), signals.hear_request());
@@ -164,7 +184,7 @@ impl Gateway {
                     };
                     if is_http_2 {
                         signals.count_answer();
-                    } else {
+                    } else if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
                         let is_shunned =
                             is_long && answer.status() == StatusCode::TOO_MANY_REQUESTS;
                         if is_shunned {
@@ -183,7 +203,7 @@ impl Gateway {
                 }
             }
         });
-        let mut connection = pin!(self.inner.builder.serve_connection(io, service));
+        let mut connection = pin!(self.inner.builder.serve_connection_with_upgrades(io, service));
         // hyper's own limit on a head begins once it knows the protocol; this one begins now.
         let mut first_head = self.inner.ports.clock.sleep(self.inner.limits.head_time).fuse();
         let mut stopping = false;

@@ -34,6 +34,7 @@ mod restrictions;
 mod routes;
 mod runtime;
 mod status;
+mod subscriptions;
 mod telemetry;
 mod wire;
 

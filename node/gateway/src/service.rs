@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use conclave_core::{Error, ErrorCode, Request, Response, Standing, Token};
+use conclave_core::{Error, ErrorCode, Request, Response, Standing, Token, WatchStream};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use zeroize::Zeroizing;
@@ -170,6 +170,12 @@ pub trait Service: Send + Sync + 'static {
         &self,
         _request: Request,
     ) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Error>> {
+        let error = Error::new(ErrorCode::UnsupportedOperation, "unsupported operation");
+        Box::pin(std::future::ready(Err(error)))
+    }
+
+    /// The changes that an authorized caller subscribes to.
+    fn watch(&self, _request: Request) -> BoxFuture<'_, Result<WatchStream, Error>> {
         let error = Error::new(ErrorCode::UnsupportedOperation, "unsupported operation");
         Box::pin(std::future::ready(Err(error)))
     }

@@ -76,7 +76,7 @@ pub(crate) fn route_template(path: &str) -> &'static str {
 }
 
 /// The first that fits counts.
-const SYS_ROUTES: [&str; 22] = [
+const SYS_ROUTES: [&str; 24] = [
     "sys/health",
     "sys/init",
     "sys/seal-status",
@@ -99,6 +99,8 @@ const SYS_ROUTES: [&str; 22] = [
     "sys/storage/raft/snapshot",
     "sys/storage/raft/snapshot-force",
     "sys/internal/*",
+    "sys/txn",
+    "sys/events/subscribe/*",
 ];
 
 #[cfg(test)]

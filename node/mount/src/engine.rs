@@ -235,6 +235,11 @@ pub trait Engine: Send + Sync + 'static {
         None
     }
 
+    /// How the mount's secrets take part in transactions; `None` if they cannot.
+    fn transactional(&self, _options: &MountOptions) -> Option<&'static dyn crate::Transactional> {
+        None
+    }
+
     /// Whether the GET route of `path` also serves HEAD.
     fn serves_head(&self, _path: &str) -> bool {
         false

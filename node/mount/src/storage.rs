@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use crate::Event;
+
 /// One row. It has no `Debug`: its value is secret.
 #[derive(Clone)]
 pub struct Entry {
@@ -78,6 +80,14 @@ pub trait Storage: Send {
     /// # Errors
     /// `BadName`.
     fn delete(&mut self, path: &str) -> Result<(), StorageError>;
+
+    /// Notifies watchers when the request commits. The request must also write a row.
+    ///
+    /// # Errors
+    /// `TooLarge` if the request has too many events.
+    fn emit(&mut self, _event: Event<'_>) -> Result<(), StorageError> {
+        Ok(())
+    }
 
     /// Children of the directory `path` (empty: the mount's root), sorted, those after `after`, at
     /// most `limit`.

@@ -31,6 +31,8 @@ pub struct Grant {
     /// The maximum page size of a LIST or SCAN.
     pub(crate) page_max: Option<u64>,
     pub(crate) list_filter: Option<ListFilter>,
+    /// Globs of the event types that `subscribe` covers.
+    pub(crate) event_types: BTreeSet<Box<str>>,
     /// The usage conditions of every merged rule. All must hold.
     pub(crate) conditions: Vec<Arc<Conditions>>,
     /// Constraints of rules without capabilities. Merging them could widen access, so they are
@@ -45,6 +47,7 @@ impl Grant {
 
     /// Its conditions without its capabilities.
     pub(crate) fn into_conditions(mut self) -> Self {
+        self.event_types.clear();
         let beside = Self {
             allowed: std::mem::take(&mut self.allowed),
             wrap_ttl_ms_min: self.wrap_ttl_ms_min.take(),
@@ -57,6 +60,11 @@ impl Grant {
     /// Whether it denies.
     pub fn denies(&self) -> bool {
         self.capabilities.contains(Capability::Deny)
+    }
+
+    /// Whether `subscribe_event_types` includes this type.
+    pub fn covers_event(&self, event_type: &str) -> bool {
+        self.event_types.iter().any(|glob| conclave_mount::pattern::matches_glob(glob, event_type))
     }
 
     /// Whether it has parameter constraints.
@@ -79,6 +87,7 @@ impl Grant {
         }
         self.capabilities = self.capabilities.union(other.capabilities);
         self.conditions.extend_from_slice(&other.conditions);
+        self.event_types.extend(other.event_types.iter().cloned());
         self.allowed.merge(&other.allowed);
         self.denied.merge(&other.denied);
         for name in &other.required {

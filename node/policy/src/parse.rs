@@ -185,8 +185,9 @@ impl Draft {
                 let filter = ListFilter::new(string(field)?);
                 grant.list_filter = Some(filter.map_err(|wrong| wrong_field(field, wrong))?);
             }
-            // There are no events to subscribe to.
-            "subscribe_event_types" => drop(strings(field)?),
+            "subscribe_event_types" => {
+                grant.event_types.extend(strings(field)?.into_iter().map(|(glob, _)| glob.into()));
+            }
             _ => drop(string(field)?),
         }
         Ok(())

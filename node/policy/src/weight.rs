@@ -30,8 +30,9 @@ impl Grant {
         let filter = self.list_filter.iter().flat_map(|filter| filter.parts()).map(of_string);
         let beside = self.beside.as_ref().map_or(0, |beside| size_of::<Self>() + beside.weight());
         let required = of_map(self.required.iter().map(|name| of_string(name)));
+        let events = of_map(self.event_types.iter().map(|glob| of_string(glob)));
         let conditions = self.conditions.iter().map(|one| size_of_val(&**one) + one.weight);
-        parameters.chain(filter).chain(conditions).sum::<usize>() + required + beside
+        parameters.chain(filter).chain(conditions).sum::<usize>() + required + events + beside
     }
 }
 

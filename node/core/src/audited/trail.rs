@@ -1,5 +1,7 @@
 //! One request's two records: before it is executed and before it is answered.
 
+mod nested;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -24,6 +26,8 @@ pub(crate) struct Trail<'a> {
     state: Mutex<State>,
     /// Whether a read-only route turned out to write.
     is_write: AtomicBool,
+    /// The operations of a transaction that have been logged.
+    nested: Mutex<Vec<nested::Nested>>,
 }
 
 /// How far the trail is.
@@ -55,7 +59,13 @@ impl Logged {
 
 impl<'a> Trail<'a> {
     pub(crate) fn new(core: &'a Core, request: &'a Request) -> Self {
-        Self { core, request, state: Mutex::default(), is_write: AtomicBool::new(false) }
+        Self {
+            core,
+            request,
+            state: Mutex::default(),
+            is_write: AtomicBool::new(false),
+            nested: Mutex::default(),
+        }
     }
 
     /// Treats the request as a write from the next attempt on: only the leader serves it, and it is
@@ -142,6 +152,11 @@ impl<'a> Trail<'a> {
         if matches!(self.state(), State::Unlogged) {
             self.log_refused(&answer).await?;
         }
+        let answer = if self.nested().is_empty() {
+            answer
+        } else {
+            Box::pin(self.conclude_nested(answer)).await
+        };
         self.leave_open().conclude(self.request, answer).await
     }
 

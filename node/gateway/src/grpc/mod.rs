@@ -8,6 +8,8 @@ mod operator;
 mod session;
 mod snapshot;
 mod standard;
+mod txn;
+mod watch;
 
 use std::sync::{Arc, OnceLock};
 
@@ -18,6 +20,8 @@ use conclave_proto::v1::kv_server::{self, KvServer};
 use conclave_proto::v1::logical_server::LogicalServer;
 use conclave_proto::v1::operator_server::{self, OperatorServer};
 use conclave_proto::v1::session_server::{self, SessionServer};
+use conclave_proto::v1::txn_server::{self, TxnServer};
+use conclave_proto::v1::watch_server::{self, WatchServer};
 use http::{Request, Response};
 use http_body_util::Full;
 use tonic::body::Body;
@@ -39,6 +43,8 @@ pub(crate) struct GrpcDoor {
     logical: LogicalServer<Handlers>,
     operator: OperatorServer<Handlers>,
     session: SessionServer<Handlers>,
+    txn: TxnServer<Handlers>,
+    watch: WatchServer<Handlers>,
     standard: standard::Services,
     admission: Arc<Admission>,
     ports: Ports,
@@ -69,6 +75,8 @@ impl GrpcDoor {
             kv: KvServer::new(handlers.clone()).max_decoding_message_size(limit),
             logical: LogicalServer::new(handlers.clone()).max_decoding_message_size(limit),
             operator: OperatorServer::new(handlers.clone()).max_decoding_message_size(limit),
+            watch: WatchServer::new(handlers.clone()),
+            txn: TxnServer::new(handlers.clone()),
             session: SessionServer::new(handlers).max_decoding_message_size(limit),
             standard,
             admission,
@@ -129,6 +137,8 @@ impl GrpcDoor {
             Some(kv_server::SERVICE_NAME) => self.kv.clone().call(request),
             Some(operator_server::SERVICE_NAME) => self.operator.clone().call(request),
             Some(session_server::SERVICE_NAME) => self.session.clone().call(request),
+            Some(watch_server::SERVICE_NAME) => self.watch.clone().call(request),
+            Some(txn_server::SERVICE_NAME) => self.txn.clone().call(request),
             // Each says `Unimplemented` to a call that is not its own.
             _ => self.logical.clone().call(request),
         };
@@ -186,12 +196,14 @@ fn labels(path: &str) -> (&'static str, &'static str) {
         .unwrap_or(("other", "other"))
 }
 
-const CALLS: [(&str, &str); 20] = [
+const CALLS: [(&str, &str); 22] = [
     ("Call", "Logical"),
     ("Put", "Kv"),
     ("Get", "Kv"),
     ("List", "Kv"),
     ("Delete", "Kv"),
+    ("Commit", "Txn"),
+    ("Subscribe", "Watch"),
     ("Open", "Session"),
     ("Close", "Session"),
     ("Status", "Operator"),

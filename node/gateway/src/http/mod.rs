@@ -3,6 +3,7 @@
 mod ceremony;
 mod cors;
 mod envelope;
+mod events;
 mod form;
 mod logical;
 mod metrics;
@@ -12,6 +13,7 @@ mod raw;
 mod sdk;
 mod snapshot;
 mod status;
+mod web_socket;
 
 use std::sync::Arc;
 
@@ -163,6 +165,9 @@ impl HttpDoor {
         }
         if path == monitor::PATH {
             return Box::pin(self.monitor(request, peer)).await;
+        }
+        if path.starts_with(crate::subscriptions::PATH) {
+            return Box::pin(self.subscribe(path, request, peer)).await;
         }
         if is_of_keys(path) {
             let answer = Box::pin(self.key_ceremony(path, request, peer)).await?;

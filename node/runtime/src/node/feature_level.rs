@@ -1,6 +1,7 @@
 //! The cluster's feature level. It is stored, so that it holds while a member is down.
 
 use conclave_core::Error;
+use conclave_core::FEATURE_LEVEL_RECORD as RECORD;
 use zeroize::Zeroizing;
 
 use super::Node;
@@ -37,8 +38,6 @@ impl Node {
 pub(super) fn record(level: u32) -> (String, Zeroizing<Vec<u8>>) {
     (RECORD.to_owned(), level.to_be_bytes().to_vec().into())
 }
-
-const RECORD: &str = "feature-level";
 
 #[cfg(test)]
 mod tests {

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use conclave_core::{Access, Error, Request, Response, Standing, Token};
+use conclave_core::{Access, Error, Request, Response, Standing, Token, WatchStream};
 use conclave_gateway::{
     InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
 };
@@ -92,6 +92,10 @@ impl Service for Node {
 
     fn monitor(&self, request: Request) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Error>> {
         Box::pin(self.monitor_log(request))
+    }
+
+    fn watch(&self, request: Request) -> BoxFuture<'_, Result<WatchStream, Error>> {
+        Box::pin(async move { self.phase().serving()?.1.watch(request).await })
     }
 
     fn metrics(&self) -> String {

@@ -13,6 +13,7 @@ pub(in crate::sys) fn disable(ask: &mut Ask<'_>) -> Result<Response, Error> {
     if let Some(mount) = table.get(&path) {
         leases::end_below_mount(ask.tx, mount, &ask.call.unique, ask.call.now_ms)?;
         sweep::note(ask.tx, mount)?;
+        crate::watch::emit_for_mount(ask, "mount/disable", &path)?;
         table.rewrite(ask.tx, |mounts| mounts.retain(|mount| mount.path != path))?;
         quotas::follow_mount(ask.tx, &ask.call.place.whole(&path), None)?;
         if mount.is_auth() {

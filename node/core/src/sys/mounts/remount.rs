@@ -31,6 +31,8 @@ pub(in crate::sys) fn remount(ask: &mut Ask<'_>) -> Result<Response, Error> {
     check_free(ask, &to)?;
     let place = ask.call.place;
     quotas::follow_mount(ask.tx, &place.whole(&from), Some(&place.whole(&to)))?;
+    crate::watch::emit_for_mount(ask, "mount/move", &from)?;
+    crate::watch::emit_for_mount(ask, "mount/move", &to)?;
     table.rewrite(ask.tx, |mounts| {
         if let Some(mount) = mounts.iter_mut().find(|mount| mount.path == from) {
             mount.path = to;

@@ -3,6 +3,7 @@
 use conclave_mount::{EngineError, Request, Response, Storage};
 use prost::Message;
 
+use super::events::EventType;
 use super::record::NameRecord;
 use super::transfer::{self, Budget, Kind, Step};
 
@@ -39,5 +40,6 @@ fn store(
 ) -> Result<(), EngineError> {
     copy.created_ms = request.now_ms;
     copy.touch(&request.caller, request.now_ms);
+    EventType::DataWrite.emit(storage, target, copy.current_version)?;
     copy.store(storage, target)
 }

@@ -6,6 +6,7 @@ use conclave_mount::{BodyFields, EngineError, ErrorCode, Kind, Request, Response
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use super::events::EventType;
 use super::merge;
 use super::record::{ConfigRecord, NameRecord, VersionMetadata};
 use super::view::VersionView;
@@ -50,6 +51,7 @@ pub(super) fn write(
     let data = Bytes::copy_from_slice(body.data.get().trim().as_bytes());
     let version = record.add_version(storage, &config, data, &request.caller, request.now_ms)?;
     record.store(storage, name)?;
+    EventType::DataWrite.emit(storage, name, record.current_version)?;
     Response::json(&VersionView::new(&record, &version))
 }
 
@@ -72,6 +74,7 @@ pub(super) fn patch(
     let data = merge::apply(&before, body.data)?;
     let version = record.add_version(storage, &config, data, &request.caller, request.now_ms)?;
     record.store(storage, name)?;
+    EventType::DataPatch.emit(storage, name, record.current_version)?;
     Response::json(&VersionView::new(&record, &version))
 }
 

@@ -2,6 +2,7 @@
 
 use conclave_mount::{EngineError, Request, Response, Storage};
 
+use super::events::EventType;
 use super::parse_versions;
 use super::record::NameRecord;
 
@@ -34,6 +35,7 @@ fn mark(
     let Some(mut record) = NameRecord::load(storage, name)? else { return Ok(Response::empty()) };
     let before = record.clone();
     let by = record.actor(&request.caller);
+    let event = if numbers.is_some() { EventType::Delete } else { EventType::DataDelete };
     for number in numbers.unwrap_or_else(|| vec![record.current_version]) {
         if let Some(version) = record.version_mut(number)
             && version.is_readable(request.now_ms)
@@ -44,6 +46,7 @@ fn mark(
     }
     if record.versions != before.versions {
         record.store(storage, name)?;
+        event.emit(storage, name, record.current_version)?;
     }
     Ok(Response::empty())
 }

@@ -2,6 +2,7 @@
 
 use conclave_mount::{EngineError, Request, Response, Storage};
 
+use super::events::EventType;
 use super::parse_versions;
 use super::record::NameRecord;
 
@@ -28,6 +29,7 @@ pub(super) fn versions(
     }
     if record.versions != before.versions {
         record.store(storage, name)?;
+        EventType::Destroy.emit(storage, name, record.current_version)?;
     }
     Ok(Response::empty())
 }

@@ -3,6 +3,7 @@
 use conclave_mount::fields::Object;
 use conclave_mount::{EngineError, Operation, Page, Request, Response, Storage};
 
+use super::events::EventType;
 use super::metadata_fields::{Change, PatchBody, WriteBody};
 use super::record::{ConfigRecord, NAMES, NameRecord};
 use super::view::NameView;
@@ -100,6 +101,11 @@ fn settle(
     let warnings = change.apply(&mut record, &config)?;
     record.touch(&request.caller, request.now_ms);
     record.store(storage, name)?;
+    let event = match request.operation {
+        Operation::Patch => EventType::MetadataPatch,
+        _ => EventType::MetadataWrite,
+    };
+    event.emit(storage, name, record.current_version)?;
     Ok(Response { warnings, ..Response::default() })
 }
 
@@ -107,6 +113,7 @@ fn settle(
 pub(super) fn delete(name: &str, storage: &mut dyn Storage) -> Result<Response, EngineError> {
     if let Some(record) = NameRecord::load(storage, name)? {
         record.remove(storage, name)?;
+        EventType::MetadataDelete.emit(storage, name, 0)?;
     }
     Ok(Response::empty())
 }

@@ -8,12 +8,14 @@ mod data;
 mod delete;
 mod destroy;
 mod detailed;
+mod events;
 mod merge;
 mod metadata;
 mod metadata_fields;
 mod record;
 mod relocate;
 mod subkeys;
+mod transactional;
 mod transfer;
 mod undelete;
 mod upgrade;
@@ -25,7 +27,7 @@ mod tests;
 use bytes::Bytes;
 use conclave_mount::{
     Access, BodyFields, Engine, EngineError, ErrorCode, MountOptions, Operation, Request, Response,
-    Route, Storage, word,
+    Route, Storage, Transactional, word,
 };
 use futures::future::BoxFuture;
 
@@ -71,6 +73,13 @@ impl Engine for Kv {
             Some(Version::One) => kv1::exists(request, storage),
             Some(Version::Two) => exists(request, storage),
             None => Ok(true),
+        }
+    }
+
+    fn transactional(&self, options: &MountOptions) -> Option<&'static dyn Transactional> {
+        match Version::of(options)? {
+            Version::One => Some(&transactional::Unversioned),
+            Version::Two => Some(&transactional::Versioned),
         }
     }
 

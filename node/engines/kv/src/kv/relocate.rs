@@ -4,6 +4,7 @@
 use conclave_mount::{EngineError, Request, Response, Storage};
 use prost::Message;
 
+use super::events::EventType;
 use super::record::NameRecord;
 use super::transfer::{self, Budget, Kind};
 
@@ -22,6 +23,8 @@ pub(super) fn names(
         NameRecord::forget(storage, &step.source)?;
         step.record.touch(&request.caller, request.now_ms);
         step.record.store(storage, &step.target)?;
+        EventType::MetadataDelete.emit(storage, &step.source, 0)?;
+        EventType::DataWrite.emit(storage, &step.target, step.record.current_version)?;
     }
     transfer::answer(count)
 }

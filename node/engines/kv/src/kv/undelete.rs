@@ -2,6 +2,7 @@
 
 use conclave_mount::{EngineError, Request, Response, Storage};
 
+use super::events::EventType;
 use super::parse_versions;
 use super::record::{ConfigRecord, NameRecord};
 
@@ -25,6 +26,7 @@ pub(super) fn versions(
     }
     if record != before {
         record.store(storage, name)?;
+        EventType::Undelete.emit(storage, name, record.current_version)?;
     }
     Ok(Response::empty())
 }

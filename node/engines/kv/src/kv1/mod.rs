@@ -7,7 +7,7 @@
 mod tests;
 
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{EngineError, Operation, Request, Response, Route, Storage};
+use conclave_mount::{EngineError, Event, Operation, Request, Response, Route, Storage};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -16,7 +16,15 @@ use crate::plain;
 /// Serves a mount whose option `version` is absent or 1.
 pub(crate) fn serve(request: &Request, storage: &mut dyn Storage) -> Result<Response, EngineError> {
     let visible = |name: &str| is_visible(request, name);
+    let event_type = match request.operation {
+        Operation::Write => Some("kv-v1/write"),
+        Operation::Delete => Some("kv-v1/delete"),
+        _ => None,
+    };
     let mut response = plain::serve(request, storage, SECRETS, &visible)?;
+    if let Some(event_type) = event_type {
+        storage.emit(Event { event_type, name: &request.path, ..Event::default() })?;
+    }
     if request.operation == Operation::Read {
         let data = response.data.as_deref().unwrap_or_default();
         response.keep_ms = keep_ms(data).unwrap_or(request.mount.default_lease_ttl_ms);

@@ -1,0 +1,61 @@
+//! Audit records for the operations of a transaction.
+//!
+//! Each operation is logged as a request of its own before it runs, once for all attempts. Its
+//! response is logged when the outcome of the whole transaction is known.
+
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use super::{OpenTrail, State, Trail, withheld};
+use crate::{Error, Request, Response};
+
+pub(super) struct Nested {
+    request: Arc<Request>,
+    trail: OpenTrail,
+    /// What is logged if the transaction succeeds.
+    result: Result<Response, Error>,
+}
+
+impl<'a> Trail<'a> {
+    /// The audit context of the operation at `index`, and whether an earlier attempt began it.
+    pub(crate) fn operation(&self, index: usize, request: &'a Request) -> (Self, bool) {
+        let trail = Self::new(self.core, request);
+        let earlier = self.nested().get(index).map(|nested| nested.trail.logged.clone());
+        if let Some(Some(logged)) = &earlier {
+            trail.set(State::Logged(logged.clone()));
+        }
+        (trail, earlier.is_some())
+    }
+
+    /// Defers an operation's response record. Operations are deferred in order.
+    pub(crate) fn defer(
+        &self,
+        index: usize,
+        request: Arc<Request>,
+        trail: OpenTrail,
+        result: Result<Response, Error>,
+    ) {
+        let (mut all, nested) = (self.nested(), Nested { request, trail, result });
+        match all.get_mut(index) {
+            Some(earlier) => *earlier = nested,
+            None => all.push(nested),
+        }
+    }
+
+    pub(super) async fn conclude_nested(
+        &self,
+        outcome: Result<Response, Error>,
+    ) -> Result<Response, Error> {
+        let all = std::mem::take(&mut *self.nested());
+        let mut is_blocked = false;
+        for Nested { request, trail, result } in all {
+            let result = outcome.as_ref().map_err(Error::clone).and(result);
+            let is_success = result.is_ok();
+            is_blocked |= trail.conclude(&request, result).await.is_err() && is_success;
+        }
+        if is_blocked { Err(withheld(self.request.operation, &outcome)) } else { outcome }
+    }
+
+    pub(super) fn nested(&self) -> MutexGuard<'_, Vec<Nested>> {
+        self.nested.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,195 @@
+//! `sys/txn`: operations on several secrets in one log entry.
+//!
+//! Each operation becomes the request that a client would have sent for it, and passes the same
+//! quota, policy and audit steps. All share the storage transaction of the enclosing request, which
+//! the pipeline commits or retries as a whole.
+
+mod body;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conclave_barrier::Transaction;
+use conclave_mount::Transactional;
+use futures::future::BoxFuture;
+
+use super::settle::Sequel;
+use crate::call::{Call, Progress};
+use crate::canonical::CanonicalPath;
+use crate::mounts::{MountRecord, Target};
+use crate::routes::{Ask, CoreRoute, Handler, Kind};
+use crate::storage::MountStorage;
+use crate::{Core, Error, ErrorCode, Operation, PassCodes, Request, Response, Token, errors};
+use body::{Results, Step, StepResult};
+
+pub(crate) const ROUTES: &[CoreRoute] = &[CoreRoute::new(
+    "sys/txn",
+    Operation::Write,
+    Kind::WritesRows,
+    Handler::Waits(commit),
+    "Read, write and delete several secrets atomically.",
+)
+.apart()
+.takes(&[body::FIELDS])];
+
+fn commit<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
+    Box::pin(async move {
+        let (core, call) = (ask.core, ask.call);
+        let (steps, dry_run) = body::parse(ask.request)?;
+        let mut scratch = core.barrier.transaction(ask.tx.view().clone());
+        let tx = if dry_run { &mut scratch } else { &mut *ask.tx };
+        core.enter(tx, call.place.namespace.id()?)?;
+        let mut runner = Runner { core, call, tx, dry_run, read_bytes: 0 };
+        let mut results = Vec::new();
+        for (index, step) in steps.iter().enumerate() {
+            let result = runner.run(index, step).await;
+            results.push(result.map_err(|error| step.annotate(index, error))?);
+        }
+        Response::json(&Results { dry_run, results })
+    })
+}
+
+/// One attempt at a transaction.
+struct Runner<'a> {
+    core: &'a Core,
+    call: &'a Call<'a>,
+    tx: &'a mut Transaction,
+    dry_run: bool,
+    read_bytes: usize,
+}
+
+/// The secret that an operation names.
+struct Secret<'a> {
+    mount: Arc<MountRecord>,
+    engine: &'static dyn Transactional,
+    name: &'a str,
+}
+
+impl Runner<'_> {
+    async fn run(&mut self, index: usize, step: &Step) -> Result<StepResult, Error> {
+        let (core, outer) = (self.core, self.call);
+        let secret = self.locate(&step.path)?;
+        let request = Arc::new(self.request(index, step, &secret)?);
+        let path = CanonicalPath::new(&request.path, request.operation)?;
+        let (trail, is_retry) = outer.trail.operation(index, &request);
+        if !is_retry {
+            self.charge_quota(&request)?;
+        }
+        let (place, target, permit) = match core.decide(&request, &path, &[], outer.now_ms, self.tx)
+        {
+            Ok(decided) => decided,
+            Err(error) if is_retry => return Err(error),
+            Err(error) => return Err(trail.refuse(error).await),
+        };
+        trail.request(&place, &target, &permit, self.tx).await?;
+        let unique = core.ports.random();
+        let call = Call { request: &request, place: &place, permit: &permit, unique, ..*outer };
+        let response = self.execute(&call, &target, &secret, step.cas).await;
+        // The versions that writes create are in the transaction's own record, which is also right
+        // for a replay.
+        let data =
+            response.as_ref().ok().filter(|_| step.op == "read").and_then(|read| read.data.clone());
+        let audited = match self.dry_run && !request.operation.reads() {
+            true => Err(Error::invalid("dry run: not committed")),
+            false => Ok(Response { data: data.clone(), ..Response::empty() }),
+        };
+        outer.trail.defer(index, request.clone(), trail.leave_open(), audited);
+        response?;
+        self.check_size(data.as_ref().map_or(0, Bytes::len))?;
+        let data = data.map(|data| secret.engine.data(&data)).transpose();
+        let data = data.map_err(|_| Error::internal("the response to a read has no secret"))?;
+        Ok(StepResult { version: self.version(&secret)?, data })
+    }
+
+    /// Only a caller with some access below a path learns what is mounted there.
+    fn locate<'p>(&mut self, path: &'p str) -> Result<Secret<'p>, Error> {
+        if let Some(mount) = self.core.mounts.at(self.tx)?.find(path)
+            && let Some(engine) = self.core.engines.of(mount)?.transactional(&mount.options)
+        {
+            return Ok(Secret { mount: mount.clone(), engine, name: &path[mount.path.len()..] });
+        }
+        if !self.call.permit.acl().shows_mount(&format!("{path}/")) {
+            return Err(errors::permission_denied());
+        }
+        Err(Error::invalid(
+            "the path is not in a mount of this namespace that supports transactions",
+        ))
+    }
+
+    fn request(&self, index: usize, step: &Step, secret: &Secret<'_>) -> Result<Request, Error> {
+        let outer = self.call.request;
+        let body = step.data.as_ref().map(|data| secret.engine.body(data, step.cas));
+        Ok(Request {
+            id: format!("{}/{index}", outer.id),
+            operation: step.operation()?,
+            path: format!("{}{}", secret.mount.path, secret.engine.path(secret.name)),
+            namespace: self.call.place.namespace.path.clone(),
+            token: copy_token(outer),
+            body: body.unwrap_or_default(),
+            query: BTreeMap::new(),
+            headers: outer.headers.clone(),
+            forwarded_from: outer.forwarded_from.clone(),
+            idempotency: None,
+            codes: PassCodes::default(),
+            kv_mount: String::new(),
+            ..*outer
+        })
+    }
+
+    fn charge_quota(&self, request: &Request) -> Result<(), Error> {
+        let path = self.call.place.whole(&request.path);
+        match self.core.within_quota(&path, request.client, &|| copy_token(request), &|| true) {
+            Some(status) if !status.allowed => {
+                Err(Error::new(ErrorCode::Busy, "rate limit quota exceeded"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn execute(
+        &mut self,
+        call: &Call<'_>,
+        target: &Target,
+        secret: &Secret<'_>,
+        cas: Option<u64>,
+    ) -> Result<Response, Error> {
+        if call.permit.awaited().is_some() {
+            let reason = "it is subject to a control group; send it as a separate request";
+            return Err(errors::permission_denied_because(&reason));
+        }
+        if let Some(expected) = cas {
+            let unversioned = || Error::invalid("'cas' requires a mount with versions");
+            if self.version(secret)?.ok_or_else(unversioned)? != expected {
+                let message = "check-and-set parameter did not match the current version";
+                return Err(Error::new(ErrorCode::CasMismatch, message));
+            }
+        }
+        let (progress, mut sequel) = (Progress::default(), Sequel::default());
+        match self.core.dispatch(target, call, self.tx, &progress, &mut sequel).await {
+            Err(error) if error.code == ErrorCode::NotFound && call.request.operation.reads() => {
+                Ok(Response::empty())
+            }
+            response => response,
+        }
+    }
+
+    fn version(&mut self, secret: &Secret<'_>) -> Result<Option<u64>, Error> {
+        secret.engine.version(secret.name, &mut MountStorage::new(self.tx, &secret.mount))
+    }
+
+    fn check_size(&mut self, read_bytes: usize) -> Result<(), Error> {
+        self.read_bytes += read_bytes;
+        if self.read_bytes > READ_BYTES_MAX || self.tx.check_size(None).is_err() {
+            let message = "a transaction may read 1.25 MiB and write 1.25 MiB; split it";
+            return Err(Error::new(ErrorCode::TooLarge, message));
+        }
+        Ok(())
+    }
+}
+
+fn copy_token(request: &Request) -> Option<Token> {
+    request.token.as_ref().map(|token| Token::new(token.expose().to_owned()))
+}
+
+const READ_BYTES_MAX: usize = (1 << 20) + (256 << 10);

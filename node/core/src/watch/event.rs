@@ -1,0 +1,167 @@
+//! Writing events to the change history, and reading them back.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use conclave_barrier::ledger::Row;
+use conclave_barrier::{BarrierError, Transaction};
+use conclave_mount::{Event, StorageError};
+use prost::Message;
+
+use super::LEVEL;
+use crate::mounts::AUTH_PREFIX;
+use crate::routes::Ask;
+use crate::{Core, Error, FEATURE_LEVEL_RECORD, errors, rows};
+
+/// A committed change. Paths are relative to the namespace.
+pub struct WatchEvent {
+    /// The revision of its commit.
+    pub revision: u64,
+    /// Its position within the commit.
+    pub index: usize,
+    /// The leader's wall clock, in Unix milliseconds.
+    pub time_ms: u64,
+    /// Such as `kv-v2/data-write`.
+    pub event_type: String,
+    /// The mount and the secret's name; only the mount if all its secrets are affected.
+    pub path: String,
+    /// The API path of the change.
+    pub api_path: String,
+    /// The API path that reads the secret.
+    pub data_path: String,
+    /// The secret's current version; 0 if it has none.
+    pub version: u64,
+    /// With its trailing slash.
+    pub mount_path: String,
+    /// Empty if the mount no longer exists.
+    pub mount_accessor: String,
+    /// Empty if the mount no longer exists.
+    pub mount_type: String,
+}
+
+impl WatchEvent {
+    /// The type without its source, such as `data-write`.
+    pub fn operation(&self) -> &str {
+        self.event_type.rsplit('/').next().unwrap_or_default()
+    }
+
+    pub(super) fn is_of_mount(&self) -> bool {
+        self.path == self.mount_path
+    }
+
+    pub(super) fn affects(&self, prefix: &str) -> bool {
+        self.path.starts_with(prefix) || (self.is_of_mount() && prefix.starts_with(&self.path))
+    }
+}
+
+/// A stored [`Event`]. A commit's records are length-delimited. Tags are never reused.
+#[derive(Message)]
+struct EventRecord {
+    #[prost(string, tag = "1")]
+    event_type: String,
+    #[prost(string, tag = "2")]
+    mount: String,
+    #[prost(string, tag = "3")]
+    name: String,
+    #[prost(string, tag = "4")]
+    route: String,
+    #[prost(string, tag = "5")]
+    data_route: String,
+    #[prost(uint64, tag = "6")]
+    version: u64,
+    #[prost(uint64, tag = "7")]
+    time_ms: u64,
+}
+
+/// Adds an event to the transaction, unless a member is too old to store it.
+pub(crate) fn emit(
+    core: &Core,
+    tx: &mut Transaction,
+    mount: &str,
+    event: Event<'_>,
+) -> Result<(), StorageError> {
+    let epoch = tx.view().epoch();
+    if core.watchers.enabled_epoch.load(Ordering::Relaxed) != epoch {
+        if core.feature_level() < LEVEL {
+            // As a condition, this keeps a write without events from committing after the upgrade.
+            return history_start(tx).map(drop).map_err(errors::into_storage_error);
+        }
+        core.watchers.enabled_epoch.store(epoch, Ordering::Relaxed);
+    }
+    let record = EventRecord {
+        event_type: event.event_type.into(),
+        mount: mount.into(),
+        name: event.name.into(),
+        route: event.route.into(),
+        data_route: event.data_route.into(),
+        version: event.version,
+        time_ms: core.ports.clock.wall_ms(),
+    };
+    tx.append_event(&record.encode_length_delimited_to_vec()).map_err(errors::into_storage_error)
+}
+
+/// Reports a change to all secrets of a mount.
+pub(crate) fn emit_for_mount(
+    ask: &mut Ask<'_>,
+    event_type: &str,
+    mount: &str,
+) -> Result<(), StorageError> {
+    if mount.starts_with(AUTH_PREFIX) {
+        return Ok(());
+    }
+    emit(ask.core, ask.tx, mount, Event { event_type, ..Event::default() })
+}
+
+/// The revision that raised the feature level. Earlier writes may have no events.
+pub(super) fn history_start(tx: &mut Transaction) -> Result<u64, BarrierError> {
+    tx.revision_of(&rows::cluster_secret(FEATURE_LEVEL_RECORD))
+}
+
+/// Decrypts the events of one commit in the transaction's namespace.
+pub(super) fn decode(
+    core: &Core,
+    tx: &mut Transaction,
+    row: &Row,
+) -> Result<Vec<Arc<WatchEvent>>, Error> {
+    let mut plaintext = tx.open_event(&row.value).map_err(errors::from_barrier)?;
+    let mounts = core.mounts.at(tx)?;
+    let mut events = Vec::new();
+    while !plaintext.is_empty() {
+        let record = EventRecord::decode_length_delimited(&mut plaintext)
+            .map_err(|error| Error::internal(format!("cannot decode an event: {error}")))?;
+        let path = |route: &str| [&record.mount, route, &record.name].concat();
+        let mount = mounts.get(&record.mount);
+        events.push(Arc::new(WatchEvent {
+            revision: row.revision,
+            index: events.len(),
+            time_ms: record.time_ms,
+            path: path(""),
+            api_path: path(&record.route),
+            data_path: path(&record.data_route),
+            version: record.version,
+            event_type: record.event_type,
+            mount_path: record.mount,
+            mount_accessor: mount.map(|mount| mount.accessor.clone()).unwrap_or_default(),
+            mount_type: mount.map(|mount| mount.kind.clone()).unwrap_or_default(),
+        }));
+    }
+    Ok(events)
+}
+
+/// How much of the history is read at a time.
+pub(super) const PAGE_BYTES: usize = 32 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_format_is_stable() {
+        let [event_type, mount, name, route, data_route] =
+            ["a", "b", "c", "d", "e"].map(String::from);
+        let record =
+            EventRecord { event_type, mount, name, route, data_route, version: 1, time_ms: 2 };
+        let encoded = hex::encode(record.encode_length_delimited_to_vec());
+        assert_eq!(encoded, "130a01611201621a01632201642a016530013802");
+    }
+}

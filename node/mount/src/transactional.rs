@@ -1,0 +1,28 @@
+//! How an engine's secrets take part in transactions.
+
+use bytes::Bytes;
+use serde_json::value::RawValue;
+
+use crate::{EngineError, Storage};
+
+/// Translates the operations of `sys/txn` into an engine's ordinary requests, which the core then
+/// authorizes, audits and runs on one shared view. Their handlers must use nothing but storage.
+pub trait Transactional: Sync {
+    /// The API path within the mount that reads, writes, patches and deletes a secret.
+    fn path(&self, name: &str) -> String;
+
+    /// The body that writes or patches `data`, with the caller's version precondition.
+    fn body(&self, data: &RawValue, cas: Option<u64>) -> Bytes;
+
+    /// The secret within the response to a read.
+    ///
+    /// # Errors
+    /// The response is not that of a read.
+    fn data(&self, response: &[u8]) -> serde_json::Result<Box<RawValue>>;
+
+    /// A secret's current version: 0 if it does not exist, `None` if the mount has no versions.
+    ///
+    /// # Errors
+    /// As a read.
+    fn version(&self, name: &str, storage: &mut dyn Storage) -> Result<Option<u64>, EngineError>;
+}

@@ -43,6 +43,7 @@ pub async fn run(
     let (variables, environment) = watch::channel(None);
     let mut jobs = FuturesUnordered::from_iter(login);
     let dependencies = tokens.clone().map(|it| Dependencies::new(it, config.templates.schedule));
+    let dependencies = dependencies.map(|it| if once { it } else { it.watching() });
     if let (Some(tokens), Some(dependencies)) = (&tokens, &dependencies) {
         listeners.extend(config.docker.map(|docker| docker.start(tokens.clone())).transpose()?);
         jobs.push(config.templates.run(dependencies.clone(), &variables, once).boxed_local());

@@ -205,7 +205,8 @@ impl Client {
         Ok(())
     }
 
-    pub(crate) fn namespace(&self) -> &str {
+    /// The namespace of this client's requests; empty for the root namespace.
+    pub fn namespace(&self) -> &str {
         &self.shared.identity.namespace
     }
 

@@ -41,8 +41,10 @@ mod stream;
 mod text;
 mod tls;
 mod token_source;
+mod transaction;
 mod transit;
 mod value;
+mod watch;
 
 pub use address::Address;
 pub use auth::Auth;
@@ -69,5 +71,7 @@ pub use retry::Backoff;
 pub use snapshot::{Restored, SnapshotDownload};
 pub use text::decode_text;
 pub use token_source::TokenSource;
+pub use transaction::{OperationResult, Transaction, TransactionResult};
 pub use transit::Transit;
 pub use value::{SecretBytes, SecretString};
+pub use watch::{Watch, WatchBatch, WatchEvent};

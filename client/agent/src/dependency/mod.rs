@@ -5,6 +5,7 @@
 //! an application has time to switch.
 
 mod certificate;
+mod changes;
 mod fetch;
 
 use std::cell::RefCell;
@@ -19,6 +20,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
+use self::changes::Changes;
 use self::fetch::Lifetime;
 pub(crate) use self::fetch::{Schedule, split_kv2};
 use crate::template::Stop;
@@ -54,6 +56,7 @@ pub(crate) struct Dependencies {
     changed: Arc<Notify>,
     tokens: TokenSource,
     schedule: Schedule,
+    changes: Option<Changes>,
 }
 
 pub(crate) struct Dependency {
@@ -72,7 +75,12 @@ struct State {
 
 impl Dependencies {
     pub(crate) fn new(tokens: TokenSource, schedule: Schedule) -> Self {
-        Self { active: Rc::default(), changed: Arc::default(), tokens, schedule }
+        Self { active: Rc::default(), changed: Arc::default(), tokens, schedule, changes: None }
+    }
+
+    /// Also refreshes KV secrets as soon as they change.
+    pub(crate) fn watching(self) -> Self {
+        Self { changes: Some(Changes::new(self.tokens.clone())), ..self }
     }
 
     /// Starts fetching a query, unless a template already uses it.
@@ -90,6 +98,10 @@ impl Dependencies {
             changed: self.changed.clone(),
             tokens: self.tokens.clone(),
             schedule: self.schedule,
+            changes: self
+                .changes
+                .clone()
+                .filter(|_| matches!(query, Query::Read(_) | Query::List(_))),
         };
         let dependency = Arc::new(Dependency { state, refresh, _task: Task::spawn(fetcher.run()) });
         active.retain(|_, dependency| dependency.strong_count() > 0);
@@ -139,6 +151,7 @@ struct Fetcher {
     changed: Arc<Notify>,
     tokens: TokenSource,
     schedule: Schedule,
+    changes: Option<Changes>,
 }
 
 impl Fetcher {
@@ -168,24 +181,35 @@ impl Fetcher {
         let name = path.split('?').next().unwrap_or_default();
         // A lease stays renewed until its replacement has arrived.
         let mut current = None;
+        let mut interest = self.changes.as_ref().map(|it| it.interest(name, &self.refresh));
         loop {
             let auth = match self.tokens.auth().await {
                 Ok(auth) => auth,
-                Err(_) => self.login_after(None).await,
+                Err(_) => login_after(&self.tokens, None).await,
             };
             match Box::pin(fetch::fetch(&auth.client, &self.query, path, self.schedule)).await {
                 Ok((data, lifetime)) => {
                     debug!("fetched {name}");
                     self.publish(Ok(data));
                     backoff.reset();
+                    let is_static = matches!(lifetime, Lifetime::Static(_));
+                    if let Some(interest) = interest.as_mut().filter(|_| is_static) {
+                        interest.register(&auth.client).await;
+                    }
+                    let pause = if is_static { REFRESH_PAUSE } else { RETRY_DELAY_MIN };
                     let due = self.until_due(current.insert(lifetime), &auth);
-                    tokio::join!(due, time::sleep(RETRY_DELAY_MIN));
+                    tokio::join!(due, time::sleep(pause));
                 }
                 Err(error) => {
                     if error.code() == Some(ErrorCode::PermissionDenied) {
                         self.tokens.check();
                     }
                     self.publish(Err(format!("{name}: {error}")));
+                    if let (Some(interest), Some(ErrorCode::NotFound)) =
+                        (&mut interest, error.code())
+                    {
+                        interest.register(&auth.client).await;
+                    }
                     self.until_due(&mut Lifetime::Static(backoff.next_delay()), &auth).await;
                 }
             }
@@ -196,14 +220,16 @@ impl Fetcher {
         let depends_on_token = !matches!(lifetime, Lifetime::Issued(_));
         let due = async {
             match lifetime {
-                Lifetime::Static(delay) => _ = time::within(*delay, self.refresh.notified()).await,
+                Lifetime::Static(delay) => {
+                    _ = time::within(RETRY_DELAY_MIN.max(*delay), self.refresh.notified()).await
+                }
                 Lifetime::Issued(delay) | Lifetime::Leased(delay) => time::sleep(*delay).await,
                 Lifetime::Renewed(keeper) => self.until_replaceable(keeper).await,
             }
         };
         tokio::select! {
             () = due => {}
-            _ = self.login_after(Some(auth)), if depends_on_token => {}
+            _ = login_after(&self.tokens, Some(auth)), if depends_on_token => {}
         }
     }
 
@@ -217,18 +243,6 @@ impl Fetcher {
             let is_due = time::within(spare, keeper.replacement_due()).await.is_some();
             if is_due || !matches!(keeper.hold(), Hold::Kept { .. }) {
                 return;
-            }
-        }
-    }
-
-    /// Waits for a token other than `previous`.
-    async fn login_after(&self, previous: Option<&Auth>) -> Auth {
-        let mut tokens = self.tokens.clone();
-        loop {
-            if let Ok(auth) = tokens.changed().await
-                && previous.is_none_or(|previous| previous.token.expose() != auth.token.expose())
-            {
-                return auth;
             }
         }
     }
@@ -252,6 +266,18 @@ impl Fetcher {
     }
 }
 
+/// Waits for a token other than `previous`.
+async fn login_after(tokens: &TokenSource, previous: Option<&Auth>) -> Auth {
+    let mut tokens = tokens.clone();
+    loop {
+        if let Ok(auth) = tokens.changed().await
+            && previous.is_none_or(|previous| previous.token.expose() != auth.token.expose())
+        {
+            return auth;
+        }
+    }
+}
+
 impl Data {
     /// Ignores what differs between any two responses, such as the request ID.
     fn equals(&self, other: &Self) -> bool {
@@ -267,5 +293,7 @@ impl Data {
 /// The time that an application gets to switch credentials, if the lease is long enough.
 const OVERLAP_MIN: Duration = Duration::from_secs(30);
 const FILE_INTERVAL: Duration = Duration::from_secs(2);
+/// Limits the reads of a secret that changes constantly.
+const REFRESH_PAUSE: Duration = Duration::from_millis(25);
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);

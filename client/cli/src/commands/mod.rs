@@ -37,8 +37,10 @@ mod sibling;
 mod ssh;
 mod status;
 mod token;
+mod txn;
 mod unwrap;
 pub(crate) mod version;
+mod watch;
 mod write;
 
 pub(crate) use context::{Api, Context};
@@ -93,6 +95,16 @@ pub(crate) enum Command {
   conclave kv get secret/app")]
     #[command(subcommand)]
     Kv(kv::Kv),
+    /// Read, write and delete several KV secrets atomically
+    #[command(after_help = r#"Example:
+  echo '[{"op": "write", "path": "secret/a", "data": {"key": "new"}, "cas": 3},
+         {"op": "delete", "path": "secret/b"}]' | conclave txn -"#)]
+    Txn(txn::Txn),
+    /// Stream the changes to KV secrets under a path
+    #[command(after_help = "Examples:
+  conclave watch secret/app/
+  conclave watch -after=1042 -format=json secret/")]
+    Watch(watch::Watch),
     /// Create, look up, renew and revoke tokens
     #[command(after_help = "Example:\n  conclave token create -policy=dev -ttl=1h")]
     #[command(subcommand)]
@@ -192,6 +204,8 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Run(run) => Box::pin(run.run(context)).await,
         Command::Unwrap(unwrap) => unwrap.run(context).await,
         Command::Kv(kv) => kv.run(context).await,
+        Command::Txn(txn) => txn.run(context).await,
+        Command::Watch(watch) => watch.run(context).await,
         Command::Token(token) => token.run(context).await,
         Command::Lease(lease) => lease.run(context).await,
         Command::Pki(pki) => pki.run(context).await,

@@ -1,0 +1,165 @@
+//! Refreshes KV secrets when the cluster reports a change.
+//!
+//! The secrets of one folder share a watch. Polling continues regardless, because a token may not
+//! be allowed to watch, and a version that expires has no event.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use conclave_sdk::{Backoff, Client, Error, Mount, TokenSource};
+use tokio::sync::Notify;
+use tracing::{debug, info};
+
+use super::login_after;
+use crate::time::{self, Task};
+
+/// The watches in use. Clones share them.
+#[derive(Clone)]
+pub(super) struct Changes {
+    tokens: TokenSource,
+    watches: Arc<Mutex<BTreeMap<Scope, Weak<Watch>>>>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Scope {
+    namespace: String,
+    prefix: String,
+}
+
+struct Watch {
+    listeners: Arc<Listeners>,
+    _task: Task,
+}
+
+/// The paths of secrets and folders, each with what refreshes it.
+type Listeners = Mutex<Vec<(String, Weak<Notify>)>>;
+
+/// Keeps a dependency's watch running.
+pub(super) struct Interest<'a> {
+    changes: &'a Changes,
+    path: &'a str,
+    refresh: &'a Arc<Notify>,
+    knows_mount: bool,
+    watch: Option<Arc<Watch>>,
+}
+
+impl Changes {
+    pub(super) fn new(tokens: TokenSource) -> Self {
+        Self { tokens, watches: Arc::default() }
+    }
+
+    pub(super) fn interest<'a>(&'a self, path: &'a str, refresh: &'a Arc<Notify>) -> Interest<'a> {
+        Interest { changes: self, path, refresh, knows_mount: false, watch: None }
+    }
+
+    fn watch(&self, mut scope: Scope, mount: &Mount) -> Arc<Watch> {
+        let mut watches = lock(&self.watches);
+        watches.retain(|_, watch| watch.strong_count() > 0);
+        if watches.len() >= FOLDERS_MAX && !watches.contains_key(&scope) {
+            scope.prefix.clone_from(&mount.path);
+        }
+        watches.get(&scope).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let listeners = Arc::<Listeners>::default();
+            let task = Task::spawn(scope.clone().run(self.tokens.clone(), listeners.clone()));
+            let watch = Arc::new(Watch { listeners, _task: task });
+            watches.insert(scope, Arc::downgrade(&watch));
+            watch
+        })
+    }
+}
+
+impl Interest<'_> {
+    /// Joins a watch if the path is in a KV engine. Call it after each read.
+    pub(super) async fn register(&mut self, client: &Client) {
+        if self.knows_mount {
+            return;
+        }
+        let Ok(mount) = Box::pin(client.mount_of(self.path)).await else { return };
+        self.knows_mount = true;
+        let Some((child, secret)) = locate(self.path, &mount) else { return };
+        let parent =
+            Some(client.namespace().trim_matches('/')).filter(|it| !matches!(*it, "" | "root"));
+        let namespace = parent.map_or(child.to_owned(), |parent| format!("{parent}/{child}"));
+        let prefix = secret.trim_end_matches(|it| it != '/').to_owned();
+        let watch = self.watch.insert(self.changes.watch(Scope { namespace, prefix }, &mount));
+        lock(&watch.listeners).push((secret, Arc::downgrade(self.refresh)));
+        // The secret may have changed since it was read.
+        self.refresh.notify_one();
+    }
+}
+
+/// Splits a template's path into the namespace that precedes the mount, and the path in events.
+fn locate<'a>(path: &'a str, mount: &Mount) -> Option<(&'a str, String)> {
+    let start = format!("/{path}/").find(&format!("/{}", mount.path))?;
+    let name = path.get(start + mount.path.len()..).unwrap_or_default();
+    let name = match (mount.kv_version?, name.split_once('/').unwrap_or((name, ""))) {
+        (2, ("data" | "metadata" | "subkeys", name)) => name,
+        _ => name,
+    };
+    Some((&path[..start], format!("{}{name}", mount.path)))
+}
+
+impl Scope {
+    async fn run(self, tokens: TokenSource, listeners: Arc<Listeners>) {
+        let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
+        let mut reported = None;
+        loop {
+            let auth = match tokens.auth().await {
+                Ok(auth) => auth,
+                Err(_) => login_after(&tokens, None).await,
+            };
+            let attempt = async {
+                let Err(error) = self.follow(&auth.client, &listeners, &mut backoff).await;
+                if reported.replace(error.code()) != Some(error.code()) {
+                    info!("polling {}, because sys/events/subscribe failed: {error}", self.prefix);
+                }
+                let is_refused = error.code().is_some_and(|code| code.http_status() < 429);
+                if is_refused {
+                    tokens.check();
+                }
+                time::sleep(if is_refused { REFUSED_DELAY } else { backoff.next_delay() }).await;
+            };
+            tokio::select! {
+                () = attempt => {}
+                _ = login_after(&tokens, Some(&auth)) => {}
+            }
+        }
+    }
+
+    async fn follow(
+        &self,
+        client: &Client,
+        listeners: &Listeners,
+        backoff: &mut Backoff,
+    ) -> Result<Infallible, Error> {
+        let mut watch = client.with_namespace(&self.namespace)?.watch(&self.prefix);
+        let mut batch = watch.next().await?;
+        debug!("watching {}", self.prefix);
+        backoff.reset();
+        // Covers the changes before the watch started.
+        batch.resync = true;
+        loop {
+            lock(listeners).retain(|(path, refresh)| {
+                let Some(refresh) = refresh.upgrade() else { return false };
+                let overlaps = |other: &str| other.starts_with(path) || path.starts_with(other);
+                if batch.resync || batch.events.iter().any(|event| overlaps(&event.path)) {
+                    refresh.notify_one();
+                }
+                true
+            });
+            batch = watch.next().await?;
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Each watch is a connection, so further folders share a watch of their whole mount.
+const FOLDERS_MAX: usize = 8;
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+const REFUSED_DELAY: Duration = Duration::from_secs(300);

@@ -55,14 +55,15 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
 }
 
 /// Creates the role and the secrets, and returns the agents' configuration.
-async fn prepare(cluster: &Cluster, count: usize) -> anyhow::Result<Value> {
+pub(crate) async fn prepare(cluster: &Cluster, count: usize) -> anyhow::Result<Value> {
     let address = cluster.address_of(true).await?;
     let put = async |path: &str, body: Value| {
         let (status, body) = cluster.http(&address)?.put(path, &body).await?;
         ensure!(matches!(status, 200 | 204), "{path}: {status} {body:?}");
         Ok(())
     };
-    let policy = r#"path "secret/*" { capabilities = ["read"] }"#;
+    let policy = r#"path "secret/*" { capabilities = ["read"] }
+        path "sys/events/subscribe/*" { capabilities = ["read"] }"#;
     put("sys/policies/acl/app", json!({"policy": policy})).await?;
     put("sys/auth/approle", json!({"type": "approle"})).await?;
     put("auth/approle/role/app", json!({"role_id": "role", "token_policies": "app"})).await?;
@@ -88,14 +89,7 @@ async fn measure(
     arguments: &Arguments,
 ) -> anyhow::Result<[f64; 3]> {
     let directory = tempfile::tempdir()?;
-    for (name, text) in
-        [("role", "role"), ("secret", "secret"), ("agent.json", &config.to_string())]
-    {
-        std::fs::write(directory.path().join(name), text)?;
-    }
-    let mut command = tokio::process::Command::new(program);
-    command.args(["agent", "-config=agent.json", "-log-level=error"]).current_dir(&directory);
-    command.env_clear().env("HOME", directory.path()).stdout(Stdio::null()).kill_on_drop(true);
+    let mut command = command(program, config, directory.path())?;
     let started = now();
     let mut agent = command.spawn()?;
     for name in (0..arguments.templates).map(|index| index.to_string()) {
@@ -110,4 +104,21 @@ async fn measure(
     let memory = Memory::of(agent.id().unwrap_or_default())?;
     agent.kill().await?;
     Ok([elapsed.as_secs_f64() * 1000.0, memory.resident, memory.anonymous])
+}
+
+/// Writes an agent's files to `directory`, and returns the command that starts it there.
+pub(crate) fn command(
+    program: &Path,
+    config: &Value,
+    directory: &Path,
+) -> anyhow::Result<tokio::process::Command> {
+    for (name, text) in
+        [("role", "role"), ("secret", "secret"), ("agent.json", &config.to_string())]
+    {
+        std::fs::write(directory.join(name), text)?;
+    }
+    let mut command = tokio::process::Command::new(program);
+    command.args(["agent", "-config=agent.json", "-log-level=error"]).current_dir(directory);
+    command.env_clear().env("HOME", directory).stdout(Stdio::null()).kill_on_drop(true);
+    Ok(command)
 }

@@ -32,6 +32,7 @@ mod sdk;
 mod token;
 mod turns;
 mod versions;
+mod watch;
 
 use clap::{Parser, Subcommand};
 
@@ -84,6 +85,8 @@ enum Command {
     Plot(plot::Arguments),
     /// Time from the start of a new read replica until it serves every secret.
     Replica(replica::Arguments),
+    /// Watch latency beside etcd, the time to the agent's rendered file, and the cost of many watchers.
+    Watch(watch::Arguments),
 }
 
 #[derive(clap::Args)]
@@ -131,6 +134,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::PkiLarge(arguments)) => pki::run_large(arguments).await,
         Some(Command::Plot(arguments)) => plot::run(&arguments),
         Some(Command::Replica(arguments)) => replica::run(arguments).await,
+        Some(Command::Watch(arguments)) => Box::pin(watch::run(arguments)).await,
         None => measure_load(arguments.load).await,
     }
 }

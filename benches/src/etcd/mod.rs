@@ -2,6 +2,7 @@
 //! client library (tonic), the same number of clients a connection.
 
 mod user;
+mod watch;
 
 use std::process::Stdio;
 use std::time::Duration;

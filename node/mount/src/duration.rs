@@ -19,49 +19,10 @@ pub fn format_duration(ms: u64) -> String {
     text
 }
 
-/// Milliseconds of `90`, `90s`, `1h30m`, `1.5h` or `7d`; whole numbers without a unit are seconds, and
-/// what is shorter than a millisecond falls away.
+/// Parses a duration such as `90`, `1h30m`, `1.5h` or `7d` into milliseconds, rounding down.
 pub fn parse_duration(text: &str) -> Option<u64> {
-    if let Ok(seconds) = text.parse::<u64>() {
-        return seconds.checked_mul(1000);
-    }
-    let mut rest = text;
-    let mut total_ns: u128 = 0;
-    while !rest.is_empty() {
-        let (number, behind) = split_where(rest, |byte| !byte.is_ascii_digit() && byte != b'.');
-        let (unit, behind) = split_where(behind, |byte| byte.is_ascii_digit());
-        total_ns = total_ns.checked_add(amount_ns(number, unit_ns(unit)?)?)?;
-        rest = behind;
-    }
-    u64::try_from(total_ns / NS_PER_MS).ok().filter(|_| !text.is_empty())
+    conclave_duration::parse(text)?.as_millis().try_into().ok()
 }
-
-fn split_where(text: &str, ends: impl Fn(u8) -> bool) -> (&str, &str) {
-    text.split_at(text.bytes().position(ends).unwrap_or(text.len()))
-}
-
-/// `number`, which may have a fraction, of a unit.
-fn amount_ns(number: &str, unit_ns: u64) -> Option<u128> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-    let parts = u128::from(fraction.parse::<u64>().ok()?) * u128::from(unit_ns);
-    let scale = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    Some(u128::from(whole.parse::<u64>().ok()?) * u128::from(unit_ns) + parts / scale)
-}
-
-fn unit_ns(unit: &str) -> Option<u64> {
-    Some(match unit {
-        "ns" => 1,
-        "us" | "µs" => 1000,
-        "ms" => 1_000_000,
-        "s" => 1_000_000_000,
-        "m" => 60_000_000_000,
-        "h" => 3_600_000_000_000,
-        "d" => 86_400_000_000_000,
-        _ => return None,
-    })
-}
-
-const NS_PER_MS: u128 = 1_000_000;
 
 #[cfg(test)]
 mod tests {
@@ -77,30 +38,9 @@ mod tests {
     }
 
     #[test]
-    fn durations_without_a_meaning_are_refused() {
-        let long = format!("{}h", "9".repeat(19));
-        for text in
-            ["", "h", "1x", "-1s", "1.h", ".5h", "1.5", "1..5s", "1h 2m", "1é", "1é2s", &long]
-        {
-            assert_eq!(parse_duration(text), None, "{text:?}");
-        }
-        assert_eq!(parse_duration(&"9".repeat(20)), None);
-        assert_eq!(parse_duration("7d"), Some(604_800_000));
-        assert_eq!(parse_duration("90"), Some(90_000));
-    }
-
-    /// Spring Vault writes two hours as `7200s0ns`.
-    #[test]
-    fn durations_of_other_languages_are_read() {
-        for (text, ms) in [
-            ("7200s0ns", 7_200_000),
-            ("1.5h", 5_400_000),
-            ("1m0.25s", 60_250),
-            ("999us1ns", 0),
-            ("1000µs", 1),
-        ] {
-            assert_eq!(parse_duration(text), Some(ms), "{text}");
-        }
+    fn milliseconds_round_down_and_do_not_overflow() {
+        assert_eq!(parse_duration("1999us"), Some(1));
+        assert_eq!(parse_duration(&u64::MAX.to_string()), None);
     }
 
     #[test]

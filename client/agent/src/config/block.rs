@@ -232,10 +232,7 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
 
 /// Capped at ten years, so that adding it to a time cannot overflow.
 pub(crate) fn duration(text: &str) -> Option<Duration> {
-    let duration = match text.trim().strip_suffix('d') {
-        Some(days) => Duration::from_secs(86_400) * days.parse::<u32>().ok()?,
-        None => conclave_sdk::parse_duration(text.trim())?,
-    };
+    let duration = conclave_sdk::parse_duration(text.trim())?;
     Some(duration.min(Duration::from_secs(3650 * 86_400)))
 }
 

@@ -5,10 +5,11 @@ use serde_json::Value;
 use super::{own_packages, text};
 
 /// Package → the packages of ours that it may depend on. `conclave-ports` is open to every node
-/// package. Development dependencies are not edges: a test may stand anywhere.
+/// package, and `conclave-duration` to all. Development dependencies are not restricted.
 const TABLE: &[(&str, &[&str])] = &[
     ("conclave-proto", &[]),
     ("conclave-ports", &[]),
+    ("conclave-duration", &[]),
     ("conclave-hcl", &[]),
     ("conclave-memory", &[]),
     ("conclave-store", &["proto"]),
@@ -116,8 +117,8 @@ pub(super) fn check(metadata: &Value, breaches: &mut Vec<String>) {
             let target = text(dependency, "name");
             let Some(short) = target.strip_prefix("conclave-") else { continue };
             let is_test = text(dependency, "kind") == "dev";
-            let is_port = in_node && short == "ports";
-            if !is_test && !is_port && !allowed.contains(&short) {
+            let is_open = short == "duration" || (in_node && short == "ports");
+            if !is_test && !is_open && !allowed.contains(&short) {
                 breaches.push(format!("{name} may not import {target}"));
             }
         }

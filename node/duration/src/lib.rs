@@ -14,7 +14,8 @@ pub fn parse(text: &str) -> Option<Duration> {
         rest = tail.trim_start_matches(char::is_alphabetic);
         total = total.checked_add(nanoseconds(number, tail.strip_suffix(rest)?)?)?;
     }
-    (!text.is_empty() && total <= Duration::MAX.as_nanos()).then(|| Duration::from_nanos_u128(total))
+    (!text.is_empty() && total <= Duration::MAX.as_nanos())
+        .then(|| Duration::from_nanos_u128(total))
 }
 
 /// Multiplies a decimal number by its unit, without floating-point rounding.
@@ -32,8 +33,9 @@ fn nanoseconds(number: &str, unit: &str) -> Option<u128> {
     let number = number.strip_prefix('+').unwrap_or(number);
     let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
     let scaled = |digit: char| Some(u128::from(digit.to_digit(10)?) * unit);
-    let integer =
-        integer.chars().try_fold(0_u128, |sum, digit| sum.checked_mul(10)?.checked_add(scaled(digit)?))?;
+    let integer = integer
+        .chars()
+        .try_fold(0_u128, |sum, digit| sum.checked_mul(10)?.checked_add(scaled(digit)?))?;
     let fraction = fraction.chars().try_rfold(0, |sum, digit| Some((sum + scaled(digit)?) / 10))?;
     integer.checked_add(fraction).filter(|_| !matches!(number, "" | "."))
 }

@@ -32,8 +32,27 @@ pub struct Context<'a> {
     /// The pattern of the route or job that matched.
     pub(crate) pattern: &'static str,
     pub(crate) headers: Option<&'a Headers>,
-    pub(crate) services: &'a Services,
-    pub(crate) host: &'a mut dyn Host,
+    pub(crate) backend: Backend<'a>,
+}
+
+/// What a [`Context`] can reach.
+pub(crate) enum Backend<'a> {
+    Node(&'a mut dyn Host, &'a Services),
+    StorageOnly(&'a mut dyn Storage, Option<&'a dyn Workers>),
+}
+
+impl<'a> Backend<'a> {
+    pub(crate) fn host(&mut self) -> &mut dyn Host {
+        let Self::Node(host, _) = self else { panic!("a storage-only context has no host") };
+        *host
+    }
+
+    fn services(&self) -> &'a Services {
+        let Self::Node(_, services) = self else {
+            panic!("a storage-only context has no services")
+        };
+        services
+    }
 }
 
 /// What a node shares among all mounts. It is dropped when the node seals.
@@ -134,7 +153,22 @@ pub enum Plan {
 impl<'a> Context<'a> {
     /// A context for one attempt at `request`.
     pub fn new(request: &'a Request, services: &'a Services, host: &'a mut dyn Host) -> Self {
-        Self { request, pattern: "", headers: None, services, host }
+        Self { request, pattern: "", headers: None, backend: Backend::Node(host, services) }
+    }
+
+    /// A context with only `storage` and `workers`. Using anything else, such as jobs, the network or
+    /// the clock, panics. See [`Engine::router`](crate::Engine::router).
+    pub fn storage_only(
+        request: &'a Request,
+        storage: &'a mut dyn Storage,
+        workers: Option<&'a dyn Workers>,
+    ) -> Self {
+        Self {
+            request,
+            pattern: "",
+            headers: None,
+            backend: Backend::StorageOnly(storage, workers),
+        }
     }
 
     /// The path segment that matched `:name` or `*name`; empty if the pattern has no such name.
@@ -144,11 +178,17 @@ impl<'a> Context<'a> {
 
     /// The mount's rows.
     pub fn storage(&mut self) -> &mut dyn Storage {
-        self.host
+        match &mut self.backend {
+            Backend::Node(host, _) => *host,
+            Backend::StorageOnly(storage, _) => *storage,
+        }
     }
 
     pub(crate) fn into_storage(self) -> &'a mut dyn Storage {
-        self.host
+        match self.backend {
+            Backend::Node(host, _) => host,
+            Backend::StorageOnly(storage, _) => storage,
+        }
     }
 
     /// Reads and decodes a row.
@@ -156,7 +196,7 @@ impl<'a> Context<'a> {
     /// # Errors
     /// The row cannot be read or decoded.
     pub fn load<M: Message + Default>(&mut self, path: &str) -> Result<Option<M>, EngineError> {
-        self.host.get(path)?.map(|row| decode(row.value)).transpose()
+        self.storage().get(path)?.map(|row| decode(row.value)).transpose()
     }
 
     /// Encodes and writes a row.
@@ -164,7 +204,7 @@ impl<'a> Context<'a> {
     /// # Errors
     /// The record is too large, or the path is invalid.
     pub fn store(&mut self, path: &str, record: &impl Message) -> Result<(), EngineError> {
-        Ok(self.host.put(path, record.encode_to_vec().into())?)
+        Ok(self.storage().put(path, record.encode_to_vec().into())?)
     }
 
     /// Deletes a row, if it exists.
@@ -172,7 +212,7 @@ impl<'a> Context<'a> {
     /// # Errors
     /// The path is invalid.
     pub fn delete(&mut self, path: &str) -> Result<(), EngineError> {
-        Ok(self.host.delete(path)?)
+        Ok(self.storage().delete(path)?)
     }
 
     /// The response to a LIST of `directory`: the requested page of its names, as `keys`.
@@ -182,7 +222,7 @@ impl<'a> Context<'a> {
     pub fn list(&mut self, directory: &str) -> Result<Response, EngineError> {
         let wanted = &self.request.page;
         let limit = wanted.names(LIST_NAMES_MAX);
-        let page = self.host.list(directory, wanted.after.as_deref(), limit)?;
+        let page = self.storage().list(directory, wanted.after.as_deref(), limit)?;
         if page.names.is_empty() {
             return Err(EngineError::not_found());
         }
@@ -201,12 +241,12 @@ impl<'a> Context<'a> {
         path: &str,
         build: impl FnOnce(M) -> Result<T, EngineError>,
     ) -> Result<Option<Arc<T>>, EngineError> {
-        let (cache, mount) = (&self.services.cache, self.host.mount_key());
-        let version = (self.host.epoch(), self.host.revision(path)?);
+        let (cache, mount) = (&self.backend.services().cache, self.backend.host().mount_key());
+        let version = (self.storage().epoch(), self.backend.host().revision(path)?);
         if let Some(value) = cache.get(mount, path, version) {
             return Ok(Some(value));
         }
-        let Some(row) = self.host.get(path)? else { return Ok(None) };
+        let Some(row) = self.storage().get(path)? else { return Ok(None) };
         let bytes = row.value.len();
         let value = Arc::new(build(decode(row.value)?)?);
         let is_committed = version.1 != 0;
@@ -242,8 +282,16 @@ impl<'a> Context<'a> {
         T: Send + 'static,
         F: FnOnce() -> Result<T, EngineError> + Send + 'static,
     {
-        let workers: &'a dyn Workers = &*self.services.workers;
+        let workers = self.workers();
         async move { compute(workers, work).await? }
+    }
+
+    /// The threads that run [`blocking`](Self::blocking) work.
+    pub fn workers(&self) -> &'a dyn Workers {
+        match self.backend {
+            Backend::StorageOnly(_, Some(workers)) => workers,
+            _ => &*self.backend.services().workers,
+        }
     }
 
     /// Schedules a durable job, replacing any earlier schedule of that name, even one that is being
@@ -253,7 +301,7 @@ impl<'a> Context<'a> {
     /// # Errors
     /// As a write.
     pub fn schedule(&mut self, job: &str, delay: Duration) -> Result<(), EngineError> {
-        self.host.plan(job, Plan::After(delay))
+        self.backend.host().plan(job, Plan::After(delay))
     }
 
     /// Changes another system in a way that survives a crash. The handler's writes, its intent, are
@@ -266,7 +314,7 @@ impl<'a> Context<'a> {
     /// # Errors
     /// As a write.
     pub fn effect(&mut self, job: &str) -> Result<(), EngineError> {
-        self.host.plan(job, Plan::Effect)
+        self.backend.host().plan(job, Plan::Effect)
     }
 
     /// In a job that runs as an [`effect`](Self::effect), replaces the `data` of the waiting request's
@@ -275,7 +323,7 @@ impl<'a> Context<'a> {
     /// # Errors
     /// The data cannot be serialised.
     pub fn set_reply(&mut self, data: &impl serde::Serialize) -> Result<(), EngineError> {
-        self.host.set_reply(Response::json(data)?.data.unwrap_or_default());
+        self.backend.host().set_reply(Response::json(data)?.data.unwrap_or_default());
         Ok(())
     }
 
@@ -284,7 +332,7 @@ impl<'a> Context<'a> {
     /// # Errors
     /// The request is not running as a write yet. Return the error; the client never sees it.
     pub fn will_write(&mut self) -> Result<(), EngineError> {
-        self.host.will_write()
+        self.backend.host().will_write()
     }
 
     /// Cancels a job, if it is scheduled.
@@ -292,13 +340,13 @@ impl<'a> Context<'a> {
     /// # Errors
     /// As a write.
     pub fn cancel(&mut self, job: &str) -> Result<(), EngineError> {
-        self.host.plan(job, Plan::Cancel)
+        self.backend.host().plan(job, Plan::Cancel)
     }
 
     /// Commits the writes even if the handler returns an error: to spend a single-use value, or to
     /// undo an intent. A job that calls this is not retried.
     pub fn commit_on_error(&mut self) {
-        self.host.commit_on_error();
+        self.backend.host().commit_on_error();
     }
 
     /// Generates a password from the named password policy.
@@ -306,28 +354,28 @@ impl<'a> Context<'a> {
     /// # Errors
     /// `InvalidRequest` if the policy does not exist.
     pub fn password(&mut self, policy: &str) -> Result<Zeroizing<String>, EngineError> {
-        self.host.password(policy)
+        self.backend.host().password(policy)
     }
 
     /// `N` cryptographically random bytes, different on every call and attempt.
     pub fn random<const N: usize>(&self) -> [u8; N] {
-        self.services.ports.random()
+        self.backend.services().ports.random()
     }
 
     /// This node's wall clock in Unix milliseconds, for times that other systems compare: JWT claims,
     /// certificates, schedules. Leases use the cluster time in [`Request::now_ms`].
     pub fn wall_time_ms(&self) -> u64 {
-        self.services.ports.clock.wall_ms()
+        self.backend.services().ports.clock.wall_ms()
     }
 
     /// Outbound connections.
     pub fn network(&self) -> &'a Arc<dyn Network> {
-        &self.services.network
+        &self.backend.services().network
     }
 
     /// The clock, for time limits, and the random source and task spawner.
     pub fn ports(&self) -> &'a Ports {
-        &self.services.ports
+        &self.backend.services().ports
     }
 }
 

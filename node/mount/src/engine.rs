@@ -7,7 +7,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 
 use crate::{
     BodyFields, Context, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions, Operation,
-    Renewal, Request, Response, Storage, TokenFields,
+    Renewal, Request, Response, Router, Storage, TokenFields,
 };
 
 /// Whether an operation may run on any node or only on the leader.
@@ -107,13 +107,22 @@ pub trait Engine: Send + Sync + 'static {
         Class::Secret
     }
 
+    /// The route table of a storage-only engine, for a mount with these options. It provides the
+    /// defaults of [`routes`](Self::routes), [`access`](Self::access), [`exists`](Self::exists) and
+    /// [`handle`](Self::handle). Its handlers get a [`Context::storage_only`].
+    fn router(&self, _options: &MountOptions) -> Option<&Router> {
+        None
+    }
+
     /// Every path the engine serves on a mount with these options.
-    fn routes(&self, options: &MountOptions) -> &'static [Route];
+    fn routes(&self, options: &MountOptions) -> &'static [Route] {
+        self.router(options).map_or(&[], |router| router.routes(options))
+    }
 
     /// Where this request must run. Decided from operation, path and the mount's options alone. An engine
     /// that says nothing may write at any of them.
-    fn access(&self, _options: &MountOptions, _operation: Operation, _path: &str) -> Access {
-        Access::Write
+    fn access(&self, options: &MountOptions, operation: Operation, path: &str) -> Access {
+        self.router(options).map_or(Access::Write, |router| router.access(options, operation, path))
     }
 
     /// Whether what a write names is there already: then it needs the `update` capability, else
@@ -122,8 +131,9 @@ pub trait Engine: Send + Sync + 'static {
     ///
     /// # Errors
     /// As a read.
-    fn exists(&self, _request: &Request, _storage: &mut dyn Storage) -> Result<bool, EngineError> {
-        Ok(true)
+    fn exists(&self, request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
+        self.router(&request.mount.options)
+            .map_or(Ok(true), |router| router.exists(request, storage))
     }
 
     /// Whom a login claims to be, as it was sent: its failures are counted under that name, whether
@@ -187,9 +197,12 @@ pub trait Engine: Send + Sync + 'static {
     /// Whatever the caller is to be told.
     fn handle<'a>(
         &'a self,
-        _request: &'a Request,
-        _storage: &'a mut dyn Storage,
+        request: &'a Request,
+        storage: &'a mut dyn Storage,
     ) -> BoxFuture<'a, Result<Response, EngineError>> {
+        if let Some(router) = self.router(&request.mount.options) {
+            return router.serve(Context::storage_only(request, storage, None));
+        }
         let error = EngineError::new(ErrorCode::UnsupportedOperation, "unsupported operation");
         ready(Err(error)).boxed()
     }

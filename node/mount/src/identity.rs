@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use zeroize::Zeroizing;
 
+use crate::context::Backend;
 use crate::{Context, EngineError};
 
 const TOKEN_TTL_DEFAULT: Duration = Duration::from_secs(3600);
@@ -32,8 +33,10 @@ impl Context<'_> {
         let mut rendered = pieces.next().map(str::to_owned);
         for piece in pieces {
             let (selector, text) = piece.split_once("}}").ok_or_else(unbalanced)?;
-            let value =
-                self.host.identity_value(&self.request.caller.entity_id, selector.trim())?;
+            let value = self
+                .backend
+                .host()
+                .identity_value(&self.request.caller.entity_id, selector.trim())?;
             let value = value.filter(|value| accepts(value));
             rendered = rendered.zip(value).map(|(start, value)| start + value.as_str() + text);
         }
@@ -51,12 +54,12 @@ impl Context<'_> {
         ttl: Duration,
     ) -> Result<Zeroizing<String>, EngineError> {
         let ttl = if ttl.is_zero() { TOKEN_TTL_DEFAULT } else { ttl };
-        self.host.identity_token(audience, ttl).await
+        self.backend.host().identity_token(audience, ttl).await
     }
 
     /// Whether the mount is in the root namespace. Other namespaces belong to tenants, who must not
     /// use the node's own credentials.
     pub fn is_root_namespace(&self) -> bool {
-        self.host.is_root_namespace()
+        matches!(&self.backend, Backend::Node(host, _) if host.is_root_namespace())
     }
 }

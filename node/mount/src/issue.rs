@@ -51,7 +51,7 @@ impl Context<'_> {
         action: impl Future<Output = Result<Issued<T>, EngineError>> + Send + 'static,
     ) -> Reply<T> {
         let (sender, receiver) = oneshot::channel();
-        self.host.expect_issue(receiver);
+        self.backend.host().expect_issue(receiver);
         Reply::pending(lease.after(limit, async move {
             let Issued { data, private, ttl_ms } = action.await?;
             if private.as_ref().is_some_and(|private| private.len() > LEASE_PRIVATE_BYTES_MAX) {

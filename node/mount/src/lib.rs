@@ -116,7 +116,7 @@ pub use raw::Raw;
 pub use request::{Caller, MountOptions, MountView, Operation, Request, Response, Rights};
 pub use router::{
     Endpoint, Handler, IntoResponse, Json, LeaseHandler, RenewalHandler, Reply, Router, delete,
-    get, list, patch, post,
+    get, list, patch, post, scan,
 };
 pub use storage::{Entry, ListPage, Storage, StorageError};
 pub use time::format_time;

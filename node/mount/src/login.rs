@@ -89,14 +89,14 @@ impl From<TokenFields> for Renewal {
 impl Context<'_> {
     /// Sets the metadata of the login's entity alias. It defaults to [`Login::metadata`].
     pub fn set_alias_metadata(&mut self, metadata: BTreeMap<String, String>) {
-        if let Some(details) = self.host.login_details() {
+        if let Some(details) = self.backend.host().login_details() {
             details.alias_metadata = Some(metadata);
         }
     }
 
     /// Stores data with the login's token. Only the renewal hook can read it.
     pub fn keep_with_token(&mut self, private: impl Into<Bytes>) {
-        if let Some(details) = self.host.login_details() {
+        if let Some(details) = self.backend.host().login_details() {
             details.private = private.into();
         }
     }

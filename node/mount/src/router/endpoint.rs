@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::handler::{self, BoxedHandler, Handler, Input};
 use super::{IntoResponse, schema};
-use crate::{Access, Operation, Route, pattern};
+use crate::{Access, BodyFields, Operation, Route, pattern};
 
 /// An operation on a path pattern, with its help text and handler.
 #[must_use]
@@ -46,6 +46,8 @@ constructors! {
     get: Read, Read;
     /// LIST, served by any node. The pattern ends in a slash: `keys/`.
     list: List, Read;
+    /// SCAN, a recursive LIST.
+    scan: Scan, Read;
     /// POST or PUT, served by the leader.
     post: Write, Write;
     /// PATCH, served by the leader.
@@ -95,6 +97,11 @@ impl Endpoint {
         Self { lowercase: true, ..self }
     }
 
+    /// Documents a body that the handler parses itself, for example to borrow from it.
+    pub fn takes(self, bodies: &'static [BodyFields]) -> Self {
+        Self { route: self.route.takes(bodies), ..self }
+    }
+
     pub(super) fn created_row(&self, path: &str) -> Option<String> {
         let segments = self.creates?.split('/').map(|part| match part.strip_prefix([':', '*']) {
             Some(name) => pattern::parameter(self.route.pattern, path, name).unwrap_or_default(),
@@ -104,7 +111,7 @@ impl Endpoint {
     }
 
     pub(super) fn describe(&self) -> Route {
-        let bodies = (self.request_schema)().map(schema::body_fields);
-        self.route.takes(Vec::from_iter(bodies).leak())
+        let body = (self.request_schema)().map(schema::body_fields);
+        body.map_or(self.route, |body| self.route.takes(vec![body].leak()))
     }
 }

@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 use futures::future::{BoxFuture, FutureExt, ready};
 use serde_json::Value;
 
-pub use endpoint::{Endpoint, delete, get, list, patch, post};
+pub use endpoint::{Endpoint, delete, get, list, patch, post, scan};
 pub use handler::{Handler, LeaseHandler, RenewalHandler};
 pub use reply::{IntoResponse, Json, Reply};
 
@@ -46,6 +46,7 @@ pub struct Router {
     login_role: Option<LoginRoleHook>,
     lockout: Option<&'static str>,
     is_case_sensitive: Option<CaseHook>,
+    unknown_path: fn(&str) -> EngineError,
 }
 
 impl Router {
@@ -64,6 +65,7 @@ impl Router {
             login_role: None,
             lockout: None,
             is_case_sensitive: None,
+            unknown_path: |_| EngineError::new(ErrorCode::NotFound, "unsupported path"),
         }
     }
 
@@ -119,6 +121,16 @@ impl Router {
         Self { is_case_sensitive: Some(hook), ..self }
     }
 
+    /// Sets the error for a path that matches no route.
+    pub fn on_unknown_path(self, unknown_path: fn(&str) -> EngineError) -> Self {
+        Self { unknown_path, ..self }
+    }
+
+    /// Whether a route matches `path`, with any operation.
+    pub fn has_path(&self, path: &str) -> bool {
+        self.endpoints.iter().any(|endpoint| pattern::matches(endpoint.route.pattern, path))
+    }
+
     fn find(&self, operation: Operation, path: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| {
             endpoint.route.operations == [operation]
@@ -127,10 +139,10 @@ impl Router {
     }
 
     fn unmatched(&self, path: &str) -> EngineError {
-        if self.endpoints.iter().any(|endpoint| pattern::matches(endpoint.route.pattern, path)) {
+        if self.has_path(path) {
             return EngineError::new(ErrorCode::UnsupportedOperation, "unsupported operation");
         }
-        EngineError::new(ErrorCode::NotFound, "unsupported path")
+        (self.unknown_path)(path)
     }
 }
 

@@ -1,11 +1,10 @@
-//! `role/:role/secret-id/…` and `role/:role/secret-id-accessor/…`: showing and ending secret ids.
+//! Looks up and destroys secret IDs, by value or by accessor.
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{Object, present};
-use conclave_mount::{
-    BodyFields, EngineError, ErrorCode, Request, Response, Storage, format_time, word,
-};
+use conclave_mount::fields::present;
+use conclave_mount::{Context, EngineError, ErrorCode, Response, format_time};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::record::RoleRecord;
@@ -14,51 +13,58 @@ use super::secret_id::SecretIdRecord;
 
 const SECRET_ID_BYTES_MAX: usize = 4096;
 
-/// Shows what a secret id is good for. `by` says what the body has: the secret id itself, of which
-/// nothing is said where it is none, or its accessor.
-pub(super) fn look_up(
-    request: &Request,
-    name: &str,
-    by: &str,
-    storage: &mut dyn Storage,
+/// Returns a secret ID's properties, or 204 if it does not exist.
+pub(super) async fn look_up<S: Selector>(
+    mut cx: Context<'_>,
+    body: S,
 ) -> Result<Response, EngineError> {
-    match find(request, name, by, storage)? {
+    match body.find(&mut cx)? {
         Some((_, accessor, record)) => Response::json(&RecordView::new(&accessor, &record)),
         None => Ok(Response::empty()),
     }
 }
 
-/// Ends a secret id. Tokens that it yielded live on.
-pub(super) fn destroy(
-    request: &Request,
-    name: &str,
-    by: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    if let Some((role, accessor, record)) = find(request, name, by, storage)? {
-        record.remove(storage, &role.place, &accessor)?;
-    }
-    Ok(Response::empty())
+/// Destroys a secret ID. Its tokens stay valid.
+pub(super) async fn destroy<S: Selector>(mut cx: Context<'_>, body: S) -> Result<(), EngineError> {
+    let Some((role, accessor, record)) = body.find(&mut cx)? else { return Ok(()) };
+    record.remove(cx.storage(), &role.place, &accessor)
 }
 
+/// A request body that identifies one of a role's secret IDs.
+pub(super) trait Selector {
+    fn find(self, cx: &mut Context<'_>) -> Result<Option<Found>, EngineError>;
+}
+
+/// The role, the accessor and the record.
 type Found = (RoleRecord, String, SecretIdRecord);
 
-/// The secret id that a request names, among those of this role.
-fn find(
-    request: &Request,
-    name: &str,
-    by: &str,
-    storage: &mut dyn Storage,
-) -> Result<Option<Found>, EngineError> {
-    let is_secret = by == "secret-id";
-    let named = if is_secret { given_secret_id(request)? } else { given_accessor(request)? };
-    let role = RoleRecord::load_known(storage, check_name(name)?)?;
-    let accessor = if is_secret { role.accessor(&named) } else { named };
-    match SecretIdRecord::load(storage, &role, &accessor, request.now_ms)? {
-        Some(record) => Ok(Some((role, accessor, record))),
-        None if is_secret => Ok(None),
-        None => Err(unknown_accessor()),
+impl Selector for SecretIdBody {
+    fn find(self, cx: &mut Context<'_>) -> Result<Option<Found>, EngineError> {
+        let secret_id = check_secret_id(self.secret_id)?;
+        load(cx, |role| role.accessor(&secret_id))
     }
+}
+
+impl Selector for AccessorBody {
+    fn find(self, cx: &mut Context<'_>) -> Result<Option<Found>, EngineError> {
+        let accessor = required("secret_id_accessor", self.secret_id_accessor)?;
+        // The accessor becomes part of a storage path.
+        if !uuid::Uuid::try_parse(&accessor).is_ok_and(|id| id.to_string() == accessor) {
+            return Err(unknown_accessor());
+        }
+        load(cx, |_| accessor)?.ok_or_else(unknown_accessor).map(Some)
+    }
+}
+
+fn load(
+    cx: &mut Context<'_>,
+    accessor: impl FnOnce(&RoleRecord) -> String,
+) -> Result<Option<Found>, EngineError> {
+    let (name, now_ms) = (check_name(cx.param("role"))?, cx.request.now_ms);
+    let role = RoleRecord::load_known(cx.storage(), name)?;
+    let accessor = accessor(&role);
+    let record = SecretIdRecord::load(cx.storage(), &role, &accessor, now_ms)?;
+    Ok(record.map(|record| (role, accessor, record)))
 }
 
 fn unknown_accessor() -> EngineError {
@@ -67,10 +73,8 @@ fn unknown_accessor() -> EngineError {
     EngineError::new(ErrorCode::NotFound, message)
 }
 
-/// The secret id that a body names, as a login compares it.
-pub(super) fn given_secret_id(request: &Request) -> Result<String, EngineError> {
-    let Object(SecretIdBody { secret_id }) = request.parse()?;
-    let secret_id = given(request, "secret_id", secret_id)?;
+pub(super) fn check_secret_id(secret_id: Option<String>) -> Result<String, EngineError> {
+    let secret_id = required("secret_id", secret_id)?;
     if secret_id.len() > SECRET_ID_BYTES_MAX {
         return Err(EngineError::invalid(format!(
             "'secret_id' has more than {SECRET_ID_BYTES_MAX} bytes; choose a shorter one"
@@ -79,38 +83,24 @@ pub(super) fn given_secret_id(request: &Request) -> Result<String, EngineError> 
     Ok(secret_id)
 }
 
-/// An accessor is part of a path in storage: one that no secret id can have is none.
-fn given_accessor(request: &Request) -> Result<String, EngineError> {
-    let Object(AccessorBody { secret_id_accessor }) = request.parse()?;
-    let accessor = given(request, "secret_id_accessor", secret_id_accessor)?;
-    match uuid::Uuid::try_parse(&accessor) {
-        Ok(id) if id.to_string() == accessor => Ok(accessor),
-        _ => Err(unknown_accessor()),
-    }
-}
-
-/// What the body has, or the query of a request without one, without spaces around it: so it is
-/// compared at a login.
-fn given(request: &Request, name: &str, value: Option<String>) -> Result<String, EngineError> {
-    let value = value.as_ref().or_else(|| request.query.get(name));
+/// Trims a required ID, which must not be blank.
+pub(super) fn required(name: &str, value: Option<String>) -> Result<String, EngineError> {
     let value = value.map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
     value.ok_or_else(|| EngineError::invalid(format!("missing {name}")))
 }
 
-pub(super) const SECRET_ID: BodyFields =
-    BodyFields::of::<SecretIdBody>(&[word("secret_id", "The secret ID.").required()]);
-
-#[derive(Deserialize)]
-struct SecretIdBody {
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("required" = ["secret_id"]))]
+pub(super) struct SecretIdBody {
+    /// The secret ID.
     #[serde(default, deserialize_with = "present")]
     secret_id: Option<String>,
 }
 
-pub(super) const ACCESSOR: BodyFields =
-    BodyFields::of::<AccessorBody>(&[word("secret_id_accessor", "The accessor.").required()]);
-
-#[derive(Deserialize)]
-struct AccessorBody {
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("required" = ["secret_id_accessor"]))]
+pub(super) struct AccessorBody {
+    /// The accessor.
     #[serde(default, deserialize_with = "present")]
     secret_id_accessor: Option<String>,
 }

@@ -1,32 +1,28 @@
-//! `login`: a role id and a secret id for a token.
+//! `login`: exchanges a role ID and a secret ID for a token.
 
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::Object;
-use conclave_mount::{
-    BodyFields, EngineError, ErrorCode, Networks, Request, Response, Storage, word,
-};
+use conclave_mount::{Context, EngineError, ErrorCode, Login, Networks, Request, Storage};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::issued::required;
 use super::record::RoleRecord;
 use super::secret_id::SecretIdRecord;
 
-/// Checks both ids. What a secret id loses by it is part of the login's own entry.
-pub(super) fn log_in(
-    request: &Request,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let Object(body): Object<LoginBody> = request.parse()?;
-    let role_id = given(body.role_id).ok_or_else(|| EngineError::invalid("missing role_id"))?;
-    let (name, role) = RoleRecord::of_login(storage, &role_id)?;
+/// Verifies both IDs. The secret ID's use is committed in the same log entry as the token.
+pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login, EngineError> {
+    let request = cx.request;
+    let role_id = required("role_id", body.role_id)?;
+    let (name, role) = RoleRecord::of_login(cx.storage(), &role_id)?;
     let address = request.caller.address;
     let mut token = role.token.clone();
     let mut metadata = BTreeMap::new();
     if role.binds_secret_id {
-        let secret_id = given(body.secret_id);
-        let secret_id = secret_id.ok_or_else(|| EngineError::invalid("missing secret_id"))?;
+        let secret_id = required("secret_id", body.secret_id)?;
         let accessor = role.accessor(&secret_id);
-        let record = SecretIdRecord::load(storage, &role, &accessor, request.now_ms)?;
+        let record = SecretIdRecord::load(cx.storage(), &role, &accessor, request.now_ms)?;
         let record = record.ok_or_else(refused)?;
         if !record.admits(&role, address)? {
             return Err(refused_here());
@@ -35,7 +31,7 @@ pub(super) fn log_in(
             token.bound_cidrs.clone_from(&record.token_cidrs);
         }
         metadata.clone_from(&record.metadata);
-        record.spend(storage, &role, &accessor, request.now_ms)?;
+        record.spend(cx.storage(), &role, &accessor, request.now_ms)?;
     }
     if !Networks::parse(&role.login_cidrs)?.admit(address) {
         return Err(refused_here());
@@ -48,19 +44,14 @@ pub(super) fn log_in(
     })?;
     // People know the mount; an id tells them nothing.
     login.display_name.clear();
-    Ok(Response { login: Some(Box::new(login)), ..Response::default() })
+    Ok(login)
 }
 
 /// The name of the role that a login request is for, if its role id is known.
 pub(super) fn role_name(request: &Request, storage: &mut dyn Storage) -> Option<String> {
     let Object(body): Object<LoginBody> = request.parse().ok()?;
-    let (name, _) = RoleRecord::of_login(storage, &given(body.role_id)?).ok()?;
+    let (name, _) = RoleRecord::of_login(storage, &required("role_id", body.role_id).ok()?).ok()?;
     Some(name).filter(|name| !name.is_empty())
-}
-
-/// Nothing but spaces is nothing.
-fn given(id: Option<String>) -> Option<String> {
-    id.map(|id| id.trim().to_owned()).filter(|id| !id.is_empty())
 }
 
 /// For whatever is wrong, in the words that clients know.
@@ -78,14 +69,12 @@ fn refused_here() -> EngineError {
 /// Where a token's metadata says whose it is, whatever that of its secret id says there.
 pub(super) const ROLE_NAME: &str = "role_name";
 
-pub(super) const LOGIN: BodyFields = BodyFields::of::<LoginBody>(&[
-    word("role_id", "The role ID.").required(),
-    word("secret_id", "The secret ID, if the role requires one."),
-]);
-
 /// Clients send `null` for the secret id of a role that needs none.
-#[derive(Deserialize)]
-struct LoginBody {
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("required" = ["role_id"]))]
+pub(super) struct LoginBody {
+    /// The role ID.
     role_id: Option<String>,
+    /// The secret ID, if the role requires one.
     secret_id: Option<String>,
 }

@@ -48,65 +48,81 @@ mod terms;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use conclave_mount::{
-    Access, Class, Engine, EngineError, ErrorCode, MountOptions, Operation, Request, Response,
-    Route, Storage, TokenFields, TokenFieldsBody,
+    Class, Engine, EngineError, MountOptions, Request, Router, Storage, TokenFields, delete, get,
+    list, post,
 };
-use futures::future::{BoxFuture, FutureExt, ready};
 
+use issued::{AccessorBody, SecretIdBody, destroy, look_up};
 use record::RoleRecord;
 
-/// The method.
+static ROUTER: LazyLock<Router> = LazyLock::new(|| {
+    let role = "Create, update, read or delete a role.";
+    let by_accessor = "Destroy a secret ID by accessor.";
+    let local = "Whether secret IDs are marked as local to this cluster. They always are.";
+    Router::auth("approle")
+        .serving([
+            post("login", "Log in with a role ID and a secret ID.", login::log_in)
+                .public()
+                .concurrent(),
+            list("role/", "List roles.", roles::list),
+            get("role/:role", role, roles::read),
+            post("role/:role", role, roles::write).creates("roles/:role"),
+            delete("role/:role", role, roles::delete),
+            get("role/:role/role-id", "Read or set a role's ID.", role_id::read),
+            post("role/:role/role-id", "Read or set a role's ID.", role_id::write),
+            list(
+                "role/:role/secret-id/",
+                "List the accessors of a role's secret IDs.",
+                secret_ids::list,
+            ),
+            post("role/:role/secret-id", "Generate a secret ID.", secret_ids::generate)
+                .concurrent(),
+            post(
+                "role/:role/custom-secret-id",
+                "Register a custom secret ID.",
+                secret_ids::register,
+            )
+            .concurrent(),
+            post(
+                "role/:role/secret-id/lookup",
+                "Read a secret ID's properties.",
+                look_up::<SecretIdBody>,
+            )
+            .read_only(),
+            post("role/:role/secret-id/destroy", "Destroy a secret ID.", destroy::<SecretIdBody>),
+            delete("role/:role/secret-id/destroy", "Destroy a secret ID.", destroy::<SecretIdBody>),
+            post(
+                "role/:role/secret-id-accessor/lookup",
+                "Read a secret ID's properties by accessor.",
+                look_up::<AccessorBody>,
+            )
+            .read_only(),
+            post("role/:role/secret-id-accessor/destroy", by_accessor, destroy::<AccessorBody>),
+            delete("role/:role/secret-id-accessor/destroy", by_accessor, destroy::<AccessorBody>),
+        ])
+        .serving(single::routes())
+        .serving([
+            get("role/:role/local-secret-ids", local, single::read_local),
+            post("tidy/secret-id", "Remove expired secret IDs from storage.", sweep::tidy),
+        ])
+        .on_unknown_path(|path| {
+            crate::unknown_path(path == "role" || ROUTER.has_path(path.trim_end_matches('/')))
+        })
+});
+
+/// The AppRole auth method.
 #[derive(Debug, Default)]
 pub struct AppRole;
 
 impl AppRole {
-    /// The method.
+    /// Creates the method.
     #[must_use]
     pub fn new() -> Self {
         Self
     }
-}
-
-fn serve(request: &Request, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    use Operation::{Delete, List, Read, Write};
-    let parts: Vec<&str> = request.path.trim_end_matches('/').split('/').collect();
-    match (parts.as_slice(), request.operation) {
-        (["login"], Write) => login::log_in(request, storage),
-        (["tidy", "secret-id"], Write) => sweep::tidy(request, storage),
-        (["role"], List) => roles::list(request, storage),
-        (["role", name], Read) => roles::read(name, storage),
-        (["role", name], Write) => roles::write(request, name, storage),
-        (["role", name], Delete) => roles::delete(name, storage),
-        (["role", name, "role-id"], Read) => role_id::read(name, storage),
-        (["role", name, "role-id"], Write) => role_id::write(request, name, storage),
-        (["role", name, "secret-id"], List) => secret_ids::list(request, name, storage),
-        (["role", name, "secret-id"], Write) => secret_ids::make(request, name, storage),
-        (["role", name, "custom-secret-id"], Write) => secret_ids::take(request, name, storage),
-        (["role", name, by @ ("secret-id" | "secret-id-accessor"), "lookup"], Write) => {
-            issued::look_up(request, name, by, storage)
-        }
-        (["role", name, by @ ("secret-id" | "secret-id-accessor"), "destroy"], Write | Delete) => {
-            issued::destroy(request, name, by, storage)
-        }
-        (["role", name, setting], _) => single::serve(request, name, setting, storage),
-        _ => Err(unserved(request)),
-    }
-}
-
-/// What no operation above serves: the path may be there all the same.
-fn unserved(request: &Request) -> EngineError {
-    let is_there = ROUTES.iter().any(|route| {
-        let (pattern, path) = (route.pattern.trim_end_matches('/'), &request.path);
-        let (parts, segments) = (pattern.split('/'), path.trim_end_matches('/').split('/'));
-        parts.clone().count() == segments.clone().count()
-            && parts.zip(segments).all(|(part, segment)| part.starts_with(':') || part == segment)
-    });
-    if is_there {
-        return EngineError::new(ErrorCode::UnsupportedOperation, "unsupported operation");
-    }
-    EngineError::new(ErrorCode::NotFound, "unsupported path; see `path-help` for this auth method")
 }
 
 impl Engine for AppRole {
@@ -118,26 +134,8 @@ impl Engine for AppRole {
         Class::Auth
     }
 
-    fn routes(&self, _: &MountOptions) -> &'static [Route] {
-        ROUTES
-    }
-
-    fn access(&self, _: &MountOptions, operation: Operation, path: &str) -> Access {
-        match operation {
-            Operation::Read | Operation::List | Operation::Scan => Access::Read,
-            Operation::Write if path.ends_with("/lookup") => Access::Read,
-            Operation::Write | Operation::Delete | Operation::Patch => Access::Write,
-        }
-    }
-
-    fn exists(&self, request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
-        match request.path.strip_prefix("role/") {
-            Some(name) if !name.contains('/') => match roles::check_name(name) {
-                Ok(name) => Ok(RoleRecord::load(storage, name)?.is_some()),
-                Err(_) => Ok(false),
-            },
-            _ => Ok(true),
-        }
+    fn router(&self, _: &MountOptions) -> Option<&Router> {
+        Some(&ROUTER)
     }
 
     fn fold_case(&self, path: &str) -> Option<String> {
@@ -170,104 +168,4 @@ impl Engine for AppRole {
         spellings::index_some(storage)?;
         sweep::sweep(now_ms, storage)
     }
-
-    fn handle<'a>(
-        &'a self,
-        request: &'a Request,
-        storage: &'a mut dyn Storage,
-    ) -> BoxFuture<'a, Result<Response, EngineError>> {
-        ready(serve(request, storage)).boxed()
-    }
 }
-
-const ROUTES: &[Route] = {
-    use Operation::{Delete, List, Read, Write};
-    const SETTING: &[Operation] = &[Read, Write, Delete];
-    &[
-        Route::new("login", &[Write], "Log in with a role ID and a secret ID.")
-            .public()
-            .apart()
-            .takes(&[login::LOGIN]),
-        Route::new("role/", &[List], "List roles."),
-        Route::new("role/:role", &[Read, Write, Delete], "Create, update, read or delete a role.")
-            .creates()
-            .takes(&[settings::SETTINGS, TokenFieldsBody::BODY]),
-        Route::new("role/:role/role-id", &[Read, Write], "Read or set a role's ID.")
-            .takes(&[role_id::ROLE_ID]),
-        Route::new("role/:role/secret-id/", &[List], "List the accessors of a role's secret IDs."),
-        Route::new("role/:role/secret-id", &[Write], "Generate a secret ID.")
-            .apart()
-            .takes(&[terms::TERMS]),
-        Route::new("role/:role/custom-secret-id", &[Write], "Register a custom secret ID.")
-            .apart()
-            .takes(&[issued::SECRET_ID, terms::TERMS]),
-        Route::new("role/:role/secret-id/lookup", &[Write], "Read a secret ID's properties.")
-            .takes(&[issued::SECRET_ID]),
-        Route::new("role/:role/secret-id/destroy", &[Write, Delete], "Destroy a secret ID.")
-            .takes(&[issued::SECRET_ID]),
-        Route::new(
-            "role/:role/secret-id-accessor/lookup",
-            &[Write],
-            "Read a secret ID's properties by accessor.",
-        )
-        .takes(&[issued::ACCESSOR]),
-        Route::new(
-            "role/:role/secret-id-accessor/destroy",
-            &[Write, Delete],
-            "Destroy a secret ID by accessor.",
-        )
-        .takes(&[issued::ACCESSOR]),
-        Route::new("role/:role/policies", SETTING, "Policies attached to the role's tokens.")
-            .takes(&[single::POLICIES]),
-        Route::new("role/:role/bind-secret-id", SETTING, "Whether a login requires a secret ID.")
-            .takes(&[single::BIND_SECRET_ID]),
-        Route::new(
-            "role/:role/bound-cidr-list",
-            SETTING,
-            "Deprecated alias of `secret-id-bound-cidrs`.",
-        )
-        .takes(&[single::BOUND_CIDR_LIST]),
-        Route::new(
-            "role/:role/secret-id-bound-cidrs",
-            SETTING,
-            "CIDR blocks from which clients can log in.",
-        )
-        .takes(&[single::SECRET_ID_BOUND_CIDRS]),
-        Route::new(
-            "role/:role/token-bound-cidrs",
-            SETTING,
-            "CIDR blocks from which the role's tokens can be used.",
-        )
-        .takes(&[single::TOKEN_BOUND_CIDRS]),
-        Route::new(
-            "role/:role/secret-id-num-uses",
-            SETTING,
-            "Number of logins that a secret ID allows.",
-        )
-        .takes(&[single::SECRET_ID_NUM_USES]),
-        Route::new("role/:role/secret-id-ttl", SETTING, "TTL of new secret IDs.")
-            .takes(&[single::SECRET_ID_TTL]),
-        Route::new(
-            "role/:role/token-num-uses",
-            SETTING,
-            "Number of times each of the role's tokens can be used.",
-        )
-        .takes(&[single::TOKEN_NUM_USES]),
-        Route::new("role/:role/token-ttl", SETTING, "Initial TTL of the role's tokens.")
-            .takes(&[single::TOKEN_TTL]),
-        Route::new("role/:role/token-max-ttl", SETTING, "Maximum TTL of the role's tokens.")
-            .takes(&[single::TOKEN_MAX_TTL]),
-        Route::new(
-            "role/:role/period",
-            SETTING,
-            "Period of the role's tokens: each renewal resets the TTL to this value.",
-        )
-        .takes(&[single::PERIOD]),
-        Route::new(
-            "role/:role/local-secret-ids",
-            &[Read],
-            "Whether secret IDs are marked as local to this cluster. They always are.",
-        ),
-        Route::new("tidy/secret-id", &[Write], "Remove expired secret IDs from storage."),
-    ]
-};

@@ -1,32 +1,28 @@
-//! `role/:role/role-id`: what machines call the role.
+//! `role/:role/role-id`: reads and sets a role's ID.
 
-use conclave_mount::fields::{Object, present};
-use conclave_mount::{BodyFields, EngineError, Request, Response, Storage, word};
-use serde::{Deserialize, Serialize};
+use conclave_mount::fields::present;
+use conclave_mount::{Context, EngineError, Response};
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use super::record::RoleRecord;
 use super::roles::check_name;
 
 const ROLE_ID_BYTES_MAX: usize = 512;
 
-/// Shows it.
-pub(super) fn read(name: &str, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    let role = RoleRecord::load(storage, check_name(name)?)?.ok_or_else(EngineError::not_found)?;
-    Response::json(&RoleIdView { role_id: &role.role_id })
+pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let name = cx.param("role");
+    let role =
+        RoleRecord::load(cx.storage(), check_name(name)?)?.ok_or_else(EngineError::not_found)?;
+    Response::json(&serde_json::json!({"role_id": role.role_id}))
 }
 
-/// Replaces it. The old one opens nothing any more; secret ids stay.
-pub(super) fn write(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let name = check_name(name)?;
-    let Object(body): Object<RoleIdBody> = request.parse()?;
-    let mut role = RoleRecord::load_known(storage, name)?;
+/// Replaces the role ID. Existing secret IDs stay valid.
+pub(super) async fn write(mut cx: Context<'_>, body: RoleIdBody) -> Result<(), EngineError> {
+    let name = check_name(cx.param("role"))?;
+    let mut role = RoleRecord::load_known(cx.storage(), name)?;
     let old = std::mem::replace(&mut role.role_id, check(body.role_id.unwrap_or_default())?);
-    role.store(storage, name, Some(&old))?;
-    Ok(Response::empty())
+    role.store(cx.storage(), name, Some(&old))
 }
 
 /// A role id as it is compared: without spaces around it.
@@ -43,18 +39,10 @@ pub(super) fn check(id: String) -> Result<String, EngineError> {
     Ok(id.to_owned())
 }
 
-pub(super) const ROLE_ID: BodyFields =
-    BodyFields::of::<RoleIdBody>(&[
-        word("role_id", "A role ID that no other role uses.").required()
-    ]);
-
-#[derive(Deserialize)]
-struct RoleIdBody {
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("required" = ["role_id"]))]
+pub(super) struct RoleIdBody {
+    /// A role ID that no other role uses.
     #[serde(default, deserialize_with = "present")]
     role_id: Option<String>,
-}
-
-#[derive(Serialize)]
-struct RoleIdView<'a> {
-    role_id: &'a str,
 }

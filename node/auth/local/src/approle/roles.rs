@@ -1,10 +1,8 @@
 //! `role/` and `role/:role`.
 
-use conclave_mount::fields::Object;
-use conclave_mount::{EngineError, Request, Response, Storage, TokenFieldsBody};
+use conclave_mount::{Context, EngineError, Response};
 
 use crate::name::{self, NAME_BYTES_MAX};
-use crate::names;
 
 use super::record::{ROLES, RoleRecord};
 use super::settings::{RoleView, Settings};
@@ -20,40 +18,31 @@ pub(super) fn check_name(name: &str) -> Result<&str, EngineError> {
     )))
 }
 
-/// The roles' names.
-pub(super) fn list(request: &Request, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    names::list(request, ROLES, storage)
+pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    cx.list(ROLES)
 }
 
-/// What the role says.
-pub(super) fn read(name: &str, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    let record = RoleRecord::load(storage, check_name(name)?)?;
+pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let name = cx.param("role");
+    let record = RoleRecord::load(cx.storage(), check_name(name)?)?;
     Response::json(&RoleView::new(&record.ok_or_else(EngineError::not_found)?))
 }
 
-/// Creates a role, or changes what the body names.
-pub(super) fn write(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let name = check_name(name)?;
-    let Object(settings): Object<Settings> = request.parse()?;
-    let Object(fields): Object<TokenFieldsBody> = request.parse()?;
-    let known = RoleRecord::load(storage, name)?;
+/// Creates a role, or updates the given fields.
+pub(super) async fn write(mut cx: Context<'_>, body: Settings) -> Result<(), EngineError> {
+    let name = check_name(cx.param("role"))?;
+    let known = RoleRecord::load(cx.storage(), name)?;
     let old_role_id = known.as_ref().map(|role| role.role_id.clone());
-    let mut role = known.unwrap_or_else(|| RoleRecord::new(&request.unique));
-    settings.apply(&mut role, old_role_id.is_none())?;
-    fields.apply(&mut role.token)?;
-    role.store(storage, name, old_role_id.as_deref())?;
-    Ok(Response::empty())
+    let mut role = known.unwrap_or_else(|| RoleRecord::new(&cx.request.unique));
+    body.apply(&mut role, old_role_id.is_none())?;
+    role.store(cx.storage(), name, old_role_id.as_deref())
 }
 
-/// Deletes a role and with it all its secret ids; no error where none is there. Tokens live on.
-pub(super) fn delete(name: &str, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    let name = check_name(name)?;
-    if let Some(role) = RoleRecord::load(storage, name)? {
-        role.remove(storage, name)?;
+/// Deletes a role, if it exists, and its secret IDs. Its tokens stay valid.
+pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let name = check_name(cx.param("role"))?;
+    if let Some(role) = RoleRecord::load(cx.storage(), name)? {
+        role.remove(cx.storage(), name)?;
     }
-    Ok(Response::empty())
+    Ok(())
 }

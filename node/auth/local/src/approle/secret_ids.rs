@@ -1,46 +1,44 @@
-//! `role/:role/secret-id` and `role/:role/custom-secret-id`: making secret ids.
+//! `role/:role/secret-id` and `role/:role/custom-secret-id`: creates and lists secret IDs.
 
-use conclave_mount::{EngineError, Request, Response, Storage};
-use serde::Serialize;
-
-use crate::names;
+use conclave_mount::fields::present;
+use conclave_mount::{Context, EngineError, Response};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use super::derive::derive_id;
-use super::issued::given_secret_id;
+use super::issued::check_secret_id;
 use super::record::RoleRecord;
 use super::roles::check_name;
 use super::secret_id::{SECRET_IDS, SecretIdRecord};
-use super::terms::Terms;
+use super::terms::{Terms, TermsBody};
 
-/// The accessors of a role's secret ids, also of those that have ended and were not swept yet.
-pub(super) fn list(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let role = RoleRecord::load_known(storage, check_name(name)?)?;
-    names::list(request, &format!("{SECRET_IDS}/{}", role.place), storage)
+/// Lists the accessors of a role's secret IDs, including expired ones that await the sweep.
+pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let name = cx.param("role");
+    let role = RoleRecord::load_known(cx.storage(), check_name(name)?)?;
+    cx.list(&format!("{SECRET_IDS}/{}", role.place))
 }
 
-/// Makes one that nobody can guess.
-pub(super) fn make(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let terms = Terms::read(request)?;
-    add(request, name, &derive_id(&request.unique, "secret id"), terms, storage)
+pub(super) async fn generate(cx: Context<'_>, body: TermsBody) -> Result<Response, EngineError> {
+    let secret_id = derive_id(&cx.request.unique, "secret id");
+    add(cx, &secret_id, Terms::parse(body)?)
 }
 
-/// Takes one that somebody chose.
-pub(super) fn take(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let terms = Terms::read(request)?;
-    let secret_id = given_secret_id(request)?;
-    let mut response = add(request, name, &secret_id, terms, storage)?;
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("required" = ["secret_id"]))]
+pub(super) struct CustomBody {
+    /// The secret ID.
+    #[serde(default, deserialize_with = "present")]
+    secret_id: Option<String>,
+    #[serde(flatten)]
+    terms: TermsBody,
+}
+
+/// Registers a secret ID that the caller chose.
+pub(super) async fn register(cx: Context<'_>, body: CustomBody) -> Result<Response, EngineError> {
+    let terms = Terms::parse(body.terms)?;
+    let secret_id = check_secret_id(body.secret_id)?;
+    let mut response = add(cx, &secret_id, terms)?;
     if secret_id.len() < GUESSABLE_BYTES {
         response.warnings.push(format!(
             "a secret ID shorter than {GUESSABLE_BYTES} characters can be guessed; generate one \
@@ -50,13 +48,8 @@ pub(super) fn take(
     Ok(response)
 }
 
-fn add(
-    request: &Request,
-    name: &str,
-    secret_id: &str,
-    terms: Terms,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
+fn add(mut cx: Context<'_>, secret_id: &str, terms: Terms) -> Result<Response, EngineError> {
+    let (request, name, storage) = (cx.request, cx.param("role"), cx.storage());
     let role = RoleRecord::load_known(storage, check_name(name)?)?;
     if !role.binds_secret_id {
         return Err(EngineError::invalid("bind_secret_id is not set on the role"));

@@ -1,7 +1,8 @@
-//! What a role says beside the fields that all auth methods share.
+//! The request and response bodies of a role.
 
 use conclave_mount::fields::{DurationMs, Flag, TextList, Whole, present};
-use conclave_mount::{BodyFields, EngineError, Networks, TokenFieldsView, word};
+use conclave_mount::{EngineError, Networks, TokenFieldsBody, TokenFieldsView};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::record::RoleRecord;
@@ -10,42 +11,38 @@ use super::role_id;
 /// Most networks in one list.
 const NETWORKS_MAX: usize = 128;
 
-pub(super) const SETTINGS: BodyFields = BodyFields::of::<Settings>(&[
-    word("role_id", "A custom role ID. Generated if omitted."),
-    word("bind_secret_id", "Whether a login requires a secret ID. Defaults to true."),
-    word("secret_id_bound_cidrs", "CIDR blocks from which clients can log in."),
-    word("bound_cidr_list", "Deprecated alias of `secret_id_bound_cidrs`."),
-    word("secret_id_num_uses", "Number of logins that a new secret ID allows; 0 means unlimited."),
-    word("secret_id_ttl", "TTL of new secret IDs; 0 means no expiry."),
-    word(
-        "local_secret_ids",
-        "Stored for compatibility. Secret IDs are always local to the cluster.",
-    ),
-    word("policies", "Deprecated alias of `token_policies`."),
-    word("period", "Deprecated alias of `token_period`."),
-]);
-
-/// As clients write it: what is there replaces what stood there.
-#[derive(Deserialize)]
+/// A role update. Omitted fields keep their values.
+#[derive(Deserialize, JsonSchema)]
 pub(super) struct Settings {
+    /// A custom role ID. Generated if omitted.
     #[serde(default, deserialize_with = "present")]
     role_id: Option<String>,
+    /// Whether a login requires a secret ID. Defaults to true.
     #[serde(default, deserialize_with = "present")]
     bind_secret_id: Option<Flag>,
+    /// CIDR blocks from which clients can log in.
     #[serde(default, deserialize_with = "present")]
     secret_id_bound_cidrs: Option<TextList>,
+    /// Deprecated alias of `secret_id_bound_cidrs`.
     #[serde(default, deserialize_with = "present")]
     bound_cidr_list: Option<TextList>,
+    /// Number of logins that a new secret ID allows; 0 means unlimited.
     secret_id_num_uses: Option<Whole>,
+    /// TTL of new secret IDs; 0 means no expiry.
     secret_id_ttl: Option<DurationMs>,
+    /// Stored for compatibility. Secret IDs are always local to the cluster.
     local_secret_ids: Option<Flag>,
+    /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
     policies: Option<TextList>,
+    /// Deprecated alias of `token_period`.
     period: Option<DurationMs>,
+    #[serde(flatten)]
+    token: TokenFieldsBody,
 }
 
 impl Settings {
-    /// Changes what the body names.
+    /// Applies the given fields. A field overrides its deprecated alias.
     pub(super) fn apply(self, role: &mut RoleRecord, is_new: bool) -> Result<(), EngineError> {
         if let Some(id) = self.role_id {
             role.role_id = role_id::check(id)?;
@@ -77,7 +74,7 @@ impl Settings {
         if let Some(DurationMs(ms)) = self.period {
             role.token.period_ms = ms;
         }
-        Ok(())
+        self.token.apply(&mut role.token)
     }
 }
 

@@ -1,139 +1,101 @@
-//! `role/:role/:setting`: one setting of a role under a path of its own, so that a policy can let
-//! somebody change it and nothing else.
+//! Routes for single settings of a role, so that a policy can grant access to just one of them.
 
 use conclave_mount::fields::Object;
 use conclave_mount::{
-    BodyFields, EngineError, Kind, Operation, Request, Response, Storage, TokenFieldsBody, word,
+    BodyFields, Context, Endpoint, EngineError, Kind, Request, Response, delete, get, post, word,
 };
 use serde_json::{Map, Value, json};
 
 use super::record::RoleRecord;
 use super::roles::check_name;
 use super::settings::{RoleView, Settings};
-use super::unserved;
 
-/// One setting.
-struct Single {
-    /// The last part of its path.
-    path: &'static str,
-    /// What it is called in a role.
-    field: &'static str,
-    /// What it is called here, too.
-    old_name: Option<&'static str>,
-    /// What it is where nothing is said.
-    default: fn() -> Value,
-}
-
-const fn single(path: &'static str, field: &'static str, default: fn() -> Value) -> Single {
-    Single { path, field, old_name: None, default }
-}
-
-const fn renamed(single: Single, old_name: &'static str) -> Single {
-    Single { old_name: Some(old_name), ..single }
-}
-
-const SINGLES: [Single; 11] = [
-    renamed(single("policies", "token_policies", || json!([])), "policies"),
-    single("bind-secret-id", "bind_secret_id", || json!(true)),
-    renamed(single("bound-cidr-list", "secret_id_bound_cidrs", || json!([])), "bound_cidr_list"),
-    single("secret-id-bound-cidrs", "secret_id_bound_cidrs", || json!([])),
-    single("token-bound-cidrs", "token_bound_cidrs", || json!([])),
-    single("secret-id-num-uses", "secret_id_num_uses", || json!(0)),
-    single("secret-id-ttl", "secret_id_ttl", || json!(0)),
-    single("token-num-uses", "token_num_uses", || json!(0)),
-    single("token-ttl", "token_ttl", || json!(0)),
-    single("token-max-ttl", "token_max_ttl", || json!(0)),
-    renamed(single("period", "token_period", || json!(0)), "period"),
-];
-
-/// Reads, writes or resets one setting.
-pub(super) fn serve(
-    request: &Request,
-    name: &str,
-    path: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let name = check_name(name)?;
-    if (path, request.operation) == ("local-secret-ids", Operation::Read) {
-        return read(name, &["local_secret_ids"], storage);
-    }
-    let single = SINGLES.iter().find(|single| single.path == path);
-    let single = single.ok_or_else(|| unserved(request))?;
-    match request.operation {
-        Operation::Read => {
-            let names = [Some(single.field), single.old_name];
-            read(name, &names.into_iter().flatten().collect::<Vec<_>>(), storage)
+/// Each entry has a path, its help, the role's field and perhaps a deprecated alias of that field.
+macro_rules! settings {
+    ($($path:literal, $help:literal: $($field:literal $kind:ident $about:literal),+;)*) => {
+        pub(super) fn routes() -> impl Iterator<Item = Endpoint> {
+            [$({
+                const BODY: BodyFields =
+                    BodyFields::elsewhere(&[$(word($field, $about).holds(Kind::$kind)),+]);
+                async fn on_get(cx: Context<'_>) -> Result<Response, EngineError> {
+                    read(cx, &[$($field),+])
+                }
+                async fn on_post(cx: Context<'_>) -> Result<(), EngineError> {
+                    write(cx, &[$($field),+])
+                }
+                async fn on_delete(cx: Context<'_>) -> Result<(), EngineError> {
+                    reset(cx, [$($field),+][0])
+                }
+                let path = concat!("role/:role/", $path);
+                let post = post(path, $help, on_post).takes(&[BODY]);
+                [get(path, $help, on_get), post, delete(path, $help, on_delete)]
+            }),*].into_iter().flatten()
         }
-        Operation::Write => {
-            let Object(mut body): Object<Map<String, Value>> = request.parse()?;
-            let mut names = [Some(single.field), single.old_name].into_iter().flatten();
-            let given = names.find_map(|name| Some((name, body.remove(name)?)));
-            let (field, value) = given.ok_or_else(|| {
-                EngineError::invalid(format!("missing {}", single.old_name.unwrap_or(single.field)))
-            })?;
-            change(request, name, field, value, storage)
-        }
-        Operation::Delete => change(request, name, single.field, (single.default)(), storage),
-        _ => Err(unserved(request)),
-    }
-}
-
-/// Those of the fields that the role has something to say about.
-fn read(name: &str, fields: &[&str], storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    let role = RoleRecord::load(storage, name)?.ok_or_else(EngineError::not_found)?;
-    let view = serde_json::to_value(RoleView::new(&role))
-        .map_err(|_| EngineError::internal("a role cannot be written as JSON"))?;
-    let mut shown = Map::new();
-    for field in fields {
-        let value = match *field {
-            "bound_cidr_list" => Some(&view["secret_id_bound_cidrs"]),
-            field => view.get(field),
-        };
-        shown.extend(value.map(|value| ((*field).to_owned(), value.clone())));
-    }
-    Response::json(&shown)
-}
-
-/// Writes the role with this field alone in the body.
-fn change(
-    request: &Request,
-    name: &str,
-    field: &str,
-    value: Value,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let mut request = Request::internal(&request.path, request.now_ms, request.mount.clone());
-    request.body = json!({ field: value }).to_string().into();
-    let Object(settings): Object<Settings> = request.parse()?;
-    let Object(fields): Object<TokenFieldsBody> = request.parse()?;
-    let mut role = RoleRecord::load_known(storage, name)?;
-    settings.apply(&mut role, false)?;
-    fields.apply(&mut role.token)?;
-    let role_id = role.role_id.clone();
-    role.store(storage, name, Some(&role_id))?;
-    Ok(Response::empty())
-}
-
-/// What the tables of routes tell of bodies.
-macro_rules! bodies {
-    ($($constant:ident: $($name:literal $kind:ident $about:literal),+;)*) => {
-        $(pub(super) const $constant: BodyFields =
-            BodyFields::elsewhere(&[$(word($name, $about).holds(Kind::$kind)),+]);)*
     };
 }
 
-bodies! {
-    POLICIES: "token_policies" Texts "The policies.", "policies" Texts "Deprecated alias of this path's other field.";
-    BIND_SECRET_ID: "bind_secret_id" Flag "Whether the setting is enabled.";
-    BOUND_CIDR_LIST: "bound_cidr_list" Texts "The CIDR blocks.",
-        "secret_id_bound_cidrs" Texts "Current name of this path's other field.";
-    SECRET_ID_BOUND_CIDRS: "secret_id_bound_cidrs" Texts "The CIDR blocks.";
-    TOKEN_BOUND_CIDRS: "token_bound_cidrs" Texts "The CIDR blocks.";
-    SECRET_ID_NUM_USES: "secret_id_num_uses" Whole "Number of logins; 0 means unlimited.";
-    SECRET_ID_TTL: "secret_id_ttl" Duration "TTL; 0 means no expiry.";
-    TOKEN_NUM_USES: "token_num_uses" Whole "Number of uses; 0 means unlimited.";
-    TOKEN_TTL: "token_ttl" Duration "TTL; 0 uses the mount's default.";
-    TOKEN_MAX_TTL: "token_max_ttl" Duration "Maximum TTL; 0 uses the mount's maximum.";
-    PERIOD: "token_period" Duration "Period; 0 means that tokens are not periodic.",
+settings! {
+    "policies", "Policies attached to the role's tokens.":
+        "token_policies" Texts "The policies.",
+        "policies" Texts "Deprecated alias of this path's other field.";
+    "bind-secret-id", "Whether a login requires a secret ID.":
+        "bind_secret_id" Flag "Whether the setting is enabled.";
+    "bound-cidr-list", "Deprecated alias of `secret-id-bound-cidrs`.":
+        "secret_id_bound_cidrs" Texts "Current name of this path's other field.",
+        "bound_cidr_list" Texts "The CIDR blocks.";
+    "secret-id-bound-cidrs", "CIDR blocks from which clients can log in.":
+        "secret_id_bound_cidrs" Texts "The CIDR blocks.";
+    "token-bound-cidrs", "CIDR blocks from which the role's tokens can be used.":
+        "token_bound_cidrs" Texts "The CIDR blocks.";
+    "secret-id-num-uses", "Number of logins that a secret ID allows.":
+        "secret_id_num_uses" Whole "Number of logins; 0 means unlimited.";
+    "secret-id-ttl", "TTL of new secret IDs.":
+        "secret_id_ttl" Duration "TTL; 0 means no expiry.";
+    "token-num-uses", "Number of times each of the role's tokens can be used.":
+        "token_num_uses" Whole "Number of uses; 0 means unlimited.";
+    "token-ttl", "Initial TTL of the role's tokens.":
+        "token_ttl" Duration "TTL; 0 uses the mount's default.";
+    "token-max-ttl", "Maximum TTL of the role's tokens.":
+        "token_max_ttl" Duration "Maximum TTL; 0 uses the mount's maximum.";
+    "period", "Period of the role's tokens: each renewal resets the TTL to this value.":
+        "token_period" Duration "Period; 0 means that tokens are not periodic.",
         "period" Duration "Deprecated alias of this path's other field.";
+}
+
+pub(super) async fn read_local(cx: Context<'_>) -> Result<Response, EngineError> {
+    read(cx, &["local_secret_ids"])
+}
+
+fn read(mut cx: Context<'_>, fields: &[&str]) -> Result<Response, EngineError> {
+    let name = check_name(cx.param("role"))?;
+    let role = RoleRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
+    let mut view = json!(RoleView::new(&role));
+    view["bound_cidr_list"] = json!(role.login_cidrs);
+    let shown = fields.iter().filter_map(|&field| Some((field.into(), view.get(field)?.clone())));
+    Response::json(&Map::from_iter(shown))
+}
+
+fn write(cx: Context<'_>, fields: &[&str]) -> Result<(), EngineError> {
+    let Object(body): Object<Map<String, Value>> = cx.request.parse()?;
+    match fields.iter().find_map(|&field| body.get_key_value(field)) {
+        Some((field, value)) => update(cx, field, value),
+        None => Err(EngineError::invalid(format!("missing {}", fields[fields.len() - 1]))),
+    }
+}
+
+/// Restores the value that a new role has.
+fn reset(cx: Context<'_>, field: &str) -> Result<(), EngineError> {
+    let defaults = json!(RoleView::new(&RoleRecord::new(&cx.request.unique)));
+    update(cx, field, &defaults[field])
+}
+
+/// Updates the role as if the request had only this field.
+fn update(mut cx: Context<'_>, field: &str, value: &Value) -> Result<(), EngineError> {
+    let name = check_name(cx.param("role"))?;
+    let mut request = Request::internal("", cx.request.now_ms, cx.request.mount.clone());
+    request.body = json!({ field: value }).to_string().into();
+    let settings: Settings = request.parse()?;
+    let mut role = RoleRecord::load_known(cx.storage(), name)?;
+    settings.apply(&mut role, false)?;
+    role.store(cx.storage(), name, Some(&role.role_id))
 }

@@ -1,13 +1,13 @@
 //! Taking away what ended secret ids and deleted roles have left. Nothing of it opens anything.
 
-use conclave_mount::{EngineError, Request, Response, SWEEP_ROWS_MAX, Storage};
+use conclave_mount::{Context, EngineError, Response, SWEEP_ROWS_MAX, Storage};
 
 use super::record::GONE;
 use super::secret_id::{COUNTED, ENDS, HOUR_MS, SECRET_IDS, SecretIdRecord};
 
-/// `tidy/secret-id`: begins at once; the leader goes on with it between requests, as it always does.
-pub(super) fn tidy(request: &Request, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    sweep(request.now_ms, storage)?;
+/// `tidy/secret-id`: runs one sweep now. The leader continues in the background.
+pub(super) async fn tidy(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    sweep(cx.request.now_ms, cx.storage())?;
     let warnings = vec![
         "Tidy operation successfully started. Any information from the operation will be printed \
          to Vault's server logs."

@@ -1,9 +1,10 @@
-//! On what terms a secret id is made.
+//! The limits and metadata requested for a new secret ID.
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{DurationMs, Object, TextList, TextMap, Whole, present};
-use conclave_mount::{BodyFields, EngineError, Kind, Request, word};
+use conclave_mount::fields::{DurationMs, TextList, TextMap, Whole, present};
+use conclave_mount::{EngineError, Request};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -14,32 +15,25 @@ use super::settings::check_networks;
 /// Every token of the secret id carries it.
 const METADATA_BYTES_MAX: usize = 4096;
 
-pub(super) const TERMS: BodyFields = BodyFields::of::<TermsBody>(&[
-    word("metadata", "Metadata attached to each token: an object, or a string that holds one.")
-        .holds(Kind::Object),
-    word("cidr_list", "CIDR blocks from which clients can log in. Must be a subset of the role's."),
-    word(
-        "token_bound_cidrs",
-        "CIDR blocks from which tokens can be used. Must be a subset of the role's.",
-    ),
-    word("num_uses", "Number of logins that the secret ID allows, up to the role's limit."),
-    word("ttl", "TTL of the secret ID, up to the role's limit."),
-]);
-
-/// What a new secret id is to be good for, as clients write it.
-#[derive(Deserialize)]
-struct TermsBody {
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct TermsBody {
+    /// Metadata attached to each token: an object, or a string that holds one.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(with = "Option<TextMap>")]
     metadata: Option<Value>,
+    /// CIDR blocks from which clients can log in. Must be a subset of the role's.
     #[serde(default, deserialize_with = "present")]
     cidr_list: Option<TextList>,
+    /// CIDR blocks from which tokens can be used. Must be a subset of the role's.
     #[serde(default, deserialize_with = "present")]
     token_bound_cidrs: Option<TextList>,
+    /// Number of logins that the secret ID allows, up to the role's limit.
     num_uses: Option<Whole>,
+    /// TTL of the secret ID, up to the role's limit.
     ttl: Option<DurationMs>,
 }
 
-/// The same, as far as it can be read without the role.
+/// A validated request that is not yet checked against the role.
 pub(super) struct Terms {
     metadata: BTreeMap<String, String>,
     login_cidrs: Vec<String>,
@@ -49,9 +43,7 @@ pub(super) struct Terms {
 }
 
 impl Terms {
-    /// What the body has.
-    pub(super) fn read(request: &Request) -> Result<Self, EngineError> {
-        let Object(body): Object<TermsBody> = request.parse()?;
+    pub(super) fn parse(body: TermsBody) -> Result<Self, EngineError> {
         let TextList(login_cidrs) = body.cidr_list.unwrap_or_default();
         let TextList(token_cidrs) = body.token_bound_cidrs.unwrap_or_default();
         Ok(Self {

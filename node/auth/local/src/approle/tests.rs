@@ -1,4 +1,4 @@
-use conclave_mount::testing::{CANARY, Mount, check_routes, wrong_bodies};
+use conclave_mount::testing::{CANARY, Mount, block_on, check_routes, wrong_bodies};
 use conclave_mount::{
     Access, Class, Engine, EngineError, ErrorCode, Login, Operation, SWEEP_ROWS_MAX,
 };
@@ -82,7 +82,7 @@ fn row_019_every_login_reads_as_many_rows() {
         let body = json!({"role_id": role_id, "secret_id": "wrong"}).to_string();
         let request = mount.request(Operation::Write, "login", body.as_bytes(), &[]);
         let before = rows.reads;
-        assert!(super::serve(&request, &mut rows).is_err());
+        assert!(block_on(AppRole.handle(&request, &mut rows)).is_err());
         rows.reads - before
     };
     assert_eq!(reads("web-id"), reads("nobody"));

@@ -1,11 +1,10 @@
-//! `login/:user`: a password for a token.
+//! `login/:user`: password login.
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{Object, present};
-use conclave_mount::{
-    BodyFields, EngineError, ErrorCode, Request, Response, Storage, Workers, word,
-};
+use conclave_mount::fields::present;
+use conclave_mount::{Context, EngineError, ErrorCode, Login};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
@@ -13,39 +12,30 @@ use super::name::canonical;
 use super::record::UserRecord;
 use super::{hash, record};
 
-/// Checks the password. Everything that can be wrong about name and password has one answer, which
-/// is also what a user hears who is locked out.
-pub(super) async fn log_in(
-    request: &Request,
-    name: &str,
-    workers: &dyn Workers,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let Object(LoginBody { password }) = request.parse()?;
-    let password = hash::given(password.map(Zeroizing::new))?;
-    let user = match canonical(name) {
-        Some(name) => UserRecord::load(storage, &name)?.map(|record| (name, record)),
+/// Verifies the password. An unknown user, a wrong password and a lockout return the same error.
+pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login, EngineError> {
+    let password = hash::given(body.password.map(Zeroizing::new))?;
+    let user = match canonical(cx.param("user")) {
+        Some(name) => UserRecord::load(cx.storage(), &name)?.map(|record| (name, record)),
         None => None,
     };
     let stored = user.as_ref().map(|(_, record)| record.password_hash.clone());
-    let cost = record::cost(storage)?;
-    let proven = hash::verify(&request.computed, workers, password, stored, cost).await?;
+    let cost = record::cost(cx.storage())?;
+    let proven = hash::verify(&cx.request.computed, cx.workers(), password, stored, cost).await?;
     let Some((name, record)) = user.filter(|_| proven) else {
         return Err(EngineError::new(ErrorCode::PermissionDenied, "permission denied"));
     };
     let metadata = BTreeMap::from([(USERNAME.to_owned(), name.clone())]);
-    let login = record.token.login(&name, metadata, request.caller.address)?;
-    Ok(Response { login: Some(Box::new(login)), ..Response::default() })
+    record.token.login(&name, metadata, cx.request.caller.address)
 }
 
-/// Where a token's metadata says whose it is.
+/// The token metadata key of the user's name.
 pub(super) const USERNAME: &str = "username";
 
-pub(super) const LOGIN: BodyFields =
-    BodyFields::of::<LoginBody>(&[word("password", "The user's password.").required()]);
-
-#[derive(Deserialize)]
-struct LoginBody {
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("required" = ["password"]))]
+pub(super) struct LoginBody {
+    /// The user's password.
     #[serde(default, deserialize_with = "present")]
     password: Option<String>,
 }

@@ -23,53 +23,38 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use conclave_mount::{
-    Access, Class, Engine, EngineError, ErrorCode, MountOptions, Operation, Request, Response,
-    Route, Storage, TokenFields, TokenFieldsBody, Workers,
+    Class, Context, Engine, EngineError, MountOptions, Operation, Request, Response, Router,
+    Storage, TokenFields, Workers, delete, get, list, post,
 };
 use futures::future::BoxFuture;
 
 use record::UserRecord;
 
-/// The method.
+static ROUTER: LazyLock<Router> = LazyLock::new(|| {
+    let user = "Create, update, read or delete a user. The password is never returned.";
+    Router::auth("userpass").on_unknown_path(|path| crate::unknown_path(path == "users")).serving([
+        post("login/:user", "Log in with a username and password.", login::log_in).public(),
+        list("users/", "List users.", users::list),
+        get("users/:user", user, users::read),
+        post("users/:user", user, users::write).creates("users/:user"),
+        delete("users/:user", user, users::delete),
+        post("users/:user/password", "Update a user's password.", password::write),
+        post("users/:user/policies", "Update a user's token policies.", policies::write),
+    ])
+});
+
+/// The userpass auth method.
 pub struct Userpass {
     workers: Arc<dyn Workers>,
 }
 
 impl Userpass {
-    /// The method; `workers` hash the passwords.
+    /// Creates the method. `workers` hash the passwords.
     pub fn new(workers: Arc<dyn Workers>) -> Self {
         Self { workers }
-    }
-
-    async fn serve(
-        &self,
-        request: &Request,
-        storage: &mut dyn Storage,
-    ) -> Result<Response, EngineError> {
-        use Operation::{Delete, List, Read, Write};
-        let workers = self.workers.as_ref();
-        let parts: Vec<&str> = request.path.split('/').collect();
-        match (parts.as_slice(), request.operation) {
-            (["login", name], Write) => login::log_in(request, name, workers, storage).await,
-            (["users"] | ["users", ""], List) => users::list(request, storage),
-            (["users", name], Read) => users::read(name, storage),
-            (["users", name], Write) => users::write(request, name, workers, storage).await,
-            (["users", name], Delete) => users::delete(name, storage),
-            (["users", name, "password"], Write) => {
-                password::write(request, name, workers, storage).await
-            }
-            (["users", name, "policies"], Write) => policies::write(request, name, storage),
-            (["login" | "users", _] | ["users"] | ["users", _, "password" | "policies"], _) => {
-                Err(EngineError::new(ErrorCode::UnsupportedOperation, "unsupported operation"))
-            }
-            _ => Err(EngineError::new(
-                ErrorCode::NotFound,
-                "unsupported path; see `path-help` for this auth method",
-            )),
-        }
     }
 }
 
@@ -89,25 +74,8 @@ impl Engine for Userpass {
         Class::Auth
     }
 
-    fn routes(&self, _: &MountOptions) -> &'static [Route] {
-        ROUTES
-    }
-
-    fn access(&self, _: &MountOptions, operation: Operation, _: &str) -> Access {
-        match operation {
-            Operation::Read | Operation::List | Operation::Scan => Access::Read,
-            Operation::Write | Operation::Delete | Operation::Patch => Access::Write,
-        }
-    }
-
-    fn exists(&self, request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
-        match request.path.strip_prefix("users/") {
-            Some(name) if !name.contains('/') => match name::check(name) {
-                Ok(name) => Ok(UserRecord::load(storage, &name)?.is_some()),
-                Err(_) => Ok(false),
-            },
-            _ => Ok(true),
-        }
+    fn router(&self, _: &MountOptions) -> Option<&Router> {
+        Some(&ROUTER)
     }
 
     fn fold_case(&self, path: &str) -> Option<String> {
@@ -141,27 +109,6 @@ impl Engine for Userpass {
         request: &'a Request,
         storage: &'a mut dyn Storage,
     ) -> BoxFuture<'a, Result<Response, EngineError>> {
-        Box::pin(self.serve(request, storage))
+        ROUTER.serve(Context::storage_only(request, storage, Some(&*self.workers)))
     }
 }
-
-const ROUTES: &[Route] = {
-    use Operation::{Delete, List, Read, Write};
-    &[
-        Route::new("login/:user", &[Write], "Log in with a username and password.")
-            .public()
-            .takes(&[login::LOGIN]),
-        Route::new("users/", &[List], "List users."),
-        Route::new(
-            "users/:user",
-            &[Read, Write, Delete],
-            "Create, update, read or delete a user. The password is never returned.",
-        )
-        .creates()
-        .takes(&[TokenFieldsBody::BODY, users::OLD_NAMES, password::PASSWORD]),
-        Route::new("users/:user/password", &[Write], "Update a user's password.")
-            .takes(&[password::PASSWORD]),
-        Route::new("users/:user/policies", &[Write], "Update a user's token policies.")
-            .takes(&[policies::POLICIES]),
-    ]
-};

@@ -1,43 +1,34 @@
-//! `users/:user/password`: another password.
+//! `users/:user/password`: changes a user's password.
 
-use conclave_mount::fields::{Object, present};
-use conclave_mount::{BodyFields, EngineError, Request, Response, Storage, Workers, word};
+use conclave_mount::fields::present;
+use conclave_mount::{Context, EngineError, Request, Workers};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use super::record::UserRecord;
 use super::{hash, name};
 
-/// Changes the password, given in clear or as a hash that was made elsewhere.
-pub(super) async fn write(
-    request: &Request,
-    name: &str,
-    workers: &dyn Workers,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let name = name::check(name)?;
-    let Object(body): Object<PasswordBody> = request.parse()?;
-    let mut record = UserRecord::load_known(storage, &name)?;
-    record.password_hash = match body.hash(workers, request).await? {
+/// Sets the password, or imports its hash.
+pub(super) async fn write(mut cx: Context<'_>, body: PasswordBody) -> Result<(), EngineError> {
+    let name = name::check(cx.param("user"))?;
+    let mut record = UserRecord::load_known(cx.storage(), &name)?;
+    record.password_hash = match body.hash(cx.workers(), cx.request).await? {
         Some(hash) => hash,
         None => return Err(EngineError::invalid("missing password")),
     };
-    record.store(storage, &name)?;
-    Ok(Response::empty())
+    record.store(cx.storage(), &name)
 }
 
-pub(super) const PASSWORD: BodyFields = BodyFields::of::<PasswordBody>(&[
-    word("password", "The password."),
-    word("password_hash", "A bcrypt hash of the password, instead of `password`."),
-]);
-
 /// A password, in one of two forms.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 pub(super) struct PasswordBody {
+    /// The password.
     #[serde(default, deserialize_with = "present")]
-    password: Option<String>,
+    pub(super) password: Option<String>,
+    /// A bcrypt hash of the password, instead of `password`.
     #[serde(default, deserialize_with = "present")]
-    password_hash: Option<String>,
+    pub(super) password_hash: Option<String>,
 }
 
 impl PasswordBody {

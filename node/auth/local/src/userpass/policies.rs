@@ -1,39 +1,31 @@
-//! `users/:user/policies`: other policies.
+//! `users/:user/policies`: changes a user's token policies.
 
-use conclave_mount::fields::{Object, TextList, present};
-use conclave_mount::{BodyFields, EngineError, Request, Response, Storage, word};
+use conclave_mount::fields::{TextList, present};
+use conclave_mount::{Context, EngineError};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::name;
 use super::record::UserRecord;
 
-/// Replaces the policies that the user's next tokens have.
-pub(super) fn write(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let name = name::check(name)?;
-    let Object(body): Object<PoliciesBody> = request.parse()?;
-    let mut record = UserRecord::load_known(storage, &name)?;
+/// Replaces the policies of the user's future tokens.
+pub(super) async fn write(mut cx: Context<'_>, body: PoliciesBody) -> Result<(), EngineError> {
+    let name = name::check(cx.param("user"))?;
+    let mut record = UserRecord::load_known(cx.storage(), &name)?;
     let TextList(policies) = body
         .token_policies
         .or(body.policies)
         .ok_or_else(|| EngineError::invalid("'token_policies' is required"))?;
     record.token.set_policies(policies)?;
-    record.store(storage, &name)?;
-    Ok(Response::empty())
+    record.store(cx.storage(), &name)
 }
 
-pub(super) const POLICIES: BodyFields = BodyFields::of::<PoliciesBody>(&[
-    word("token_policies", "Policies attached to the user's tokens."),
-    word("policies", "Deprecated alias of `token_policies`."),
-]);
-
-#[derive(Deserialize)]
-struct PoliciesBody {
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct PoliciesBody {
+    /// Policies attached to the user's tokens.
     #[serde(default, deserialize_with = "present")]
     token_policies: Option<TextList>,
+    /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
     policies: Option<TextList>,
 }

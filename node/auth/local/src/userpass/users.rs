@@ -1,81 +1,73 @@
-//! `users/` and `users/:user`: who may log in.
+//! `users/` and `users/:user`: user management.
 
-use conclave_mount::fields::{DurationMs, Object, TextList, present};
+use conclave_mount::fields::{DurationMs, TextList, present};
 use conclave_mount::{
-    BodyFields, EngineError, Request, Response, Storage, TokenFields, TokenFieldsBody,
-    TokenFieldsView, Workers, word,
+    Context, EngineError, Response, TokenFields, TokenFieldsBody, TokenFieldsView,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::names;
 
 use super::name;
 use super::password::PasswordBody;
 use super::record::{USERS, UserRecord};
 
-/// The users' names.
-pub(super) fn list(request: &Request, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    names::list(request, USERS, storage)
+pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    cx.list(USERS)
 }
 
-/// What a login yields. Nothing of the password is shown, not even its hash.
-pub(super) fn read(name: &str, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    let name = name::check(name)?;
-    let record = UserRecord::load(storage, &name)?.ok_or_else(EngineError::not_found)?;
+/// Returns the user's token settings, but never the password hash.
+pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let name = name::check(cx.param("user"))?;
+    let record = UserRecord::load(cx.storage(), &name)?.ok_or_else(EngineError::not_found)?;
     Response::json(&UserView::new(&record.token))
 }
 
-/// Creates a user, who needs a password, or changes what the body names.
-pub(super) async fn write(
-    request: &Request,
-    name: &str,
-    workers: &dyn Workers,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let name = name::check(name)?;
-    let Object(old_names): Object<OldNames> = request.parse()?;
-    let Object(fields): Object<TokenFieldsBody> = request.parse()?;
-    let Object(password): Object<PasswordBody> = request.parse()?;
-    let known = UserRecord::load(storage, &name)?;
+/// Creates a user, which requires a password, or updates the given fields.
+pub(super) async fn write(mut cx: Context<'_>, body: UserBody) -> Result<(), EngineError> {
+    let name = name::check(cx.param("user"))?;
+    let known = UserRecord::load(cx.storage(), &name)?;
     let is_new = known.is_none();
     let mut record = known.unwrap_or_default();
-    old_names.apply(&mut record.token)?;
-    fields.apply(&mut record.token)?;
-    match password.hash(workers, request).await? {
+    let password = body.apply(&mut record.token)?;
+    match password.hash(cx.workers(), cx.request).await? {
         Some(hash) => record.password_hash = hash,
         None if is_new => return Err(EngineError::invalid("missing password")),
         None => {}
     }
-    record.store(storage, &name)?;
-    Ok(Response::empty())
+    record.store(cx.storage(), &name)
 }
 
-/// Removes a user; no error where none is there. Tokens that the user has live on.
-pub(super) fn delete(name: &str, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    UserRecord::remove(storage, &name::check(name)?)?;
-    Ok(Response::empty())
+/// Deletes a user, if it exists. The user's tokens stay valid.
+pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let name = name::check(cx.param("user"))?;
+    UserRecord::remove(cx.storage(), &name)
 }
 
-pub(super) const OLD_NAMES: BodyFields = BodyFields::of::<OldNames>(&[
-    word("policies", "Deprecated alias of `token_policies`."),
-    word("ttl", "Deprecated alias of `token_ttl`."),
-    word("max_ttl", "Deprecated alias of `token_max_ttl`."),
-    word("bound_cidrs", "Deprecated alias of `token_bound_cidrs`."),
-]);
-
-/// What fields were called before they were shared; the new names win.
-#[derive(Deserialize)]
-struct OldNames {
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct UserBody {
+    /// The password.
+    #[serde(default, deserialize_with = "present")]
+    password: Option<String>,
+    /// A bcrypt hash of the password, instead of `password`.
+    #[serde(default, deserialize_with = "present")]
+    password_hash: Option<String>,
+    #[serde(flatten)]
+    token: TokenFieldsBody,
+    /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
     policies: Option<TextList>,
+    /// Deprecated alias of `token_ttl`.
     ttl: Option<DurationMs>,
+    /// Deprecated alias of `token_max_ttl`.
     max_ttl: Option<DurationMs>,
+    /// Deprecated alias of `token_bound_cidrs`.
     #[serde(default, deserialize_with = "present")]
     bound_cidrs: Option<TextList>,
 }
 
-impl OldNames {
-    fn apply(self, token: &mut TokenFields) -> Result<(), EngineError> {
+impl UserBody {
+    /// Applies the token settings and returns the password fields. A field overrides its alias.
+    fn apply(self, token: &mut TokenFields) -> Result<PasswordBody, EngineError> {
         if let Some(TextList(policies)) = self.policies {
             token.set_policies(policies)?;
         }
@@ -88,7 +80,8 @@ impl OldNames {
         if let Some(DurationMs(ms)) = self.max_ttl {
             token.max_ttl_ms = ms;
         }
-        Ok(())
+        self.token.apply(token)?;
+        Ok(PasswordBody { password: self.password, password_hash: self.password_hash })
     }
 }
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::handler::{self, BoxedHandler, Handler, Input};
 use super::{IntoResponse, schema};
-use crate::{Access, BodyFields, Operation, Route, pattern};
+use crate::{Access, BodyFields, EngineError, Operation, Request, Route, Storage, pattern};
 
 /// An operation on a path pattern, with its help text and handler.
 #[must_use]
@@ -16,8 +16,17 @@ pub struct Endpoint {
     pub(super) handler: BoxedHandler,
     pub(super) response_schema: fn() -> Option<Value>,
     request_schema: fn() -> Option<Value>,
-    creates: Option<&'static str>,
+    creates: Option<Existence>,
 }
+
+/// How to tell whether a write creates or updates.
+#[derive(Clone, Copy)]
+enum Existence {
+    Row(&'static str),
+    Hook(ExistsHook),
+}
+
+type ExistsHook = fn(&Request, &mut dyn Storage) -> Result<bool, EngineError>;
 
 macro_rules! constructors {
     ($($(#[$doc:meta])* $name:ident: $operation:ident, $access:ident;)*) => {$(
@@ -89,7 +98,12 @@ impl Endpoint {
 
     /// Requires `create` instead of `update` while `row`, such as `keys/:name`, does not exist.
     pub fn creates(self, row: &'static str) -> Self {
-        Self { route: self.route.creates(), creates: Some(row), ..self }
+        Self { route: self.route.creates(), creates: Some(Existence::Row(row)), ..self }
+    }
+
+    /// Requires `create` instead of `update` unless `exists` returns true.
+    pub fn creates_unless(self, exists: ExistsHook) -> Self {
+        Self { route: self.route.creates(), creates: Some(Existence::Hook(exists)), ..self }
     }
 
     /// Converts the path to lower case before the policy check, for every operation on this pattern.
@@ -102,12 +116,21 @@ impl Endpoint {
         Self { route: self.route.takes(bodies), ..self }
     }
 
-    pub(super) fn created_row(&self, path: &str) -> Option<String> {
-        let segments = self.creates?.split('/').map(|part| match part.strip_prefix([':', '*']) {
+    pub(super) fn exists(
+        &self,
+        request: &Request,
+        storage: &mut dyn Storage,
+    ) -> Result<bool, EngineError> {
+        let (row, path) = match self.creates {
+            None => return Ok(true),
+            Some(Existence::Hook(exists)) => return exists(request, storage),
+            Some(Existence::Row(row)) => (row, &request.path),
+        };
+        let segments = row.split('/').map(|part| match part.strip_prefix([':', '*']) {
             Some(name) => pattern::parameter(self.route.pattern, path, name).unwrap_or_default(),
             None => part,
         });
-        Some(segments.collect::<Vec<_>>().join("/"))
+        Ok(storage.contains(&segments.collect::<Vec<_>>().join("/"))?)
     }
 
     pub(super) fn describe(&self) -> Route {

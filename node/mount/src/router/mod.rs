@@ -206,10 +206,7 @@ impl Engine for Router {
 
     fn exists(&self, request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
         let endpoint = self.find(request.operation, &request.path);
-        match endpoint.and_then(|endpoint| endpoint.created_row(&request.path)) {
-            Some(row) => Ok(storage.contains(&row)?),
-            None => Ok(true),
-        }
+        endpoint.map_or(Ok(true), |endpoint| endpoint.exists(request, storage))
     }
 
     fn token_fields(

@@ -217,21 +217,12 @@ impl User {
     /// What her app shows so many periods from now (RFC 6238).
     fn code_after(&self, periods: u64) -> String {
         let step = pace::wall_s() / PERIOD_S + periods;
-        let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, &from_base32(&self.key));
+        let key = data_encoding::BASE32_NOPAD.decode(self.key.as_bytes()).expect("a base32 key");
+        let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, &key);
         let hash = hmac::sign(&key, &step.to_be_bytes());
         let hash = hash.as_ref();
         let at = usize::from(hash[19] & 15);
         let bits = hash[at..at + 4].iter().fold(0, |bits: u32, byte| bits << 8 | u32::from(*byte));
         format!("{:06}", (bits & 0x7fff_ffff) % 1_000_000)
     }
-}
-
-fn from_base32(text: &str) -> Vec<u8> {
-    let value = |character: u8| match character {
-        b'A'..=b'Z' => character - b'A',
-        _ => character.wrapping_sub(b'2').wrapping_add(26),
-    };
-    let bits = |character: u8| (0..5).rev().map(move |at| value(character) >> at & 1);
-    let bits: Vec<u8> = text.bytes().flat_map(bits).collect();
-    bits.chunks_exact(8).map(|byte| byte.iter().fold(0, |byte, bit| byte << 1 | bit)).collect()
 }

@@ -3,6 +3,7 @@
 //! As in Vault, `%2F` is a slash. A name that contains the text `%2F` is sent as `%252F`.
 
 use http::Uri;
+use percent_encoding::percent_decode_str;
 
 /// Why a path does not decode. The text is for the caller and never quotes the path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -32,24 +33,13 @@ pub(crate) fn without_repeated_slashes(uri: &Uri) -> Option<String> {
     Some(String::from_iter(path) + &query).filter(|target| target.starts_with("/v1/"))
 }
 
-/// Percent-decodes `text` once.
+/// Percent-decodes `text` once. A malformed escape is an error, because decoders disagree about it.
 pub(crate) fn percent_decode(text: &str) -> Result<String, PathFault> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        if byte == b'%' {
-            let high = rest.next().and_then(hex_digit).ok_or(PathFault::Escape)?;
-            let low = rest.next().and_then(hex_digit).ok_or(PathFault::Escape)?;
-            bytes.push(high << 4 | low);
-        } else {
-            bytes.push(byte);
-        }
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(PathFault::Escape);
     }
-    String::from_utf8(bytes).map_err(|_| PathFault::Utf8)
-}
-
-fn hex_digit(byte: u8) -> Option<u8> {
-    char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok())
+    percent_decode_str(text).decode_utf8().map(String::from).map_err(|_| PathFault::Utf8)
 }
 
 #[cfg(test)]

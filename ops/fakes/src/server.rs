@@ -65,11 +65,12 @@ impl Request {
         reader.take(length.unwrap_or(0)).read_to_string(&mut body).ok()?;
         let (method, target) = start.rsplit_once(' ')?.0.split_once(" /")?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        let pairs = query.split('&').chain(body.split('&')).filter_map(|pair| pair.split_once('='));
-        fields.extend(pairs.map(|(name, value)| (decode(name), decode(value))));
+        let path = percent_decode_str(path).decode_utf8_lossy().into_owned();
+        for form in [query, &body].into_iter().filter(|form| form.contains('=')) {
+            fields.extend(form_urlencoded::parse(form.as_bytes()).into_owned());
+        }
         let json = body.parse().unwrap_or_default();
-        Some(Self { method: method.into(), path: decode(path), json, fields })
+        Some(Self { method: method.into(), path, json, fields })
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use conclave_sdk::{ClientCertificate, Operation};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use crate::numbers::Exact;
@@ -90,12 +91,9 @@ fn quoted(text: &str) -> String {
 
 /// Percent-encoded but for what may stand in a path, a scheme or a port.
 fn encoded(text: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => char::from(byte).to_string(),
-        b'-' | b'.' | b'_' | b'~' | b'/' | b':' | b'[' | b']' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    const NAME: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    const URL: &AsciiSet = &NAME.remove(b'/').remove(b':').remove(b'[').remove(b']');
+    utf8_percent_encode(text, URL).to_string()
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use prost::Message;
 use zeroize::Zeroizing;
 
+use crate::storage::decode;
 use crate::workers::compute;
 use crate::{
     EngineError, Headers, LoginDetails, MountKey, Network, PendingIssue, Request, Response,
@@ -196,7 +197,7 @@ impl<'a> Context<'a> {
     /// # Errors
     /// The row cannot be read or decoded.
     pub fn load<M: Message + Default>(&mut self, path: &str) -> Result<Option<M>, EngineError> {
-        self.storage().get(path)?.map(|row| decode(row.value)).transpose()
+        self.storage().load(path)
     }
 
     /// Encodes and writes a row.
@@ -377,8 +378,4 @@ impl<'a> Context<'a> {
     pub fn ports(&self) -> &'a Ports {
         &self.backend.services().ports
     }
-}
-
-fn decode<M: Message + Default>(row: bytes::Bytes) -> Result<M, EngineError> {
-    M::decode(row).map_err(|error| EngineError::internal(format!("cannot decode a row: {error}")))
 }

@@ -1,6 +1,11 @@
 //! An engine's own rows.
 
+use std::any::type_name;
+
 use bytes::Bytes;
+use prost::Message;
+
+use crate::EngineError;
 
 use crate::Event;
 
@@ -100,4 +105,20 @@ pub trait Storage: Send {
         after: Option<&str>,
         limit: usize,
     ) -> Result<ListPage, StorageError>;
+}
+
+impl dyn Storage + '_ {
+    /// Reads and decodes a row.
+    ///
+    /// # Errors
+    /// The row cannot be read or decoded.
+    pub fn load<M: Message + Default>(&mut self, path: &str) -> Result<Option<M>, EngineError> {
+        self.get(path)?.map(|row| decode(row.value)).transpose()
+    }
+}
+
+pub(crate) fn decode<M: Message + Default>(row: Bytes) -> Result<M, EngineError> {
+    M::decode(row).map_err(|error| {
+        EngineError::internal(format!("cannot decode {}: {error}", type_name::<M>()))
+    })
 }

@@ -176,8 +176,7 @@ pub(crate) fn token_fields(
     storage: &mut dyn Storage,
 ) -> Result<Option<TokenFields>, EngineError> {
     let Some(name) = metadata.get(METADATA_KEY) else { return Ok(None) };
-    let role = storage.get(&row(name))?.map(|row| RoleRecord::decode(row.value)).transpose();
-    Ok(role.map_err(|_| EngineError::internal("cannot decode a role"))?.map(|role| role.token))
+    Ok(storage.load(&row(name))?.map(|role: RoleRecord| role.token))
 }
 
 fn row(name: &str) -> String {

@@ -6,7 +6,6 @@ mod request;
 use std::collections::BTreeMap;
 
 use conclave_mount::{Context, EngineError, Response, Storage, TokenFields};
-use prost::Message;
 use serde_json::json;
 
 pub(crate) use record::{Role, RoleRecord};
@@ -71,9 +70,7 @@ pub(crate) fn token_fields(
     storage: &mut dyn Storage,
 ) -> Result<Option<TokenFields>, EngineError> {
     let Some(name) = metadata.get(METADATA_KEY) else { return Ok(None) };
-    let role = storage.get(&row(name))?.map(|row| RoleRecord::decode(row.value)).transpose();
-    let role = role.map_err(|_| EngineError::internal("cannot decode a role"))?;
-    Ok(role.map(|role| role.token))
+    Ok(storage.load(&row(name))?.map(|role: RoleRecord| role.token))
 }
 
 fn row(name: &str) -> String {

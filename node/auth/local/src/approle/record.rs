@@ -67,10 +67,7 @@ impl RoleRecord {
 
     /// The role whose canonical name this is.
     pub(super) fn load(storage: &mut dyn Storage, name: &str) -> Result<Option<Self>, EngineError> {
-        let Some(entry) = storage.get(&row(name))? else { return Ok(None) };
-        let record = Self::decode(entry.value)
-            .map_err(|error| EngineError::internal(format!("a role cannot be read: {error}")))?;
-        Ok(Some(record))
+        storage.load(&row(name))
     }
 
     /// The same for what needs a role.
@@ -163,10 +160,7 @@ fn release(storage: &mut dyn Storage, role_id: &str, name: &str) -> Result<(), E
 
 /// The name of the role that a row of an index leads to.
 fn find_role(storage: &mut dyn Storage, row: &str) -> Result<Option<String>, EngineError> {
-    let Some(entry) = storage.get(row)? else { return Ok(None) };
-    let record = RoleIdRecord::decode(entry.value)
-        .map_err(|error| EngineError::internal(format!("a role id cannot be read: {error}")))?;
-    Ok(Some(record.role))
+    Ok(storage.load(row)?.map(|record: RoleIdRecord| record.role))
 }
 
 fn row(name: &str) -> String {

@@ -71,11 +71,7 @@ impl SecretIdRecord {
         place: &str,
         accessor: &str,
     ) -> Result<Option<Self>, EngineError> {
-        let Some(entry) = storage.get(&row(place, accessor))? else { return Ok(None) };
-        let record = Self::decode(entry.value).map_err(|error| {
-            EngineError::internal(format!("a secret id cannot be read: {error}"))
-        })?;
-        Ok(Some(record))
+        storage.load(&row(place, accessor))
     }
 
     pub(super) fn store(

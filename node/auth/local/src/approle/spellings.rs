@@ -36,7 +36,8 @@ pub(super) fn stored_name(storage: &mut dyn Storage, name: &str) -> Result<Strin
         return Ok(name.to_owned());
     }
     let folded = name.to_ascii_lowercase();
-    let SpellingsRecord { names } = load(storage, &format!("{SPELLINGS}/{folded}"))?;
+    let SpellingsRecord { names } =
+        storage.load(&format!("{SPELLINGS}/{folded}"))?.unwrap_or_default();
     Ok(match names.as_slice() {
         [only] if exists(storage, only)? => only.clone(),
         [_, _, ..] if names.iter().any(|stored| stored == name) => name.to_owned(),
@@ -46,7 +47,7 @@ pub(super) fn stored_name(storage: &mut dyn Storage, name: &str) -> Result<Strin
 
 /// Indexes the next page of roles, until all are indexed.
 pub(super) fn index_some(storage: &mut dyn Storage) -> Result<(), EngineError> {
-    let ProgressRecord { after, done } = load(storage, PROGRESS)?;
+    let ProgressRecord { after, done } = storage.load(PROGRESS)?.unwrap_or_default();
     if done {
         return Ok(());
     }
@@ -57,7 +58,7 @@ pub(super) fn index_some(storage: &mut dyn Storage) -> Result<(), EngineError> {
     for name in page.names.iter().filter(|name| name.contains(char::is_uppercase)) {
         let folded = name.to_ascii_lowercase();
         let row = format!("{SPELLINGS}/{folded}");
-        let mut record: SpellingsRecord = load(storage, &row)?;
+        let mut record: SpellingsRecord = storage.load(&row)?.unwrap_or_default();
         if record.names.is_empty() && exists(storage, &folded)? {
             record.names.push(folded);
         }
@@ -71,13 +72,6 @@ pub(super) fn index_some(storage: &mut dyn Storage) -> Result<(), EngineError> {
 
 fn exists(storage: &mut dyn Storage, name: &str) -> Result<bool, EngineError> {
     Ok(storage.get(&format!("{ROLES}/{name}"))?.is_some())
-}
-
-fn load<T: Message + Default>(storage: &mut dyn Storage, row: &str) -> Result<T, EngineError> {
-    let Some(entry) = storage.get(row)? else { return Ok(T::default()) };
-    T::decode(entry.value).map_err(|error| {
-        EngineError::internal(format!("the index of role names cannot be read: {error}"))
-    })
 }
 
 #[cfg(test)]

@@ -27,10 +27,7 @@ const COST_ROW: &str = "hash-cost";
 
 impl CostRecord {
     fn load(storage: &mut dyn Storage) -> Result<Self, EngineError> {
-        let Some(entry) = storage.get(COST_ROW)? else { return Ok(Self::default()) };
-        Self::decode(entry.value).map_err(|error| {
-            EngineError::internal(format!("cannot decode the stored bcrypt cost: {error}"))
-        })
+        Ok(storage.load(COST_ROW)?.unwrap_or_default())
     }
 
     fn store(&self, storage: &mut dyn Storage) -> Result<(), EngineError> {
@@ -104,10 +101,7 @@ pub(super) struct UserRecord {
 impl UserRecord {
     /// The user whose canonical name this is.
     pub(super) fn load(storage: &mut dyn Storage, name: &str) -> Result<Option<Self>, EngineError> {
-        let Some(entry) = storage.get(&row(name))? else { return Ok(None) };
-        let record = Self::decode(entry.value)
-            .map_err(|error| EngineError::internal(format!("a user cannot be read: {error}")))?;
-        Ok(Some(record))
+        storage.load(&row(name))
     }
 
     /// The same for a change, which needs a user.

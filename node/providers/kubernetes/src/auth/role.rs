@@ -142,9 +142,7 @@ pub(super) fn token_fields(
     storage: &mut dyn Storage,
 ) -> Result<Option<TokenFields>, EngineError> {
     let Some(name) = metadata.get("role") else { return Ok(None) };
-    let Some(row) = storage.get(&row(name))? else { return Ok(None) };
-    let role =
-        Role::decode(row.value).map_err(|_| EngineError::internal("cannot decode a role"))?;
+    let Some(role) = storage.load::<Role>(&row(name))? else { return Ok(None) };
     Ok(Some(role.token))
 }
 

@@ -102,6 +102,23 @@ pub trait Engine: Send + Sync + 'static {
     /// The type's name as it stands in a mount table: `kv`.
     fn kind(&self) -> &'static str;
 
+    /// An earlier name of the type, under which it can still be enabled.
+    fn former_kind(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// The values of the mount option `version`, oldest first; empty if the engine has no versions.
+    /// The first is the default, and a mount can be upgraded to the last. Enabling the type `KIND-vN`
+    /// selects version N.
+    fn versions(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// Whether a mount with these options serves the API of KV version 2, which typed calls use.
+    fn serves_versioned_secrets(&self, _options: &MountOptions) -> bool {
+        false
+    }
+
     /// Where it is mounted.
     fn class(&self) -> Class {
         Class::Secret

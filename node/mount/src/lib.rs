@@ -115,8 +115,8 @@ pub use page::Page;
 pub use raw::Raw;
 pub use request::{Caller, MountOptions, MountView, Operation, Request, Response, Rights};
 pub use router::{
-    Endpoint, Handler, IntoResponse, Json, LeaseHandler, RenewalHandler, Reply, Router, delete,
-    get, list, patch, post, scan,
+    Endpoint, Handler, IntoResponse, Json, LeaseHandler, RenewalHandler, Reply, RouteTable, Router,
+    delete, get, list, patch, post, scan,
 };
 pub use storage::{Entry, ListPage, Storage, StorageError};
 pub use time::format_time;

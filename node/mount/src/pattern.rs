@@ -25,7 +25,12 @@ pub fn matches_glob(glob: &str, text: &str) -> bool {
     rest.is_some_and(|rest| rest.ends_with(last))
 }
 
-/// The part of a matching `path` that the pattern calls `name`. `*name` must end its pattern.
+/// The names of the pattern's parameters, in order.
+pub fn parameters(pattern: &str) -> impl DoubleEndedIterator<Item = &str> {
+    pattern.split('/').filter_map(|part| part.strip_prefix([':', '*']))
+}
+
+/// The part of a matching `path` that the pattern calls `name`. `*name` extends to the path's end.
 pub(crate) fn parameter<'a>(pattern: &str, path: &'a str, name: &str) -> Option<&'a str> {
     let mut parts = pattern.split('/').enumerate();
     let (index, part) = parts.find(|(_, part)| part.strip_prefix([':', '*']) == Some(name))?;
@@ -33,9 +38,61 @@ pub(crate) fn parameter<'a>(pattern: &str, path: &'a str, name: &str) -> Option<
     path.splitn(pieces, '/').nth(index)
 }
 
+/// The last parameter of a matching `path`, without the segments or the slash that follow it.
+pub fn last_parameter<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
+    let value = parameter(pattern, path, parameters(pattern).next_back()?)?;
+    let mut tail = pattern.split('/').skip_while(|part| !part.starts_with('*')).skip(1);
+    tail.try_fold(value.trim_end_matches('/'), |rest, _| Some(rest.rsplit_once('/')?.0))
+}
+
 fn fits(part: &str, segment: Option<&str>) -> bool {
     segment.is_some_and(|segment| match part.starts_with(':') {
         true => !segment.is_empty(),
         false => part == segment,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_parameter_is_extracted() {
+        let cases = [
+            ("a/:name/b", "a/x/b", Some("x")),
+            ("a/:other/:name", "a/x/y", Some("y")),
+            ("a/*name", "a/x/y/", Some("x/y")),
+            ("a/*name/tune", "a/x/y/tune", Some("x/y")),
+            ("a/b", "a/b", None),
+        ];
+        for (pattern, path, expected) in cases {
+            assert_eq!(last_parameter(pattern, path), expected, "{pattern} {path}");
+        }
+    }
+
+    #[test]
+    fn patterns_match_whole_paths() {
+        let cases = [
+            ("config", "config", true),
+            ("config", "config/x", false),
+            ("config", "configx", false),
+            ("data/*path", "data/a/b", true),
+            ("data/*path", "data", false),
+            ("data/*path", "database/a", false),
+            ("metadata/*path", "metadata/", true),
+            ("keys/:name", "keys/a", true),
+            ("keys/:name", "keys/", false),
+            ("keys/:name/config", "keys/a/config", true),
+            ("keys/:name", "keys/a/b", false),
+            ("a/*path/tune", "a/x/y/tune", true),
+            ("a/*path/tune", "a/tune", false),
+            ("a/*path/tune", "a/x", false),
+            ("a/*path/:id/tune", "a/x/y/z/tune", true),
+            ("a/*path/:id/tune", "a/x/tune", false),
+            ("a/*path/:id/tune", "a/x//tune", false),
+        ];
+        for (pattern, path, expected) in cases {
+            assert_eq!(matches(pattern, path), expected, "{pattern} {path}");
+        }
+    }
 }

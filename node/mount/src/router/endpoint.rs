@@ -138,3 +138,9 @@ impl Endpoint {
         body.map_or(self.route, |body| self.route.takes(vec![body].leak()))
     }
 }
+
+impl AsRef<Route> for Endpoint {
+    fn as_ref(&self) -> &Route {
+        &self.route
+    }
+}

@@ -4,6 +4,7 @@ mod endpoint;
 mod handler;
 mod reply;
 mod schema;
+mod table;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use serde_json::Value;
 pub use endpoint::{Endpoint, delete, get, list, patch, post, scan};
 pub use handler::{Handler, LeaseHandler, RenewalHandler};
 pub use reply::{IntoResponse, Json, Reply};
+pub use table::RouteTable;
 
 use crate::{
     Access, Class, Context, Engine, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions,
@@ -128,14 +130,7 @@ impl Router {
 
     /// Whether a route matches `path`, with any operation.
     pub fn has_path(&self, path: &str) -> bool {
-        self.endpoints.iter().any(|endpoint| pattern::matches(endpoint.route.pattern, path))
-    }
-
-    fn find(&self, operation: Operation, path: &str) -> Option<&Endpoint> {
-        self.endpoints.iter().find(|endpoint| {
-            endpoint.route.operations == [operation]
-                && pattern::matches(endpoint.route.pattern, path)
-        })
+        self.endpoints.find_path(path).is_some()
     }
 
     fn unmatched(&self, path: &str) -> EngineError {
@@ -161,7 +156,7 @@ impl Engine for Router {
     }
 
     fn access(&self, _: &MountOptions, operation: Operation, path: &str) -> Access {
-        self.find(operation, path).map_or(Access::Read, |endpoint| endpoint.access)
+        self.endpoints.find_route(operation, path).map_or(Access::Read, |endpoint| endpoint.access)
     }
 
     fn is_storage_only(&self) -> bool {
@@ -197,15 +192,11 @@ impl Engine for Router {
     }
 
     fn response_schema(&self, pattern: &str, operation: Operation) -> Option<Value> {
-        let mut endpoints = self.endpoints.iter();
-        let endpoint = endpoints.find(|endpoint| {
-            endpoint.route.pattern == pattern && endpoint.route.operations == [operation]
-        })?;
-        (endpoint.response_schema)()
+        (self.endpoints.find_pattern(operation, pattern)?.response_schema)()
     }
 
     fn exists(&self, request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
-        let endpoint = self.find(request.operation, &request.path);
+        let endpoint = self.endpoints.find_route(request.operation, &request.path);
         endpoint.map_or(Ok(true), |endpoint| endpoint.exists(request, storage))
     }
 
@@ -222,7 +213,8 @@ impl Engine for Router {
     }
 
     fn serve<'a>(&'a self, mut cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> {
-        let Some(endpoint) = self.find(cx.request.operation, &cx.request.path) else {
+        let Some(endpoint) = self.endpoints.find_route(cx.request.operation, &cx.request.path)
+        else {
             return ready(Err(self.unmatched(&cx.request.path))).boxed();
         };
         cx.pattern = endpoint.route.pattern;
@@ -230,7 +222,7 @@ impl Engine for Router {
     }
 
     fn serves_head(&self, path: &str) -> bool {
-        self.find(Operation::Read, path).is_some_and(|endpoint| endpoint.head)
+        self.endpoints.find_route(Operation::Read, path).is_some_and(|endpoint| endpoint.head)
     }
 
     fn renew_login<'a>(&'a self, cx: Context<'a>, login: &'a IssuedLogin) -> Option<Renewing<'a>> {

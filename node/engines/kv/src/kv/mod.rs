@@ -49,6 +49,18 @@ impl Kv {
 }
 
 impl Engine for Kv {
+    fn former_kind(&self) -> Option<&'static str> {
+        Some("generic")
+    }
+
+    fn versions(&self) -> &'static [&'static str] {
+        &["1", "2"]
+    }
+
+    fn serves_versioned_secrets(&self, options: &MountOptions) -> bool {
+        options.get("version").is_some_and(|version| version == "2")
+    }
+
     fn kind(&self) -> &'static str {
         "kv"
     }

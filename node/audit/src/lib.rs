@@ -9,7 +9,7 @@
 //!   restarts. A line torn by a crash is kept, and the next record describes it.
 //! - Every wait and every parser is bounded.
 //!
-//! All I/O goes through [`Sink`]. The caller supplies keys and time.
+//! All I/O goes through [`Sink`], which [`sinks`] implements. The caller supplies keys and time.
 
 // In reading order.
 mod broker;
@@ -33,6 +33,7 @@ mod key;
 mod device;
 mod notifier;
 mod sink;
+pub mod sinks;
 mod writer;
 
 #[cfg(any(test, feature = "testing"))]

@@ -1,16 +1,12 @@
 //! A running node.
 //!
-//! Owns configuration, TLS, the phases of a node, its listeners and the transport between nodes, and
-//! ties the two sides of the ciphertext line together. It provides the real clock, random source and
-//! tasks ([`system`]). It serves KV, cubbyhole, userpass and AppRole itself; the program that embeds
-//! it passes in every other engine, so an engine edit does not rebuild this crate.
+//! Owns the phases of a node and its listeners, and connects the core to consensus and storage. It
+//! serves KV, cubbyhole, userpass and AppRole itself; the program that embeds it passes in every
+//! other engine, so an engine edit does not rebuild this crate.
 
 pub mod audit;
-pub mod backup;
 pub mod commands;
-pub mod config;
 pub mod dev;
-pub mod files;
 mod host_info;
 pub mod ledger;
 pub mod listener;
@@ -20,9 +16,10 @@ pub mod node;
 pub mod peer;
 mod plugins;
 mod service_manager;
-pub mod system;
-mod text;
-pub mod tls;
 pub mod workers;
 
-pub use plugins::{KeyServiceFactory, Plugins};
+pub use conclave_backup as backup;
+pub use conclave_config::{self as config, KeyServiceFactory};
+pub use conclave_system::{self as system, files};
+pub use conclave_tls as tls;
+pub use plugins::{Plugins, S3StoreFactory};

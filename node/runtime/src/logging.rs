@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
-use std::str::FromStr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
+pub use conclave_config::{LogFormat, LogLevel};
 use futures::stream::BoxStream;
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
@@ -22,75 +22,6 @@ use tracing_subscriber::fmt::writer::OptionalWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
-
-/// How much is logged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub enum LogLevel {
-    /// What stops the node or loses something.
-    Error,
-    /// What a person should look at.
-    Warn,
-    /// What happened, at the rate of operations, not of requests.
-    #[default]
-    Info,
-    /// Each step of the rare paths.
-    Debug,
-    /// Everything.
-    Trace,
-}
-
-impl LogLevel {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Error => "error",
-            Self::Warn => "warn",
-            Self::Info => "info",
-            Self::Debug => "debug",
-            Self::Trace => "trace",
-        }
-    }
-
-    fn of(level: Level) -> Self {
-        match level {
-            Level::ERROR => Self::Error,
-            Level::WARN => Self::Warn,
-            Level::INFO => Self::Info,
-            Level::DEBUG => Self::Debug,
-            _ => Self::Trace,
-        }
-    }
-
-    fn filter(self) -> EnvFilter {
-        // openraft warns at every heartbeat to a dead peer; leader changes we log ourselves. h2 warns at
-        // every connection of a flood, and would let anybody fill the disk.
-        EnvFilter::new(format!("warn,openraft=error,h2=error,conclave={}", self.name()))
-    }
-}
-
-impl FromStr for LogLevel {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        match text.to_ascii_lowercase().as_str() {
-            "error" | "err" => Ok(Self::Error),
-            "warn" | "warning" => Ok(Self::Warn),
-            "info" | "notice" => Ok(Self::Info),
-            "debug" => Ok(Self::Debug),
-            "trace" => Ok(Self::Trace),
-            _ => Err(()),
-        }
-    }
-}
-
-/// How a log line looks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum LogFormat {
-    /// For people.
-    #[default]
-    Text,
-    /// One JSON object a line.
-    Json,
-}
 
 /// Why logging could not be set up or changed.
 #[derive(Debug, thiserror::Error)]
@@ -184,7 +115,7 @@ impl LogControl {
         let monitors = state.monitors.iter().map(|monitor| monitor.level);
         let most =
             monitors.chain(state.overrides.values().copied()).fold(state.configured, Ord::max);
-        self.filter.reload(most.filter()).map_err(|_| LoggingError::Gone)
+        self.filter.reload(filter_for(most)).map_err(|_| LoggingError::Gone)
     }
 }
 
@@ -209,7 +140,7 @@ impl MakeWriter<'_> for Outputs {
 
     fn make_writer_for(&self, event: &Metadata<'_>) -> Self::Writer {
         let level = self.lock().level_of(logger_of(event.target()));
-        let is_logged = LogLevel::of(*event.level()) <= level;
+        let is_logged = event_level(*event.level()) <= level;
         if is_logged { self.make_writer() } else { OptionalWriter::none() }
     }
 }
@@ -226,6 +157,22 @@ impl Write for Lines {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+fn event_level(level: Level) -> LogLevel {
+    match level {
+        Level::ERROR => LogLevel::Error,
+        Level::WARN => LogLevel::Warn,
+        Level::INFO => LogLevel::Info,
+        Level::DEBUG => LogLevel::Debug,
+        _ => LogLevel::Trace,
+    }
+}
+
+fn filter_for(level: LogLevel) -> EnvFilter {
+    // openraft warns at every heartbeat to a dead peer; leader changes we log ourselves. h2 warns at
+    // every connection of a flood, and would let anybody fill the disk.
+    EnvFilter::new(format!("warn,openraft=error,h2=error,conclave={}", level.name()))
 }
 
 /// `raft` for the target `conclave_raft::node`, and `runtime` for crates without a logger.
@@ -249,7 +196,7 @@ static INSTALLED: OnceLock<LogControl> = OnceLock::new();
 /// # Errors
 /// [`LoggingError::Installed`] where that happened before.
 pub fn install(format: LogFormat, level: LogLevel) -> Result<LogControl, LoggingError> {
-    let (filter, control) = reload::Layer::new(level.filter());
+    let (filter, control) = reload::Layer::new(filter_for(level));
     let outputs = Outputs::default();
     outputs.lock().configured = level;
     let lines: Box<dyn Layer<_> + Send + Sync> = match format {
@@ -278,9 +225,16 @@ mod tests {
     }
 
     #[test]
+    fn crates_without_a_logger_use_that_of_their_layer() {
+        assert_eq!(logger_of("conclave_audit::writer"), "core");
+        assert_eq!(logger_of("conclave_audit::sinks::file"), "runtime");
+        assert_eq!(logger_of("conclave_peer::listener"), "runtime");
+    }
+
+    #[test]
     fn foreign_crates_stay_quiet_at_every_level() {
         for level in [LogLevel::Info, LogLevel::Debug, LogLevel::Trace] {
-            let filter = level.filter().to_string();
+            let filter = filter_for(level).to_string();
             assert!(filter.split(',').any(|part| part == "warn"), "{filter}");
         }
     }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use conclave_backup::BackupStore;
+use conclave_config::{KeyServiceFactory, S3Location};
 use conclave_mount::{Engine, Network};
 use conclave_ports::Ports;
-use conclave_seal::{KeyService, KeyServiceConfig};
 
 /// Implementations that the runtime does not depend on. Every node of a cluster must have the same.
 #[derive(Clone, Default)]
@@ -17,12 +18,11 @@ pub struct Plugins {
     /// Without this, only the Shamir and static seals are available.
     pub key_services: Option<KeyServiceFactory>,
     /// Without this, scheduled backups can go only to a directory.
-    pub s3_store: Option<crate::backup::S3StoreFactory>,
+    pub s3_store: Option<S3StoreFactory>,
 }
 
 /// Responds to a GET of a path with these headers, or leaves the request to the API.
 pub(crate) type Console = fn(&str, &http::HeaderMap) -> Option<http::Response<&'static str>>;
 
-/// Validates a `seal` block and creates its client, without contacting the service.
-pub type KeyServiceFactory =
-    fn(&KeyServiceConfig, Arc<dyn Network>, Ports) -> Result<Arc<dyn KeyService>, String>;
+/// Creates the store for a bucket. The runtime has no S3 client of its own.
+pub type S3StoreFactory = fn(&S3Location, Arc<dyn Network>, Ports) -> Box<dyn BackupStore>;

@@ -13,3 +13,19 @@ use std::path::PathBuf;
 fn config_words(paths: &[PathBuf]) -> String {
     paths.iter().map(|path| format!(" --config {}", path.display())).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::{Arg, Args as _, Command};
+
+    #[test]
+    fn every_flag_is_in_the_reference() {
+        let reference = include_str!("../../../../docs/configuration.md");
+        let server = super::server::Arguments::augment_args(Command::new("server"));
+        let dev = super::dev::Arguments::augment_args(Command::new("dev"));
+        let flags = server.get_arguments().chain(dev.get_arguments());
+        for flag in flags.filter(|flag| !flag.is_hide_set()).filter_map(Arg::get_long) {
+            assert!(reference.contains(&format!("`--{flag}`")), "--{flag} is not documented");
+        }
+    }
+}

@@ -101,7 +101,7 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
         for listener in &config.listeners {
             load_public_tls(listener, &config)?;
         }
-        config.seal.open(&plugins, &system::ports())?;
+        config.seal.open(plugins.key_services, &system::ports())?;
         println!("The configuration is valid.");
         return Ok(());
     }

@@ -60,7 +60,7 @@ impl Drop for Subscription {
 
 impl<S: Subscriber> Layer<S> for Outputs {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let level = LogLevel::of(*event.metadata().level());
+        let level = super::event_level(*event.metadata().level());
         if !self.lock().monitors.iter().any(|monitor| level <= monitor.level) {
             return;
         }

@@ -129,7 +129,7 @@ pub struct Node {
     admitting: Mutex<BTreeSet<String>>,
     backups: backup::Backups,
     cluster_health: Mutex<autopilot::ClusterHealth>,
-    s3_store: Option<crate::backup::S3StoreFactory>,
+    s3_store: Option<crate::S3StoreFactory>,
     /// Set while the `initialize` requests run.
     initializing: AtomicBool,
     /// One change of phase at a time: init, join, unseal, seal.
@@ -181,7 +181,7 @@ impl Node {
         let tls = NodeIdentity::load_or_make(data_dir, config.storage.node_name.as_str())
             .with_context(|| format!("the node's key and certificates in tls/ (if they cannot be restored, {WAY_OUT})"))?;
         let transport = TonicTransport::new(tls.clone(), ports.clone());
-        let seal = config.seal.open(&plugins, &ports)?;
+        let seal = config.seal.open(plugins.key_services, &ports)?;
         let join_secret = config.join_secret_file.as_deref().map(read_join_secret).transpose()?;
         let backups =
             backup::Backups::open(data_dir).context("preparing the backup spool directory")?;

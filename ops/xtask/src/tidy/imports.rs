@@ -19,8 +19,16 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-mount", &[]),
     ("conclave-engines", &["mount"]),
     ("conclave-auth", &["mount"]),
-    ("conclave-audit", &["memory", "mount"]),
+    ("conclave-audit", &["memory", "system"]),
     ("conclave-policy", &["hcl", "mount"]),
+    ("conclave-system", &[]),
+    ("conclave-tls", &["system"]),
+    (
+        "conclave-config",
+        &["store", "system", "hcl", "audit", "seal", "mount", "tls", "gateway", "network", "core"],
+    ),
+    ("conclave-peer", &["system", "raft", "proto", "barrier", "tls"]),
+    ("conclave-backup", &["store", "system", "proto", "mount"]),
     ("conclave-network", &["mount"]),
     ("conclave-template", &[]),
     ("conclave-database", &["mount", "network", "provider", "template"]),
@@ -53,7 +61,7 @@ const TABLE: &[(&str, &[&str])] = &[
         "conclave-runtime",
         &[
             "proto", "store", "raft", "memory", "barrier", "seal", "mount", "engines", "auth",
-            "core", "gateway", "hcl", "network",
+            "core", "gateway", "network", "audit", "backup", "config", "peer", "system", "tls",
         ],
     ),
     (

@@ -58,7 +58,7 @@ impl History {
             Source::File { path } => {
                 let path = base.join(path);
                 let bytes = std::fs::read(&path).with_context(|| path.display().to_string())?;
-                let content = crate::text::decode(&bytes);
+                let content = conclave_system::text::decode(&bytes);
                 // A password must not gain the line ending that an editor added.
                 let line = content.trim_end_matches(['\r', '\n']);
                 Ok(if line.contains('\n') { content.as_str() } else { line }.into())

@@ -309,7 +309,7 @@ mod tests {
     use conclave_store::log::LogConfig;
 
     use super::*;
-    use crate::backup::tests::state;
+    use crate::backup::testing::state;
 
     /// The state has entries up to 5 of term 3. The log ends before, or goes on with what no quorum had.
     #[test]

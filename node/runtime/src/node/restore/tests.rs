@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use super::*;
-use crate::backup::tests::{check, save, state};
+use crate::backup::testing::{check, save, state};
 use crate::system;
 
 const ID: [u8; 16] = [4; 16];

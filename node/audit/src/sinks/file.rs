@@ -1,0 +1,219 @@
+//! A log in a file: appended to, read back where it ends, opened anew for rotation.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, IoSlice, Read as _, Seek as _, SeekFrom};
+use std::num::NonZeroU64;
+use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use rustix::fs::{Advice, Mode, OFlags, fadvise};
+
+use super::blocking;
+use crate::{AppendError, LINE_BYTES_MAX, Sink, SinkError, TAIL_BYTES_MAX, Tail};
+
+/// Appends to one file.
+pub(super) struct FileSink {
+    path: PathBuf,
+    mode: u32,
+    prefix: String,
+    file: Arc<File>,
+    /// Up to where memory was told to let go of it. Told from the start at each sync, it would take from
+    /// whoever reads the log's older parts what was read ahead, many times a second.
+    dropped: Arc<AtomicU64>,
+    /// How long it was when the last append failed. The next may be the rest of a line.
+    failed_at: Option<u64>,
+}
+
+impl FileSink {
+    /// Opens the file, or makes it, and reads its end.
+    pub(super) async fn open(
+        path: PathBuf,
+        mode: u32,
+        prefix: String,
+    ) -> Result<(Self, Tail), SinkError> {
+        let place = (path.clone(), prefix.clone());
+        let (file, tail) = blocking(move || open(&place.0, mode, &place.1)).await?;
+        let (file, dropped) = (Arc::new(file), Arc::default());
+        Ok((Self { path, mode, prefix, file, dropped, failed_at: None }, tail))
+    }
+
+    /// Fails where the file was cut to make room: a line that was begun there cannot be completed.
+    fn append_now(&mut self, lines: &[Bytes]) -> Result<(), AppendError> {
+        let length = || self.file.metadata().ok().map(|metadata| metadata.len());
+        if self.failed_at.is_some() && self.failed_at != length() {
+            let error = SinkError::Unusable("the audit log was truncated; reopening it".into());
+            return Err(AppendError { lines: 0, bytes: 0, error });
+        }
+        let outcome = append_to(&self.file, lines);
+        self.failed_at = if outcome.is_err() { length() } else { None };
+        outcome
+    }
+}
+
+impl Sink for FileSink {
+    fn append(&mut self, lines: Vec<Bytes>) -> BoxFuture<'_, Result<(), AppendError>> {
+        futures::future::ready(self.append_now(&lines)).boxed()
+    }
+
+    fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>> {
+        let (file, dropped) = (self.file.clone(), self.dropped.clone());
+        let sync = move || {
+            file.sync_data()?;
+            drop_old_pages(&file, &dropped);
+            Ok(())
+        };
+        blocking(sync).boxed()
+    }
+
+    fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>> {
+        let opening = Self::open(self.path.clone(), self.mode, self.prefix.clone());
+        async move {
+            let (fresh, tail) = opening.await?;
+            *self = fresh;
+            Ok(tail)
+        }
+        .boxed()
+    }
+
+    fn line_bytes_max(&self) -> usize {
+        LINE_BYTES_MAX
+    }
+}
+
+/// A link is not followed and a pipe or device not waited for: the configuration names a file.
+fn open(path: &Path, mode: u32, prefix: &str) -> Result<(File, Tail), SinkError> {
+    let flags = OFlags::RDWR | OFlags::APPEND | OFlags::CREATE | OFlags::CLOEXEC;
+    let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;
+    let created = if mode == 0 { DEFAULT_MODE } else { mode };
+    let fresh = !path.try_exists().unwrap_or(true);
+    let opened = rustix::fs::open(path, flags, Mode::from_raw_mode(created));
+    let mut file = File::from(opened.map_err(|error| unusable(path, &error.into()))?);
+    if !file.metadata()?.is_file() {
+        return Err(unusable(path, &io::Error::other("it is not a regular file")));
+    }
+    // A umask takes bits away, and a file that existed has its own.
+    if mode != 0 || fresh {
+        file.set_permissions(Permissions::from_mode(created))?;
+    }
+    if fresh {
+        sync_directory(path)?;
+    }
+    let tail = read_tail(&mut file, prefix)?;
+    Ok((file, tail))
+}
+
+fn read_tail(file: &mut File, prefix: &str) -> io::Result<Tail> {
+    let length = file.metadata()?.len();
+    let from = length.saturating_sub(TAIL_BYTES_MAX as u64);
+    file.seek(SeekFrom::Start(from))?;
+    let mut bytes = Vec::new();
+    file.take(TAIL_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    Ok(Tail::read(&bytes, prefix))
+}
+
+fn sync_directory(path: &Path) -> io::Result<()> {
+    let directory = path.parent().filter(|parent| *parent != Path::new(""));
+    fs::File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+/// A busy node writes tens of megabytes a second that it never reads. Their pages would take the place of those
+/// that the state is read from. The newest stay, for whoever follows the log.
+fn drop_old_pages(file: &File, dropped: &AtomicU64) {
+    let Ok(metadata) = file.metadata() else { return };
+    let end = (metadata.len() / KEPT_BYTES).saturating_sub(1) * KEPT_BYTES;
+    let start = dropped.swap(end, Ordering::Relaxed);
+    if let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) {
+        // A file system that cannot do it keeps them, as without the hint.
+        let _ = fadvise(file, start, Some(bytes), Advice::DontNeed);
+    }
+}
+
+/// Hands the lines to the kernel, through no buffer.
+pub(super) fn append_to(file: impl AsFd, lines: &[Bytes]) -> Result<(), AppendError> {
+    let (written, failed) = write(file, lines);
+    failed.map_or(Ok(()), |error| Err(stopped_at(lines, written, error)))
+}
+
+/// How much was written before it failed.
+fn write(file: impl AsFd, lines: &[Bytes]) -> (usize, Option<SinkError>) {
+    let mut slices: Vec<_> = lines.iter().map(|line| IoSlice::new(line)).collect();
+    let mut rest = slices.as_mut_slice();
+    // What is empty is no write that took nothing.
+    IoSlice::advance_slices(&mut rest, 0);
+    let mut written = 0;
+    while !rest.is_empty() {
+        match rustix::io::writev(&file, rest).map_err(io::Error::from) {
+            Ok(0) => return (written, Some(io::Error::from(io::ErrorKind::WriteZero).into())),
+            Ok(count) => {
+                written += count;
+                IoSlice::advance_slices(&mut rest, count);
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return (written, Some(error.into())),
+        }
+    }
+    (written, None)
+}
+
+/// Where in `lines` so many bytes end.
+fn stopped_at(lines: &[Bytes], mut written: usize, error: SinkError) -> AppendError {
+    let whole = lines.iter().take_while(|line| {
+        let fits = line.len() <= written;
+        written -= if fits { line.len() } else { 0 };
+        fits
+    });
+    AppendError { lines: whole.count(), bytes: written, error }
+}
+
+fn unusable(path: &Path, error: &io::Error) -> SinkError {
+    SinkError::Unusable(format!("the audit log {} cannot be used: {error}", path.display()))
+}
+
+const DEFAULT_MODE: u32 = 0o600;
+/// So much of a log's end stays in memory, and less than twice as much.
+const KEPT_BYTES: u64 = 8 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_written_one_after_the_other() {
+        let directory = tempfile::tempdir().expect("there is room");
+        let path = directory.path().join("audit.log");
+        let file = File::create(&path).expect("it can be made");
+        let lines = ["", "abc\n", "", "de\n"].map(|line| Bytes::from_static(line.as_bytes()));
+        for (lines, bytes) in [(&lines[..], 7), (&lines[..1], 0), (&lines[..0], 0)] {
+            assert!(matches!(write(&file, lines), (written, None) if written == bytes));
+        }
+        assert_eq!(fs::read(&path).expect("it is there"), b"abc\nde\n");
+    }
+
+    #[test]
+    fn pages_are_dropped_behind_the_end_and_anew_after_a_cut() {
+        let (file, dropped) = (tempfile::tempfile().expect("there is room"), AtomicU64::new(0));
+        let kept = KEPT_BYTES;
+        for (bytes, end) in
+            [(0, 0), (2 * kept - 1, 0), (2 * kept, kept), (5 * kept + 1, 4 * kept), (9, 0)]
+        {
+            file.set_len(bytes).expect("a hole takes no room");
+            drop_old_pages(&file, &dropped);
+            assert_eq!(dropped.load(Ordering::Relaxed), end, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn a_write_that_ends_early_is_told_by_lines() {
+        let lines = ["abc\n", "de\n", "f\n"].map(|line| Bytes::from_static(line.as_bytes()));
+        for (written, whole, rest) in [(0, 0, 0), (3, 0, 3), (4, 1, 0), (6, 1, 2), (7, 2, 0)] {
+            let error = stopped_at(&lines, written, SinkError::Full);
+            assert_eq!((error.lines, error.bytes), (whole, rest), "{written}");
+        }
+    }
+}

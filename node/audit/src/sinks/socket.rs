@@ -1,0 +1,183 @@
+//! A log in lines over TCP or a unix socket, or in datagrams over UDP.
+//!
+//! What the kernel has taken may still be lost with the connection; the numbers of the chain show
+//! that at the receiver.
+
+use std::io::ErrorKind::{ConnectionRefused, WouldBlock};
+use std::io::{self, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _, UdpSocket};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+
+use super::config::SocketAddress;
+use crate::{AppendError, Ending, LINE_BYTES_MAX, Sink, SinkError, Tail};
+
+/// The longest line that fits into a datagram.
+const DATAGRAM_BYTES_MAX: usize = 60 << 10;
+
+/// Sends lines to one receiver.
+pub(super) struct SocketSink {
+    address: SocketAddress,
+    write_timeout: Duration,
+    connection: Option<Connection>,
+    /// What the receiver got last is a part of a line.
+    is_torn: bool,
+}
+
+enum Connection {
+    Tcp(TcpStream),
+    Udp(UdpSocket),
+    Unix(UnixStream),
+}
+
+impl SocketSink {
+    /// The first line connects.
+    pub(super) fn new(address: SocketAddress, write_timeout: Duration) -> Self {
+        Self { address, write_timeout, connection: None, is_torn: false }
+    }
+
+    /// Sends a line, and leaves in `rest` what was not sent. Where the connection has ended it is sent whole
+    /// over a new one; a receiver that is alive and takes nothing is not hurried by that, and a new socket would
+    /// only forget that datagrams are refused.
+    fn send<'l>(&mut self, line: &'l [u8], rest: &mut &'l [u8]) -> io::Result<()> {
+        if let Some(kept) = &mut self.connection {
+            match kept.send(rest) {
+                Err(error) if !matches!(error.kind(), WouldBlock | ConnectionRefused) => {
+                    *rest = line
+                }
+                outcome => return outcome,
+            }
+        }
+        self.connection = None;
+        self.connection.insert(Connection::open(&self.address, self.write_timeout)?).send(rest)
+    }
+}
+
+impl Sink for SocketSink {
+    fn append(&mut self, lines: Vec<Bytes>) -> BoxFuture<'_, Result<(), AppendError>> {
+        self.connection.take_if(|connection| !connection.is_open());
+        let outcome = lines.iter().enumerate().try_for_each(|(sent, line)| {
+            let mut rest = &line[..];
+            let outcome = self.send(line, &mut rest);
+            let bytes = line.len() - rest.len();
+            if bytes > 0 {
+                self.is_torn = !rest.is_empty();
+            }
+            outcome.map_err(|error| AppendError { lines: sent, bytes, error: error.into() })
+        });
+        futures::future::ready(outcome).boxed()
+    }
+
+    /// What was sent is the receiver's.
+    fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>> {
+        futures::future::ready(Ok(())).boxed()
+    }
+
+    /// The next line connects.
+    fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>> {
+        self.connection = None;
+        let ending = if self.is_torn { Ending::Unterminated } else { Ending::Whole };
+        futures::future::ready(Ok(Tail { head: None, ending })).boxed()
+    }
+
+    fn line_bytes_max(&self) -> usize {
+        match self.address {
+            SocketAddress::Udp(_) => DATAGRAM_BYTES_MAX,
+            SocketAddress::Tcp(_) | SocketAddress::Unix(_) => LINE_BYTES_MAX,
+        }
+    }
+}
+
+impl Connection {
+    fn open(address: &SocketAddress, timeout: Duration) -> io::Result<Self> {
+        Ok(match address {
+            SocketAddress::Tcp(address) => {
+                let stream = connect_tcp(address, timeout)?;
+                stream.set_write_timeout(Some(timeout))?;
+                stream.set_nodelay(true)?;
+                Self::Tcp(stream)
+            }
+            SocketAddress::Udp(address) => {
+                let host = resolve(address)?;
+                let any = if host.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+                let socket = UdpSocket::bind(any)?;
+                socket.set_write_timeout(Some(timeout))?;
+                socket.connect(host)?;
+                Self::Udp(socket)
+            }
+            SocketAddress::Unix(path) => {
+                let stream = UnixStream::connect(path)?;
+                stream.set_write_timeout(Some(timeout))?;
+                Self::Unix(stream)
+            }
+        })
+    }
+
+    /// Takes from `rest` what it has sent.
+    fn send(&mut self, rest: &mut &[u8]) -> io::Result<()> {
+        while !rest.is_empty() {
+            let sent = match self {
+                Self::Tcp(stream) => stream.write(rest),
+                Self::Unix(stream) => stream.write(rest),
+                Self::Udp(socket) => send_datagram(socket, rest),
+            };
+            match sent {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(bytes) => *rest = &rest[bytes..],
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the receiver has not ended the connection. Over TCP a write would not notice at
+    /// once; the other kinds fail by themselves.
+    fn is_open(&self) -> bool {
+        let Self::Tcp(stream) = self else { return true };
+        let look = || -> io::Result<usize> {
+            stream.set_nonblocking(true)?;
+            let received = stream.peek(&mut [0]);
+            stream.set_nonblocking(false)?;
+            received
+        };
+        match look() {
+            Ok(received) => received > 0,
+            Err(error) => error.kind() == WouldBlock,
+        }
+    }
+}
+
+/// Connects and disconnects, to learn whether the receiver is there.
+pub(super) fn probe(address: &SocketAddress, timeout: Duration) -> io::Result<()> {
+    Connection::open(address, timeout).map(drop)
+}
+
+/// That nobody listens is known at once where the receiver is on this machine; else a later line hears of it.
+fn send_datagram(socket: &UdpSocket, line: &[u8]) -> io::Result<usize> {
+    let sent = socket.send(line)?;
+    socket.take_error()?.map_or(Ok(sent), Err)
+}
+
+fn connect_tcp(address: &str, timeout: Duration) -> io::Result<TcpStream> {
+    let mut failed = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
+    for address in address.to_socket_addrs()?.take(ADDRESSES_MAX) {
+        match TcpStream::connect_timeout(&address, timeout) {
+            Ok(stream) => return Ok(stream),
+            Err(error) => failed = error,
+        }
+    }
+    Err(failed)
+}
+
+fn resolve(address: &str) -> io::Result<std::net::SocketAddr> {
+    let none = || io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
+    address.to_socket_addrs()?.next().ok_or_else(none)
+}
+
+/// Of one name.
+const ADDRESSES_MAX: usize = 4;

@@ -1,0 +1,87 @@
+//! Where scheduled backups are kept.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use conclave_system::files::make_private_dir;
+use futures::future::BoxFuture;
+use ring::digest;
+
+/// A flat collection of backup files.
+pub trait BackupStore: Send + Sync {
+    /// Stores a durable copy of `file`, and returns its URL. The copy appears under `name` only
+    /// once it is complete and its checksum matches.
+    fn put<'a>(&'a self, name: &'a str, file: &'a Path) -> BoxFuture<'a, anyhow::Result<String>>;
+
+    /// The sizes of the files whose names start with `prefix`.
+    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, anyhow::Result<BTreeMap<String, u64>>>;
+
+    /// Deletes a file.
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, anyhow::Result<()>>;
+}
+
+/// A directory, which is created if it is missing.
+pub struct DirectoryStore(pub PathBuf);
+
+impl BackupStore for DirectoryStore {
+    fn put<'a>(&'a self, name: &'a str, file: &'a Path) -> BoxFuture<'a, anyhow::Result<String>> {
+        self.blocking(move || {
+            make_private_dir(&self.0)?;
+            let mut copy = tempfile::Builder::new()
+                .prefix(&format!("{name}."))
+                .suffix(PARTIAL_SUFFIX)
+                .tempfile_in(&self.0)?;
+            io::copy(&mut File::open(file)?, &mut copy)?;
+            copy.as_file().sync_all()?;
+            ensure!(checksum(copy.path())? == checksum(file)?, "the copy is corrupt");
+            let path = std::path::absolute(self.0.join(name))?;
+            copy.persist(&path).map_err(|failure| failure.error)?;
+            File::open(&self.0)?.sync_all()?;
+            Ok(format!("file://{}", path.display()))
+        })
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, anyhow::Result<BTreeMap<String, u64>>> {
+        self.blocking(move || {
+            let mut sizes = BTreeMap::new();
+            for entry in fs::read_dir(&self.0)? {
+                let entry = entry?;
+                if let Some(name) = entry.file_name().to_str().filter(|n| n.starts_with(prefix)) {
+                    sizes.insert(name.to_owned(), entry.metadata()?.len());
+                }
+            }
+            Ok(sizes)
+        })
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, anyhow::Result<()>> {
+        self.blocking(move || Ok(fs::remove_file(self.0.join(name))?))
+    }
+}
+
+impl DirectoryStore {
+    fn blocking<'a, T>(
+        &'a self,
+        work: impl FnOnce() -> anyhow::Result<T> + Send + 'a,
+    ) -> BoxFuture<'a, anyhow::Result<T>> {
+        let context = || format!("directory {}", self.0.display());
+        Box::pin(async move { tokio::task::block_in_place(work).with_context(context) })
+    }
+}
+
+fn checksum(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut file, mut hash) = (File::open(path)?, digest::Context::new(&digest::SHA256));
+    let mut buffer = vec![0; 1 << 16];
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok(hash.finish().as_ref().to_vec()),
+            count => hash.update(&buffer[..count]),
+        }
+    }
+}
+
+/// Ends the name of an incomplete copy, which a crash can leave behind.
+pub(crate) const PARTIAL_SUFFIX: &str = ".part";

@@ -1,0 +1,492 @@
+//! One block of the configuration: each key is taken once, and what nobody took is not known.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_hcl::{Body, Item, Value};
+use conclave_system::text::parse_boolean;
+
+use crate::source::Source;
+use crate::{ConfigError, Overrides, Place, template};
+
+/// A block of the configuration, or all of its files together. Which keys it knows is what its
+/// reader asked for.
+pub(crate) struct Section {
+    at: String,
+    start: Place,
+    values: BTreeMap<String, Vec<Given>>,
+    /// Where each key stands, also once it was taken.
+    places: BTreeMap<String, Place>,
+    known: BTreeSet<String>,
+}
+
+/// A value and where its key stands. A key that is given twice has two.
+struct Given {
+    value: Value,
+    place: Place,
+    /// Orders the values of one key across files.
+    file_number: usize,
+}
+
+impl Section {
+    /// All texts as one block: scalars and single blocks of a later one replace those of earlier
+    /// ones, blocks that may be repeated add up.
+    pub(crate) fn root(texts: Vec<(Arc<Source>, Body)>, start: Place) -> Self {
+        let mut root = Self::empty(String::new(), start);
+        for (file_number, (source, body)) in texts.into_iter().enumerate() {
+            root.add(&source, body, file_number);
+        }
+        root
+    }
+
+    pub(crate) fn empty(at: String, start: Place) -> Self {
+        let (values, places, known) = Default::default();
+        Self { at, start, values, places, known }
+    }
+
+    /// `a "b" { … }` counts as `a { b { … } }`.
+    fn add(&mut self, source: &Arc<Source>, body: Body, file_number: usize) {
+        for Item { mut keys, value, position } in body.items {
+            let inner = keys.split_off(1);
+            let Some(first) = keys.pop() else { continue };
+            let value = match inner.first().map(|key| key.position) {
+                None => value,
+                Some(position) => {
+                    Value::Object(Body { items: vec![Item { keys: inner, value, position }] })
+                }
+            };
+            let place = Place::new(source, position);
+            self.places.insert(first.text.clone(), place.clone());
+            self.values.entry(first.text).or_default().push(Given { value, place, file_number });
+        }
+    }
+
+    /// Replaces values with those of flags and environment variables. `prefix` selects the
+    /// overrides of this block.
+    pub(crate) fn apply(&mut self, overrides: &Overrides, prefix: &str) {
+        for (key, value, origin) in overrides.below(prefix) {
+            self.take_all(key);
+            let place = Place::whole(Source::new(origin, Path::new(""), true));
+            self.places.insert(key.to_owned(), place.clone());
+            let value = Value::String(value.to_owned());
+            self.values
+                .insert(key.to_owned(), vec![Given { value, place, file_number: usize::MAX }]);
+        }
+    }
+
+    /// Moves `other_key` of `other` here as `key`, unless `key` is set.
+    pub(crate) fn adopt(&mut self, key: &str, other: &mut Self, other_key: &str) {
+        let given = other.take_all(other_key);
+        if !given.is_empty() && !self.has_any(&[key]) {
+            self.places.insert(key.to_owned(), other.place(other_key));
+            self.values.insert(key.to_owned(), given);
+        }
+    }
+
+    /// The whole dotted path of `key`; of the section itself for an empty one.
+    pub(crate) fn key(&self, key: &str) -> String {
+        match (self.at.is_empty(), key.is_empty()) {
+            (true, _) => key.to_owned(),
+            (false, true) => self.at.clone(),
+            (false, false) => format!("{}.{key}", self.at),
+        }
+    }
+
+    /// Where `key` stands; where the section begins for one that is not there.
+    pub(crate) fn place(&self, key: &str) -> Place {
+        self.places.get(key).unwrap_or(&self.start).clone()
+    }
+
+    pub(crate) fn wrong(&self, key: &str, expected: impl Into<String>) -> ConfigError {
+        ConfigError::Wrong { place: self.place(key), key: self.key(key), expected: expected.into() }
+    }
+
+    /// A key that must be there is not, or is there with a slip of the pen.
+    pub(crate) fn missing(&self, key: &str, expected: &'static str) -> ConfigError {
+        let is_slip =
+            |other: &str, given: &Given| given.place.is_strict() && nearest(other, [key]).is_some();
+        match self.left_over().find(|(other, given)| is_slip(other, given)) {
+            Some((other, given)) => ConfigError::Unknown {
+                place: given.place.clone(),
+                key: self.key(other),
+                nearest: Some(key.to_owned()),
+            },
+            None => {
+                ConfigError::Missing { place: self.start.clone(), key: self.key(key), expected }
+            }
+        }
+    }
+
+    pub(crate) fn unsupported(&self, key: &str, reason: &'static str) -> ConfigError {
+        ConfigError::Unsupported { place: self.place(key), key: self.key(key), reason }
+    }
+
+    /// Everything that is given for `key`.
+    fn take_all(&mut self, key: &str) -> Vec<Given> {
+        self.recognize(key);
+        self.values.remove(key).unwrap_or_default()
+    }
+
+    /// Marks `key` as known and merges its other spellings into it: `API_ADDR` and `ApiAddr` are
+    /// both `api_addr`, as in Vault.
+    fn recognize(&mut self, key: &str) {
+        #[cfg(test)]
+        super::tests::record_key(key);
+        self.known.insert(key.to_owned());
+        let joined = key.replace('_', "");
+        let is_variant = |other: &String| {
+            other != key && (other.eq_ignore_ascii_case(key) || other.eq_ignore_ascii_case(&joined))
+        };
+        for variant in self.keys().into_iter().filter(is_variant) {
+            let given = self.values.remove(&variant).unwrap_or_default();
+            let all = self.values.entry(key.to_owned()).or_default();
+            all.extend(given);
+            all.sort_by_key(|given| given.file_number);
+            self.places.extend(all.last().map(|last| (key.to_owned(), last.place.clone())));
+        }
+    }
+
+    /// The one value of `key`. An empty string, and so JSON's `null`, is as good as absent.
+    pub(crate) fn take(&mut self, key: &str) -> Result<Option<Value>, ConfigError> {
+        let mut given = self.take_all(key);
+        let Some(last) = given.pop() else { return Ok(None) };
+        if let Some(first) = given.iter().find(|first| first.place.is_beside(&last.place))
+            && last.place.is_strict()
+        {
+            return Err(ConfigError::Twice {
+                place: last.place.clone(),
+                key: self.key(key),
+                first: first.place.clone(),
+            });
+        }
+        Ok(Some(last.value).filter(|value| value.as_str() != Some("")))
+    }
+
+    pub(crate) fn string(&mut self, key: &str) -> Result<Option<String>, ConfigError> {
+        match self.take(key)? {
+            None => Ok(None),
+            Some(Value::String(text)) => Ok(Some(text)),
+            Some(Value::Number(number)) => Ok(Some(number.as_str().to_owned())),
+            Some(_) => Err(self.wrong(key, "a string")),
+        }
+    }
+
+    /// One of a fixed set of words, in lower case.
+    pub(crate) fn word(&mut self, key: &str) -> Result<Option<String>, ConfigError> {
+        Ok(self.string(key)?.map(|text| text.trim().to_ascii_lowercase()))
+    }
+
+    /// An address or URL, with its `{{ … }}` templates evaluated.
+    pub(crate) fn address(&mut self, key: &str) -> Result<Option<String>, ConfigError> {
+        let Some(text) = self.string(key)? else { return Ok(None) };
+        let rendered = template::render(text.trim()).map_err(|reason| {
+            self.wrong(key, format!("an address, or a template that yields one ({reason})"))
+        });
+        rendered.map(Some)
+    }
+
+    /// A list of strings, each of which may hold several items separated by commas.
+    pub(crate) fn items(&mut self, key: &str) -> Result<Vec<String>, ConfigError> {
+        let lists = self.strings(key)?;
+        let items = lists.iter().flat_map(|list| list.split(','));
+        Ok(items.map(|item| item.trim().to_owned()).collect())
+    }
+
+    /// The path of a file to read. Vault resolves it from the working directory, so that is tried
+    /// if the file is not next to the configuration.
+    pub(crate) fn input_file(&mut self, key: &str) -> Result<Option<PathBuf>, ConfigError> {
+        let Some(text) = self.string(key)? else { return Ok(None) };
+        let (path, relative) = (self.place(key).base().join(&text), PathBuf::from(text));
+        Ok(Some(if !path.exists() && relative.is_file() { relative } else { path }))
+    }
+
+    /// A limit within `range`. Zero selects the default; a negative or larger number selects the
+    /// highest limit.
+    pub(crate) fn limit(
+        &mut self,
+        key: &str,
+        range: std::ops::RangeInclusive<u64>,
+    ) -> Result<Option<u64>, ConfigError> {
+        let Some(value) = self.take(key)? else { return Ok(None) };
+        match as_integer(&value).map(|number| u64::try_from(number).unwrap_or(u64::MAX)) {
+            Some(0) => Ok(None),
+            Some(number) if number >= *range.start() => Ok(Some(number.min(*range.end()))),
+            _ => Err(self.wrong(
+                key,
+                format!("an integer of at least {}, or 0 for the default", range.start()),
+            )),
+        }
+    }
+
+    /// A list of strings, or one.
+    pub(crate) fn strings(&mut self, key: &str) -> Result<Vec<String>, ConfigError> {
+        let values = match self.take(key)? {
+            Some(Value::List(elements)) => elements.into_iter().map(|one| one.value).collect(),
+            one => Vec::from_iter(one),
+        };
+        let texts = values.iter().map(|value| value.as_str().map(str::to_owned));
+        texts.collect::<Option<_>>().ok_or_else(|| self.wrong(key, "a list of strings"))
+    }
+
+    /// The keys that nobody took yet.
+    pub(crate) fn keys(&self) -> Vec<String> {
+        self.values.keys().cloned().collect()
+    }
+
+    /// A path; a relative one counts from the directory of its file.
+    pub(crate) fn path(&mut self, key: &str) -> Result<Option<PathBuf>, ConfigError> {
+        let text = self.string(key)?;
+        Ok(text.map(|text| self.place(key).base().join(text)))
+    }
+
+    /// A boolean, in quotes or not.
+    pub(crate) fn boolean(&mut self, key: &str) -> Result<Option<bool>, ConfigError> {
+        let Some(value) = self.take(key)? else { return Ok(None) };
+        match as_boolean(&value) {
+            Some(flag) => Ok(Some(flag)),
+            None => Err(self.wrong(key, "true or false")),
+        }
+    }
+
+    /// A whole number in `range`, in quotes or not.
+    pub(crate) fn integer(
+        &mut self,
+        key: &str,
+        range: std::ops::RangeInclusive<u64>,
+    ) -> Result<Option<u64>, ConfigError> {
+        let Some(value) = self.take(key)? else { return Ok(None) };
+        let number = as_integer(&value).and_then(|number| u64::try_from(number).ok());
+        match number.filter(|number| range.contains(number)) {
+            Some(number) => Ok(Some(number)),
+            None => {
+                Err(self
+                    .wrong(key, format!("an integer from {} to {}", range.start(), range.end())))
+            }
+        }
+    }
+
+    /// A duration: a number of seconds, or a string like `90s`, `1.5h` or `1h30m`. Zero selects the
+    /// default.
+    pub(crate) fn duration(&mut self, key: &str) -> Result<Option<Duration>, ConfigError> {
+        let Some(value) = self.take(key)? else { return Ok(None) };
+        let duration = match &value {
+            Value::Number(number) => {
+                number.as_i64().and_then(|seconds| seconds.try_into().ok()).map(Duration::from_secs)
+            }
+            Value::String(text) => parse_duration(text.trim()),
+            _ => None,
+        };
+        match duration.filter(|duration| *duration <= DURATION_MAX) {
+            Some(duration) => Ok(Some(duration).filter(|duration| !duration.is_zero())),
+            None => Err(self.wrong(key, "a duration like \"90s\", \"500ms\", \"2m\" or \"1h\"")),
+        }
+    }
+
+    /// A block that is there at most once; of a later text it replaces that of an earlier one.
+    pub(crate) fn section(&mut self, key: &str) -> Result<Option<Self>, ConfigError> {
+        self.keep_latest(key);
+        let mut found = self.sections(key)?;
+        match found.len() {
+            0 | 1 => Ok(found.pop()),
+            _ => Err(self.wrong(key, "one object")),
+        }
+    }
+
+    /// Forgets what earlier texts than the last one say of `key`.
+    pub(crate) fn keep_latest(&mut self, key: &str) {
+        self.recognize(key);
+        let Some(given) = self.values.get_mut(key) else { return };
+        let Some(last) = given.last().map(|last| last.place.clone()) else { return };
+        given.retain(|one| one.place.is_beside(&last));
+    }
+
+    /// Any number of blocks, or a list of them.
+    pub(crate) fn sections(&mut self, key: &str) -> Result<Vec<Self>, ConfigError> {
+        let given = self.take_all(key);
+        self.objects(key, given)
+    }
+
+    /// A block whose keys somebody else knows. A number is its text, so that octal digits stay.
+    pub(crate) fn values(
+        &mut self,
+        key: &str,
+    ) -> Result<BTreeMap<String, serde_json::Value>, ConfigError> {
+        let mut values = BTreeMap::new();
+        for section in self.sections(key)? {
+            for (name, mut given) in section.values {
+                values.extend(given.pop().map(|given| (name, into_json(given.value))));
+            }
+        }
+        Ok(values)
+    }
+
+    /// Whether one of these keys is there.
+    pub(crate) fn has_any(&mut self, keys: &[&str]) -> bool {
+        keys.iter().for_each(|key| self.recognize(key));
+        keys.iter().any(|key| self.values.contains_key(*key))
+    }
+
+    /// Its keys as labels of blocks.
+    pub(crate) fn into_labelled(mut self) -> Result<Vec<(String, Self)>, ConfigError> {
+        let mut blocks = Vec::new();
+        for (label, given) in std::mem::take(&mut self.values) {
+            let inner = self.objects(&label, given)?;
+            blocks.extend(inner.into_iter().map(|section| (label.clone(), section)));
+        }
+        Ok(blocks)
+    }
+
+    /// Blocks with a label, `listener "tcp" { … }`, and each of the shapes that they have in JSON:
+    /// `{"tcp": {…}}`, `{"tcp": [{…}, {…}]}` and `[{"tcp": {…}}, …]`.
+    pub(crate) fn labelled(&mut self, key: &str) -> Result<Vec<(String, Self)>, ConfigError> {
+        let mut blocks = Vec::new();
+        for outer in self.sections(key)? {
+            let inner = outer.into_labelled()?.into_iter();
+            blocks.extend(inner.map(|(label, section)| (label.to_ascii_lowercase(), section)));
+        }
+        Ok(blocks)
+    }
+
+    /// Each of `given` is an object or a list of objects.
+    fn objects(&self, key: &str, given: Vec<Given>) -> Result<Vec<Self>, ConfigError> {
+        let mut bodies = Vec::new();
+        for Given { value, place, .. } in given {
+            match value {
+                Value::Object(body) => bodies.push((body, place)),
+                Value::List(elements) => {
+                    for element in elements {
+                        let place = Place::new(place.source(), element.position);
+                        let Value::Object(body) = element.value else {
+                            return Err(self.wrong(key, OBJECTS));
+                        };
+                        bodies.push((body, place));
+                    }
+                }
+                Value::String(text) if text.is_empty() => {}
+                _ => return Err(self.wrong(key, OBJECTS)),
+            }
+        }
+        let numbered = bodies.len() > 1;
+        let sections = bodies.into_iter().enumerate().map(|(number, (body, place))| {
+            let at = self.key(key);
+            let at = if numbered { format!("{at}[{number}]") } else { at };
+            let source = Arc::clone(place.source());
+            let mut section = Self::empty(at, place);
+            section.add(&source, body, 0);
+            section
+        });
+        Ok(sections.collect())
+    }
+
+    /// Accepts a key that has no effect here. Where it asks for something, and `why` says why that
+    /// matters, the operator is told.
+    pub(crate) fn ignore(&mut self, key: &str, why: Option<&str>, warnings: &mut Vec<String>) {
+        let given = self.take_all(key);
+        let asks = |given: &Given| {
+            given.value.as_str() != Some("") && as_boolean(&given.value) != Some(false)
+        };
+        if let (Some(why), true) = (why, given.iter().any(asks)) {
+            warnings.push(format!("`{}` has no effect: {why}", self.key(key)));
+        }
+    }
+
+    /// What nobody took, in the order of the text.
+    fn left_over(&self) -> impl Iterator<Item = (&str, &Given)> {
+        let mut left: Vec<_> = self
+            .values
+            .iter()
+            .filter_map(|(key, given)| Some((key.as_str(), given.first()?)))
+            .collect();
+        left.sort_by_key(|(_, given)| given.place.position());
+        left.into_iter()
+    }
+
+    /// Warns about each unknown key. In HCL, a misspelling of a known key is an error instead,
+    /// because the setting that was meant may be a protection.
+    pub(crate) fn finish(self, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
+        for (key, given) in self.left_over() {
+            let nearest = nearest(key, self.known.iter().map(String::as_str));
+            let key = self.key(key);
+            if given.place.is_strict() && nearest.is_some() {
+                let nearest = nearest.map(str::to_owned);
+                return Err(ConfigError::Unknown { place: given.place.clone(), key, nearest });
+            }
+            warnings.push(match nearest {
+                Some(nearest) => {
+                    format!("unknown key `{key}` is ignored; did you mean `{nearest}`?")
+                }
+                None => format!("unknown key `{key}` is ignored"),
+            });
+        }
+        Ok(())
+    }
+}
+
+fn as_boolean(value: &Value) -> Option<bool> {
+    match value {
+        Value::Bool(flag) => Some(*flag),
+        Value::Number(number) => number.as_i64().map(|number| number != 0),
+        Value::String(text) => parse_boolean(text),
+        _ => None,
+    }
+}
+
+fn as_integer(value: &Value) -> Option<i64> {
+    match value {
+        Value::Number(number) => number.as_i64(),
+        Value::String(text) => text.trim().parse().ok(),
+        _ => None,
+    }
+}
+
+fn into_json(value: Value) -> serde_json::Value {
+    match value {
+        Value::String(text) => text.into(),
+        Value::Number(number) => number.as_str().into(),
+        Value::Bool(flag) => flag.into(),
+        Value::List(elements) => elements.into_iter().map(|one| into_json(one.value)).collect(),
+        Value::Object(_) => serde_json::json!({}),
+    }
+}
+
+/// The name of which `key` is probably a misspelling.
+fn nearest<'a>(key: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let edits = |name: &&str| strsim::damerau_levenshtein(&key.to_ascii_lowercase(), name);
+    let is_close = |name: &&str| edits(name) <= (name.len() / 4).min(EDITS_MAX);
+    names.into_iter().filter(is_close).min_by_key(edits)
+}
+
+/// Numbers with units, such as `1h30m` or `1.5h`. A number alone is in seconds.
+fn parse_duration(text: &str) -> Option<Duration> {
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let mut sum = Duration::ZERO;
+    let mut rest = text;
+    while !rest.is_empty() {
+        let (number, after) = rest.split_at(rest.find(|c| !is_numeric(c))?);
+        let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
+        let unit_seconds = match unit {
+            "ns" => 1e-9,
+            "us" | "µs" => 1e-6,
+            "ms" => 1e-3,
+            "s" => 1.0,
+            "m" => 60.0,
+            "h" => 3600.0,
+            "d" => 86_400.0,
+            _ => return None,
+        };
+        let part = Duration::try_from_secs_f64(number.parse::<f64>().ok()? * unit_seconds);
+        sum = sum.checked_add(part.ok()?)?;
+        rest = after;
+    }
+    (!text.is_empty()).then_some(sum)
+}
+
+const OBJECTS: &str = "an object or an array of objects";
+const EDITS_MAX: usize = 2;
+/// About 290 years, as in Go. Sums of such durations cannot overflow.
+const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());

@@ -1,0 +1,66 @@
+//! `docs/configuration.md` names every key and variable that the code reads.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use super::*;
+
+const REFERENCE: &str = include_str!("../../../../docs/configuration.md");
+
+/// Has every type of block. The reader of a block asks for all of its keys, set or not.
+const EVERY_BLOCK: &str = r#"
+listener "tcp" { telemetry {} }
+listener "unix" { address = "socket" }
+storage "raft" { path = "data" node_id = "n" retry_join { leader_api_addr = "https://a" } }
+seal "static" { key_file = "key" }
+seal "awskms" {}
+seal "azurekeyvault" {}
+seal "gcpckms" {}
+seal "pkcs11" {}
+seal "transit" {}
+seal_mode = "any"
+audit "file" { options { file_path = "log" } }
+audit "syslog" { options {} }
+audit "socket" { options { address = "a:1" } }
+backup "a" { interval = "1h" storage_type = "aws-s3" aws_s3_bucket = "b" }
+initialize "a" { request "b" { operation = "read" path = "sys/mounts" } }
+acme {}
+peer_unseal {}
+raft {}
+telemetry {}
+user_lockout "all" {}
+"#;
+
+thread_local! {
+    static KEYS: RefCell<BTreeSet<String>> = RefCell::default();
+}
+
+/// Called for each key that a reader asks for.
+pub(crate) fn record_key(key: &str) {
+    KEYS.with_borrow_mut(|keys| keys.insert(key.to_owned()));
+}
+
+fn assert_documented(names: impl IntoIterator<Item = String>) {
+    let missing = names.into_iter().filter(|name| !REFERENCE.contains(&format!("`{name}`")));
+    assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "missing from docs/configuration.md");
+}
+
+#[test]
+fn every_key_is_in_the_reference() {
+    parse(EVERY_BLOCK).expect("it is valid");
+    let keys = KEYS.take();
+    assert!(["max_lease_ttl", "socket_mode"].iter().all(|key| keys.contains(*key)));
+    assert_documented(keys);
+}
+
+#[test]
+fn every_variable_is_in_the_reference() {
+    assert_documented(variables().map(|(name, _)| name).filter(|name| name.starts_with("VAULT_")));
+}
+
+#[test]
+fn the_first_example_is_valid() {
+    let example = REFERENCE.split("```hcl").nth(1).and_then(|rest| rest.split("```").next());
+    let config = parse(example.expect("there is an example")).expect("it is valid");
+    assert_eq!(config.warnings, [""; 0]);
+}

@@ -1,0 +1,107 @@
+//! Certificates and TLS: a node's own identity, the cluster's authority, what peers accept of each
+//! other, and the public certificate.
+//!
+//! Invariant: between nodes a *pin* is what is trusted, the SHA-256 of a public key that stands in
+//! the replicated membership. Chains and expiry decide nothing there, so a cluster whose nodes are
+//! all sealed, or whose clocks are wrong, never locks itself out. The possession of the key is
+//! proven in every handshake; sessions are never resumed.
+
+mod any_client;
+mod authority;
+mod dev;
+mod identity;
+mod peer;
+mod pin;
+mod public;
+mod settings;
+
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::crypto::CryptoProvider;
+use zeroize::Zeroizing;
+
+pub use authority::request_pin;
+pub use authority::{CaCertificate, ClusterCa};
+pub use dev::{DevCa, DevCertificate, make_dev_ca, sign_dev_server};
+pub use identity::NodeIdentity;
+pub use peer::{Expect, peer_client_config, peer_server_config};
+pub use pin::SpkiPin;
+pub use public::PublicTls;
+pub use settings::{TlsFiles, TlsPolicy, TlsVersion};
+
+/// Why something about certificates failed.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// A file cannot be read or written.
+    #[error("cannot access the TLS file {path}; check the path and its permissions")]
+    File {
+        /// Which.
+        path: PathBuf,
+        /// The operating system's reason.
+        #[source]
+        source: std::io::Error,
+    },
+    /// A file does not hold what it should.
+    #[error("{path} contains no usable {what}; it must be unencrypted PEM")]
+    Content {
+        /// Which.
+        path: PathBuf,
+        /// `certificate` or `private key`.
+        what: &'static str,
+    },
+    /// A certificate and a key do not belong together.
+    #[error("the private key does not match the certificate {0}")]
+    Mismatch(String),
+    /// Bytes that should be a certificate are none.
+    #[error("the peer sent an invalid certificate ({0})")]
+    Certificate(String),
+    /// A certificate was not signed by the cluster's authority.
+    #[error("the certificate was not issued by this cluster ({0}); rejoin the node")]
+    Foreign(String),
+    /// A certificate request cannot be used.
+    #[error("the certificate signing request is invalid ({0})")]
+    Request(String),
+    /// A key or certificate could not be made.
+    #[error("cannot generate a key or certificate ({0})")]
+    Make(String),
+    /// TLS could not be configured.
+    #[error("cannot configure TLS ({0})")]
+    Configuration(String),
+}
+
+impl TlsError {
+    /// For what the operating system said about `path`.
+    fn of_file(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::File { path: path.to_owned(), source }
+    }
+}
+
+impl From<rcgen::Error> for TlsError {
+    fn from(error: rcgen::Error) -> Self {
+        Self::Make(error.to_string())
+    }
+}
+
+/// All of `path`, wiped when dropped.
+fn read_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
+    std::fs::read(path).map(Zeroizing::new).map_err(TlsError::of_file(path))
+}
+
+/// As [`read_file`], and `None` where no such file exists.
+fn read_if_there(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, TlsError> {
+    match read_file(path) {
+        Err(TlsError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// The one provider of TLS cryptography; it offers X25519MLKEM768 first.
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
+}

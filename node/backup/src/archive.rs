@@ -1,11 +1,11 @@
-//! The frame of a backup: POSIX ustar headers, byte for byte as they are written here.
+//! The POSIX ustar framing of a backup.
 //!
 //! ```text
 //! header 512 bytes | content | zeros to the next multiple of 512 | … | 1024 zeros
 //! ```
 //!
-//! A reader builds the header that it expects and compares; so there is no link, no second name, no
-//! extension and no member more or less that two readers could take differently.
+//! The reader compares each header with the exact bytes that it expects. That excludes links,
+//! extensions and extra members, which tar implementations could interpret differently.
 
 use std::io::{ErrorKind, Read};
 
@@ -23,7 +23,7 @@ pub(crate) const END_BYTES: usize = 2 * BLOCK_BYTES;
 
 type Header = [u8; BLOCK_BYTES];
 
-/// The header of a plain file of its owner's only.
+/// The header of an owner-only regular file.
 pub(crate) fn header(name: &str, bytes: u64, mtime_seconds: u64) -> Header {
     let mut header = [0; BLOCK_BYTES];
     let mut put = |at: usize, text: &[u8]| header[at..at + text.len()].copy_from_slice(text);
@@ -41,8 +41,7 @@ pub(crate) fn header(name: &str, bytes: u64, mtime_seconds: u64) -> Header {
     header
 }
 
-/// Eleven octal digits, or where they do not suffice (above 8 GiB), big-endian with the top bit set,
-/// as GNU tar and its kin have it.
+/// Eleven octal digits, or GNU tar's base-256 encoding above 8 GiB.
 fn number(value: u64) -> [u8; 12] {
     let mut field = [0; 12];
     if value < 1 << 33 {
@@ -54,7 +53,7 @@ fn number(value: u64) -> [u8; 12] {
     field
 }
 
-/// What [`number`] wrote.
+/// The inverse of [`number`].
 fn parse_number(field: &[u8]) -> Option<u64> {
     if field.first() == Some(&0x80) {
         return Some(u64::from_be_bytes(field.get(4..12)?.try_into().ok()?));
@@ -63,16 +62,16 @@ fn parse_number(field: &[u8]) -> Option<u64> {
     u64::from_str_radix(digits, 8).ok()
 }
 
-/// Zeros after a content of this length.
+/// The padding after a member of this length.
 pub(crate) fn padding(bytes: u64) -> usize {
     let over = usize::try_from(bytes % BLOCK_BYTES as u64).expect("a remainder is small");
     if over == 0 { 0 } else { BLOCK_BYTES - over }
 }
 
-/// Reads the members in turn.
+/// Reads the members in order.
 pub(crate) struct Members<R> {
     inner: R,
-    /// All members carry the first one's.
+    /// All members must have the same timestamp.
     mtime_seconds: Option<u64>,
 }
 
@@ -81,7 +80,7 @@ impl<R: Read> Members<R> {
         Self { inner, mtime_seconds: None }
     }
 
-    /// The length of the next member, which must be `name`. Its content is to be read next.
+    /// Reads the header of the member `name`, and returns its length.
     pub(crate) fn begin(&mut self, name: &str, bytes_max: u64) -> Result<u64, BackupError> {
         let mut found = [0; BLOCK_BYTES];
         self.read_exact(&mut found)?;
@@ -100,19 +99,19 @@ impl<R: Read> Members<R> {
         Ok(bytes)
     }
 
-    /// The next piece of a content of which `left` bytes are left.
+    /// Reads up to `left` bytes of the current member.
     pub(crate) fn read_some(&mut self, left: u64, buffer: &mut [u8]) -> Result<usize, BackupError> {
         let room = usize::try_from(left).unwrap_or(usize::MAX).min(buffer.len());
         self.read_exact(&mut buffer[..room])?;
         Ok(room)
     }
 
-    /// Reads the zeros behind a content of this length.
+    /// Reads the padding after a member of this length.
     pub(crate) fn finish(&mut self, bytes: u64) -> Result<(), BackupError> {
         self.read_zeros(padding(bytes))
     }
 
-    /// A whole small member.
+    /// Reads a small member into memory.
     pub(crate) fn read_whole(
         &mut self,
         name: &str,
@@ -125,7 +124,7 @@ impl<R: Read> Members<R> {
         Ok(content)
     }
 
-    /// The end of the archive, and of what carries it.
+    /// Checks the end marker and that no data follows it.
     pub(crate) fn end(mut self) -> Result<R, BackupError> {
         self.read_zeros(END_BYTES)?;
         match self.inner.read(&mut [0]) {
@@ -149,7 +148,7 @@ impl<R: Read> Members<R> {
     }
 }
 
-/// The decoder's complaints about its input, and the end of it, are the file's fault.
+/// Treats decoder errors and truncation as a malformed file.
 pub(crate) fn from_read(error: &std::io::Error) -> BackupError {
     match error.kind() {
         ErrorKind::UnexpectedEof => layout("it is truncated"),

@@ -1,18 +1,17 @@
-//! Backup files: what `snapshot save` writes and `snapshot restore` takes.
+//! The backup format of `snapshot save` and `snapshot restore`, and scheduled backup storage.
 //!
 //! ```text
 //! gzip( ustar(
-//!   meta.json           what it is of: cluster, epoch, log id, membership, keyring term, hash
+//!   meta.json           cluster, epoch, log id, membership, keyring term, hash
 //!   state.bin           the snapshot file, as the store writes it
 //!   SHA256SUMS          of the two above, as `sha256sum --check` reads them
 //!   SHA256SUMS.sealed   the signature over SHA256SUMS by the cluster's backup key
 //! ) )
 //! ```
 //!
-//! This module owns the file's layout and its verification. Its invariant: **bytes have one reading**.
-//! The four members stand in this order with these headers and nothing else beside them, so that what
-//! was verified is what is restored. It holds ciphertext and one signing key, never a key of the
-//! barrier, and must not know consensus: who proposes what was verified is the node's business.
+//! The layout is **unambiguous**: exactly these members, in this order, with fixed headers, so the
+//! verified data is the restored data. The crate handles ciphertext and one signing key, and
+//! depends on neither the barrier nor Raft.
 
 mod archive;
 mod manifest;
@@ -35,18 +34,22 @@ pub use sign::{BackupKey, PublicKey};
 pub use spool::{Spool, SpoolDir};
 pub use store::{BackupStore, DirectoryStore};
 pub use verify::{Verified, inspect, verify};
-pub use write::{About, BackupWriter};
+pub use write::{BackupInfo, BackupWriter};
 
-/// Why a file is no backup to rely on.
+// Compatibility with version 0.1.0.
+#[doc(hidden)]
+pub use self::BackupInfo as About;
+
+/// A backup cannot be written or trusted.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The operating system's.
+    /// An I/O error.
     #[error("{0}; free space or check the disk, and try again")]
     Io(#[from] std::io::Error),
-    /// It is not laid out as a backup is.
+    /// The archive is malformed.
     #[error("it is not a complete backup: {0}; use another copy of the file")]
     Layout(String),
-    /// What it holds is not what was signed.
+    /// The contents do not match the signature.
     #[error("it was changed: {0}; use another copy of the file")]
     Changed(String),
     /// Another key signed it.
@@ -54,9 +57,9 @@ pub enum BackupError {
         "it was signed by the key {found}, not by {wanted}: it is from another cluster, or a forgery"
     )]
     OtherKey {
-        /// That did sign it.
+        /// The signing key.
         found: PublicKey,
-        /// That was to have signed it.
+        /// The expected key.
         wanted: PublicKey,
     },
     /// The state inside is damaged.

@@ -1,36 +1,35 @@
-//! `meta.json`: what a backup is of, readable without any key.
+//! `meta.json`: the unencrypted metadata of a backup.
 
 use conclave_proto::v1::{self, SnapshotHeader};
 use serde::{Deserialize, Serialize};
 
 use crate::{BackupError, PublicKey, changed, layout};
 
-/// What a backup says of itself. Every field is covered by the signature, and those that the state
-/// file has, too, must agree with it.
+/// Backup metadata. It is signed, and must agree with the header of the state file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// 1.
+    /// The format version, 1.
     pub format: u32,
-    /// The program that made it.
+    /// The version of the program that wrote it.
     pub version: String,
-    /// When, by the wall clock of the node that was asked: RFC 3339.
+    /// The creation time by the serving node's clock, in RFC 3339.
     pub created: String,
     /// 16 bytes in hex.
     pub cluster_id: String,
-    /// For people.
+    /// The cluster's display name.
     pub cluster_name: String,
     /// The epoch of the state.
     pub epoch: u64,
     /// The last log entry in it.
     pub index: u64,
-    /// Of that entry.
+    /// The term of that entry.
     pub term: u64,
-    /// Of that entry: who led.
+    /// The leader that wrote that entry.
     pub leader_id: u64,
-    /// The membership then, ascending by id.
+    /// The members, sorted by ID.
     pub members: Vec<Peer>,
-    /// The term of the data key that seals.
+    /// The term of the active data key.
     pub keyring_term: u32,
     /// The set hash of the state, in hex.
     pub state_hash: String,
@@ -54,8 +53,8 @@ pub struct Peer {
     pub cluster_addr: String,
 }
 
-/// What a manifest says that the state does not.
-pub(crate) struct Circumstances {
+/// The manifest fields that the snapshot header lacks.
+pub(crate) struct ManifestInfo {
     pub(crate) created: String,
     pub(crate) cluster_name: String,
     pub(crate) keyring_term: u32,
@@ -64,24 +63,24 @@ pub(crate) struct Circumstances {
 }
 
 impl Manifest {
-    pub(crate) fn new(header: &SnapshotHeader, circumstances: Circumstances) -> Self {
+    pub(crate) fn new(header: &SnapshotHeader, info: ManifestInfo) -> Self {
         let last = header.last_log_id.unwrap_or_default();
         Self {
             format: FORMAT,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            created: circumstances.created,
+            created: info.created,
             cluster_id: hex::encode(&header.cluster_id),
-            cluster_name: circumstances.cluster_name,
+            cluster_name: info.cluster_name,
             epoch: header.epoch,
             index: last.index,
             term: last.term,
             leader_id: last.leader_id,
             members: peers_of(header),
-            keyring_term: circumstances.keyring_term,
+            keyring_term: info.keyring_term,
             state_hash: hex::encode(&header.state_hash),
             record_count: header.record_count,
-            state_bytes: circumstances.state_bytes,
-            backup_key: circumstances.backup_key.to_string(),
+            state_bytes: info.state_bytes,
+            backup_key: info.backup_key.to_string(),
         }
     }
 
@@ -104,7 +103,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Whether the state file's own header says the same.
+    /// Checks the manifest against the snapshot header.
     pub(crate) fn check(&self, header: &SnapshotHeader) -> Result<(), BackupError> {
         let last = header.last_log_id.unwrap_or_default();
         let agrees = self.cluster_id == hex::encode(&header.cluster_id)

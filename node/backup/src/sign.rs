@@ -6,8 +6,8 @@
 //! sealed     = "conclave-backup-1 " ‖ hex(public key) ‖ " " ‖ hex(signature) ‖ "\n"
 //! ```
 //!
-//! The seed is made with the cluster and lives behind the barrier; the public key is what people pin.
-//! It stands in the file for whoever wants to see who signed, and proves nothing by that.
+//! The seed is generated at initialization and stored behind the barrier. The public key in a file
+//! only identifies the signer; operators must compare it with one that they trust.
 
 use std::fmt;
 use std::str::FromStr;
@@ -34,13 +34,13 @@ impl BackupKey {
         seed
     }
 
-    /// The key of this seed; `None` where it has not 32 bytes.
+    /// Derives the key; `None` unless the seed has 32 bytes.
     #[must_use]
     pub fn from_seed(seed: &[u8]) -> Option<Self> {
         Ed25519KeyPair::from_seed_unchecked(seed).ok().map(Self)
     }
 
-    /// What verifies it.
+    /// The public key.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         PublicKey(self.0.public_key().as_ref().try_into().expect("an Ed25519 key has 32 bytes"))
@@ -53,7 +53,7 @@ impl BackupKey {
     }
 }
 
-/// The key that made `sealed` for these sums.
+/// Verifies the signature and returns its key.
 pub(crate) fn signer(sealed: &[u8], sums: &[u8]) -> Result<PublicKey, BackupError> {
     let text = std::str::from_utf8(sealed).ok().and_then(|text| text.strip_suffix('\n'));
     let mut words = text.unwrap_or_default().split(' ');

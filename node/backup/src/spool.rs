@@ -1,4 +1,4 @@
-//! Room for backups on their way: private directories inside the data directory.
+//! Private scratch directories for backups, inside the data directory.
 
 use std::fs;
 use std::io;
@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-/// Where backups are put while they are made or taken in.
+/// Holds backups while they are written or received.
 pub struct Spool {
     directory: PathBuf,
 }
 
-/// One backup's room. It is emptied and removed when this is dropped.
+/// The scratch directory of one backup, removed on drop.
 pub struct SpoolDir(TempDir);
 
 impl Spool {
-    /// The spool of a data directory. What a crash left in it is removed.
+    /// Opens the spool and removes files left by a crash.
     ///
     /// # Errors
-    /// The operating system's.
+    /// An I/O error.
     pub fn open(data_directory: &Path) -> io::Result<Self> {
         let directory = data_directory.join(NAME);
         match fs::remove_dir_all(&directory) {
@@ -27,10 +27,10 @@ impl Spool {
         }
     }
 
-    /// New room, its owner's only.
+    /// Creates an owner-only scratch directory.
     ///
     /// # Errors
-    /// The operating system's.
+    /// An I/O error.
     pub fn make_dir(&self) -> io::Result<SpoolDir> {
         conclave_system::files::restrict_dir(&self.directory)?;
         tempfile::Builder::new().prefix("b").tempdir_in(&self.directory).map(SpoolDir)
@@ -38,15 +38,15 @@ impl Spool {
 }
 
 impl SpoolDir {
-    /// Room where temporary files go on this machine, for who has no data directory.
+    /// Creates a scratch directory in the system's temporary directory.
     ///
     /// # Errors
-    /// The operating system's.
+    /// An I/O error.
     pub fn temporary() -> io::Result<Self> {
         tempfile::Builder::new().prefix("conclave").tempdir().map(Self)
     }
 
-    /// Where it is.
+    /// The directory's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.0.path()

@@ -57,11 +57,15 @@ fn apply(state: &State, index: u64, payload: v1::entry::Payload) {
 }
 
 pub fn save(state: &State, seed: [u8; 32]) -> Vec<u8> {
-    let about =
-        About { cluster_id: CLUSTER, cluster_name: "test".into(), keyring_term: 4, now_ms: NOW_MS };
+    let info = BackupInfo {
+        cluster_id: CLUSTER,
+        cluster_name: "test".into(),
+        keyring_term: 4,
+        now_ms: NOW_MS,
+    };
     let dir = SpoolDir::temporary().unwrap();
     let path = dir.path().to_owned();
-    let mut writer = BackupWriter::begin(state, about, key(seed), dir).unwrap();
+    let mut writer = BackupWriter::begin(state, info, key(seed), dir).unwrap();
     let mut whole = Vec::new();
     while let Some(piece) = writer.next_piece().unwrap() {
         whole.extend_from_slice(&piece);

@@ -1,4 +1,4 @@
-//! Reading a backup: nothing is believed before all of it was seen.
+//! Backup verification.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Write as _};
@@ -14,23 +14,22 @@ use crate::archive::{META, Members, SEALED, STATE, SUMS};
 use crate::write::{PIECE_BYTES, sums};
 use crate::{BackupError, Manifest, PublicKey, SpoolDir, changed, layout, manifest, sign};
 
-/// A backup of which every byte was checked.
+/// A fully verified backup.
 pub struct Verified {
-    /// What it is of.
+    /// Its metadata.
     pub manifest: Manifest,
-    /// Who signed it. **Whether that is the right one is the caller's to check.**
+    /// The signing key. **The caller must check that it is trusted.**
     pub signed_by: PublicKey,
     /// Its state, chunk by chunk.
     pub state: SnapshotReader,
     _dir: SpoolDir,
 }
 
-/// Verifies the backup in `archive`: its layout, its sums and signature, then the state inside
-/// against its own digests and set hash. The state is unpacked into `dir`. It takes as long as
-/// reading all of it does, and must not run where others wait.
+/// Verifies the layout, checksums, signature and state of a backup, unpacking the state into `dir`.
+/// Blocks while it reads the entire file.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// The first failed check.
 pub fn verify(archive: File, dir: SpoolDir) -> Result<Verified, BackupError> {
     let archive_bytes = archive.metadata()?.len();
     let reader = BufReader::with_capacity(PIECE_BYTES, archive);
@@ -54,7 +53,7 @@ pub fn verify(archive: File, dir: SpoolDir) -> Result<Verified, BackupError> {
 }
 
 impl Verified {
-    /// Whether this key signed it; without one, whoever did is fine.
+    /// Checks that `wanted` signed the backup. `None` accepts any signer.
     ///
     /// # Errors
     /// [`BackupError::OtherKey`].
@@ -68,17 +67,17 @@ impl Verified {
     }
 }
 
-/// What a file says of itself. **Nothing of it is verified.**
+/// Reads the manifest **without verifying it**.
 ///
 /// # Errors
-/// It does not begin as a backup does.
+/// The file does not start with a manifest.
 pub fn inspect(archive: File) -> Result<Manifest, BackupError> {
     let reader = BufReader::new(archive);
     let mut members = Members::new(GzDecoder::new(reader));
     Manifest::decode(&members.read_whole(META, manifest::BYTES_MAX)?)
 }
 
-/// Writes the state file out and gives its digest.
+/// Unpacks the state file and returns its digest.
 fn unpack_state(
     members: &mut Members<impl io::Read>,
     manifest: &Manifest,
@@ -104,7 +103,7 @@ fn unpack_state(
     Ok(digest.finish())
 }
 
-/// Neither the archive nor the compression around it may have a rest.
+/// Rejects trailing data in the archive or after the gzip stream.
 fn check_end(members: Members<GzDecoder<BufReader<File>>>) -> Result<(), BackupError> {
     let mut rest = members.end()?.into_inner();
     if io::Read::read(&mut rest, &mut [0])? == 0 {
@@ -113,7 +112,7 @@ fn check_end(members: Members<GzDecoder<BufReader<File>>>) -> Result<(), BackupE
     Err(layout("unexpected data after the end of the archive"))
 }
 
-/// The store verifies what it has not seen before, set hash included.
+/// Opening an unknown snapshot verifies it, including its set hash.
 fn open_state(dir: &Path, manifest: &Manifest) -> Result<SnapshotReader, BackupError> {
     let store = SnapshotStore::open(Arc::new(RealDisk::open(dir)?))?;
     let Some(state) = store.latest()? else { return Err(layout("it has no state")) };
@@ -136,8 +135,7 @@ pub(crate) fn find_state(dir: &Path) -> io::Result<PathBuf> {
     Err(io::Error::new(io::ErrorKind::NotFound, "the snapshot just written is missing"))
 }
 
-/// What compression may have saved. Ours saves nothing, since ciphertext cannot be compressed; a
-/// file that grows more than this is made to fill the disk.
+/// Guards against decompression bombs. Real backups are ciphertext and do not compress.
 const EXPANSION_MAX: u64 = 4;
 const SLACK_BYTES: u64 = 1 << 20;
 const SUMS_BYTES_MAX: u64 = 512;

@@ -1,4 +1,4 @@
-//! Writing a backup, piece by piece, as its reader takes it.
+//! Streams a backup.
 
 use std::fs::File;
 use std::io::{self, Read, Write as _};
@@ -13,11 +13,10 @@ use flate2::{Compression, GzBuilder};
 use ring::digest::{Context, SHA256, digest};
 
 use crate::archive::{BLOCK_BYTES, END_BYTES, META, SEALED, STATE, SUMS, header, padding};
-use crate::manifest::Circumstances;
+use crate::manifest::ManifestInfo;
 use crate::{BackupError, BackupKey, Manifest, SpoolDir, verify};
 
-/// Makes the bytes of a backup. Nothing runs between two calls, so a slow reader costs a file on
-/// disk and nothing else.
+/// Produces a backup on demand, so a slow reader holds only a file on disk.
 pub struct BackupWriter {
     gzip: Option<GzEncoder<Vec<u8>>>,
     manifest: Manifest,
@@ -37,44 +36,43 @@ enum Stage {
     Sums,
 }
 
-/// What a node knows of a backup beside its state.
-pub struct About {
-    /// 16 bytes.
+/// The metadata that a node adds to a backup.
+pub struct BackupInfo {
+    /// The cluster ID.
     pub cluster_id: [u8; 16],
-    /// For people.
+    /// The cluster's display name.
     pub cluster_name: String,
-    /// The term of the data key that seals.
+    /// The term of the active data key.
     pub keyring_term: u32,
-    /// Wall clock.
+    /// The creation time, in Unix milliseconds.
     pub now_ms: u64,
 }
 
 impl BackupWriter {
-    /// Copies the state as it is now into `dir`, reads the copy back and verifies it. It takes as
-    /// long as a snapshot does and must not run where others wait.
+    /// Exports the current state into `dir` and verifies the copy. Blocks as long as a snapshot.
     ///
     /// # Errors
-    /// The operating system's, the state's.
+    /// An I/O or state error.
     pub fn begin(
         state: &State,
-        about: About,
+        info: BackupInfo,
         key: BackupKey,
         dir: SpoolDir,
     ) -> Result<Self, BackupError> {
         let disk = Arc::new(RealDisk::open(dir.path())?);
         let store = SnapshotStore::open(disk)?;
-        let snapshot = export(state, &store, &about.cluster_id)?;
+        let snapshot = export(state, &store, &info.cluster_id)?;
         let file = File::open(verify::find_state(dir.path())?)?;
         let state_bytes = file.metadata()?.len();
-        let circumstances = Circumstances {
-            created: rfc3339(about.now_ms),
-            cluster_name: about.cluster_name,
-            keyring_term: about.keyring_term,
+        let fields = ManifestInfo {
+            created: rfc3339(info.now_ms),
+            cluster_name: info.cluster_name,
+            keyring_term: info.keyring_term,
             state_bytes,
             backup_key: key.public(),
         };
-        let manifest = Manifest::new(snapshot.header(), circumstances);
-        Ok(Self::new(manifest, about.now_ms / 1000, key, file, dir))
+        let manifest = Manifest::new(snapshot.header(), fields);
+        Ok(Self::new(manifest, info.now_ms / 1000, key, file, dir))
     }
 
     pub(crate) fn new(
@@ -84,7 +82,7 @@ impl BackupWriter {
         state: File,
         dir: SpoolDir,
     ) -> Self {
-        // The state is ciphertext: it does not get smaller.
+        // Ciphertext does not compress.
         let gzip = GzBuilder::new().write(Vec::new(), Compression::none());
         Self {
             gzip: Some(gzip),
@@ -99,10 +97,10 @@ impl BackupWriter {
         }
     }
 
-    /// The next piece, None at the end.
+    /// The next chunk, or `None` at the end.
     ///
     /// # Errors
-    /// The operating system's. What came before is no backup then.
+    /// An I/O error, which invalidates the earlier chunks.
     pub fn next_piece(&mut self) -> io::Result<Option<Bytes>> {
         let Some(mut gzip) = self.gzip.take() else { return Ok(None) };
         match self.stage {
@@ -153,7 +151,7 @@ impl BackupWriter {
     }
 }
 
-/// A view that expires while it is copied, because too much was written meanwhile, begins again.
+/// Exports the state, restarting if concurrent writes expire the view.
 fn export(
     state: &State,
     store: &SnapshotStore,

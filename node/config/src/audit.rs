@@ -56,7 +56,7 @@ fn read_device(
         options: section.values("options")?,
     };
     section.ignore("local", None, warnings);
-    let place = section.place("options");
+    let place = section.location("options");
     let mut unknown = Vec::new();
     let device = DeviceConfig::new(raw, place.base(), &mut unknown)
         .map_err(|error| section.wrong(error.key, error.expected.replace("set it to ", "")))?;
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(api_directory.as_deref(), Some(Path::new("/etc/conclave/api")));
         let names: Vec<_> = devices.iter().map(|device| device.device.path.as_str()).collect();
         assert_eq!(names, ["file/", "second/", "logs/"]);
-        let path = PathBuf::from("/etc/conclave/a.log");
+        let path = std::path::PathBuf::from("/etc/conclave/a.log");
         assert_eq!(devices[0].target, Target::File { path, mode: 0o640 });
         assert_eq!(devices[1].device.description, "d");
     }

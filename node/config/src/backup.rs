@@ -69,7 +69,7 @@ pub(crate) fn read(
 }
 
 fn read_destination(section: &mut Section) -> Result<BackupDestination, ConfigError> {
-    match section.word("storage_type")?.as_deref() {
+    match section.keyword("storage_type")?.as_deref() {
         Some("local") => {
             let directory = section.path("path_prefix")?.map(BackupDestination::Directory);
             directory.ok_or_else(|| section.missing("path_prefix", "the path of a directory"))

@@ -1,26 +1,25 @@
-//! Why a configuration is refused.
+//! Configuration errors.
 
 use std::path::PathBuf;
 
-use crate::Place;
+use crate::Location;
 
-/// Why a configuration was refused. Each error says where; none repeats a value, for a value may be
-/// a secret.
+/// An invalid configuration. Errors give the location but never the value, which may be secret.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
     #[error("cannot read the configuration file {path}; check the path and its permissions")]
     Read {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// The operating system's reason.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
     /// The paths name no usable set of files.
     #[error("cannot read the configuration from {path}: {reason}")]
     Files {
-        /// Which path.
+        /// The path.
         path: PathBuf,
         /// Why, and what to do instead.
         reason: &'static str,
@@ -28,56 +27,56 @@ pub enum ConfigError {
     /// The text is neither HCL nor JSON.
     #[error("{place}: {message}")]
     Syntax {
-        /// Where the grammar ends.
-        place: Place,
+        /// The location of the error.
+        place: Location,
         /// What was expected there.
         message: String,
     },
-    /// A key that must be there is not.
+    /// A required key is missing.
     #[error("{place}: `{key}` is missing; set it to {expected}")]
     Missing {
-        /// Where the block begins that lacks it.
-        place: Place,
+        /// The start of the enclosing block.
+        place: Location,
         /// The whole dotted path.
         key: String,
-        /// What would be right.
+        /// The expected value.
         expected: &'static str,
     },
     /// A key has a value of the wrong type or out of range.
     #[error("{place}: `{key}` is invalid; set it to {expected}")]
     Wrong {
-        /// Where the key stands.
-        place: Place,
+        /// The key's location.
+        place: Location,
         /// The whole dotted path.
         key: String,
-        /// What would be right.
+        /// The expected value.
         expected: String,
     },
-    /// A key that has one value is given two in one file.
+    /// A single-valued key appears twice in one file.
     #[error("{place}: `{key}` is already set at {first}; remove one of them")]
     Twice {
-        /// Where the second stands.
-        place: Place,
+        /// The second occurrence.
+        place: Location,
         /// The whole dotted path.
         key: String,
-        /// Where the first stands.
-        first: Place,
+        /// The first occurrence.
+        first: Location,
     },
-    /// A key that nobody knows.
+    /// An unknown key.
     #[error("{place}: unknown key `{key}`; {}", advice(.nearest.as_deref()))]
     Unknown {
-        /// Where it stands.
-        place: Place,
+        /// The key's location.
+        place: Location,
         /// The whole dotted path.
         key: String,
-        /// The known key of that block that is most like it.
+        /// The most similar known key.
         nearest: Option<String>,
     },
-    /// A key asks for something this node does not do.
+    /// A key requests an unsupported feature.
     #[error("{place}: `{key}` is not supported: {reason}")]
     Unsupported {
-        /// Where it stands.
-        place: Place,
+        /// The key's location.
+        place: Location,
         /// The whole dotted path.
         key: String,
         /// Why, and what to do instead.

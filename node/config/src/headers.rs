@@ -1,5 +1,4 @@
-//! Headers by configuration: whose `X-Forwarded-For` is believed, and what answers carry. Names and
-//! defaults are Vault's.
+//! Trusted proxies and custom response headers, with Vault's names and defaults.
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -69,7 +68,7 @@ pub(crate) fn read_custom(section: &mut Section) -> Result<ResponseHeaders, Conf
     Ok(headers)
 }
 
-/// `enable_response_header_*`: every listener tells which machine or node was asked.
+/// `enable_response_header_*`: adds the host or node name to every response.
 pub(crate) fn read_names(
     root: &mut Section,
     node: &NodeName,
@@ -101,7 +100,7 @@ fn codes(label: &str) -> Option<RangeInclusive<u16>> {
     Some(with("00")?..=with("99")?)
 }
 
-/// What frames a message, and what clients take for the node's own word.
+/// Headers that frame a message, or that clients trust the server to set.
 fn is_reserved(name: &str) -> bool {
     FRAMING.contains(&name) || name.starts_with("x-vault-") || name.starts_with("x-conclave-")
 }

@@ -66,14 +66,14 @@ fn blocks_in_order(parent: &mut Section, key: &str) -> Result<Vec<(String, Secti
     let mut blocks = Vec::new();
     for outer in parent.sections(key)? {
         let mut labelled = outer.into_labelled()?;
-        labelled.sort_by_key(|(_, section)| section.place("").position());
+        labelled.sort_by_key(|(_, section)| section.location("").position());
         blocks.extend(labelled);
     }
     Ok(blocks)
 }
 
 fn read_request(name: String, section: &mut Section) -> Result<InitialRequest, ConfigError> {
-    let operation = match section.word("operation")?.as_deref() {
+    let operation = match section.keyword("operation")?.as_deref() {
         Some("create" | "update" | "write") => Operation::Write,
         Some("read") => Operation::Read,
         Some("list") => Operation::List,
@@ -93,7 +93,7 @@ fn read_request(name: String, section: &mut Section) -> Result<InitialRequest, C
         operation,
         fields: json!({"path": path, "data": data, "token": token}),
         allow_failure: section.boolean("allow_failure")?.unwrap_or(false),
-        base: section.place("").base().to_owned(),
+        base: section.location("").base().to_owned(),
     })
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn read(
 fn read_indirect(section: &mut Section, key: &str) -> Result<String, ConfigError> {
     let text = section.string(key)?.unwrap_or_default();
     let content = if let Some(path) = text.strip_prefix("file://") {
-        let bytes = std::fs::read(section.place(key).base().join(path));
+        let bytes = std::fs::read(section.location(key).base().join(path));
         let unreadable = |error| section.wrong(key, format!("a readable file ({error})"));
         conclave_system::text::decode(&bytes.map_err(unreadable)?)
     } else if let Some(name) = text.strip_prefix("env://") {

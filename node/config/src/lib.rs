@@ -1,11 +1,11 @@
-//! The node's configuration: Vault's blocks and key names where they mean the same, in HCL 1 or JSON.
+//! The server configuration, in HCL 1 or JSON, with Vault's block and key names.
 //!
 //! Reading yields a [`Config`] whose every field is validated, or an error that names file, line and
 //! column, the key, and what it expects. An unknown key is a line of [`Config::warnings`], except
 //! that in HCL a misspelling of a known key is an error.
 //!
-//! Of several files the later ones count: their scalars and single blocks replace those of earlier
-//! files, while listeners, seals and audit devices add up.
+//! Scalars and single blocks in later files replace earlier ones. Listeners, seals and audit
+//! devices accumulate.
 
 mod advertised;
 mod audit;
@@ -48,17 +48,21 @@ pub use listener::{Listener, ProxyProtocol, UnixSocket};
 pub use logging::{LogFormat, LogLevel};
 pub use overrides::{Overrides, variables};
 pub use seal::{KeyServiceFactory, Seal, SealBlocks};
-pub use source::Place;
+pub use source::Location;
 pub use storage::{RetryJoin, SpaceLimits, Storage, StorageKind};
 pub use timing::RaftTiming;
 
 use section::Section;
 use source::Source;
 
-/// Everything a node is told by its operator.
+// Compatibility with version 0.1.0.
+#[doc(hidden)]
+pub use self::Location as Place;
+
+/// The validated configuration of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// Where clients connect; one at least.
+    /// The API listeners; at least one.
     pub listeners: Vec<Listener>,
     /// Where peers and joining nodes connect.
     pub cluster_address: Address,
@@ -70,16 +74,15 @@ pub struct Config {
     pub outbound_allow: AddressRule,
     /// A file that receives the log in addition to standard error.
     pub log_file: Option<PathBuf>,
-    /// The data directory, the node's name and whom to join.
+    /// The data directory, the node name and the peers to join.
     pub storage: Storage,
-    /// A file with the secret by which nodes of one configuration join each other.
+    /// The file that contains the shared join secret.
     pub join_secret_file: Option<PathBuf>,
-    /// What opens the barrier.
+    /// The seal that protects the root key.
     pub seal: Seal,
-    /// Whether this node's cluster hands the root key to members that ask for it.
+    /// Whether members may obtain the root key from the leader.
     pub peer_unseal: PeerUnseal,
-    /// Whether what suites written for Vault's older defaults need is allowed: anybody may begin and
-    /// cancel key ceremonies.
+    /// Allows unauthenticated clients to start and cancel key ceremonies, as older Vault does.
     pub vault_compat: bool,
     /// Where audit logs are written.
     pub audit: AuditConfig,
@@ -91,27 +94,25 @@ pub struct Config {
     pub api_addr: ApiAddr,
     /// Where peers reach this node.
     pub cluster_addr: Address,
-    /// Shown to people.
+    /// The cluster's display name.
     pub cluster_name: String,
     /// Whether the listeners serve the web console.
     pub ui: bool,
-    /// How much is logged.
+    /// The log level.
     pub log_level: LogLevel,
-    /// How a log line looks.
+    /// The log format.
     pub log_format: LogFormat,
     /// Where to write the process id.
     pub pid_file: Option<PathBuf>,
     /// Heartbeats and elections.
     pub raft: RaftTiming,
-    /// Writes everything peers say to this node and its answers, as it stands inside TLS, to this
-    /// file: for tests.
+    /// For tests: a file that receives this node's peer traffic without TLS.
     pub danger_record_peer_frames: Option<PathBuf>,
-    /// What the operator should know but need not act on: keys that nobody reads, with their
-    /// whole path, and keys without effect.
+    /// Warnings about unknown and ignored keys.
     pub warnings: Vec<String>,
 }
 
-/// Whether and to whom an unsealed leader gives the root key.
+/// The members to which an unsealed leader sends the root key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PeerUnseal {
     /// To members that an operator approved (they joined with a join token).
@@ -121,12 +122,11 @@ pub struct PeerUnseal {
 }
 
 impl Config {
-    /// Reads and validates the files that `paths` name; a directory stands for its `*.hcl` and
-    /// `*.json` files by name. Relative paths in a file count from its directory. Environment
-    /// variables override the files.
+    /// Loads the files in `paths`. A directory expands to its sorted `*.hcl` and `*.json` files.
+    /// Paths in a file are relative to its directory. Environment variables override the files.
     ///
     /// # Errors
-    /// [`ConfigError`], which names place and key.
+    /// [`ConfigError`], which names the location and the key.
     pub fn load(paths: &[PathBuf]) -> Result<Self, ConfigError> {
         Self::load_with(paths, &Overrides::from_environment())
     }
@@ -148,10 +148,10 @@ impl Config {
         Self::read(texts, &names.join(", "), overrides)
     }
 
-    /// Validates `text`, which errors call `configuration`; relative paths in it count from `base`.
+    /// Parses `text`, in which paths are relative to `base`.
     ///
     /// # Errors
-    /// [`ConfigError`], which names place and key.
+    /// [`ConfigError`], which names the location and the key.
     pub fn parse(text: &str, base: &Path) -> Result<Self, ConfigError> {
         let texts = vec![Source::parse("configuration", text, base)?];
         Self::read(texts, "configuration", &Overrides::default())
@@ -163,7 +163,7 @@ impl Config {
         overrides: &Overrides,
     ) -> Result<Self, ConfigError> {
         let mut warnings = Vec::new();
-        let whole = Place::whole(Source::new(name, Path::new(""), true));
+        let whole = Location::whole(Source::new(name, Path::new(""), true));
         let mut root = Section::root(texts, whole);
         root.apply(overrides, "");
         vault::ignore(&mut root, vault::ROOT, &mut warnings);
@@ -269,7 +269,7 @@ fn read_peer_unseal(
 }
 
 fn read_vault_compat(root: &mut Section) -> Result<bool, ConfigError> {
-    match root.word("compat")?.as_deref() {
+    match root.keyword("compat")?.as_deref() {
         None => Ok(false),
         Some("vault") => Ok(true),
         Some(_) => Err(root.wrong("compat", "\"vault\", or remove it")),
@@ -291,14 +291,14 @@ fn read_peer_recording(
 }
 
 fn read_log_level(root: &mut Section) -> Result<LogLevel, ConfigError> {
-    let Some(text) = root.word("log_level")? else { return Ok(LogLevel::default()) };
+    let Some(text) = root.keyword("log_level")? else { return Ok(LogLevel::default()) };
     text.parse().map_err(|()| {
         root.wrong("log_level", "one of \"error\", \"warn\", \"info\", \"debug\", \"trace\"")
     })
 }
 
 fn read_log_format(root: &mut Section) -> Result<LogFormat, ConfigError> {
-    match root.word("log_format")?.as_deref() {
+    match root.keyword("log_format")?.as_deref() {
         None | Some("text" | "standard") => Ok(LogFormat::Text),
         Some("json") => Ok(LogFormat::Json),
         Some(_) => Err(root.wrong("log_format", "\"standard\" or \"json\"")),

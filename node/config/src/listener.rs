@@ -12,7 +12,7 @@ use conclave_tls::{TlsFiles, TlsPolicy, TlsVersion};
 use crate::section::Section;
 use crate::{Address, ConfigError, headers, vault};
 
-/// Where clients connect, and under which limits.
+/// An API listener and its limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listener {
     /// The address for HTTP and gRPC. Clients of a Unix socket appear to come from `127.0.0.1`.
@@ -21,9 +21,9 @@ pub struct Listener {
     pub socket: Option<UnixSocket>,
     /// Whether TLS is disabled.
     pub plain: bool,
-    /// The public certificate and key; without them the node makes its own at start.
+    /// The certificate and key; generated at start-up if absent.
     pub tls_files: Option<TlsFiles>,
-    /// The lowest version that clients may speak.
+    /// The minimum TLS version.
     pub tls_version_min: TlsVersion,
     /// Further restrictions on TLS connections.
     pub tls_policy: TlsPolicy,
@@ -33,19 +33,19 @@ pub struct Listener {
     pub timeouts: HttpTimeouts,
     /// Whether only `sys/metrics` is served.
     pub metrics_only: bool,
-    /// What else is hidden or refused.
+    /// Redacted fields and disabled endpoints.
     pub restrictions: Restrictions,
-    /// Of a request body, in bytes; more is answered with 413.
+    /// The maximum body size. Larger requests get status 413.
     pub request_bytes_max: u64,
-    /// From a request's first byte to its answer.
+    /// The maximum time from a request's first byte to its response.
     pub request_duration_max: Duration,
-    /// How much one JSON body may hold.
+    /// Limits on a JSON body.
     pub json: JsonLimits,
-    /// Who may say in `X-Forwarded-For` where a request comes from; without them nobody.
+    /// The proxies trusted to set `X-Forwarded-For`.
     pub proxies: Option<Proxies>,
     /// The header in which those proxies pass on client certificates.
     pub certificate_header: Option<CertificateHeader>,
-    /// What HTTP answers carry beside their own headers.
+    /// Additional response headers.
     pub headers: ResponseHeaders,
     /// Whether metrics are served without a token.
     pub unauthenticated_metrics_access: bool,
@@ -188,7 +188,7 @@ fn read_proxy_protocol(
     const ADDRESSES: &str = "proxy_protocol_authorized_addrs";
     const BEHAVIOR: &str = "proxy_protocol_behavior";
     let networks = headers::read_networks(section, ADDRESSES)?;
-    match (section.word(BEHAVIOR)?.as_deref(), networks) {
+    match (section.keyword(BEHAVIOR)?.as_deref(), networks) {
         (None, None) => Ok(None),
         (None, Some(_)) => {
             let key = section.key(ADDRESSES);
@@ -267,7 +267,7 @@ fn read_tls_version(
     key: &str,
     warnings: &mut Vec<String>,
 ) -> Result<Option<TlsVersion>, ConfigError> {
-    match section.word(key)?.as_deref() {
+    match section.keyword(key)?.as_deref() {
         None => Ok(None),
         Some("tls10" | "tls11") => {
             let key = section.key(key);
@@ -280,8 +280,8 @@ fn read_tls_version(
     }
 }
 
-/// The names are Vault's but for the last two, which are OpenBao's. 0 means the default, and what is
-/// above the gateway's fixed bounds means those.
+/// The last two keys are OpenBao's, the others Vault's. 0 selects the default, and values are
+/// capped at the gateway's fixed limits.
 fn read_json_limits(section: &mut Section) -> Result<JsonLimits, ConfigError> {
     let mut limits = JsonLimits::default();
     for (key, limit) in [
@@ -334,6 +334,6 @@ pub(crate) const NO_NEXT_PORT: &str = "a port below 65535, or set `cluster_addre
 /// A request of one value must fit.
 const REQUEST_BYTES_MIN: u64 = 64 * 1024;
 const REQUEST_BYTES_MAX: u64 = 1 << 30;
-/// As clients of this API expect it.
+/// Vault's default.
 const REQUEST_BYTES_DEFAULT: u64 = 32 << 20;
 const REQUEST_DURATION_DEFAULT: Duration = Duration::from_secs(90);

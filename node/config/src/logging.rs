@@ -2,17 +2,17 @@
 
 use std::str::FromStr;
 
-/// How much is logged.
+/// The verbosity of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum LogLevel {
-    /// What stops the node or loses something.
+    /// Failures that stop the node or lose data.
     Error,
-    /// What a person should look at.
+    /// Conditions that need an operator's attention.
     Warn,
-    /// What happened, at the rate of operations, not of requests.
+    /// Operational events, but not individual requests.
     #[default]
     Info,
-    /// Each step of the rare paths.
+    /// The steps of infrequent operations.
     Debug,
     /// Everything.
     Trace,
@@ -46,10 +46,10 @@ impl FromStr for LogLevel {
     }
 }
 
-/// How a log line looks.
+/// The format of a log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LogFormat {
-    /// For people.
+    /// Plain text.
     #[default]
     Text,
     /// One JSON object a line.

@@ -12,16 +12,16 @@ use serde_json::{Value, json};
 
 use crate::section::Section;
 use crate::source::Source;
-use crate::{ConfigError, Overrides, Place, key_service};
+use crate::{ConfigError, Location, Overrides, key_service};
 
-/// What opens the barrier.
+/// The seal that protects the root key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Seal {
-    /// Key shares, given by people.
+    /// Key shares that operators enter.
     Shamir,
-    /// A key in a file: the node opens by itself.
+    /// Auto-unseal with a key in a file.
     StaticFile(PathBuf),
-    /// A key in an environment variable: the node opens by itself.
+    /// Auto-unseal with a key in an environment variable.
     StaticEnv(String),
     /// `current_key`, and during a rotation `previous_key`: the node unseals itself.
     StaticKeys {
@@ -161,7 +161,7 @@ pub(crate) fn read(
     let mut sections = root.labelled("seal")?;
     let named = overrides.below("environment.").filter(|(key, ..)| *key == "seal_type").last();
     if let Some((_, label, variable)) = named.filter(|_| sections.is_empty()) {
-        let place = Place::whole(Source::new(variable, Path::new(""), true));
+        let place = Location::whole(Source::new(variable, Path::new(""), true));
         sections.push((label.to_ascii_lowercase(), Section::empty(format!("seal.{label}"), place)));
     }
     if sections.len() > BLOCKS_MAX {
@@ -207,7 +207,7 @@ fn read_mode(
     has_shamir: bool,
 ) -> Result<SealMode, ConfigError> {
     let multiseal = root.boolean("enable_multiseal")?.unwrap_or(false);
-    match root.word("seal_mode")?.as_deref() {
+    match root.keyword("seal_mode")?.as_deref() {
         None if enabled > 1 && !multiseal => Err(root.missing(
             "seal_mode",
             "\"any\" or \"all\" to use several seals, or set `disabled = true` in the old seal",
@@ -259,7 +259,7 @@ fn read_key(
     let text = variable.filter(|text| !text.is_empty()).or(configured);
     Ok(text.map(|text| {
         if let Some(path) = text.strip_prefix("file://") {
-            KeySource::File(section.place(key).base().join(path))
+            KeySource::File(section.location(key).base().join(path))
         } else if let Some(name) = text.strip_prefix("env://") {
             KeySource::Env(name.to_owned())
         } else {

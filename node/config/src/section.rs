@@ -1,4 +1,4 @@
-//! One block of the configuration: each key is taken once, and what nobody took is not known.
+//! Typed access to a configuration block. Keys that are never read are reported as unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -9,31 +9,29 @@ use conclave_hcl::{Body, Item, Value};
 use conclave_system::text::parse_boolean;
 
 use crate::source::Source;
-use crate::{ConfigError, Overrides, Place, template};
+use crate::{ConfigError, Location, Overrides, template};
 
-/// A block of the configuration, or all of its files together. Which keys it knows is what its
-/// reader asked for.
+/// A block, or the top level of all files.
 pub(crate) struct Section {
     at: String,
-    start: Place,
-    values: BTreeMap<String, Vec<Given>>,
-    /// Where each key stands, also once it was taken.
-    places: BTreeMap<String, Place>,
+    start: Location,
+    values: BTreeMap<String, Vec<Occurrence>>,
+    /// The location of each key, kept after it is read.
+    locations: BTreeMap<String, Location>,
     known: BTreeSet<String>,
 }
 
-/// A value and where its key stands. A key that is given twice has two.
-struct Given {
+/// One occurrence of a key.
+struct Occurrence {
     value: Value,
-    place: Place,
+    place: Location,
     /// Orders the values of one key across files.
     file_number: usize,
 }
 
 impl Section {
-    /// All texts as one block: scalars and single blocks of a later one replace those of earlier
-    /// ones, blocks that may be repeated add up.
-    pub(crate) fn root(texts: Vec<(Arc<Source>, Body)>, start: Place) -> Self {
+    /// Merges all files. Later scalars and single blocks win; repeatable blocks accumulate.
+    pub(crate) fn root(texts: Vec<(Arc<Source>, Body)>, start: Location) -> Self {
         let mut root = Self::empty(String::new(), start);
         for (file_number, (source, body)) in texts.into_iter().enumerate() {
             root.add(&source, body, file_number);
@@ -41,9 +39,9 @@ impl Section {
         root
     }
 
-    pub(crate) fn empty(at: String, start: Place) -> Self {
-        let (values, places, known) = Default::default();
-        Self { at, start, values, places, known }
+    pub(crate) fn empty(at: String, start: Location) -> Self {
+        let (values, locations, known) = Default::default();
+        Self { at, start, values, locations, known }
     }
 
     /// `a "b" { … }` counts as `a { b { … } }`.
@@ -57,9 +55,13 @@ impl Section {
                     Value::Object(Body { items: vec![Item { keys: inner, value, position }] })
                 }
             };
-            let place = Place::new(source, position);
-            self.places.insert(first.text.clone(), place.clone());
-            self.values.entry(first.text).or_default().push(Given { value, place, file_number });
+            let place = Location::new(source, position);
+            self.locations.insert(first.text.clone(), place.clone());
+            self.values.entry(first.text).or_default().push(Occurrence {
+                value,
+                place,
+                file_number,
+            });
         }
     }
 
@@ -68,11 +70,11 @@ impl Section {
     pub(crate) fn apply(&mut self, overrides: &Overrides, prefix: &str) {
         for (key, value, origin) in overrides.below(prefix) {
             self.take_all(key);
-            let place = Place::whole(Source::new(origin, Path::new(""), true));
-            self.places.insert(key.to_owned(), place.clone());
+            let place = Location::whole(Source::new(origin, Path::new(""), true));
+            self.locations.insert(key.to_owned(), place.clone());
             let value = Value::String(value.to_owned());
             self.values
-                .insert(key.to_owned(), vec![Given { value, place, file_number: usize::MAX }]);
+                .insert(key.to_owned(), vec![Occurrence { value, place, file_number: usize::MAX }]);
         }
     }
 
@@ -80,12 +82,12 @@ impl Section {
     pub(crate) fn adopt(&mut self, key: &str, other: &mut Self, other_key: &str) {
         let given = other.take_all(other_key);
         if !given.is_empty() && !self.has_any(&[key]) {
-            self.places.insert(key.to_owned(), other.place(other_key));
+            self.locations.insert(key.to_owned(), other.location(other_key));
             self.values.insert(key.to_owned(), given);
         }
     }
 
-    /// The whole dotted path of `key`; of the section itself for an empty one.
+    /// The dotted path of `key`, or of the section if `key` is empty.
     pub(crate) fn key(&self, key: &str) -> String {
         match (self.at.is_empty(), key.is_empty()) {
             (true, _) => key.to_owned(),
@@ -94,20 +96,25 @@ impl Section {
         }
     }
 
-    /// Where `key` stands; where the section begins for one that is not there.
-    pub(crate) fn place(&self, key: &str) -> Place {
-        self.places.get(key).unwrap_or(&self.start).clone()
+    /// The location of `key`, or of the section if it is absent.
+    pub(crate) fn location(&self, key: &str) -> Location {
+        self.locations.get(key).unwrap_or(&self.start).clone()
     }
 
     pub(crate) fn wrong(&self, key: &str, expected: impl Into<String>) -> ConfigError {
-        ConfigError::Wrong { place: self.place(key), key: self.key(key), expected: expected.into() }
+        ConfigError::Wrong {
+            place: self.location(key),
+            key: self.key(key),
+            expected: expected.into(),
+        }
     }
 
-    /// A key that must be there is not, or is there with a slip of the pen.
+    /// The error for a required key that is absent or misspelled.
     pub(crate) fn missing(&self, key: &str, expected: &'static str) -> ConfigError {
-        let is_slip =
-            |other: &str, given: &Given| given.place.is_strict() && nearest(other, [key]).is_some();
-        match self.left_over().find(|(other, given)| is_slip(other, given)) {
+        let is_slip = |other: &str, given: &Occurrence| {
+            given.place.is_strict() && nearest(other, [key]).is_some()
+        };
+        match self.unread().find(|(other, given)| is_slip(other, given)) {
             Some((other, given)) => ConfigError::Unknown {
                 place: given.place.clone(),
                 key: self.key(other),
@@ -120,11 +127,11 @@ impl Section {
     }
 
     pub(crate) fn unsupported(&self, key: &str, reason: &'static str) -> ConfigError {
-        ConfigError::Unsupported { place: self.place(key), key: self.key(key), reason }
+        ConfigError::Unsupported { place: self.location(key), key: self.key(key), reason }
     }
 
-    /// Everything that is given for `key`.
-    fn take_all(&mut self, key: &str) -> Vec<Given> {
+    /// Removes all occurrences of `key`.
+    fn take_all(&mut self, key: &str) -> Vec<Occurrence> {
         self.recognize(key);
         self.values.remove(key).unwrap_or_default()
     }
@@ -144,15 +151,15 @@ impl Section {
             let all = self.values.entry(key.to_owned()).or_default();
             all.extend(given);
             all.sort_by_key(|given| given.file_number);
-            self.places.extend(all.last().map(|last| (key.to_owned(), last.place.clone())));
+            self.locations.extend(all.last().map(|last| (key.to_owned(), last.place.clone())));
         }
     }
 
-    /// The one value of `key`. An empty string, and so JSON's `null`, is as good as absent.
+    /// Removes the single value of `key`. An empty string or `null` counts as absent.
     pub(crate) fn take(&mut self, key: &str) -> Result<Option<Value>, ConfigError> {
         let mut given = self.take_all(key);
         let Some(last) = given.pop() else { return Ok(None) };
-        if let Some(first) = given.iter().find(|first| first.place.is_beside(&last.place))
+        if let Some(first) = given.iter().find(|first| first.place.is_in_same_file(&last.place))
             && last.place.is_strict()
         {
             return Err(ConfigError::Twice {
@@ -173,8 +180,8 @@ impl Section {
         }
     }
 
-    /// One of a fixed set of words, in lower case.
-    pub(crate) fn word(&mut self, key: &str) -> Result<Option<String>, ConfigError> {
+    /// A keyword, in lower case.
+    pub(crate) fn keyword(&mut self, key: &str) -> Result<Option<String>, ConfigError> {
         Ok(self.string(key)?.map(|text| text.trim().to_ascii_lowercase()))
     }
 
@@ -198,7 +205,7 @@ impl Section {
     /// if the file is not next to the configuration.
     pub(crate) fn input_file(&mut self, key: &str) -> Result<Option<PathBuf>, ConfigError> {
         let Some(text) = self.string(key)? else { return Ok(None) };
-        let (path, relative) = (self.place(key).base().join(&text), PathBuf::from(text));
+        let (path, relative) = (self.location(key).base().join(&text), PathBuf::from(text));
         Ok(Some(if !path.exists() && relative.is_file() { relative } else { path }))
     }
 
@@ -230,15 +237,15 @@ impl Section {
         texts.collect::<Option<_>>().ok_or_else(|| self.wrong(key, "a list of strings"))
     }
 
-    /// The keys that nobody took yet.
+    /// The unread keys.
     pub(crate) fn keys(&self) -> Vec<String> {
         self.values.keys().cloned().collect()
     }
 
-    /// A path; a relative one counts from the directory of its file.
+    /// A path, resolved against the directory of its file.
     pub(crate) fn path(&mut self, key: &str) -> Result<Option<PathBuf>, ConfigError> {
         let text = self.string(key)?;
-        Ok(text.map(|text| self.place(key).base().join(text)))
+        Ok(text.map(|text| self.location(key).base().join(text)))
     }
 
     /// A boolean, in quotes or not.
@@ -250,7 +257,7 @@ impl Section {
         }
     }
 
-    /// A whole number in `range`, in quotes or not.
+    /// An integer in `range`, quoted or not.
     pub(crate) fn integer(
         &mut self,
         key: &str,
@@ -284,7 +291,7 @@ impl Section {
         }
     }
 
-    /// A block that is there at most once; of a later text it replaces that of an earlier one.
+    /// A single block. A later file's block replaces an earlier one.
     pub(crate) fn section(&mut self, key: &str) -> Result<Option<Self>, ConfigError> {
         self.keep_latest(key);
         let mut found = self.sections(key)?;
@@ -294,12 +301,12 @@ impl Section {
         }
     }
 
-    /// Forgets what earlier texts than the last one say of `key`.
+    /// Keeps only the occurrences of `key` in the last file that has it.
     pub(crate) fn keep_latest(&mut self, key: &str) {
         self.recognize(key);
         let Some(given) = self.values.get_mut(key) else { return };
         let Some(last) = given.last().map(|last| last.place.clone()) else { return };
-        given.retain(|one| one.place.is_beside(&last));
+        given.retain(|one| one.place.is_in_same_file(&last));
     }
 
     /// Any number of blocks, or a list of them.
@@ -308,7 +315,7 @@ impl Section {
         self.objects(key, given)
     }
 
-    /// A block whose keys somebody else knows. A number is its text, so that octal digits stay.
+    /// A block with arbitrary keys. Numbers become strings, which preserves octal digits.
     pub(crate) fn values(
         &mut self,
         key: &str,
@@ -350,14 +357,14 @@ impl Section {
     }
 
     /// Each of `given` is an object or a list of objects.
-    fn objects(&self, key: &str, given: Vec<Given>) -> Result<Vec<Self>, ConfigError> {
+    fn objects(&self, key: &str, given: Vec<Occurrence>) -> Result<Vec<Self>, ConfigError> {
         let mut bodies = Vec::new();
-        for Given { value, place, .. } in given {
+        for Occurrence { value, place, .. } in given {
             match value {
                 Value::Object(body) => bodies.push((body, place)),
                 Value::List(elements) => {
                     for element in elements {
-                        let place = Place::new(place.source(), element.position);
+                        let place = Location::new(place.source(), element.position);
                         let Value::Object(body) = element.value else {
                             return Err(self.wrong(key, OBJECTS));
                         };
@@ -380,11 +387,10 @@ impl Section {
         Ok(sections.collect())
     }
 
-    /// Accepts a key that has no effect here. Where it asks for something, and `why` says why that
-    /// matters, the operator is told.
+    /// Accepts a key that has no effect. With `why`, warns if it is enabled.
     pub(crate) fn ignore(&mut self, key: &str, why: Option<&str>, warnings: &mut Vec<String>) {
         let given = self.take_all(key);
-        let asks = |given: &Given| {
+        let asks = |given: &Occurrence| {
             given.value.as_str() != Some("") && as_boolean(&given.value) != Some(false)
         };
         if let (Some(why), true) = (why, given.iter().any(asks)) {
@@ -392,8 +398,8 @@ impl Section {
         }
     }
 
-    /// What nobody took, in the order of the text.
-    fn left_over(&self) -> impl Iterator<Item = (&str, &Given)> {
+    /// The unread keys, in source order.
+    fn unread(&self) -> impl Iterator<Item = (&str, &Occurrence)> {
         let mut left: Vec<_> = self
             .values
             .iter()
@@ -406,7 +412,7 @@ impl Section {
     /// Warns about each unknown key. In HCL, a misspelling of a known key is an error instead,
     /// because the setting that was meant may be a protection.
     pub(crate) fn finish(self, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
-        for (key, given) in self.left_over() {
+        for (key, given) in self.unread() {
             let nearest = nearest(key, self.known.iter().map(String::as_str));
             let key = self.key(key);
             if given.place.is_strict() && nearest.is_some() {

@@ -1,4 +1,4 @@
-//! Which texts a configuration is made of, and places in them.
+//! Configuration files and locations in them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,12 +9,12 @@ use conclave_hcl::{Body, Position};
 
 use crate::ConfigError;
 
-/// One text of the configuration.
+/// One configuration file.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Source {
-    /// How errors call it: its path.
+    /// The name used in errors.
     name: String,
-    /// Relative paths in it count from here.
+    /// The base of relative paths.
     base: PathBuf,
     /// Whether a misspelled or repeated key is an error. JSON is usually generated, often for
     /// several versions, so there it is a warning.
@@ -22,7 +22,6 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// A text of its own.
     pub(crate) fn new(name: &str, base: &Path, strict: bool) -> Arc<Self> {
         Arc::new(Self { name: name.to_owned(), base: base.to_owned(), strict })
     }
@@ -36,26 +35,26 @@ impl Source {
         let is_json = text.trim_start_matches(['\u{feff}', ' ', '\t', '\r', '\n']).starts_with('{');
         let source = Self::new(name, base, !is_json);
         let body = conclave_hcl::parse(text).map_err(|error| ConfigError::Syntax {
-            place: Place::new(&source, error.position),
+            place: Location::new(&source, error.position),
             message: error.message,
         })?;
         Ok((source, body))
     }
 }
 
-/// Where something of the configuration stands: `conclave.hcl:3:5`, or the file alone.
+/// A location in the configuration: `conclave.hcl:3:5`, or only the file.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct Location {
     source: Arc<Source>,
     position: Option<Position>,
 }
 
-impl Place {
+impl Location {
     pub(crate) fn new(source: &Arc<Source>, position: Position) -> Self {
         Self { source: Arc::clone(source), position: Some(position) }
     }
 
-    /// The whole of a text.
+    /// A location without line and column.
     pub(crate) fn whole(source: Arc<Source>) -> Self {
         Self { source, position: None }
     }
@@ -64,7 +63,7 @@ impl Place {
         &self.source
     }
 
-    /// From where relative paths there count.
+    /// The base of relative paths.
     pub(crate) fn base(&self) -> &Path {
         &self.source.base
     }
@@ -74,8 +73,8 @@ impl Place {
         self.source.strict
     }
 
-    /// Whether both stand in the same text.
-    pub(crate) fn is_beside(&self, other: &Self) -> bool {
+    /// Whether both are in the same file.
+    pub(crate) fn is_in_same_file(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.source, &other.source)
     }
 
@@ -85,7 +84,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.position {
             Some(position) => write!(f, "{}:{position}", self.source.name),
@@ -94,14 +93,13 @@ impl fmt::Display for Place {
     }
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-/// The files that `paths` name, in the order in which they count: a directory stands for its
-/// `*.hcl` and `*.json` files by name.
+/// Expands each directory to its sorted `*.hcl` and `*.json` files.
 pub(crate) fn files_of(paths: &[PathBuf]) -> Result<Vec<PathBuf>, ConfigError> {
     let mut files = Vec::new();
     for path in paths {
@@ -129,7 +127,7 @@ pub(crate) fn files_of(paths: &[PathBuf]) -> Result<Vec<PathBuf>, ConfigError> {
     }
 }
 
-/// What editors leave behind is no configuration.
+/// Skips editors' temporary files.
 fn files_in(directory: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     let unreadable = |source| ConfigError::Read { path: directory.to_owned(), source };
     let mut files = Vec::new();

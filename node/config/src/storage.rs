@@ -7,30 +7,30 @@ use conclave_store::state::EngineKind;
 use crate::section::Section;
 use crate::{Address, ApiAddr, ConfigError, NodeName, Overrides, vault};
 
-/// Where a node keeps its data and whom it belongs to.
+/// The `storage` block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Storage {
     /// The label of the block.
     pub kind: StorageKind,
     /// The data directory; empty for [`StorageKind::InMemory`] until the server creates one.
     pub path: PathBuf,
-    /// `node_id` in the file: its name, a string. The Raft id is allocated through the log.
+    /// The `node_id` key. The numeric Raft ID is allocated through the log.
     pub node_name: NodeName,
-    /// Whom to ask, in turn, until one lets this node join.
+    /// The peers to try, in order, until one admits this node.
     pub retry_join: Vec<RetryJoin>,
-    /// Whether it stays a learner when it joins by itself.
+    /// Whether `retry_join` joins as a non-voter.
     pub join_as_non_voter: bool,
     /// Build a snapshot after this many entries.
     pub snapshot_entries: u64,
     /// Keep this many entries behind a snapshot for slow followers.
     pub keep_entries: u64,
-    /// When the disk counts as full; read again at `SIGHUP`.
+    /// Disk limits, reloaded on `SIGHUP`.
     pub space: SpaceLimits,
-    /// What keeps the state machine on disk.
+    /// The storage engine of the state machine.
     pub state_engine: EngineKind,
-    /// How much of it that may keep in memory.
+    /// The size of that engine's cache.
     pub state_cache_bytes: u64,
-    /// How much of the state is read again each second in search of damage; 0 for nothing.
+    /// The rate of the corruption scrub; 0 disables it.
     pub scrub_bytes_per_s: u64,
 }
 
@@ -62,7 +62,7 @@ impl StorageKind {
 pub struct SpaceLimits {
     /// With less than this left, or than a tenth of the file system, the node takes no writes.
     pub reserve_bytes: u64,
-    /// The most that the data directory may take; none for what the file system has.
+    /// The size limit of the data directory, if any.
     pub data_bytes_max: Option<u64>,
 }
 
@@ -71,7 +71,7 @@ pub struct SpaceLimits {
 pub struct RetryJoin {
     /// Its peer listener.
     pub leader_cluster_addr: Address,
-    /// Its public listener, where the file named it.
+    /// Its API listener, if configured.
     pub leader_api_addr: Option<ApiAddr>,
 }
 
@@ -169,7 +169,7 @@ fn read_name(section: &mut Section) -> Result<NodeName, ConfigError> {
 }
 
 fn read_state_engine(section: &mut Section) -> Result<EngineKind, ConfigError> {
-    match section.word("state_engine")?.as_deref() {
+    match section.keyword("state_engine")?.as_deref() {
         None => Ok(EngineKind::default()),
         Some("redb") => Ok(EngineKind::Redb),
         Some("sled") => Ok(EngineKind::Sled),
@@ -242,7 +242,7 @@ const BYTES_MAX: u64 = 1 << 60;
 const RESERVE_BYTES_DEFAULT: u64 = 128 << 20;
 /// Room for a log segment, a snapshot and the state of a small cluster.
 const DATA_BYTES_MIN: u64 = 1 << 20;
-/// Some 25,000 secrets. What is not there the operating system often has at hand.
+/// Holds about 25,000 secrets. The page cache often has the rest.
 const STATE_CACHE_MIB_DEFAULT: u64 = 16;
 const STATE_CACHE_MIB_MAX: u64 = 1 << 20;
 /// 84 GiB a day.

@@ -127,14 +127,14 @@ fn split(action: &str) -> Result<Vec<Vec<&str>>, &'static str> {
                 after
             }
             '"' | '`' => {
-                let (word, after) = after.split_once(first).ok_or("a quote is not closed")?;
-                words.push(word);
+                let (keyword, after) = after.split_once(first).ok_or("a quote is not closed")?;
+                words.push(keyword);
                 after
             }
             _ => {
                 let end = rest.find(|c: char| c.is_whitespace() || c == '|');
-                let (word, after) = rest.split_at(end.unwrap_or(rest.len()));
-                words.push(word);
+                let (keyword, after) = rest.split_at(end.unwrap_or(rest.len()));
+                words.push(keyword);
                 after
             }
         }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use crate::ConfigError;
 use crate::section::Section;
 
-/// Raft's times. An election begins after a random time between the two bounds without a leader.
+/// Raft timeouts. The election timeout is random between its two bounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftTiming {
-    /// Between heartbeats.
+    /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// The earliest election.
+    /// The minimum election timeout.
     pub election_timeout_min: Duration,
-    /// The latest election.
+    /// The maximum election timeout.
     pub election_timeout_max: Duration,
     /// How long a read may wait for others to share its round.
     pub read_linger: Duration,

@@ -1,4 +1,4 @@
-//! Who may say what on the peer port.
+//! Authorization of messages on the peer port.
 
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
@@ -11,33 +11,33 @@ use tonic::Status;
 use crate::PeerDirectory;
 use crate::proof::{EXPORTER_BYTES, EXPORTER_LABEL};
 
-/// What is known of a connection, the same for all its requests.
+/// The authenticated properties of a connection.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    /// The key that the caller proved to hold.
+    /// The pin of the client's key.
     pub(crate) pin: SpkiPin,
-    /// Names this TLS session; the same bytes at the other end.
+    /// The TLS exporter value, which identifies the session at both ends.
     pub(crate) exporter: [u8; EXPORTER_BYTES],
     /// For the log.
     pub(crate) remote: SocketAddr,
     certificate: Arc<CertificateDer<'static>>,
-    /// Whether the challenge of this session was answered by the seal: it is good for one answer.
+    /// Whether the session's single-use seal challenge has been used.
     pub(crate) seal_answered: Arc<AtomicBool>,
-    /// The node id that the cluster's authority signed this certificate for, once looked at.
+    /// The cached node ID from the client's certificate.
     signed_for: Arc<OnceLock<Option<u64>>>,
 }
 
 /// A kind of message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Also from an id this node has not heard of yet: it may lag behind the membership. Whom an old
-    /// cluster admitted after a recovery, `conclave_raft` refuses.
+    /// Also allowed from unknown IDs, because the local membership may lag. `conclave_raft` rejects
+    /// nodes that the old cluster admitted after a recovery.
     Raft,
-    /// From members that this node knows, only.
+    /// Allowed only from known members.
     Member,
-    /// From every node that the cluster ever let in, so that one that was removed is told. Not under the
-    /// id of another member, see [`Access::is_namesake`].
-    Greeting,
+    /// Allowed from any node ever admitted, so that it can learn of its removal, unless
+    /// [`Access::has_conflicting_id`].
+    Handshake,
 }
 
 impl Caller {
@@ -63,7 +63,7 @@ impl Caller {
     }
 }
 
-/// Decides who may speak, from what this node knows.
+/// Authorizes callers against the local membership.
 pub(crate) struct Access {
     directory: Arc<dyn PeerDirectory>,
     identity: Arc<NodeIdentity>,
@@ -74,16 +74,16 @@ impl Access {
         Self { directory, identity }
     }
 
-    /// Whether the connection is neither a member's nor that of a node the cluster let in once.
-    pub(crate) fn is_stranger(&self, caller: &Caller) -> bool {
+    /// Whether the caller is neither a current nor a former member.
+    pub(crate) fn is_non_member(&self, caller: &Caller) -> bool {
         let let_in = |node_id| !self.directory.is_removed(node_id);
         self.directory.member_by_pin(&caller.pin).is_none()
             && !self.signed_for(caller).is_some_and(let_in)
     }
 
-    /// Lets the message pass if its sender, `from`, is the one who holds the connection's key.
+    /// Checks that the connection's key belongs to the sender `from`.
     pub(crate) fn check(&self, caller: &Caller, from: u64, kind: Kind) -> Result<(), Status> {
-        if self.may_speak(caller, from, kind) {
+        if self.may_send(caller, from, kind) {
             return Ok(());
         }
         metrics::counter!("conclave_peer_refused_total").increment(1);
@@ -91,33 +91,33 @@ impl Access {
         Err(Status::permission_denied(NOT_A_MEMBER))
     }
 
-    /// Whether the caller was let in under the id that another member has here. A cluster gives an id to one
-    /// key only, but after a recovery the old one goes on to give out ids as well.
-    pub(crate) fn is_namesake(&self, caller: &Caller, from: u64) -> bool {
+    /// Whether the caller's ID belongs to another member. After a recovery, the old and the new
+    /// cluster can allocate the same ID.
+    pub(crate) fn has_conflicting_id(&self, caller: &Caller, from: u64) -> bool {
         self.directory.is_member(from)
             && self.directory.member_by_pin(&caller.pin) != Some(from)
             && self.signed_for(caller) == Some(from)
     }
 
-    /// A key that this node knows under one id may have been let in again under another since.
-    fn may_speak(&self, caller: &Caller, from: u64, kind: Kind) -> bool {
+    /// A known key may have rejoined under a new ID.
+    fn may_send(&self, caller: &Caller, from: u64, kind: Kind) -> bool {
         if self.directory.member_by_pin(&caller.pin) == Some(from) {
             return true;
         }
         let let_in = || !self.directory.is_member(from) && self.signed_for(caller) == Some(from);
         match kind {
             Kind::Member => false,
-            Kind::Greeting => let_in(),
+            Kind::Handshake => let_in(),
             Kind::Raft => !self.directory.is_removed(from) && let_in(),
         }
     }
 
-    /// Verified once for each connection, not for each message: it is a signature check.
+    /// Cached per connection, because it verifies a signature.
     fn signed_for(&self, caller: &Caller) -> Option<u64> {
         if let Some(known) = caller.signed_for.get() {
             return *known;
         }
-        // Without an authority there is nothing to remember yet.
+        // Cache nothing until the CA is known.
         self.identity.authority()?;
         *caller.signed_for.get_or_init(|| self.identity.fellow(&caller.certificate))
     }

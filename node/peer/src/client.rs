@@ -1,8 +1,7 @@
-//! The calling side: typed messages to peers over gRPC.
+//! The gRPC client for peers.
 //!
-//! Each peer has four HTTP/2 connections, opened when first used: replication; votes, heartbeats
-//! and other small questions; snapshots; and clients' requests on their way to the leader. A full
-//! pipe on one of them never delays a heartbeat on another.
+//! Each peer has four lazy HTTP/2 connections: replication, control messages, snapshots and
+//! forwarded requests. Bulk traffic therefore never delays a heartbeat.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +24,7 @@ use tonic::{Code, Response, Status, Streaming};
 use crate::MESSAGE_BYTES_MAX;
 use crate::connect::lazy_channel;
 use crate::failure::{Failure, ForwardError};
-use crate::line::{Line, ReplyStream};
+use crate::reused_stream::{ReplyStream, ReusedStream};
 
 /// [`PeerTransport`] over tonic, and the calls to peers that are not Raft's.
 pub struct TonicTransport {
@@ -36,7 +35,7 @@ pub struct TonicTransport {
     announced: Mutex<BTreeMap<u64, String>>,
 }
 
-/// A peer's connections, good for this address and key only.
+/// A peer's connections, valid for one address and key.
 struct Peer {
     address: String,
     pin: SpkiPin,
@@ -49,9 +48,9 @@ struct Channels {
     snapshot: Channel,
     forward: Channel,
     /// On the control connection.
-    heartbeats: Line<v1::AppendRequest, v1::AppendReply>,
-    /// There, too.
-    read_points: Line<v1::ReadIndexRequest, v1::ReadIndexReply>,
+    heartbeats: ReusedStream<v1::AppendRequest, v1::AppendReply>,
+    /// On the control connection.
+    read_points: ReusedStream<v1::ReadIndexRequest, v1::ReadIndexReply>,
 }
 
 impl TonicTransport {
@@ -61,8 +60,7 @@ impl TonicTransport {
         Arc::new(Self { identity, ports, peers: Mutex::default(), announced: Mutex::default() })
     }
 
-    /// Hands a client's request to `target`. It is sent once: [`ForwardError::Lost`] leaves open
-    /// whether it was executed.
+    /// Forwards a request at most once. After [`ForwardError::Lost`] its outcome is unknown.
     pub fn forward(
         &self,
         target: &Target,
@@ -79,8 +77,7 @@ impl TonicTransport {
         async move { answer.await.map_err(|failure| failure.into_forward_error(node_id)) }.boxed()
     }
 
-    /// Hands a client's restore to `target`: its request, then the backup's bytes, for as long as
-    /// they keep coming. It is sent once.
+    /// Forwards a restore request and streams its backup, at most once.
     pub fn restore(
         &self,
         target: &Target,
@@ -106,7 +103,7 @@ impl TonicTransport {
         target: &Target,
         request: v1::PeerUnsealRequest,
     ) -> BoxFuture<'static, Result<v1::PeerUnsealReply, PeerError>> {
-        self.ask(
+        self.request(
             target,
             UNSEAL_LIMIT,
             |channels| &channels.forward,
@@ -120,7 +117,7 @@ impl TonicTransport {
         target: &Target,
         request: v1::AnnounceRequest,
     ) -> BoxFuture<'static, Result<v1::AnnounceReply, PeerError>> {
-        self.ask(
+        self.request(
             target,
             CONTROL_LIMIT,
             |channels| &channels.control,
@@ -128,8 +125,7 @@ impl TonicTransport {
         )
     }
 
-    /// The same over a connection of its own to `address`. It is sent only if the member's key
-    /// answers there.
+    /// Announces over a new connection to `address`, if the member's key is presented there.
     pub async fn announce_at(&self, target: &Target, address: &str, request: v1::AnnounceRequest) {
         let Some(pin) = SpkiPin::from_bytes(&target.member.spki_pin) else { return };
         let mut client = client(lazy_channel(&self.identity, address, Expect::Pin(pin)));
@@ -153,7 +149,7 @@ impl TonicTransport {
     }
 
     /// As [`Self::call`], with the failure as Raft sees it.
-    fn ask<Reply, Call, Answer>(
+    fn request<Reply, Call, Outcome>(
         &self,
         target: &Target,
         limit: Duration,
@@ -162,8 +158,8 @@ impl TonicTransport {
     ) -> BoxFuture<'static, Result<Reply, PeerError>>
     where
         Reply: Send + 'static,
-        Call: FnOnce(PeerClient<Channel>) -> Answer + Send + 'static,
-        Answer: Future<Output = Result<Response<Reply>, Status>> + Send + 'static,
+        Call: FnOnce(PeerClient<Channel>) -> Outcome + Send + 'static,
+        Outcome: Future<Output = Result<Response<Reply>, Status>> + Send + 'static,
     {
         let node_id = target.node_id;
         let answer = self.call(target, limit, pick, call);
@@ -171,7 +167,7 @@ impl TonicTransport {
     }
 
     /// One request, one reply, within `limit`.
-    fn call<Reply, Call, Answer>(
+    fn call<Reply, Call, Outcome>(
         &self,
         target: &Target,
         limit: Duration,
@@ -180,8 +176,8 @@ impl TonicTransport {
     ) -> BoxFuture<'static, Result<Reply, Failure>>
     where
         Reply: Send + 'static,
-        Call: FnOnce(PeerClient<Channel>) -> Answer + Send + 'static,
-        Answer: Future<Output = Result<Response<Reply>, Status>> + Send + 'static,
+        Call: FnOnce(PeerClient<Channel>) -> Outcome + Send + 'static,
+        Outcome: Future<Output = Result<Response<Reply>, Status>> + Send + 'static,
     {
         let Some(channels) = self.channels(target) else {
             return std::future::ready(Err(Failure::NoPin)).boxed();
@@ -191,7 +187,7 @@ impl TonicTransport {
         async move {
             match ports.within(limit, answer).await {
                 Ok(answer) => answer.map(Response::into_inner).map_err(Failure::Status),
-                Err(_) => Err(Failure::Overdue),
+                Err(_) => Err(Failure::TimedOut),
             }
         }
         .boxed()
@@ -224,8 +220,8 @@ impl Channels {
             control: channel(),
             snapshot: channel(),
             forward: channel(),
-            heartbeats: Line::default(),
-            read_points: Line::default(),
+            heartbeats: ReusedStream::default(),
+            read_points: ReusedStream::default(),
         }
     }
 
@@ -240,7 +236,7 @@ impl Channels {
             async move {
                 match client.read_indexes(requests).await {
                     Ok(replies) => Ok(replies.into_inner().map_err(failed).boxed()),
-                    // A peer of an earlier version takes a call for each.
+                    // Older peers support only unary calls.
                     Err(status) if status.code() == Code::Unimplemented => {
                         let reply = client.read_index(request).await.map_err(failed)?;
                         Ok(stream::iter([Ok(reply.into_inner())]).boxed())
@@ -250,7 +246,7 @@ impl Channels {
             }
             .boxed()
         };
-        let reply = self.read_points.ask(request, open).await?;
+        let reply = self.read_points.request(request, open).await?;
         reply.ok_or_else(|| failed(Status::aborted("the stream ended without a response")))
     }
 }
@@ -261,7 +257,7 @@ impl PeerTransport for TonicTransport {
         target: &Target,
         request: v1::GreetRequest,
     ) -> BoxFuture<'static, Result<v1::GreetReply, PeerError>> {
-        self.ask(
+        self.request(
             target,
             CONTROL_LIMIT,
             |channels| &channels.control,
@@ -275,7 +271,7 @@ impl PeerTransport for TonicTransport {
         request: v1::FetchSnapshotRequest,
     ) -> BoxFuture<'static, Result<SnapshotParts, PeerError>> {
         let node_id = target.node_id;
-        let opened = self.ask(
+        let opened = self.request(
             target,
             REPLY_LIMIT,
             |channels| &channels.snapshot,
@@ -308,7 +304,7 @@ impl PeerTransport for TonicTransport {
                 open_append(node_id, channels.control.clone(), Box::pin(sent), ports).boxed()
             };
             let reply = match requests.next().await {
-                Some(request) => channels.heartbeats.ask(request, open).await?,
+                Some(request) => channels.heartbeats.request(request, open).await?,
                 None => None,
             };
             Ok(stream::iter(reply.map(Ok)).boxed())
@@ -321,7 +317,7 @@ impl PeerTransport for TonicTransport {
         target: &Target,
         request: v1::VoteRequest,
     ) -> BoxFuture<'static, Result<v1::VoteReply, PeerError>> {
-        self.ask(
+        self.request(
             target,
             CONTROL_LIMIT,
             |channels| &channels.control,
@@ -334,7 +330,7 @@ impl PeerTransport for TonicTransport {
         target: &Target,
         parts: BoxStream<'static, v1::SnapshotPart>,
     ) -> BoxFuture<'static, Result<v1::SnapshotReply, PeerError>> {
-        self.ask(
+        self.request(
             target,
             SNAPSHOT_LIMIT,
             |channels| &channels.snapshot,
@@ -347,7 +343,7 @@ impl PeerTransport for TonicTransport {
         target: &Target,
         request: v1::TransferRequest,
     ) -> BoxFuture<'static, Result<v1::TransferReply, PeerError>> {
-        self.ask(
+        self.request(
             target,
             CONTROL_LIMIT,
             |channels| &channels.control,
@@ -365,7 +361,7 @@ impl PeerTransport for TonicTransport {
         async move {
             let channels = channels.ok_or_else(|| Failure::NoPin.into_peer_error(node_id))?;
             let answer = ports.within(CONTROL_LIMIT, channels.read_index(node_id, request)).await;
-            answer.map_err(|_| Failure::Overdue.into_peer_error(node_id))?
+            answer.map_err(|_| Failure::TimedOut.into_peer_error(node_id))?
         }
         .boxed()
     }
@@ -375,7 +371,7 @@ impl PeerTransport for TonicTransport {
         target: &Target,
         request: v1::StatusRequest,
     ) -> BoxFuture<'static, Result<v1::StatusReply, PeerError>> {
-        self.ask(
+        self.request(
             target,
             CONTROL_LIMIT,
             |channels| &channels.control,
@@ -407,7 +403,7 @@ async fn open_append(
     let replies = match ports.within(REPLY_LIMIT, opened).await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return Err(Failure::Status(status).into_peer_error(node_id)),
-        Err(_) => return Err(Failure::Overdue.into_peer_error(node_id)),
+        Err(_) => return Err(Failure::TimedOut.into_peer_error(node_id)),
     };
     let replies = Replies { node_id, replies, sent, received: 0, watch: None, clock: ports.clock };
     Ok(futures::stream::unfold(Some(replies), next_reply).boxed())
@@ -458,8 +454,7 @@ struct Replies {
     clock: Arc<dyn Clock>,
 }
 
-/// Fires `REPLY_LIMIT` after it was set; it kept what had been received then, and whether more was
-/// due.
+/// A `REPLY_LIMIT` timer, with the stream's progress when it was set.
 struct Watch {
     timer: BoxFuture<'static, ()>,
     received: u64,
@@ -515,11 +510,11 @@ async fn next_reply(
     }
 }
 
-/// A vote, a read point: Raft gives up earlier; this frees what it left behind.
+/// Raft times out earlier; this limit frees abandoned calls.
 const CONTROL_LIMIT: Duration = Duration::from_secs(5);
 /// Longer than any stall of a healthy follower's disk.
 const REPLY_LIMIT: Duration = Duration::from_secs(5);
-/// A client on a slow line may send a large backup; keep-alive notices a dead peer long before.
+/// Allows a large backup over a slow link. Keep-alive detects a dead peer much sooner.
 const RESTORE_LIMIT: Duration = Duration::from_secs(24 * 3600);
 const UNSEAL_LIMIT: Duration = Duration::from_secs(10);
 /// Sending and installing; keep-alive notices a dead peer long before.

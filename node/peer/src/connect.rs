@@ -1,4 +1,4 @@
-//! Dialling a peer: TCP, then TLS with the key that must answer.
+//! TCP and TLS connections to peers.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 use tower_service::Service;
 
-/// Connects and shakes hands.
+/// Connects and completes the TLS handshake.
 pub(crate) async fn dial(
     identity: Arc<NodeIdentity>,
     address: String,
@@ -29,13 +29,13 @@ pub(crate) async fn dial(
     TlsConnector::from(config).connect(name, tcp).await
 }
 
-/// A channel that connects when it is first used, and again after each break.
+/// A channel that connects on first use and reconnects after failures.
 pub(crate) fn lazy_channel(identity: &Arc<NodeIdentity>, address: &str, expect: Expect) -> Channel {
     let connector = Dialler { identity: Arc::clone(identity), address: address.to_owned(), expect };
     endpoint().connect_with_connector_lazy(connector)
 }
 
-/// A channel over one connection that stands already; it is never opened again.
+/// A channel over an established connection, which never reconnects.
 pub(crate) fn single_channel(connection: TlsStream<TcpStream>) -> Channel {
     endpoint().connect_with_connector_lazy(Once(Some(connection)))
 }
@@ -51,7 +51,7 @@ fn endpoint() -> Endpoint {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
 }
 
-/// Dials one address, as often as the channel asks.
+/// A connector for one address.
 struct Dialler {
     identity: Arc<NodeIdentity>,
     address: String,
@@ -73,7 +73,7 @@ impl Service<Uri> for Dialler {
     }
 }
 
-/// Gives away the one connection it has.
+/// A connector that yields one existing connection.
 struct Once(Option<TlsStream<TcpStream>>);
 
 impl Service<Uri> for Once {
@@ -97,6 +97,6 @@ const SERVER_NAME: &str = "peer.conclave.internal";
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A full pipe of 1 Gbit/s at 30 ms.
+/// The bandwidth-delay product of 1 Gbit/s at 30 ms.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;

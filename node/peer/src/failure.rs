@@ -1,17 +1,17 @@
-//! Why a call to a peer has no answer, and whether the peer may have acted on it all the same.
+//! Classifies failed calls by whether the peer may have executed them.
 
 use std::error::Error as _;
 
 use conclave_raft::PeerError;
 use tonic::{Code, ConnectError, Status};
 
-/// Why a request that was to be forwarded has no answer.
+/// A forwarded request got no response.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ForwardError {
-    /// No connection stood, so no byte of it left this node. Nothing was executed.
+    /// The connection failed, so the request was not sent.
     #[error("cannot connect to node {node_id}: {reason}")]
     NotSent {
-        /// Which.
+        /// The peer.
         node_id: u64,
         /// For the log.
         reason: String,
@@ -19,41 +19,40 @@ pub enum ForwardError {
     /// The peer cannot serve now. Nothing was executed.
     #[error("node {node_id} refused: {reason}")]
     Refused {
-        /// Which.
+        /// The peer.
         node_id: u64,
         /// For the log.
         reason: String,
     },
-    /// It counts this node among its members no more, or not yet. Nothing was executed.
+    /// The peer does not consider this node a member. Nothing was executed.
     #[error("node {node_id} does not know this node: {reason}")]
     Stranger {
-        /// Which.
+        /// The peer.
         node_id: u64,
         /// For the log.
         reason: String,
     },
-    /// It may have arrived: it may or may not have been executed.
+    /// The request may or may not have been executed.
     #[error("node {node_id} did not respond: {reason}")]
     Lost {
-        /// Which.
+        /// The peer.
         node_id: u64,
         /// For the log.
         reason: String,
     },
 }
 
-/// Why one call has no answer.
+/// A failed call.
 pub(crate) enum Failure {
     /// This node knows no key for the peer.
     NoPin,
-    /// tonic's status: the peer's, or made on this side.
+    /// A remote or local gRPC status.
     Status(Status),
-    /// Time ran out.
-    Overdue,
+    /// The call timed out.
+    TimedOut,
 }
 
 impl Failure {
-    /// As Raft sees it.
     pub(crate) fn into_peer_error(self, node_id: u64) -> PeerError {
         match self {
             Self::Status(status) if is_refusal(&status) => {
@@ -61,14 +60,13 @@ impl Failure {
             }
             Self::Status(status) => PeerError::Unreachable { node_id, reason: reason_of(&status) },
             Self::NoPin => PeerError::Refused { node_id, reason: NO_PIN.to_owned() },
-            Self::Overdue => PeerError::Unreachable { node_id, reason: OVERDUE.to_owned() },
+            Self::TimedOut => PeerError::Unreachable { node_id, reason: OVERDUE.to_owned() },
         }
     }
 
-    /// As the sender of a client's request sees it: what matters is whether it was executed.
     pub(crate) fn into_forward_error(self, node_id: u64) -> ForwardError {
         match self {
-            Self::Status(status) if is_of_a_stranger(&status) => {
+            Self::Status(status) if is_non_member_refusal(&status) => {
                 ForwardError::Stranger { node_id, reason: status.message().to_owned() }
             }
             Self::Status(status) if is_refusal(&status) => {
@@ -79,7 +77,7 @@ impl Failure {
             }
             Self::Status(status) => ForwardError::Lost { node_id, reason: reason_of(&status) },
             Self::NoPin => ForwardError::NotSent { node_id, reason: NO_PIN.to_owned() },
-            Self::Overdue => ForwardError::Lost { node_id, reason: OVERDUE.to_owned() },
+            Self::TimedOut => ForwardError::Lost { node_id, reason: OVERDUE.to_owned() },
         }
     }
 }
@@ -98,13 +96,12 @@ fn is_refusal(status: &Status) -> bool {
     refused && status.source().is_none()
 }
 
-/// The peer port's word for whoever is no member.
-fn is_of_a_stranger(status: &Status) -> bool {
+/// Whether the peer rejected this node as a non-member.
+fn is_non_member_refusal(status: &Status) -> bool {
     status.code() == Code::PermissionDenied && status.source().is_none()
 }
 
-/// Whether TCP or TLS did not come about. tonic says so by a type of its own: whatever goes wrong
-/// once a connection stood, even before it took the request, is none.
+/// Whether TCP or TLS setup failed. Any failure on an established connection is excluded.
 fn is_unconnected(status: &Status) -> bool {
     let mut cause = status.source();
     while let Some(error) = cause {
@@ -116,7 +113,7 @@ fn is_unconnected(status: &Status) -> bool {
     false
 }
 
-/// The status's message and what lies under it: tonic's own says "transport error" only.
+/// The message with its causes, because tonic's own is only "transport error".
 fn reason_of(status: &Status) -> String {
     let mut reason = status.message().to_owned();
     let mut cause = status.source();

@@ -1,4 +1,4 @@
-//! How a node becomes a member: the cluster proves first that it knows the secret, then the node.
+//! The join handshake: the cluster proves knowledge of the secret first, then the joining node.
 //!
 //! ```text
 //! joiner                                              member (TLS 1.3, both pins known)
@@ -9,8 +9,7 @@
 //!                                        ←──  JoinReply { id, certificate, authority, members }
 //! ```
 //!
-//! A joiner never sends a proof to someone who has not proven to know the secret, so a stranger
-//! that answers on a member's old address learns nothing and gets no node.
+//! An impostor at a member's address therefore never receives a proof.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,26 +31,25 @@ use zeroize::Zeroizing;
 use crate::access::Caller;
 use crate::connect::{CONNECT_TIMEOUT, dial, single_channel};
 use crate::proof::{EXPORTER_BYTES, EXPORTER_LABEL, Nonce, Session};
-use crate::seal_answer::{SEAL_ANSWER_ID, into_reply};
+use crate::seal_challenge::{SEAL_ANSWER_ID, into_reply};
 use crate::service::caller_of;
 use crate::token::TOKEN_ID_BYTES_MAX;
 use crate::{JoinRefusal, PeerHandler};
 
-/// A request to join whose sender proved to know the secret, over a connection with the key that
-/// is to be signed. Only this module makes one.
+/// A join request with a valid proof, from a connection that uses the key in its CSR.
 pub struct VerifiedJoin {
     request: v1::JoinRequest,
     pin: SpkiPin,
 }
 
 impl VerifiedJoin {
-    /// Names and addresses are well-formed, the CSR's signature is right.
+    /// The request, with its names, addresses and CSR validated.
     #[must_use]
     pub fn request(&self) -> &v1::JoinRequest {
         &self.request
     }
 
-    /// Of the key in the CSR.
+    /// The pin of the key in the CSR.
     #[must_use]
     pub fn pin(&self) -> SpkiPin {
         self.pin
@@ -62,7 +60,7 @@ impl VerifiedJoin {
 pub(crate) struct JoinService {
     pub(crate) handler: Arc<dyn PeerHandler>,
     pub(crate) pin: SpkiPin,
-    /// Nonces are derived under it: see [`Session::derive_cluster_nonce`].
+    /// The key for [`Session::derive_cluster_nonce`].
     pub(crate) process_key: [u8; 32],
 }
 
@@ -133,7 +131,7 @@ impl JoinService {
     }
 }
 
-/// After the proof: what a node that knows the secret may still get wrong.
+/// Validates the fields of an authenticated request.
 fn check_request(request: &v1::JoinRequest, pin: SpkiPin) -> Result<(), Status> {
     let invalid = |what: &str| Err(Status::invalid_argument(what.to_owned()));
     if NodeName::parse(&request.name).is_none() {
@@ -181,18 +179,17 @@ fn refusal_status(refusal: JoinRefusal) -> Status {
     }
 }
 
-/// What a joining node says of itself, and whom it asks.
+/// The parameters of a joining node.
 pub struct JoinParams {
-    /// Its key, and where its certificate goes.
+    /// The node's key.
     pub identity: Arc<NodeIdentity>,
     /// For nonces and time limits.
     pub ports: Ports,
-    /// Peer listeners to ask, in turn, as `host:port`.
+    /// The peer listeners to try in order, as `host:port`.
     pub addresses: Vec<String>,
-    /// Of the join token; [`SEAL_ANSWER_ID`] with the seal's answer, empty with the shared join
-    /// secret.
+    /// The join token's ID, [`SEAL_ANSWER_ID`], or empty for the shared join secret.
     pub token_id: Vec<u8>,
-    /// The token's or the shared one.
+    /// The secret to prove.
     pub secret: Zeroizing<Vec<u8>>,
     /// Its name.
     pub name: String,
@@ -217,86 +214,86 @@ pub enum JoinError {
         "the join secret in {path} is not usable ({reason}); it must hold at least 256 random bits in hex or base64"
     )]
     SecretFile {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// No address was given.
     #[error("there is no address to join; give one, or set `retry_join`")]
     NoAddress,
-    /// Nobody answered there.
+    /// The peer did not respond.
     #[error(
         "{address} cannot be reached ({reason}); check the address, and that its node is running"
     )]
     Unreachable {
-        /// Whom.
+        /// The peer's address.
         address: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// The other side did not prove that it knows the secret.
+    /// The peer did not prove that it knows the secret.
     #[error(
         "the node at {address} does not know this join secret; check that both have the same, and that the address is a member's"
     )]
     NotTheCluster {
-        /// Whom.
+        /// The peer's address.
         address: String,
     },
-    /// The other side did not accept the secret or token.
+    /// The peer rejected the secret or token.
     #[error(
         "the node at {address} did not accept this node ({reason}); create a new join token, or check the join secret"
     )]
     NotAccepted {
-        /// Whom.
+        /// The peer's address.
         address: String,
-        /// In its words.
+        /// The peer's message.
         reason: String,
     },
-    /// The other side will not let this node in.
+    /// The peer refused permanently.
     #[error("the node at {address} refused this node: {reason}")]
     Refused {
-        /// Whom.
+        /// The peer's address.
         address: String,
-        /// In its words.
+        /// The peer's message.
         reason: String,
     },
-    /// The other side cannot let this node in now.
+    /// The peer is temporarily unable to admit nodes.
     #[error("the node at {address} cannot admit nodes now ({reason}); try again")]
     NotReady {
-        /// Whom.
+        /// The peer's address.
         address: String,
-        /// In its words.
+        /// The peer's message.
         reason: String,
     },
     /// The leader could not be found.
     #[error("{address} is not the leader, and no leader was found; try again once one is elected")]
     NoLeader {
-        /// The last one asked.
+        /// The last address tried.
         address: String,
     },
-    /// What the cluster answered cannot be right.
+    /// The response is invalid.
     #[error(
         "the node at {address} sent an invalid response ({reason}); check that it runs the same version"
     )]
     BadAnswer {
-        /// Whom.
+        /// The peer's address.
         address: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// This node's own key failed.
+    /// This node could not create its CSR.
     #[error(
         "this node's certificate request could not be made ({0}); check the files in its `tls` directory"
     )]
     OwnKey(String),
 }
 
-/// Joins: asks each address in turn, follows each to the leader, and checks the answer. The caller
-/// keeps it, starts Raft with it and installs the certificate.
+/// Tries each address, follows redirects to the leader and validates its reply. The caller stores
+/// the reply, installs the certificate and starts Raft.
 ///
 /// # Errors
-/// Of what the addresses gave, the first [`JoinError`] that says most.
+/// The most informative error, if all addresses fail.
 pub async fn join(params: &JoinParams, feature_level: u32) -> Result<v1::JoinReply, JoinError> {
     let mut errors = Vec::new();
     for address in &params.addresses {
@@ -305,42 +302,42 @@ pub async fn join(params: &JoinParams, feature_level: u32) -> Result<v1::JoinRep
             Err(error) => errors.push(error),
         }
     }
-    Err(most_telling(errors).unwrap_or(JoinError::NoAddress))
+    Err(most_informative(errors).unwrap_or(JoinError::NoAddress))
 }
 
-/// Of what several peers gave, the first error that says most of their cluster.
+/// Selects the first of the most informative errors from several peers.
 #[must_use]
-pub fn most_telling(errors: Vec<JoinError>) -> Option<JoinError> {
-    errors.into_iter().min_by_key(Telling::of)
+pub fn most_informative(errors: Vec<JoinError>) -> Option<JoinError> {
+    errors.into_iter().min_by_key(ErrorRank::of)
 }
 
-/// How much an error says of the cluster; most first.
+/// Error classes, most informative first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Telling {
-    No,
-    NotNow,
-    Silence,
-    /// Configured peers include the node itself, and others that wait as it does.
+enum ErrorRank {
+    Permanent,
+    Temporary,
+    Unreachable,
+    /// The configured peers may include this node and other uninitialized ones.
     NoMember,
 }
 
-impl Telling {
+impl ErrorRank {
     fn of(error: &JoinError) -> Self {
         match error {
-            // Who asks for the seal takes every refusal for `NotReady`.
+            // A seal record request reports every refusal as `NotReady`.
             JoinError::Refused { reason, .. } | JoinError::NotReady { reason, .. }
                 if reason == JoinRefusal::ALONE =>
             {
                 Self::NoMember
             }
-            JoinError::Unreachable { .. } => Self::Silence,
-            JoinError::NotReady { .. } | JoinError::NoLeader { .. } => Self::NotNow,
-            _ => Self::No,
+            JoinError::Unreachable { .. } => Self::Unreachable,
+            JoinError::NotReady { .. } | JoinError::NoLeader { .. } => Self::Temporary,
+            _ => Self::Permanent,
         }
     }
 }
 
-/// One address, and the leaders it and its successors name.
+/// Tries one address, following leader redirects.
 async fn join_through(
     params: &JoinParams,
     address: &str,
@@ -349,14 +346,14 @@ async fn join_through(
     let mut address = address.to_owned();
     for _hop in 0..=HOPS_MAX {
         match Attempt::connect(params, &address).await?.run(feature_level).await? {
-            Answer::Joined(reply) => return Ok(*reply),
-            Answer::AskLeader(leader) => address = leader,
+            Outcome::Joined(reply) => return Ok(*reply),
+            Outcome::AskLeader(leader) => address = leader,
         }
     }
     Err(JoinError::NoLeader { address })
 }
 
-enum Answer {
+enum Outcome {
     Joined(Box<v1::JoinReply>),
     AskLeader(String),
 }
@@ -387,7 +384,7 @@ impl<'a> Attempt<'a> {
         Ok(Self { params, address, session, client })
     }
 
-    async fn run(mut self, feature_level: u32) -> Result<Answer, JoinError> {
+    async fn run(mut self, feature_level: u32) -> Result<Outcome, JoinError> {
         let nonce: Nonce = self.params.ports.random();
         let challenge = match self.hello(&nonce).await {
             Ok(challenge) => challenge,
@@ -395,7 +392,7 @@ impl<'a> Attempt<'a> {
         };
         let cluster_nonce = self.verify(&challenge, &nonce)?;
         match self.prove(&nonce, &cluster_nonce, feature_level).await? {
-            Ok(reply) => self.check_reply(reply).map(|reply| Answer::Joined(Box::new(reply))),
+            Ok(reply) => self.check_reply(reply).map(|reply| Outcome::Joined(Box::new(reply))),
             Err(status) => self.other_than_joined(&status),
         }
     }
@@ -406,10 +403,10 @@ impl<'a> Attempt<'a> {
             nonce: nonce.to_vec().into(),
         };
         let answer = self.params.ports.within(HELLO_LIMIT, self.client.hello(hello)).await;
-        answer.map_err(|_| overdue())?.map(Response::into_inner)
+        answer.map_err(|_| timed_out())?.map(Response::into_inner)
     }
 
-    /// Nothing more is said to a node that does not know the secret.
+    /// Verifies the cluster's proof before this node sends its own.
     fn verify(&self, challenge: &v1::JoinChallenge, nonce: &Nonce) -> Result<Nonce, JoinError> {
         let known = self.session.cluster_proof_is(&challenge.proof, &self.params.secret, nonce);
         match challenge.nonce.as_ref().try_into() {
@@ -442,10 +439,10 @@ impl<'a> Attempt<'a> {
             feature_level,
         };
         let answer = params.ports.within(JOIN_LIMIT, self.client.join(request)).await;
-        Ok(answer.unwrap_or_else(|_| Err(overdue())).map(Response::into_inner))
+        Ok(answer.unwrap_or_else(|_| Err(timed_out())).map(Response::into_inner))
     }
 
-    /// The certificate must be for this node's key and id, signed by the authority beside it.
+    /// The certificate must match this node's key and ID, and the CA in the reply.
     fn check_reply(&self, reply: v1::JoinReply) -> Result<v1::JoinReply, JoinError> {
         let bad =
             |reason: String| JoinError::BadAnswer { address: self.address.to_owned(), reason };
@@ -460,14 +457,14 @@ impl<'a> Attempt<'a> {
         Ok(reply)
     }
 
-    fn other_than_joined(&self, status: &Status) -> Result<Answer, JoinError> {
+    fn other_than_joined(&self, status: &Status) -> Result<Outcome, JoinError> {
         let address = self.address.to_owned();
         let reason = status.message().to_owned();
         match status.code() {
             Code::FailedPrecondition => {
                 let leader = status.metadata().get(LEADER_KEY).and_then(|v| v.to_str().ok());
                 match leader.and_then(Address::parse) {
-                    Some(leader) => Ok(Answer::AskLeader(leader.to_string())),
+                    Some(leader) => Ok(Outcome::AskLeader(leader.to_string())),
                     None => Err(JoinError::NoLeader { address }),
                 }
             }
@@ -487,7 +484,7 @@ fn session_of(tls: &rustls::ClientConnection, joiner_pin: SpkiPin) -> Option<Ses
     Some(Session { exporter, cluster_pin: SpkiPin::of_certificate(certificate).ok()?, joiner_pin })
 }
 
-fn overdue() -> Status {
+fn timed_out() -> Status {
     Status::deadline_exceeded("timed out")
 }
 
@@ -517,9 +514,9 @@ mod tests {
             for turn in 0..falling().len() - place {
                 let mut errors = falling().split_off(place);
                 errors.rotate_left(turn);
-                assert_eq!(most_telling(errors).unwrap().to_string(), expected.to_string());
+                assert_eq!(most_informative(errors).unwrap().to_string(), expected.to_string());
             }
         }
-        assert!(most_telling(Vec::new()).is_none());
+        assert!(most_informative(Vec::new()).is_none());
     }
 }

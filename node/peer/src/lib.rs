@@ -1,12 +1,10 @@
-//! How nodes talk: gRPC over mutually authenticated TLS 1.3, on a port of their own.
+//! The transport between nodes: gRPC over mutual TLS 1.3, on a dedicated port.
 //!
-//! Three parts: [`PeerServer`] takes connections, decides message by message who may say what, and
-//! hands the rest to consensus and the node; [`TonicTransport`] is the calling side; [`join()`] is
-//! how a node that is no member becomes one.
+//! [`PeerServer`] authorizes each message and passes it to Raft or the node. [`TonicTransport`] is
+//! the client. [`join()`] makes a new node a member.
 //!
-//! Invariants: the sender named in a message is the one whose key made the connection; a key that
-//! is no member's gets an answer from the `Join` service only, or from Raft if the cluster's own
-//! authority signed it and this node may merely lag.
+//! A message's sender must own the connection's key. A non-member can use only the `Join` service,
+//! or Raft if the cluster CA signed its key, because the local membership may lag.
 
 mod access;
 mod client;
@@ -14,12 +12,12 @@ mod connect;
 mod failure;
 mod handshakes;
 mod join;
-mod line;
 mod listener;
 mod probe;
 mod proof;
 mod recorder;
-pub mod seal_answer;
+mod reused_stream;
+pub mod seal_challenge;
 mod service;
 mod token;
 mod unseal;
@@ -38,26 +36,32 @@ use zeroize::Zeroizing;
 
 pub use client::TonicTransport;
 pub use failure::ForwardError;
-pub use join::{JoinError, JoinParams, VerifiedJoin, join, most_telling};
+pub use join::{JoinError, JoinParams, VerifiedJoin, join, most_informative};
 pub use listener::{PeerServer, PeerServerError};
-pub use probe::{Standing, probe, standing_of};
+pub use probe::{PeerStatus, peer_status, probe};
 pub use recorder::FrameRecorder;
-pub use seal_answer::{SEAL_ANSWER_ID, derive_seal_answer, seal_record_of};
+pub use seal_challenge::{SEAL_ANSWER_ID, derive_seal_answer, seal_record_of};
 pub use token::{JoinToken, read_join_secret};
-pub use unseal::{UnsealError, UnsealKey, UnsealPlace, seal_root_key};
+pub use unseal::{UnsealContext, UnsealError, UnsealKey, seal_root_key};
 
 use conclave_tls::SpkiPin;
 
-/// Who belongs to the cluster, as far as this node knows. Asked for every message: it must answer
-/// from memory.
+// Compatibility with version 0.1.0.
+#[doc(hidden)]
+pub use self::{
+    PeerStatus as Standing, UnsealContext as UnsealPlace, most_informative as most_telling,
+    peer_status as standing_of,
+};
+
+/// The local view of the membership. It is consulted for every message, so it must not block.
 pub trait PeerDirectory: Send + Sync + 'static {
     /// The member whose key has this pin.
     fn member_by_pin(&self, pin: &SpkiPin) -> Option<u64>;
 
-    /// Whether this id is a member's, under whatever pin.
+    /// Whether this ID belongs to a current member.
     fn is_member(&self, node_id: u64) -> bool;
 
-    /// Whether this id was a member's once and is none's any more.
+    /// Whether this ID belongs to a removed member.
     fn is_removed(&self, node_id: u64) -> bool;
 }
 
@@ -66,26 +70,25 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Consensus, `None` before it starts and after it stopped.
     fn consensus(&self) -> Option<Raft>;
 
-    /// Answers a node that starts what this one remembers of it. The connection proved who asks, be
-    /// it a member still or not.
+    /// The start-up handshake: returns what this node recorded about a current or former member.
     ///
     /// # Errors
-    /// A refusal: this node belongs to no cluster, or takes no part in it.
+    /// This node is not an active cluster member.
     fn greet(&self, request: &v1::GreetRequest) -> Result<v1::GreetReply, Status>;
 
-    /// Sends a member that starts the newest snapshot of this node.
+    /// Streams the latest snapshot to a starting member.
     ///
     /// # Errors
-    /// A refusal: there is none that reaches far enough, or too many are being sent.
+    /// No snapshot is recent enough, or too many transfers are running.
     fn fetch_snapshot(&self, request: &v1::FetchSnapshotRequest) -> Result<SnapshotParts, Status>;
 
-    /// Serves a client's request that a member hands over, as leader.
+    /// Serves a forwarded request on the leader.
     fn forward(
         &self,
         request: v1::ForwardRequest,
     ) -> BoxFuture<'_, Result<v1::ForwardReply, Status>>;
 
-    /// Restores a backup that a member's client sends, as leader.
+    /// Serves a forwarded restore on the leader.
     fn restore(
         &self,
         request: v1::ForwardRequest,
@@ -103,47 +106,45 @@ pub trait PeerHandler: Send + Sync + 'static {
         None
     }
 
-    /// Takes note of a member's addresses. The connection proved the member's key.
+    /// Records an authenticated member's addresses.
     fn announce(&self, _request: v1::AnnounceRequest) -> v1::AnnounceReply {
         v1::AnnounceReply::default()
     }
 
-    /// The seal record, for a node that is to join by the seal's answer. It is not secret.
+    /// The seal record, which is not secret, for a node that joins by the seal challenge.
     ///
     /// # Errors
-    /// A refusal: this node belongs to no cluster, or has not received its state yet.
+    /// This node is uninitialized or has not received its state yet.
     fn show_seal(&self) -> Result<SealRecord, JoinRefusal>;
 
-    /// The secret of a join token, that of [`SEAL_ANSWER_ID`], or with an empty id the shared join
-    /// secret. Not answering for
-    /// a token that is used up or too old is this function's business.
+    /// The secret for a join token, [`SEAL_ANSWER_ID`], or the empty ID of the shared secret.
+    /// Implementations must reject used and expired tokens.
     fn join_secret<'a>(
         &'a self,
         token_id: &'a [u8],
     ) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, JoinRefusal>>;
 
-    /// Makes a node that proved to know the secret a member: uses the token up, allocates an id,
-    /// signs the key, changes the membership.
+    /// Admits a node: consumes the token, allocates an ID, signs the key and adds the member.
     fn admit(&self, join: VerifiedJoin) -> BoxFuture<'_, Result<v1::JoinReply, JoinRefusal>>;
 }
 
-/// Why a node was not let in.
+/// The reason for rejecting a join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinRefusal {
-    /// Only the leader admits: its peer listener, where one is known.
+    /// This node is not the leader. Holds the leader's peer address, if known.
     NotLeader(Option<String>),
     /// The token is unknown, used or too old, or this node has no join secret.
     UnknownToken,
-    /// Not now: sealed, starting, no quorum. The reason is shown to the joiner.
+    /// A temporary failure: sealed, starting or without quorum. The joiner sees the reason.
     NotReady(String),
-    /// Not ever. The reason is shown to the joiner.
+    /// A permanent failure. The joiner sees the reason.
     Refused(String),
 }
 
 impl JoinRefusal {
-    /// Why a node refuses that is no member itself.
+    /// The reason that an uninitialized node returns.
     pub const ALONE: &str = "it belongs to no cluster";
 }
 
-/// The largest message either side takes or sends.
+/// The maximum message size in either direction.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;

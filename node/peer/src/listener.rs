@@ -1,4 +1,4 @@
-//! The peer port: takes connections, shakes hands within bounds, and serves gRPC on them.
+//! The peer listener: accepts TLS connections within limits and serves gRPC.
 
 use std::io;
 use std::net::SocketAddr;
@@ -54,7 +54,7 @@ pub struct PeerServer {
 }
 
 impl PeerServer {
-    /// Serves peers with `identity`, trusting whom `directory` names.
+    /// Creates a server that trusts the members in `directory`.
     #[must_use]
     pub fn new(
         identity: Arc<NodeIdentity>,
@@ -66,19 +66,17 @@ impl PeerServer {
         Self { identity, access, handler, ports, recorder: None }
     }
 
-    /// Records what is said on every connection. **For tests: whoever reads the recording reads
-    /// everything that only TLS protects.**
+    /// Records all traffic. **For tests only: the recording bypasses TLS.**
     #[must_use]
     pub fn danger_record(mut self, recorder: FrameRecorder) -> Self {
         self.recorder = Some(Arc::new(recorder));
         self
     }
 
-    /// Serves `listener` until `shutdown` completes, then gives requests under way
-    /// two seconds to end.
+    /// Serves until `shutdown` completes, then drains requests for two seconds.
     ///
     /// # Errors
-    /// [`PeerServerError`]; bad connections are not among them.
+    /// The server failed. A failed connection is not an error.
     pub async fn run(
         self,
         listener: TcpListener,
@@ -89,7 +87,7 @@ impl PeerServer {
             tls: TlsAcceptor::from(peer_server_config(&self.identity)?),
             access: Arc::clone(&self.access),
             handshakes: Handshakes::default(),
-            strangers: Arc::new(Semaphore::new(STRANGERS_MAX)),
+            non_members: Arc::new(Semaphore::new(NON_MEMBERS_MAX)),
             ports: self.ports.clone(),
             recorder: self.recorder.clone(),
             connections,
@@ -99,11 +97,11 @@ impl PeerServer {
         let ended = shutdown.shared();
         let served = self.router().serve_with_incoming_shutdown(incoming, ended.clone());
         let clock = Arc::clone(&self.ports.clock);
-        let overdue = async move {
+        let timed_out = async move {
             ended.await;
             clock.sleep(SHUTDOWN_GRACE).await;
         };
-        match select(Box::pin(served), Box::pin(overdue)).await {
+        match select(Box::pin(served), Box::pin(timed_out)).await {
             Either::Left((Err(error), _)) => Err(PeerServerError::Ended(error.to_string())),
             Either::Left((Ok(()), _)) | Either::Right(_) => Ok(()),
         }
@@ -134,13 +132,13 @@ impl PeerServer {
     }
 }
 
-/// Turns TCP connections into [`Connection`]s. Whatever a connection does, this goes on.
+/// Accepts [`Connection`]s. A failing connection never stops it.
 #[derive(Clone)]
 struct Acceptor {
     tls: TlsAcceptor,
     access: Arc<Access>,
     handshakes: Handshakes,
-    strangers: Arc<Semaphore>,
+    non_members: Arc<Semaphore>,
     ports: Ports,
     recorder: Option<Arc<FrameRecorder>>,
     connections: mpsc::Sender<Connection>,
@@ -217,39 +215,39 @@ impl Acceptor {
         handshake.received_data();
         let tls = self.tls.accept(tcp).await?;
         let caller = Caller::of_session(tls.get_ref().1, remote).map_err(io::Error::other)?;
-        let stranger = if self.access.is_stranger(&caller) { Some(self.stranger()?) } else { None };
+        let non_member =
+            if self.access.is_non_member(&caller) { Some(self.non_member()?) } else { None };
         let access = Arc::clone(&self.access);
-        Ok(Connection { tls, caller, access, stranger, recorder: self.recorder.clone() })
+        Ok(Connection { tls, caller, access, non_member, recorder: self.recorder.clone() })
     }
 
-    /// Strangers may only join: a few at a time, and not for long, so that they never keep members
-    /// or each other out.
-    fn stranger(&self) -> io::Result<Stranger> {
-        let permit = Arc::clone(&self.strangers)
+    /// Limits the number and lifetime of non-member connections, so they cannot starve others.
+    fn non_member(&self) -> io::Result<NonMember> {
+        let permit = Arc::clone(&self.non_members)
             .try_acquire_owned()
             .map_err(|_| io::Error::other("too many unknown nodes are connected"))?;
-        let end = self.ports.clock.sleep(STRANGER_LIMIT);
-        Ok(Stranger { end, bytes_left: STRANGER_BYTES_MAX, _permit: permit })
+        let end = self.ports.clock.sleep(NON_MEMBER_LIMIT);
+        Ok(NonMember { end, bytes_left: NON_MEMBER_BYTES_MAX, _permit: permit })
     }
 }
 
-/// A connection whose caller proved to hold a key.
+/// A connection that completed the TLS handshake.
 struct Connection {
     tls: TlsStream<TcpStream>,
     caller: Caller,
     access: Arc<Access>,
-    stranger: Option<Stranger>,
+    non_member: Option<NonMember>,
     recorder: Option<Arc<FrameRecorder>>,
 }
 
 impl Connection {
-    /// Whether a stranger's limit, which it has just met, ends this connection. Whoever was a
-    /// stranger may be none any more: a leader calls on a node before that knows that it was let in.
+    /// Whether to close a connection that reached a non-member limit. Membership is checked again,
+    /// because a leader can connect before this node learns of its own admission.
     fn is_cut_off(&mut self) -> bool {
-        if self.access.is_stranger(&self.caller) {
+        if self.access.is_non_member(&self.caller) {
             return true;
         }
-        self.stranger = None;
+        self.non_member = None;
         false
     }
 
@@ -260,7 +258,7 @@ impl Connection {
     }
 }
 
-struct Stranger {
+struct NonMember {
     end: BoxFuture<'static, ()>,
     bytes_left: usize,
     _permit: OwnedSemaphorePermit,
@@ -280,11 +278,11 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if let Some(stranger) = &mut self.stranger
-            && stranger.end.poll_unpin(context).is_ready()
+        if let Some(non_member) = &mut self.non_member
+            && non_member.end.poll_unpin(context).is_ready()
         {
-            // Polled once more after completing, the timer must not be asked again.
-            stranger.end = std::future::ready(()).boxed();
+            // A completed timer must not be polled again.
+            non_member.end = std::future::ready(()).boxed();
             if self.is_cut_off() {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
@@ -292,10 +290,10 @@ impl AsyncRead for Connection {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.tls).poll_read(context, buffer);
         let read = buffer.filled().len() - before;
-        if let Some(stranger) = &mut self.stranger {
-            // Whole messages are read before anybody asks who sent them.
-            match stranger.bytes_left.checked_sub(read) {
-                Some(left) => stranger.bytes_left = left,
+        if let Some(non_member) = &mut self.non_member {
+            // Messages are buffered before they are authorized.
+            match non_member.bytes_left.checked_sub(read) {
+                Some(left) => non_member.bytes_left = left,
                 None if self.is_cut_off() => {
                     return Poll::Ready(Err(io::ErrorKind::QuotaExceeded.into()));
                 }
@@ -351,20 +349,20 @@ impl AsyncWrite for Connection {
 
 /// From the first byte of TCP to the last of TLS.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-/// Connections that shook hands and were not yet taken up.
+/// Established connections that wait for the gRPC server.
 const WAITING_CONNECTIONS_MAX: usize = 16;
-const STRANGERS_MAX: usize = 64;
+const NON_MEMBERS_MAX: usize = 64;
 /// Long enough to join while a leader is elected.
-const STRANGER_LIMIT: Duration = Duration::from_secs(60);
+const NON_MEMBER_LIMIT: Duration = Duration::from_secs(60);
 /// Joining takes a few kilobytes, keep-alive for a minute a few more.
-const STRANGER_BYTES_MAX: usize = 64 * 1024;
+const NON_MEMBER_BYTES_MAX: usize = 64 * 1024;
 /// After an accept error, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
-/// A member's: every one of its clients' requests may be on its way to the leader.
+/// A member may forward all of its clients' requests at once.
 const STREAMS_MAX: u32 = 4096;
 const HEADER_BYTES_MAX: u32 = 16 * 1024;
-/// Each frame is written and sent by itself, so a batch of entries is to be one.
+/// Each frame is a separate write, so a batch of entries should fit in one.
 const FRAME_BYTES_MAX: u32 = 256 * 1024;
-/// What a stranger may send in one message.
+/// The message size limit for non-members.
 const JOIN_BYTES_MAX: usize = 16 * 1024;

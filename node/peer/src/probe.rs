@@ -1,4 +1,4 @@
-//! Whether a node belongs to a cluster, asked by one that is about to found its own.
+//! Checks whether peers already form a cluster before this node initializes one.
 
 use std::sync::Arc;
 
@@ -11,30 +11,29 @@ use tonic::Code;
 use crate::connect::{CONNECT_TIMEOUT, dial, single_channel};
 use crate::proof::Nonce;
 
-/// What a configured peer is, as far as it answers.
+/// The initialization status of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum PeerStatus {
     /// It belongs to a cluster.
     Initialised,
-    /// It belongs to none.
+    /// It is uninitialized.
     Alone,
-    /// It does not answer, so nobody can tell.
+    /// It did not respond.
     Silent,
 }
 
-/// Asks whoever listens at `address` (`host:port` of a peer listener) whether it belongs to a
-/// cluster.
-pub async fn standing_of(identity: &Arc<NodeIdentity>, ports: &Ports, address: &str) -> Standing {
-    probe(identity, ports, address).await.map_or(Standing::Silent, |(standing, _)| standing)
+/// Queries the status of the peer listener at `address`.
+pub async fn peer_status(identity: &Arc<NodeIdentity>, ports: &Ports, address: &str) -> PeerStatus {
+    probe(identity, ports, address).await.map_or(PeerStatus::Silent, |(standing, _)| standing)
 }
 
-/// As [`standing_of`], with the peer's key, by which a node recognizes itself. `None` if the peer
+/// As [`peer_status`], with the peer's key, by which a node recognizes itself. `None` if the peer
 /// does not respond.
 pub async fn probe(
     identity: &Arc<NodeIdentity>,
     ports: &Ports,
     address: &str,
-) -> Option<(Standing, SpkiPin)> {
+) -> Option<(PeerStatus, SpkiPin)> {
     let asked = async {
         let expect = Expect::AnyoneWhoProvesLater;
         let connection = dial(Arc::clone(identity), address.to_owned(), expect).await.ok()?;
@@ -45,7 +44,7 @@ pub async fn probe(
         Some((JoinClient::new(single_channel(connection)).hello(hello).await, pin))
     };
     let (response, pin) = ports.within(CONNECT_TIMEOUT, asked).await.ok()??;
-    // A node that is alone refuses for good; every other refusal is a member's.
+    // Only an uninitialized node refuses permanently.
     let is_alone = response.is_err_and(|status| status.code() == Code::PermissionDenied);
-    Some((if is_alone { Standing::Alone } else { Standing::Initialised }, pin))
+    Some((if is_alone { PeerStatus::Alone } else { PeerStatus::Initialised }, pin))
 }

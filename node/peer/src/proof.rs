@@ -6,9 +6,9 @@
 //! m(a, b, …)    = len(a) ‖ a ‖ len(b) ‖ b ‖ …        each length 32 bits, big-endian
 //! ```
 //!
-//! The exporter (RFC 8446 §7.5) names this one TLS session and the pins its two ends, so a proof is
-//! of no use to someone in between. **The secret must have at least 256 random bits**: whoever
-//! connects may ask for a cluster proof and try guesses on it.
+//! The exporter (RFC 8446 §7.5) and the pins bind a proof to one TLS session, so it cannot be
+//! relayed. **The secret must have at least 256 random bits**, because any client can obtain a
+//! cluster proof and attack it offline.
 
 use conclave_tls::SpkiPin;
 use ring::hmac;
@@ -53,8 +53,7 @@ impl Session {
         verify(secret, &self.message(NODE_DOMAIN, &[joiner, cluster]), proof)
     }
 
-    /// The cluster's nonce, derived instead of remembered, so that a joiner that never comes back
-    /// costs nothing: HMAC under a key that only this process knows.
+    /// Derives the cluster's nonce with a per-process HMAC key, so a handshake needs no state.
     pub(crate) fn derive_cluster_nonce(
         &self,
         process_key: &[u8; 32],
@@ -75,7 +74,7 @@ impl Session {
     }
 }
 
-/// Each part after its length, so that no two lists of parts have the same bytes.
+/// Encodes the parts unambiguously.
 pub(crate) fn length_prefixed<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut message = Vec::new();
     for part in parts {

@@ -1,6 +1,6 @@
-//! A recording of what peers say to this node and of its answers, as it stands inside TLS.
+//! Records peer traffic without TLS.
 //!
-//! It exists so that a test can look for secrets where only TLS would hide them.
+//! Tests search the recording for secrets.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -12,26 +12,24 @@ use anyhow::Context as _;
 
 /// Appends bytes to one file. Connections interleave in it as they come.
 ///
-/// It writes where the bytes pass, without a queue: a recording node is slower, which is no concern
-/// of a test's.
+/// Writes are synchronous, so recording slows the node.
 pub struct FrameRecorder {
     file: Mutex<File>,
     failed: AtomicBool,
 }
 
 impl FrameRecorder {
-    /// Opens or makes the file, mode 0600.
+    /// Opens or creates the file, with mode 0600.
     ///
     /// # Errors
-    /// The operating system's, with the path.
+    /// An I/O error, with the path.
     pub fn open(path: &Path) -> anyhow::Result<Self> {
         let file = conclave_system::files::append(path)
             .with_context(|| format!("opening {} to record peer frames", path.display()))?;
         Ok(Self { file: Mutex::new(file), failed: AtomicBool::new(false) })
     }
 
-    /// Appends `bytes`. A failure is logged once and otherwise changes nothing: a recording never
-    /// stands in the way of what it records.
+    /// Appends `bytes`. A failure is logged once and otherwise ignored.
     pub(crate) fn record(&self, bytes: &[u8]) {
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
         if let Err(error) = file.write_all(bytes)

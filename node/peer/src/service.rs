@@ -1,4 +1,4 @@
-//! The `Peer` service: checks the sender of every message, then hands it on.
+//! The `Peer` service, which authorizes and dispatches each message.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -22,7 +22,7 @@ pub(crate) struct PeerService {
     pub(crate) handler: Arc<dyn PeerHandler>,
 }
 
-/// Why a stream ended early, for the answer that ends it. Set once, by the first bad message.
+/// The status that ends a stream, set by its first invalid message.
 type Refusal = Arc<OnceLock<Status>>;
 
 impl PeerService {
@@ -55,15 +55,15 @@ impl Peer for PeerService {
         let caller = caller_of(&request)?;
         let request = request.into_inner();
         let from = request.own.map_or(0, |own| own.node_id);
-        if self.access.is_namesake(&caller, from) {
-            // What it says of itself is not handed on: it would be remembered of the member.
+        if self.access.has_conflicting_id(&caller, from) {
+            // Drop the caller's state, which would be recorded for the real member.
             let reply = self.handler.greet(&v1::GreetRequest { own: None, ..request })?;
-            // A node that is not ahead may itself be the one of the old cluster.
+            // Unless its epoch is later, this node may be the one in the old cluster.
             if reply.epoch > request.epoch {
                 return Ok(Response::new(v1::GreetReply { removed: true, ..reply }));
             }
         }
-        self.access.check(&caller, from, Kind::Greeting)?;
+        self.access.check(&caller, from, Kind::Handshake)?;
         self.handler.greet(&request).map(Response::new)
     }
 
@@ -111,7 +111,7 @@ impl Peer for PeerService {
             access.check(&caller, message.from, Kind::Raft)
         });
         let replies = raft.on_append(requests).map(|reply| reply.map_err(status_of));
-        Ok(Response::new(replies.chain(last_word(refusal)).boxed()))
+        Ok(Response::new(replies.chain(final_error(refusal)).boxed()))
     }
 
     async fn vote(
@@ -206,7 +206,7 @@ impl Peer for PeerService {
     }
 }
 
-/// What the listener found out about the connection that carries `request`.
+/// The authenticated connection of `request`.
 pub(crate) fn caller_of<T>(request: &Request<T>) -> Result<Caller, Status> {
     request
         .extensions()
@@ -215,7 +215,7 @@ pub(crate) fn caller_of<T>(request: &Request<T>) -> Result<Caller, Status> {
         .ok_or_else(|| Status::internal("the connection is unknown; this is a bug"))
 }
 
-/// A snapshot begins with its sender's name; nobody else may go on with it.
+/// The first part of a snapshot names its sender, who must also send the rest.
 fn check_part(
     access: &Access,
     caller: &Caller,
@@ -252,15 +252,15 @@ async fn next_checked<M, C: FnMut(&M) -> Result<(), Status>>(
     match checked {
         Ok(message) => Some((message, (messages, refusal, check))),
         Err(status) => {
-            // Only the first reason counts, and nothing sets it twice.
+            // Keep the first reason.
             let _first = refusal.set(status);
             None
         }
     }
 }
 
-/// After the last reply: the refusal that ended the requests, if one did.
-fn last_word(refusal: Refusal) -> BoxStream<'static, Result<v1::AppendReply, Status>> {
+/// Yields the error that ended the request stream, if any.
+fn final_error(refusal: Refusal) -> BoxStream<'static, Result<v1::AppendReply, Status>> {
     stream::once(async move { refusal.get().cloned() })
         .filter_map(|status| std::future::ready(status.map(Err)))
         .boxed()

@@ -1,4 +1,4 @@
-//! What a joining node holds: a join token, or the secret in its `join_secret_file`.
+//! Join credentials: a join token or the shared join secret.
 
 use std::path::Path;
 
@@ -13,9 +13,9 @@ use crate::JoinError;
 pub struct JoinToken {
     /// Names the token; not secret.
     pub id: Vec<u8>,
-    /// What both sides prove to know.
+    /// The secret that both sides prove.
     pub secret: Zeroizing<Vec<u8>>,
-    /// Peer listeners to ask, in turn.
+    /// The peer listeners to try, in order.
     pub addresses: Vec<String>,
 }
 
@@ -31,7 +31,7 @@ impl JoinToken {
     /// Reads a token as `operator join-token` prints it.
     ///
     /// # Errors
-    /// [`JoinError::Token`], which repeats nothing of it.
+    /// [`JoinError::Token`], which does not quote the token.
     pub fn decode(text: &str) -> Result<Self, JoinError> {
         let text = text.trim();
         if text.len() > TOKEN_BYTES_MAX {
@@ -59,10 +59,10 @@ impl JoinToken {
     }
 }
 
-/// Reads the shared join secret. White space around it does not count.
+/// Reads the shared join secret, trimming whitespace.
 ///
 /// # Errors
-/// [`JoinError::SecretFile`] where the file cannot be read or holds less than 256 bits could be.
+/// [`JoinError::SecretFile`] if the file is unreadable or too short for 256 bits.
 pub fn read_join_secret(path: &Path) -> Result<Zeroizing<Vec<u8>>, JoinError> {
     let unusable = |reason: String| JoinError::SecretFile { path: path.to_owned(), reason };
     let bytes = std::fs::read(path).map(Zeroizing::new).map_err(|e| unusable(e.to_string()))?;
@@ -73,7 +73,6 @@ pub fn read_join_secret(path: &Path) -> Result<Zeroizing<Vec<u8>>, JoinError> {
     Ok(secret)
 }
 
-/// An id longer than this is nobody's.
 pub(crate) const TOKEN_ID_BYTES_MAX: usize = 64;
 const TOKEN_BYTES_MAX: usize = 16 * 1024;
 const SECRET_BYTES_MIN: usize = 32;

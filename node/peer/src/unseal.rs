@@ -1,4 +1,4 @@
-//! Peer unseal: the root key on its way from an unsealed leader to a member.
+//! Peer unseal: transfers the root key from an unsealed leader to a member.
 //!
 //! ```text
 //! HPKE (RFC 9180, base mode), DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, AES-256-GCM
@@ -6,9 +6,8 @@
 //! m    = each part after its length, 32 bits, big-endian; node ids are 8 bytes, big-endian
 //! ```
 //!
-//! The taker's key is made for one request and lives in its memory only: a recording of the TLS
-//! session, opened later, does not give the root key. HPKE's base mode does not say who sealed;
-//! the pinned TLS session under it does.
+//! The recipient's key is ephemeral, so decrypting a recorded TLS session later does not reveal the
+//! root key. HPKE's base mode does not authenticate the sender; the pinned TLS session does.
 
 use conclave_proto::v1;
 use rustls::crypto::aws_lc_rs::hpke::DH_KEM_X25519_HKDF_SHA256_AES_256 as SUITE;
@@ -17,20 +16,20 @@ use zeroize::Zeroizing;
 
 use crate::proof::length_prefixed;
 
-/// What the sealed key is bound to.
+/// The context to which the encrypted root key is bound.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UnsealPlace {
-    /// The cluster's.
+pub struct UnsealContext {
+    /// The cluster ID.
     pub cluster_id: Vec<u8>,
-    /// The taker's: one answer serves one boot.
+    /// The recipient's boot ID.
     pub boot_id: [u8; 16],
-    /// The leader that gives the key.
+    /// The sending leader.
     pub giver: u64,
-    /// The member that takes it.
+    /// The receiving member.
     pub taker: u64,
 }
 
-impl UnsealPlace {
+impl UnsealContext {
     fn info(&self) -> Vec<u8> {
         let (giver, taker) = (self.giver.to_be_bytes(), self.taker.to_be_bytes());
         let parts: [&[u8]; 5] = [DOMAIN, &self.cluster_id, &self.boot_id, &giver, &taker];
@@ -41,10 +40,10 @@ impl UnsealPlace {
 /// The root key could not be sealed or opened.
 #[derive(Debug, thiserror::Error)]
 pub enum UnsealError {
-    /// The taker's public key is unusable.
+    /// The recipient's public key is invalid.
     #[error("the requesting peer's public key is invalid; it must retry")]
     PublicKey,
-    /// What arrived was not sealed to this key for this place.
+    /// The response was encrypted for another key or context.
     #[error("cannot decrypt the root key; request it from the leader again")]
     Open,
     /// The random source failed.
@@ -52,7 +51,7 @@ pub enum UnsealError {
     Make,
 }
 
-/// A key for one answer.
+/// An ephemeral key for one request.
 pub struct UnsealKey {
     public: Vec<u8>,
     private: HpkePrivateKey,
@@ -68,36 +67,35 @@ impl UnsealKey {
         Ok(Self { public: public.0, private })
     }
 
-    /// Goes into the request.
+    /// The public key to send.
     #[must_use]
     pub fn public(&self) -> &[u8] {
         &self.public
     }
 
-    /// Opens the answer.
+    /// Decrypts the response.
     ///
     /// # Errors
-    /// [`UnsealError::Open`] where the answer is for another key or place, or was changed.
+    /// [`UnsealError::Open`] if it was modified, or is for another key or context.
     pub fn open(
         &self,
-        place: &UnsealPlace,
+        context: &UnsealContext,
         reply: &v1::PeerUnsealReply,
     ) -> Result<Zeroizing<Vec<u8>>, UnsealError> {
         let encapsulated = EncapsulatedSecret(reply.encapsulated.to_vec());
         SUITE
-            .open(&encapsulated, &place.info(), &[], &reply.ciphertext, &self.private)
+            .open(&encapsulated, &context.info(), &[], &reply.ciphertext, &self.private)
             .map(Zeroizing::new)
             .map_err(|_| UnsealError::Open)
     }
 }
 
-/// Seals the root key to the public key of a request. **The caller has checked that the taker is a
-/// member that may have it.**
+/// Encrypts the root key to a request's public key. **The caller must authorize the recipient.**
 ///
 /// # Errors
-/// [`UnsealError::PublicKey`] where the key is not one of X25519.
+/// [`UnsealError::PublicKey`] if it is not an X25519 key.
 pub fn seal_root_key(
-    place: &UnsealPlace,
+    context: &UnsealContext,
     public: &[u8],
     root_key: &[u8],
 ) -> Result<v1::PeerUnsealReply, UnsealError> {
@@ -105,7 +103,7 @@ pub fn seal_root_key(
         return Err(UnsealError::PublicKey);
     }
     let (encapsulated, ciphertext) = SUITE
-        .seal(&place.info(), &[], root_key, &HpkePublicKey(public.to_vec()))
+        .seal(&context.info(), &[], root_key, &HpkePublicKey(public.to_vec()))
         .map_err(|_| UnsealError::PublicKey)?;
     Ok(v1::PeerUnsealReply { encapsulated: encapsulated.0.into(), ciphertext: ciphertext.into() })
 }
@@ -117,37 +115,37 @@ const PUBLIC_BYTES: usize = 32;
 mod tests {
     use super::*;
 
-    fn place() -> UnsealPlace {
-        UnsealPlace { cluster_id: vec![1; 16], boot_id: [2; 16], giver: 3, taker: 4 }
+    fn context() -> UnsealContext {
+        UnsealContext { cluster_id: vec![1; 16], boot_id: [2; 16], giver: 3, taker: 4 }
     }
 
     #[test]
     fn the_taker_opens_what_was_sealed_to_it() {
         let key = UnsealKey::make().expect("a key");
-        let reply = seal_root_key(&place(), key.public(), b"root key").expect("a valid key");
+        let reply = seal_root_key(&context(), key.public(), b"root key").expect("a valid key");
         assert!(!reply.ciphertext.windows(8).any(|window| window == b"root key"));
-        assert_eq!(key.open(&place(), &reply).expect("it is for us").as_slice(), b"root key");
+        assert_eq!(key.open(&context(), &reply).expect("it is for us").as_slice(), b"root key");
     }
 
     #[test]
     fn another_place_or_key_does_not_open_it() {
         for other in [
-            UnsealPlace { cluster_id: vec![9; 16], ..place() },
-            UnsealPlace { boot_id: [9; 16], ..place() },
-            UnsealPlace { giver: 4, taker: 3, ..place() },
+            UnsealContext { cluster_id: vec![9; 16], ..context() },
+            UnsealContext { boot_id: [9; 16], ..context() },
+            UnsealContext { giver: 4, taker: 3, ..context() },
         ] {
             let key = UnsealKey::make().expect("a key");
-            let reply = seal_root_key(&place(), key.public(), b"root key").expect("a valid key");
+            let reply = seal_root_key(&context(), key.public(), b"root key").expect("a valid key");
             assert!(matches!(key.open(&other, &reply), Err(UnsealError::Open)), "{other:?}");
         }
         let (key, another) = (UnsealKey::make().expect("a key"), UnsealKey::make().expect("a key"));
-        let reply = seal_root_key(&place(), key.public(), b"root key").expect("a valid key");
-        assert!(matches!(another.open(&place(), &reply), Err(UnsealError::Open)));
+        let reply = seal_root_key(&context(), key.public(), b"root key").expect("a valid key");
+        assert!(matches!(another.open(&context(), &reply), Err(UnsealError::Open)));
     }
 
     #[test]
     fn bad_bytes_are_errors() {
-        assert!(matches!(seal_root_key(&place(), b"short", b"k"), Err(UnsealError::PublicKey)));
+        assert!(matches!(seal_root_key(&context(), b"short", b"k"), Err(UnsealError::PublicKey)));
         for reply in [
             v1::PeerUnsealReply::default(),
             v1::PeerUnsealReply {
@@ -156,7 +154,7 @@ mod tests {
             },
         ] {
             let key = UnsealKey::make().expect("a key");
-            assert!(matches!(key.open(&place(), &reply), Err(UnsealError::Open)));
+            assert!(matches!(key.open(&context(), &reply), Err(UnsealError::Open)));
         }
     }
 }

@@ -1,12 +1,11 @@
-//! The devices of this node: which its configuration names, which an API may add, and those that
-//! are open.
+//! The running audit devices of this node, from its configuration and from the API.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conclave_audit::sinks::{self, AuditConfig, Place};
+use conclave_audit::sinks::{self, AuditConfig, Destination};
 pub use conclave_audit::sinks::{
     DeviceConfig, DeviceConfigError, RawDevice, SocketAddress, Target,
 };
@@ -17,10 +16,10 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-/// How long the node waits for a device that is opened again or ends.
+/// The timeout for opening or closing a device.
 const DEVICE_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Begins devices and keeps them while the node comes and goes between sealed and unsealed.
+/// Starts devices and keeps them running across seal and unseal.
 pub struct AuditDevices {
     config: AuditConfig,
     node: String,
@@ -29,13 +28,12 @@ pub struct AuditDevices {
 }
 
 impl AuditDevices {
-    /// Opens nothing yet: a device begins when the first request is to be logged there.
+    /// Devices start on first use.
     pub fn new(config: AuditConfig, node: String, ports: Ports) -> Self {
         Self { config, node, ports, running: Mutex::default() }
     }
 
-    /// Opens every place anew: for rotation. What cannot be opened is named in the node's log, and
-    /// the old place goes on being used.
+    /// Reopens every sink for log rotation. A failure is logged, and the old sink stays in use.
     pub async fn reopen(&self) {
         let devices: Vec<_> = self.running().values().cloned().collect();
         for device in devices {
@@ -53,7 +51,7 @@ impl AuditDevices {
         }
     }
 
-    /// Writes what waits and ends every device.
+    /// Drains and stops every device.
     pub async fn close(&self) {
         let devices = std::mem::take(&mut *self.running());
         for device in devices.values() {
@@ -71,18 +69,18 @@ impl AuditDevices {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What this node's configuration says of the device, or what an API asked for.
-    fn place(&self, wanted: &WantedDevice) -> Result<Place, DeviceConfigError> {
+    /// Resolves a device from the configuration, or else from its API options.
+    fn destination(&self, wanted: &WantedDevice) -> Result<Destination, DeviceConfigError> {
         let own = self.config.devices.iter().find(|device| id(device) == wanted.id);
         if let Some(config) = own {
-            return Ok(Place { config: config.clone(), from_api: None });
+            return Ok(Destination { config: config.clone(), from_api: None });
         }
         let config = DeviceConfig::new(raw(wanted), Path::new(""), &mut Vec::new())?;
         // A file is checked each time it is opened.
         if !matches!(config.target, Target::File { .. }) {
             config.check_allowed(&self.config)?;
         }
-        Ok(Place { config, from_api: Some(self.config.clone()) })
+        Ok(Destination { config, from_api: Some(self.config.clone()) })
     }
 }
 
@@ -104,8 +102,8 @@ impl AuditPlaces for AuditDevices {
     }
 
     fn device(&self, wanted: &WantedDevice, known: Option<Head>) -> Arc<Device> {
-        let begin = || match self.place(wanted) {
-            Ok(place) => sinks::start_device(place, known, &self.ports),
+        let begin = || match self.destination(wanted) {
+            Ok(destination) => sinks::start_device(destination, known, &self.ports),
             Err(error) => {
                 sinks::start_unusable(wanted.path.clone(), error.to_string(), known, &self.ports)
             }
@@ -125,17 +123,17 @@ impl AuditPlaces for AuditDevices {
     ) -> BoxFuture<'a, Result<(), Error>> {
         let refused = |error: &dyn std::error::Error| Error::invalid(error.to_string());
         async move {
-            let place = self.place(wanted).map_err(|error| refused(&error))?;
-            place.config.check_allowed(&self.config).map_err(|error| refused(&error))?;
-            let mut others = others.iter().filter_map(|other| self.place(other).ok());
-            if others.any(|other| other.config.shares_file_with(&place.config)) {
+            let destination = self.destination(wanted).map_err(|error| refused(&error))?;
+            destination.config.check_allowed(&self.config).map_err(|error| refused(&error))?;
+            let mut others = others.iter().filter_map(|other| self.destination(other).ok());
+            if others.any(|other| other.config.shares_file_with(&destination.config)) {
                 return Err(Error::invalid("another audit device already writes to this file"));
             }
-            if !matches!(place.config.target, Target::File { .. }) {
-                let reached = sinks::probe_receiver(place.config.target).await;
+            if !matches!(destination.config.target, Target::File { .. }) {
+                let reached = sinks::probe_receiver(destination.config.target).await;
                 return reached.map_err(|error| refused(&error));
             }
-            let opened = self.ports.within(DEVICE_WAIT_MAX, sinks::probe_file(place)).await;
+            let opened = self.ports.within(DEVICE_WAIT_MAX, sinks::probe_file(destination)).await;
             match opened {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(error)) => Err(refused(&error)),

@@ -1,4 +1,4 @@
-//! Addresses and names, validated where they enter.
+//! Validated addresses and node names.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
@@ -17,7 +17,7 @@ impl Address {
     pub const EXPECTED_REACHABLE: &'static str =
         "the host:port that other nodes connect to, such as \"10.0.0.1:8201\"";
 
-    /// Parses `host:port`; an IPv6 address stands in brackets.
+    /// Parses `host:port`, with an IPv6 address in brackets.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
@@ -77,13 +77,13 @@ impl Address {
         self.port
     }
 
-    /// Whether it says "every interface", which nobody can connect to.
+    /// Whether this is a wildcard address, such as `0.0.0.0`.
     #[must_use]
     pub fn is_unspecified(&self) -> bool {
         self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
     }
 
-    /// Whether only this machine can connect to it. `localhost` is that by RFC 6761.
+    /// Whether this is a loopback address or `localhost` (RFC 6761).
     #[must_use]
     pub fn is_loopback(&self) -> bool {
         self.host.eq_ignore_ascii_case("localhost")
@@ -150,7 +150,7 @@ impl fmt::Display for ApiAddr {
     }
 }
 
-/// What people call a node: 1 to 63 letters, digits, `-`, `_` or `.`.
+/// A node name: 1 to 63 letters, digits, `-`, `_` or `.`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeName(String);
 

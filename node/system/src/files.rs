@@ -1,4 +1,4 @@
-//! Files that nobody else may read: whole or not at all.
+//! Owner-only files and directories, and atomic writes.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Write as _};
@@ -9,23 +9,23 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-/// Replaces a file whole or not at all, mode 0600, with the path in the error.
+/// Atomically replaces a file, with mode 0600.
 ///
 /// # Errors
-/// The operating system's, with the path.
+/// An I/O error, with the path.
 pub fn write_private(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     replace(path, bytes).with_context(|| format!("writing {}", path.display()))
 }
 
-/// Makes a directory and its parents with mode 0700; one that exists stays as it is.
+/// Creates a directory and its parents with mode 0700. An existing one keeps its mode.
 ///
 /// # Errors
-/// The operating system's, with the path.
+/// An I/O error, with the path.
 pub fn make_private_dir(path: &Path) -> anyhow::Result<()> {
     make_dirs(path).with_context(|| format!("making {}", path.display()))
 }
 
-/// What the files below `directory` take on the disk. Links are not followed.
+/// The disk usage of `directory`. Links are not followed.
 pub fn bytes_in(directory: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(directory)? {
@@ -36,17 +36,20 @@ pub fn bytes_in(directory: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// Replaces `path` by a file of mode 0600 with `bytes`, durably and whatever the umask: after a
-/// crash the old content or the new one is there, never a part.
+/// Atomically and durably replaces `path`, with mode 0600 regardless of the umask.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let aside = beside(path);
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(FILE_MODE).open(&aside)?;
-    // A left-over of an earlier try keeps its mode, and a umask may take bits away: set both.
+    let temporary = temporary_path(path);
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(FILE_MODE)
+        .open(&temporary)?;
+    // Override the umask and the mode of a leftover file.
     file.set_permissions(Permissions::from_mode(FILE_MODE))?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    fs::rename(&aside, path)?;
+    fs::rename(&temporary, path)?;
     File::open(directory_of(path))?.sync_all()
 }
 
@@ -67,8 +70,8 @@ fn make_dirs(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
 }
 
-/// A name of its own for each file: `api.crt` and `api.key` may be written at the same time.
-fn beside(path: &Path) -> PathBuf {
+/// Keeps the extension, because `api.crt` and `api.key` may be written concurrently.
+fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");
     path.with_file_name(name)

@@ -1,6 +1,6 @@
 //! Operating system facilities shared by the crates of a running node.
 //!
-//! Simulated code must not use this crate; it takes [`conclave_ports::Ports`] instead.
+//! Node logic takes [`conclave_ports::Ports`]; only programs and tests call [`ports()`].
 
 mod address;
 pub mod files;

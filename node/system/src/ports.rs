@@ -13,7 +13,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use rustix::time::{ClockId, clock_gettime};
 use zeroize::{Zeroize as _, Zeroizing};
 
-/// The ports of a real process. Tasks and sleeping need a tokio runtime around the caller.
+/// The production ports. Spawning and sleeping require a tokio runtime.
 #[must_use]
 pub fn ports() -> Ports {
     Ports {
@@ -23,8 +23,8 @@ pub fn ports() -> Ports {
     }
 }
 
-/// Names this boot of the machine: what was written in another boot may have lost its tail.
-/// A system that does not tell gets a random one, which claims less, never more.
+/// Identifies this boot, to detect that unsynced writes may be lost. If the kernel has no boot ID,
+/// a random one makes every start look like a reboot.
 #[must_use]
 pub fn boot_id() -> [u8; 16] {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id")
@@ -49,8 +49,7 @@ impl Clock for SystemClock {
         u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// `CLOCK_BOOTTIME`, which unlike `CLOCK_MONOTONIC` goes on while the machine is suspended:
-    /// a lease must not live longer because a laptop slept.
+    /// `CLOCK_BOOTTIME`, which includes suspended time, so that a suspend cannot extend a lease.
     fn monotonic(&self) -> Duration {
         let now = clock_gettime(ClockId::Boottime);
         let seconds = u64::try_from(now.tv_sec).unwrap_or_default();
@@ -64,15 +63,14 @@ impl Clock for SystemClock {
     }
 }
 
-/// The operating system's random source. Nonces and ids come out of a block that each thread draws at
-/// once: a system call costs more than they are worth. Whatever is longer may be a key, and keys lie
-/// nowhere but where they belong.
+/// The operating system's random source. Nonces and IDs come from a per-thread buffer to save
+/// system calls. Longer values may be keys, so they are never buffered.
 #[derive(Debug)]
 pub struct SystemRng(SystemRandom);
 
 impl Rng for SystemRng {
     fn fill(&self, out: &mut [u8]) {
-        // A thread that ends has no block any more.
+        // The buffer is unavailable during thread exit.
         let is_given = out.len() <= ID_BYTES
             && BLOCK.try_with(|block| block.borrow_mut().give(self, out)).is_ok();
         if !is_given {
@@ -87,8 +85,7 @@ impl SystemRng {
     }
 }
 
-/// Random bytes, each given once and wiped with that. A process that forks and goes on in both would
-/// give them twice; this one does not.
+/// Buffered random bytes, zeroed on use. Not fork-safe.
 struct RandomBlock {
     bytes: Zeroizing<[u8; BLOCK_BYTES]>,
     given: usize,
@@ -118,7 +115,7 @@ thread_local! {
 const BLOCK_BYTES: usize = 512;
 const ID_BYTES: usize = 16;
 
-/// Tasks on the tokio runtime around the caller.
+/// Spawns tasks on the current tokio runtime.
 #[derive(Debug, Clone, Copy)]
 pub struct TokioSpawn;
 
@@ -128,8 +125,7 @@ impl Spawn for TokioSpawn {
         drop(tokio::spawn(task));
     }
 
-    /// With a small runtime of its own for its timers. Where the operating system gives no thread,
-    /// the task is dropped, and whoever talks to it learns that it is gone.
+    /// Uses a new thread with its own runtime. If that cannot start, the task is dropped.
     fn spawn_apart(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let run = move || match tokio::runtime::Builder::new_current_thread().enable_time().build()
         {

@@ -1,4 +1,4 @@
-//! Text files as editors and shells save them.
+//! Decoding of text files and settings.
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which Windows PowerShell writes. Any other file
 /// is read as Latin-1, so that an accented letter in a comment is no obstacle.
@@ -17,7 +17,7 @@ pub fn decode(bytes: &[u8]) -> String {
     }
 }
 
-/// The spellings of a boolean that Vault accepts in a string.
+/// Parses a boolean string as Vault does.
 pub fn parse_boolean(text: &str) -> Option<bool> {
     match text.trim().to_ascii_lowercase().as_str() {
         "1" | "t" | "true" => Some(true),

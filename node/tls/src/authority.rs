@@ -1,5 +1,4 @@
-//! The cluster's certificate authority: its key lives behind the barrier, its certificate with
-//! every node.
+//! The cluster CA. Its key is stored behind the barrier, and every node has its certificate.
 
 use std::time::Duration;
 
@@ -16,14 +15,14 @@ use zeroize::Zeroizing;
 
 use crate::{SpkiPin, TlsError};
 
-/// The authority with its key: it exists in memory only while a node is unsealed.
+/// The CA and its key, in memory only while the node is unsealed.
 pub struct ClusterCa {
     certificate: CertificateDer<'static>,
     key: Zeroizing<Vec<u8>>,
 }
 
 impl ClusterCa {
-    /// Makes the authority of a new cluster.
+    /// Generates the CA of a new cluster.
     ///
     /// # Errors
     /// [`TlsError::Make`] where the random source or the key generator fails.
@@ -36,10 +35,10 @@ impl ClusterCa {
         Ok(Self { certificate, key: Zeroizing::new(key.serialize_der()) })
     }
 
-    /// The authority from what [`ClusterCa::certificate_der`] and [`ClusterCa::key_der`] gave.
+    /// Restores the CA from [`ClusterCa::certificate_der`] and [`ClusterCa::key_der`].
     ///
     /// # Errors
-    /// [`TlsError`] where the bytes are no key or no certificate.
+    /// The key or certificate is invalid.
     pub fn from_parts(certificate: &[u8], key: Zeroizing<Vec<u8>>) -> Result<Self, TlsError> {
         let certificate = CertificateDer::from(certificate.to_vec());
         let pair = key_pair(&key)?;
@@ -50,7 +49,7 @@ impl ClusterCa {
         Ok(Self { certificate, key })
     }
 
-    /// Public.
+    /// The certificate, in DER.
     #[must_use]
     pub fn certificate_der(&self) -> &[u8] {
         &self.certificate
@@ -62,9 +61,8 @@ impl ClusterCa {
         &self.key
     }
 
-    /// Signs the key in a PKCS#10 request as the one of node `node_id`. Of the request only the
-    /// key is taken, and only if it proves that it holds the private half; every name in the
-    /// certificate is the caller's.
+    /// Issues a certificate for `node_id`. Only the key of the PKCS#10 request is used, after its
+    /// signature is verified; the names in it are ignored.
     ///
     /// # Errors
     /// [`TlsError::Request`] where the request is malformed or its signature wrong.
@@ -86,7 +84,7 @@ impl ClusterCa {
     }
 }
 
-/// The pin of the key in a PKCS#10 request whose signature is right.
+/// Verifies a PKCS#10 request and returns the pin of its key.
 ///
 /// # Errors
 /// [`TlsError::Request`] where the request is malformed or its signature wrong.
@@ -102,7 +100,7 @@ fn read_request(csr: &[u8]) -> Result<CertificateSigningRequestParams, TlsError>
         .map_err(|error| TlsError::Request(error.to_string()))
 }
 
-/// The authority's certificate: it tells whether a stranger once was let into this cluster.
+/// The CA certificate, which identifies nodes that the cluster has ever admitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaCertificate(CertificateDer<'static>);
 
@@ -110,7 +108,7 @@ impl CaCertificate {
     /// From DER.
     ///
     /// # Errors
-    /// [`TlsError::Certificate`] where the bytes are no certificate.
+    /// The certificate is invalid.
     pub fn from_der(der: &[u8]) -> Result<Self, TlsError> {
         let certificate = CertificateDer::from(der.to_vec());
         anchor_from_trusted_cert(&certificate)
@@ -124,17 +122,15 @@ impl CaCertificate {
         &self.0
     }
 
-    /// The node id that the authority signed `certificate` for. Time plays no part: the check
-    /// uses an instant inside the validity of every certificate made here.
+    /// Verifies `certificate` and returns its node ID. The current time is ignored.
     ///
     /// # Errors
-    /// [`TlsError::Foreign`] where the signature is another's or names no node.
+    /// [`TlsError::Foreign`] if another CA issued it or it names no node.
     pub fn node_id_of(&self, certificate: &CertificateDer<'_>) -> Result<u64, TlsError> {
         Ok(self.node_of(certificate)?.0)
     }
 
-    /// As [`Self::node_id_of`], with the cluster that the certificate names, in hex: after the
-    /// restore of another cluster's backup two clusters have one authority.
+    /// Also returns the cluster ID in hex, because two clusters can share a CA after a restore.
     pub(crate) fn node_of(
         &self,
         certificate: &CertificateDer<'_>,
@@ -160,8 +156,8 @@ impl CaCertificate {
     }
 }
 
-/// `node-<id>.<cluster id in hex>.conclave.internal`: made from numbers only, so that no name an
-/// operator chooses can look like another node's.
+/// `node-<id>.<cluster id in hex>.conclave.internal`. It contains no operator-chosen name, which
+/// could impersonate another node.
 fn node_san(node_id: u64, cluster_id: &[u8]) -> Result<SanType, TlsError> {
     let name = format!("node-{node_id}.{}{SAN_SUFFIX}", hex::encode(cluster_id));
     Ok(SanType::DnsName(name.try_into()?))
@@ -172,7 +168,7 @@ fn parse_node_san(name: &str) -> Option<(u64, String)> {
     Some((first.strip_prefix("node-")?.parse().ok()?, cluster.to_owned()))
 }
 
-/// A subject that is valid from long before any clock to long after any node.
+/// Parameters for a certificate that is effectively always valid.
 pub(crate) fn long_lived(common_name: &str) -> Result<CertificateParams, TlsError> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name = DistinguishedName::new();

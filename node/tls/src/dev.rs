@@ -1,4 +1,4 @@
-//! Throw-away authorities for `conclaved dev` and tests, and PEM.
+//! Temporary CAs for `conclaved dev` and tests, and PEM encoding.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use crate::{TlsError, authority};
 
-/// An authority whose certificate clients of a dev cluster trust.
+/// The CA of a development cluster.
 pub struct DevCa {
     /// For clients: `CONCLAVE_CACERT`.
     pub certificate_pem: String,
@@ -26,7 +26,7 @@ pub struct DevCertificate {
     pub key_pem: Zeroizing<String>,
 }
 
-/// Makes a throw-away authority.
+/// Generates a temporary CA.
 ///
 /// # Errors
 /// [`TlsError::Make`] where the random source or the key generator fails.
@@ -50,7 +50,7 @@ pub fn sign_dev_server(ca: &DevCa, names: &[String]) -> Result<DevCertificate, T
     Ok(DevCertificate { certificate_pem, key_pem: Zeroizing::new(key.serialize_pem()) })
 }
 
-/// Makes a server certificate for `names` that signs itself.
+/// Generates a self-signed server certificate.
 pub(crate) fn make_self_signed_server(names: &[String]) -> Result<DevCertificate, TlsError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let certificate_pem = server_params(names)?.self_signed(&key)?.pem();

@@ -1,5 +1,4 @@
-//! A node's own key pair, made at its first start and kept outside the barrier: a sealed node must
-//! be able to speak to its peers.
+//! A node's key pair. It is stored outside the barrier, so that a sealed node can reach its peers.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -15,10 +14,9 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use zeroize::Zeroizing;
 
-use crate::{CaCertificate, SpkiPin, TlsError, authority, read_if_there};
+use crate::{CaCertificate, SpkiPin, TlsError, authority, read_optional};
 
-/// The node's key, its certificate (self-signed until the cluster's authority signs the key) and
-/// the authority's certificate once there is one.
+/// A node's key and certificate, and the CA certificate. Self-signed until the node joins.
 pub struct NodeIdentity {
     directory: PathBuf,
     key: KeyPair,
@@ -33,11 +31,11 @@ struct Current {
 }
 
 impl NodeIdentity {
-    /// Reads `tls/node.key`, `tls/node.crt` and `tls/ca.crt` below the data directory, or makes a
-    /// new key with a self-signed certificate where there is none yet.
+    /// Loads `tls/node.key`, `tls/node.crt` and `tls/ca.crt` from the data directory, or generates
+    /// a key and a self-signed certificate.
     ///
     /// # Errors
-    /// [`TlsError`] where a file is unreadable, or does not belong to the others.
+    /// A file is unreadable or does not match the others.
     pub fn load_or_make(data_directory: &Path, node_name: &str) -> Result<Arc<Self>, TlsError> {
         let directory = data_directory.join("tls");
         files::restrict_dir(&directory).map_err(TlsError::of_file(&directory))?;
@@ -58,26 +56,26 @@ impl NodeIdentity {
         Ok(Arc::new(Self { directory, key, pin, current }))
     }
 
-    /// What peers know this node by.
+    /// The pin by which peers identify this node.
     #[must_use]
     pub fn pin(&self) -> SpkiPin {
         self.pin
     }
 
-    /// The cluster's authority, once this node belongs to a cluster.
+    /// The cluster CA, once this node has joined.
     #[must_use]
     pub fn authority(&self) -> Option<CaCertificate> {
         self.current().authority
     }
 
-    /// The node id that the cluster's authority signed this node's key for; none before it did.
+    /// The node ID in this node's certificate, once the CA has issued one.
     #[must_use]
     pub fn signed_for(&self) -> Option<u64> {
         let current = self.current();
         current.authority?.node_id_of(current.certified.end_entity_cert().ok()?).ok()
     }
 
-    /// The node of this node's own cluster that the authority signed `certificate` for.
+    /// The node ID in `certificate`, if this cluster issued it.
     #[must_use]
     pub fn fellow(&self, certificate: &CertificateDer<'_>) -> Option<u64> {
         let current = self.current();
@@ -98,13 +96,11 @@ impl NodeIdentity {
         Ok(params.serialize_request(&self.key)?.der().to_vec())
     }
 
-    /// Takes the certificate that the cluster's authority signed for this node's key, and the
-    /// authority's own; new connections present it. The authority's file is written last, so a
-    /// crash between the two leaves a node that joins again.
+    /// Installs the issued certificate and the CA certificate for new connections. The CA file is
+    /// written last, so after a crash in between the node joins again.
     ///
     /// # Errors
-    /// [`TlsError`] where the certificate is another key's or another authority's, or a file
-    /// cannot be written.
+    /// The certificate does not match the key or the CA, or a file cannot be written.
     pub fn install(&self, certificate: &[u8], ca_certificate: &[u8]) -> Result<(), TlsError> {
         let authority = CaCertificate::from_der(ca_certificate)?;
         let certificate = CertificateDer::from(certificate.to_vec());
@@ -145,7 +141,7 @@ impl ResolvesClientCert for NodeIdentity {
 }
 
 fn load_or_make_key(path: &Path) -> Result<KeyPair, TlsError> {
-    let Some(pem) = read_if_there(path)? else {
+    let Some(pem) = read_optional(path)? else {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let pem = Zeroizing::new(key.serialize_pem());
         files::replace(path, pem.as_bytes()).map_err(TlsError::of_file(path))?;
@@ -167,13 +163,13 @@ fn make_self_signed(
 }
 
 fn read_certificate(path: &Path) -> Result<Option<CertificateDer<'static>>, TlsError> {
-    let Some(pem) = read_if_there(path)? else { return Ok(None) };
+    let Some(pem) = read_optional(path)? else { return Ok(None) };
     CertificateDer::from_pem_slice(&pem)
         .map(Some)
         .map_err(|_| TlsError::Content { path: path.to_owned(), what: "certificate" })
 }
 
-/// Names the file whose content was refused: nobody sent it.
+/// Attributes an invalid certificate to a file instead of a peer.
 fn in_file(path: &Path) -> impl FnOnce(TlsError) -> TlsError {
     move |error| match error {
         TlsError::Certificate(_) | TlsError::Foreign(_) => {
@@ -189,7 +185,7 @@ fn write_certificate(path: &Path, der: &[u8]) -> Result<(), TlsError> {
     files::replace(path, pem.as_bytes()).map_err(TlsError::of_file(path))
 }
 
-/// Puts certificate and key together, after checking that they belong together.
+/// Checks that the certificate matches the key, and pairs them.
 fn certify(
     key: &KeyPair,
     pin: SpkiPin,

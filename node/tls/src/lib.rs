@@ -1,10 +1,8 @@
-//! Certificates and TLS: a node's own identity, the cluster's authority, what peers accept of each
-//! other, and the public certificate.
+//! Node identity, the cluster CA, and TLS for peers and API clients.
 //!
-//! Invariant: between nodes a *pin* is what is trusted, the SHA-256 of a public key that stands in
-//! the replicated membership. Chains and expiry decide nothing there, so a cluster whose nodes are
-//! all sealed, or whose clocks are wrong, never locks itself out. The possession of the key is
-//! proven in every handshake; sessions are never resumed.
+//! Peers are trusted by *pin*: the SHA-256 of a public key in the replicated membership. Chains and
+//! expiry are ignored, so sealed nodes or wrong clocks cannot lock a cluster out. Sessions are
+//! never resumed, so every handshake proves possession of the key.
 
 mod any_client;
 mod authority;
@@ -34,30 +32,30 @@ pub use pin::SpkiPin;
 pub use public::PublicTls;
 pub use settings::{TlsFiles, TlsPolicy, TlsVersion};
 
-/// Why something about certificates failed.
+/// A certificate or TLS failure.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read or written.
     #[error("cannot access the TLS file {path}; check the path and its permissions")]
     File {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// The operating system's reason.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// A file does not hold what it should.
+    /// A file has invalid contents.
     #[error("{path} contains no usable {what}; it must be unencrypted PEM")]
     Content {
-        /// Which.
+        /// The file.
         path: PathBuf,
         /// `certificate` or `private key`.
         what: &'static str,
     },
-    /// A certificate and a key do not belong together.
+    /// A key does not match its certificate.
     #[error("the private key does not match the certificate {0}")]
     Mismatch(String),
-    /// Bytes that should be a certificate are none.
+    /// A certificate is malformed.
     #[error("the peer sent an invalid certificate ({0})")]
     Certificate(String),
     /// A certificate was not signed by the cluster's authority.
@@ -75,7 +73,7 @@ pub enum TlsError {
 }
 
 impl TlsError {
-    /// For what the operating system said about `path`.
+    /// Attaches `path` to an I/O error.
     fn of_file(path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::File { path: path.to_owned(), source }
     }
@@ -87,13 +85,13 @@ impl From<rcgen::Error> for TlsError {
     }
 }
 
-/// All of `path`, wiped when dropped.
+/// Reads a file into a buffer that is zeroed on drop.
 fn read_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     std::fs::read(path).map(Zeroizing::new).map_err(TlsError::of_file(path))
 }
 
 /// As [`read_file`], and `None` where no such file exists.
-fn read_if_there(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, TlsError> {
+fn read_optional(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, TlsError> {
     match read_file(path) {
         Err(TlsError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

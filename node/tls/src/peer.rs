@@ -15,17 +15,17 @@ use rustls::{
 
 use crate::{NodeIdentity, SpkiPin, TlsError, provider};
 
-/// Which key must answer.
+/// The key that the server must present.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expect {
-    /// The one that the membership names.
+    /// The key pinned in the membership.
     Pin(SpkiPin),
-    /// Any: the caller joins, and a proof over both pins and the session shows who answered.
+    /// Any key. The join handshake authenticates the server afterwards.
     AnyoneWhoProvesLater,
 }
 
-/// What a node says to peers that call it. Any certificate is let through here, as long as the
-/// caller holds its key; who may say what is decided message by message.
+/// The server configuration of the peer port. It accepts any client that holds its certificate's
+/// key; each message is authorized separately.
 ///
 /// # Errors
 /// [`TlsError::Configuration`] where the provider lacks TLS 1.3.
@@ -43,7 +43,7 @@ pub fn peer_server_config(identity: &Arc<NodeIdentity>) -> Result<Arc<ServerConf
     Ok(Arc::new(config))
 }
 
-/// What a node says to a peer it calls.
+/// The client configuration for connections to a peer.
 ///
 /// # Errors
 /// [`TlsError::Configuration`] where the provider lacks TLS 1.3.
@@ -168,6 +168,5 @@ fn only_tls13() -> Error {
     PeerIncompatible::SupportedVersionsExtensionRequired.into()
 }
 
-/// gRPC needs HTTP/2; a client of the public port that lands here speaks it too, and is refused
-/// for want of a certificate.
+/// gRPC requires HTTP/2.
 const ALPN: &[u8] = b"h2";

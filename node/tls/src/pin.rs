@@ -1,4 +1,4 @@
-//! What nodes trust of each other: the hash of a public key.
+//! Public key pins.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ impl SpkiPin {
     /// The pin of a certificate's key.
     ///
     /// # Errors
-    /// [`TlsError::Certificate`] where the bytes are no certificate.
+    /// The certificate is malformed.
     pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
         let parsed = EndEntityCert::try_from(certificate)
             .map_err(|error| TlsError::Certificate(error.to_string()))?;

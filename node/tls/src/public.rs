@@ -1,5 +1,4 @@
-//! The public listener's certificate: from files that can be replaced while the node runs, or one
-//! made at start.
+//! The API listener's certificate: reloadable from files, or generated at start-up.
 
 use std::fmt;
 use std::path::Path;
@@ -25,7 +24,7 @@ pub struct PublicTls {
 
 enum Source {
     Files(TlsFiles),
-    /// Made at start, and PEM of it for who wants to trust it.
+    /// Generated at start-up; holds the certificate's PEM.
     Made(String),
 }
 
@@ -39,7 +38,7 @@ impl PublicTls {
         Ok(Arc::new(Self { source: Source::Files(files.clone()), current }))
     }
 
-    /// Makes a certificate for `names` that signs itself.
+    /// Generates a self-signed certificate for `names`.
     ///
     /// # Errors
     /// [`TlsError::Make`] where a name is not valid.
@@ -50,7 +49,7 @@ impl PublicTls {
         Ok(Arc::new(Self { source: Source::Made(made.certificate_pem), current: RwLock::new(key) }))
     }
 
-    /// PEM of the certificate this process made, `None` where it came from files.
+    /// The generated certificate in PEM; `None` if it came from files.
     #[must_use]
     pub fn made_certificate_pem(&self) -> Option<&str> {
         match &self.source {
@@ -59,11 +58,10 @@ impl PublicTls {
         }
     }
 
-    /// Reads the files again. New connections get what they hold now; without files nothing
-    /// happens.
+    /// Reloads the files, if any, for new connections.
     ///
     /// # Errors
-    /// [`TlsError`], which names the file; the certificate read before stays.
+    /// [`TlsError`], which names the file. The previous certificate stays in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         if let Source::Files(files) = &self.source {
             let fresh = read(files)?;
@@ -72,7 +70,7 @@ impl PublicTls {
         Ok(())
     }
 
-    /// How the public listener shakes hands: HTTP/2 and HTTP/1.1.
+    /// The server configuration, which offers HTTP/2 and HTTP/1.1.
     ///
     /// # Errors
     /// [`TlsError::Configuration`] where the provider lacks a version.
@@ -148,7 +146,7 @@ fn read(paths: &TlsFiles) -> Result<Arc<CertifiedKey>, TlsError> {
     })
 }
 
-/// Chain and key, or the name of what is wrong.
+/// Parses a chain and its key. The error names the invalid part.
 fn certified(chain_pem: &[u8], key_pem: &[u8]) -> Result<Arc<CertifiedKey>, &'static str> {
     let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(chain_pem)
         .collect::<Result<_, _>>()

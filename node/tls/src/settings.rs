@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// Where the public certificate lives.
+/// The certificate and key files of a listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
     /// PEM: the certificate, then intermediates.
@@ -11,7 +11,7 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// A TLS version that clients may be held to.
+/// A TLS protocol version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum TlsVersion {
     /// TLS 1.2.

@@ -22,7 +22,7 @@ fn node(name: &str) -> Node {
 }
 
 /// Runs a handshake in memory; both ends, or the first error of either.
-fn shake_hands(
+fn handshake(
     client: Arc<ClientConfig>,
     server: Arc<rustls::ServerConfig>,
 ) -> Result<(ClientConnection, ServerConnection), rustls::Error> {
@@ -47,7 +47,7 @@ fn peers(
     server: &Node,
     expect: Expect,
 ) -> Result<(ClientConnection, ServerConnection), rustls::Error> {
-    shake_hands(
+    handshake(
         peer_client_config(&client.identity, expect).expect("a configuration"),
         peer_server_config(&server.identity).expect("a configuration"),
     )
@@ -99,7 +99,7 @@ fn a_tls_1_2_client_is_refused() {
     let b = node("b");
     let server = peer_server_config(&b.identity).expect("a configuration");
     let client = foreign_client(&[&rustls::version::TLS12]);
-    let error = shake_hands(client, server).expect_err("refused");
+    let error = handshake(client, server).expect_err("refused");
     assert!(matches!(error, rustls::Error::PeerIncompatible(_)), "{error}");
 }
 
@@ -111,7 +111,7 @@ fn a_client_without_a_certificate_is_refused() {
     .clone();
     config.client_auth_cert_resolver = Arc::new(NoCertificate);
     let server = peer_server_config(&b.identity).expect("a configuration");
-    let error = shake_hands(Arc::new(config), server).expect_err("refused");
+    let error = handshake(Arc::new(config), server).expect_err("refused");
     assert!(matches!(error, rustls::Error::NoCertificatesPresented), "{error}");
 }
 
@@ -144,7 +144,7 @@ fn a_client_that_shows_anothers_certificate_is_refused() {
     .clone();
     config.client_auth_cert_resolver = Arc::new(rustls::sign::SingleCertAndKey::from(mixed));
     let server = peer_server_config(&b.identity).expect("a configuration");
-    let error = shake_hands(Arc::new(config), server).expect_err("refused");
+    let error = handshake(Arc::new(config), server).expect_err("refused");
     assert!(
         matches!(error, rustls::Error::InvalidCertificate(rustls::CertificateError::BadSignature)),
         "{error}"
@@ -306,7 +306,7 @@ fn the_public_certificate_is_reloaded_and_a_bad_file_changes_nothing() {
     let tls = PublicTls::load(&files).expect("it reads");
     let server = tls.server_config(TlsVersion::Tls12).expect("a configuration");
     let trusts =
-        |ca: &DevCa| shake_hands(public_client(&ca.certificate_pem), Arc::clone(&server)).is_ok();
+        |ca: &DevCa| handshake(public_client(&ca.certificate_pem), Arc::clone(&server)).is_ok();
     assert!(trusts(&first) && !trusts(&second));
     write(&sign_dev_server(&second, &names).expect("signed"));
     assert!(trusts(&first), "nothing changes before the reload");
@@ -322,7 +322,7 @@ fn a_made_public_certificate_is_trusted_by_who_has_it() {
     let tls = PublicTls::make(&["peer.conclave.internal".to_owned()]).expect("made");
     let server = tls.server_config(crate::TlsVersion::Tls13).expect("a configuration");
     let client = public_client(tls.made_certificate_pem().expect("it was made here"));
-    let (client, _) = shake_hands(client, server).expect("they trust");
+    let (client, _) = handshake(client, server).expect("they trust");
     assert_eq!(client.protocol_version(), Some(ProtocolVersion::TLSv1_3));
     assert_eq!(
         client.negotiated_key_exchange_group().expect("negotiated").name(),

@@ -1,4 +1,4 @@
-//! `audit`: the devices of a node, with the names of options that Vault uses.
+//! Audit device options, with Vault's names.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -13,10 +13,10 @@ use crate::{DeviceOptions, Filter};
 /// The longest prefix and tag.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// Where this node may write audit logs.
+/// A node's audit settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AuditConfig {
-    /// Its own devices, in force from the first request on.
+    /// The devices in the configuration, which log from the first request.
     pub devices: Vec<DeviceConfig>,
     /// The API may enable file devices inside this directory.
     pub api_directory: Option<PathBuf>,
@@ -26,19 +26,19 @@ pub struct AuditConfig {
     pub api_prefix: bool,
 }
 
-/// One device as it is written down.
+/// An unvalidated device definition.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct RawDevice {
     /// `file`, `syslog` or `socket`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Its name; the type where it is left out.
+    /// The device path; defaults to the type.
     #[serde(default)]
     pub path: String,
-    /// For people.
+    /// The operator's description.
     #[serde(default)]
     pub description: String,
-    /// Texts, numbers and booleans.
+    /// Strings, numbers and booleans.
     #[serde(default)]
     pub options: BTreeMap<String, Value>,
 }
@@ -46,9 +46,9 @@ pub struct RawDevice {
 /// One device, validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceConfig {
-    /// How it writes.
+    /// The format and filter options.
     pub device: DeviceOptions,
-    /// Where it writes.
+    /// The destination.
     pub target: Target,
 }
 
@@ -57,9 +57,9 @@ pub struct DeviceConfig {
 pub enum Target {
     /// Appends to a file.
     File {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// Permission bits; 0 leaves those of a file that exists.
+        /// Permission bits; 0 keeps those of an existing file.
         mode: u32,
     },
     /// Writes to the process's standard output, where containers keep their logs.
@@ -79,9 +79,9 @@ pub enum Target {
     },
     /// Sends lines over a socket.
     Socket {
-        /// Whereto.
+        /// The receiver.
         address: SocketAddress,
-        /// For each write.
+        /// The timeout of each write.
         write_timeout: Duration,
     },
 }
@@ -97,19 +97,18 @@ pub enum SocketAddress {
     Unix(PathBuf),
 }
 
-/// Why a device was refused.
+/// An invalid device definition.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid `{key}` for the audit device: {expected}")]
 pub struct DeviceConfigError {
     /// `type`, `path`, or the option.
     pub key: &'static str,
-    /// What would be right.
+    /// How to correct it.
     pub expected: String,
 }
 
 impl DeviceConfig {
-    /// Validates a device. Relative paths count from `base`; options that nobody reads are named in
-    /// `warnings`.
+    /// Validates a device. Paths are relative to `base`, and unknown options add warnings.
     ///
     /// # Errors
     /// [`DeviceConfigError`], which names the key and never a value.
@@ -138,7 +137,7 @@ impl DeviceConfig {
         Ok(Self { device, target })
     }
 
-    /// Whether both append to one file: neither chain could be verified there.
+    /// Whether both append to the same file, which would make their chains unverifiable.
     #[must_use]
     pub fn shares_file_with(&self, other: &Self) -> bool {
         let file = |config: &Self| match &config.target {
@@ -149,11 +148,11 @@ impl DeviceConfig {
         file(self).is_some_and(|own| Some(own) == file(other))
     }
 
-    /// Whether this device may be enabled by an API, whose caller is not the node's operator: only
-    /// standard output, or a regular file inside `directory`, which the node's own configuration names.
+    /// Checks that an API caller may enable this device: it must write to standard output or to a
+    /// regular file inside `directory`.
     ///
     /// # Errors
-    /// What to change.
+    /// The device is not allowed.
     pub fn check_from_api(&self, directory: Option<&Path>) -> Result<(), DeviceConfigError> {
         if !self.device.prefix.is_empty() || self.device.danger_log_raw {
             return Err(wrong("prefix", NO_PREFIX));
@@ -182,7 +181,7 @@ impl DeviceConfig {
         }
     }
 
-    /// Like [`DeviceConfig::check_from_api`], under all of a node's settings for it.
+    /// Like [`DeviceConfig::check_from_api`], but applies all of the node's audit settings.
     pub fn check_allowed(&self, node: &AuditConfig) -> Result<(), DeviceConfigError> {
         if !node.api_unrestricted {
             return self.check_from_api(node.api_directory.as_deref());
@@ -312,7 +311,7 @@ fn read_socket(options: &mut Options, base: &Path) -> Result<Target, DeviceConfi
     Ok(Target::Socket { address, write_timeout })
 }
 
-/// Options as texts; each is taken once.
+/// The options that have not been read yet.
 struct Options(BTreeMap<String, String>);
 
 impl Options {
@@ -337,7 +336,7 @@ impl Options {
         self.0.remove(name)
     }
 
-    /// A short text on one line, without the brace that begins a record.
+    /// A short single-line string without `{`, which starts a record.
     fn text(&mut self, name: &'static str) -> Result<Option<String>, DeviceConfigError> {
         let Some(text) = self.take(name) else { return Ok(None) };
         let good =

@@ -1,4 +1,4 @@
-//! A log in a file: appended to, read back where it ends, opened anew for rotation.
+//! The file sink.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, IoSlice, Read as _, Seek as _, SeekFrom};
@@ -23,27 +23,27 @@ pub(super) struct FileSink {
     mode: u32,
     prefix: String,
     file: Arc<File>,
-    /// Up to where memory was told to let go of it. Told from the start at each sync, it would take from
-    /// whoever reads the log's older parts what was read ahead, many times a second.
+    /// The offset up to which pages were evicted. Evicting from the start at each sync would
+    /// discard the read-ahead of other readers.
     dropped: Arc<AtomicU64>,
-    /// How long it was when the last append failed. The next may be the rest of a line.
+    /// The file's length after a failed append, whose line the next append may complete.
     failed_at: Option<u64>,
 }
 
 impl FileSink {
-    /// Opens the file, or makes it, and reads its end.
+    /// Opens or creates the file, and reads its tail.
     pub(super) async fn open(
         path: PathBuf,
         mode: u32,
         prefix: String,
     ) -> Result<(Self, Tail), SinkError> {
-        let place = (path.clone(), prefix.clone());
-        let (file, tail) = blocking(move || open(&place.0, mode, &place.1)).await?;
+        let destination = (path.clone(), prefix.clone());
+        let (file, tail) = blocking(move || open(&destination.0, mode, &destination.1)).await?;
         let (file, dropped) = (Arc::new(file), Arc::default());
         Ok((Self { path, mode, prefix, file, dropped, failed_at: None }, tail))
     }
 
-    /// Fails where the file was cut to make room: a line that was begun there cannot be completed.
+    /// Fails if the file was truncated, because a partial line can then not be completed.
     fn append_now(&mut self, lines: &[Bytes]) -> Result<(), AppendError> {
         let length = || self.file.metadata().ok().map(|metadata| metadata.len());
         if self.failed_at.is_some() && self.failed_at != length() {
@@ -86,7 +86,7 @@ impl Sink for FileSink {
     }
 }
 
-/// A link is not followed and a pipe or device not waited for: the configuration names a file.
+/// Opens a regular file without following links or blocking on a pipe or device.
 fn open(path: &Path, mode: u32, prefix: &str) -> Result<(File, Tail), SinkError> {
     let flags = OFlags::RDWR | OFlags::APPEND | OFlags::CREATE | OFlags::CLOEXEC;
     let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;
@@ -97,7 +97,7 @@ fn open(path: &Path, mode: u32, prefix: &str) -> Result<(File, Tail), SinkError>
     if !file.metadata()?.is_file() {
         return Err(unusable(path, &io::Error::other("it is not a regular file")));
     }
-    // A umask takes bits away, and a file that existed has its own.
+    // Override the umask and the mode of an existing file.
     if mode != 0 || fresh {
         file.set_permissions(Permissions::from_mode(created))?;
     }
@@ -122,29 +122,28 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     fs::File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// A busy node writes tens of megabytes a second that it never reads. Their pages would take the place of those
-/// that the state is read from. The newest stay, for whoever follows the log.
+/// Evicts all but the end of the log from the page cache, where it would displace the state.
 fn drop_old_pages(file: &File, dropped: &AtomicU64) {
     let Ok(metadata) = file.metadata() else { return };
     let end = (metadata.len() / KEPT_BYTES).saturating_sub(1) * KEPT_BYTES;
     let start = dropped.swap(end, Ordering::Relaxed);
     if let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) {
-        // A file system that cannot do it keeps them, as without the hint.
+        // This is only a hint.
         let _ = fadvise(file, start, Some(bytes), Advice::DontNeed);
     }
 }
 
-/// Hands the lines to the kernel, through no buffer.
+/// Writes the lines without buffering.
 pub(super) fn append_to(file: impl AsFd, lines: &[Bytes]) -> Result<(), AppendError> {
     let (written, failed) = write(file, lines);
     failed.map_or(Ok(()), |error| Err(stopped_at(lines, written, error)))
 }
 
-/// How much was written before it failed.
+/// Returns the number of bytes written, and any error.
 fn write(file: impl AsFd, lines: &[Bytes]) -> (usize, Option<SinkError>) {
     let mut slices: Vec<_> = lines.iter().map(|line| IoSlice::new(line)).collect();
     let mut rest = slices.as_mut_slice();
-    // What is empty is no write that took nothing.
+    // Skip empty slices, which would look like a failed write.
     IoSlice::advance_slices(&mut rest, 0);
     let mut written = 0;
     while !rest.is_empty() {
@@ -161,7 +160,7 @@ fn write(file: impl AsFd, lines: &[Bytes]) -> (usize, Option<SinkError>) {
     (written, None)
 }
 
-/// Where in `lines` so many bytes end.
+/// Converts a byte count to a position in `lines`.
 fn stopped_at(lines: &[Bytes], mut written: usize, error: SinkError) -> AppendError {
     let whole = lines.iter().take_while(|line| {
         let fits = line.len() <= written;
@@ -176,7 +175,7 @@ fn unusable(path: &Path, error: &io::Error) -> SinkError {
 }
 
 const DEFAULT_MODE: u32 = 0o600;
-/// So much of a log's end stays in memory, and less than twice as much.
+/// Between one and two times this many trailing bytes stay cached.
 const KEPT_BYTES: u64 = 8 << 20;
 
 #[cfg(test)]

@@ -1,13 +1,12 @@
-//! Where audit records really go: files, standard output, the system log, sockets.
+//! The file, standard output, syslog and socket sinks, and their configuration.
 //!
-//! Owns the configuration of audit devices and their sinks. Invariant: a device writes only where
-//! this node's own configuration says; what an API names passes [`DeviceConfig::check_from_api`]
-//! first. How lines look, which are accepted and what happens when a device fails is the core's.
+//! A device writes only where the node's configuration allows. One that is enabled through the API
+//! must pass [`DeviceConfig::check_allowed`].
 
 mod config;
 
 mod file;
-mod later;
+mod lazy_file;
 mod socket;
 mod stdout;
 mod syslog;
@@ -23,20 +22,19 @@ use conclave_ports::Ports;
 use crate::{Device, DeviceOptions, Head, Sink, SinkError, Tail};
 
 pub use config::{AuditConfig, DeviceConfig, DeviceConfigError, RawDevice, SocketAddress, Target};
-pub use later::Place;
+pub use lazy_file::Destination;
 
-use later::LaterFile;
+use lazy_file::LazyFile;
 use socket::SocketSink;
 use stdout::StdoutSink;
 use syslog::SyslogSink;
 
-/// Starts the writer of a device, which opens the place, and again where it fails. `known` is the
-/// newest head that the cluster has of it.
-pub fn start_device(place: Place, known: Option<Head>, ports: &Ports) -> Arc<Device> {
-    let options = place.config.device.clone();
-    let sink: Box<dyn Sink> = match &place.config.target {
+/// Starts a device. `known` is the cluster's latest anchor for it.
+pub fn start_device(destination: Destination, known: Option<Head>, ports: &Ports) -> Arc<Device> {
+    let options = destination.config.device.clone();
+    let sink: Box<dyn Sink> = match &destination.config.target {
         Target::File { .. } => {
-            let sink = Box::new(LaterFile::new(Ok(place)));
+            let sink = Box::new(LazyFile::new(Ok(destination)));
             return Device::start_unopened(options, sink, known, ports);
         }
         Target::Stdout => Box::new(StdoutSink { discards: false }),
@@ -60,15 +58,15 @@ pub fn start_unusable(
     ports: &Ports,
 ) -> Arc<Device> {
     let options = DeviceOptions { path, ..DeviceOptions::default() };
-    Device::start_unopened(options, Box::new(LaterFile::new(Err(reason))), known, ports)
+    Device::start_unopened(options, Box::new(LazyFile::new(Err(reason))), known, ports)
 }
 
 /// Fails if a file device cannot open its file.
-pub async fn probe_file(place: Place) -> Result<(), SinkError> {
-    place.open().await.map(drop)
+pub async fn probe_file(destination: Destination) -> Result<(), SinkError> {
+    destination.open().await.map(drop)
 }
 
-/// Fails if a device that sends has no receiver. Enabled, it could block every request.
+/// Fails if a syslog or socket device has no receiver, and so could block every request.
 pub async fn probe_receiver(target: Target) -> Result<(), SinkError> {
     blocking(move || {
         let reached = match &target {
@@ -83,7 +81,7 @@ pub async fn probe_receiver(target: Target) -> Result<(), SinkError> {
     .await
 }
 
-/// Runs what may wait for a disk or a receiver where it holds up nobody.
+/// Runs I/O on the blocking thread pool.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SinkError> + Send + 'static,
 ) -> Result<T, SinkError> {

@@ -1,7 +1,6 @@
-//! A log in lines over TCP or a unix socket, or in datagrams over UDP.
+//! The TCP, UDP and Unix socket sink.
 //!
-//! What the kernel has taken may still be lost with the connection; the numbers of the chain show
-//! that at the receiver.
+//! Sent lines can be lost with the connection. The receiver detects that by sequence number.
 
 use std::io::ErrorKind::{ConnectionRefused, WouldBlock};
 use std::io::{self, Write as _};
@@ -24,7 +23,7 @@ pub(super) struct SocketSink {
     address: SocketAddress,
     write_timeout: Duration,
     connection: Option<Connection>,
-    /// What the receiver got last is a part of a line.
+    /// Whether the last line was sent only in part.
     is_torn: bool,
 }
 
@@ -35,14 +34,13 @@ enum Connection {
 }
 
 impl SocketSink {
-    /// The first line connects.
+    /// Connects on first use.
     pub(super) fn new(address: SocketAddress, write_timeout: Duration) -> Self {
         Self { address, write_timeout, connection: None, is_torn: false }
     }
 
-    /// Sends a line, and leaves in `rest` what was not sent. Where the connection has ended it is sent whole
-    /// over a new one; a receiver that is alive and takes nothing is not hurried by that, and a new socket would
-    /// only forget that datagrams are refused.
+    /// Sends a line, leaving unsent bytes in `rest`. Only a closed connection is reopened, and the
+    /// line resent: reconnecting would not help a slow receiver, and would hide refused datagrams.
     fn send<'l>(&mut self, line: &'l [u8], rest: &mut &'l [u8]) -> io::Result<()> {
         if let Some(kept) = &mut self.connection {
             match kept.send(rest) {
@@ -72,7 +70,7 @@ impl Sink for SocketSink {
         futures::future::ready(outcome).boxed()
     }
 
-    /// What was sent is the receiver's.
+    /// Durability is the receiver's responsibility.
     fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>> {
         futures::future::ready(Ok(())).boxed()
     }
@@ -117,7 +115,7 @@ impl Connection {
         })
     }
 
-    /// Takes from `rest` what it has sent.
+    /// Advances `rest` past the sent bytes.
     fn send(&mut self, rest: &mut &[u8]) -> io::Result<()> {
         while !rest.is_empty() {
             let sent = match self {
@@ -135,8 +133,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether the receiver has not ended the connection. Over TCP a write would not notice at
-    /// once; the other kinds fail by themselves.
+    /// Detects a closed TCP connection, which a write would not report at once.
     fn is_open(&self) -> bool {
         let Self::Tcp(stream) = self else { return true };
         let look = || -> io::Result<usize> {
@@ -157,7 +154,7 @@ pub(super) fn probe(address: &SocketAddress, timeout: Duration) -> io::Result<()
     Connection::open(address, timeout).map(drop)
 }
 
-/// That nobody listens is known at once where the receiver is on this machine; else a later line hears of it.
+/// A missing local receiver fails this call; a missing remote one fails a later call.
 fn send_datagram(socket: &UdpSocket, line: &[u8]) -> io::Result<usize> {
     let sent = socket.send(line)?;
     socket.take_error()?.map_or(Ok(sent), Err)
@@ -179,5 +176,5 @@ fn resolve(address: &str) -> io::Result<std::net::SocketAddr> {
     address.to_socket_addrs()?.next().ok_or_else(none)
 }
 
-/// Of one name.
+/// The maximum number of addresses tried per host name.
 const ADDRESSES_MAX: usize = 4;

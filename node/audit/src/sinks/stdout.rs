@@ -1,4 +1,4 @@
-//! The process's standard output. The node's own log goes to standard error, so records stand there alone.
+//! The standard output sink. The server log goes to standard error, so the two do not mix.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use futures::future::{BoxFuture, ready};
 use super::file::append_to;
 use crate::{AppendError, LINE_BYTES_MAX, Sink, SinkError, Tail};
 
-/// Whoever reads it keeps it: there is nothing to sync or to open anew.
+/// Syncing and reopening have no effect.
 pub(super) struct StdoutSink {
     /// Whether records are dropped instead.
     pub(super) discards: bool,

@@ -1,4 +1,4 @@
-//! A log in datagrams to the system log over its local socket.
+//! The syslog sink, which sends datagrams to the local socket.
 //!
 //! Messages have the format of `syslog(3)`, the only one that rsyslog and journald parse there.
 
@@ -26,7 +26,7 @@ pub(super) struct SyslogSink {
     socket: PathBuf,
     clock: Arc<dyn Clock>,
     priority: u8,
-    /// What stands between the time and the line.
+    /// The header text after the timestamp.
     sender: String,
     line_bytes_max: usize,
     connection: Option<UnixDatagram>,
@@ -65,7 +65,7 @@ impl Sink for SyslogSink {
         futures::future::ready(outcome).boxed()
     }
 
-    /// What was sent is the receiver's.
+    /// Durability is the receiver's responsibility.
     fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>> {
         futures::future::ready(Ok(())).boxed()
     }
@@ -81,8 +81,7 @@ impl Sink for SyslogSink {
     }
 }
 
-/// Sends each message, over a new connection where the old one has ended: a system log that was
-/// started anew has another socket.
+/// Sends each message, reconnecting if the syslog daemon has restarted.
 fn send_all(
     socket: &PathBuf,
     mut connection: Option<UnixDatagram>,

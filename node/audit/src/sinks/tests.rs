@@ -30,8 +30,8 @@ fn file_config(path: &Path) -> DeviceConfig {
 
 async fn audit_of(config: &DeviceConfig) -> Audit {
     let ports = system::ports();
-    let place = Place { config: config.clone(), from_api: None };
-    let device = start_device(place, None, &ports);
+    let destination = Destination { config: config.clone(), from_api: None };
+    let device = start_device(destination, None, &ports);
     if let Target::File { .. } = config.target {
         until_open(&device).await;
     }

@@ -74,10 +74,10 @@ async fn heartbeats_share_a_stream_until_one_is_given_up() {
 async fn a_stream_that_stands_gives_no_read_point_in_the_name_of_another() {
     let server = serve(host()).await;
     let (transport, target) = (server.member(2), server.target());
-    let ask = |from| transport.read_index(&target, v1::ReadIndexRequest { from, term: 1 });
-    ask(2).await.expect("answered");
-    assert!(refusal(ask(3).await).contains("the member it claims"));
-    ask(2).await.expect("answered on another stream");
+    let request = |from| transport.read_index(&target, v1::ReadIndexRequest { from, term: 1 });
+    request(2).await.expect("answered");
+    assert!(refusal(request(3).await).contains("the member it claims"));
+    request(2).await.expect("answered on another stream");
 }
 
 #[tokio::test]
@@ -116,9 +116,9 @@ async fn only_a_member_hands_over_a_backup() {
     assert!(
         forward_refusal(newcomer.restore(&target, forward(8), none()).await).contains("claims")
     );
-    let stranger = TonicTransport::new(make_identity("stranger"), system::ports());
+    let non_member = TonicTransport::new(make_identity("stranger"), system::ports());
     assert!(
-        forward_refusal(stranger.restore(&target, forward(2), none()).await).contains("claims")
+        forward_refusal(non_member.restore(&target, forward(2), none()).await).contains("claims")
     );
 }
 
@@ -148,10 +148,10 @@ async fn row_109_only_the_holder_of_a_members_key_speaks_as_that_member() {
     let target = server.target();
     let member = server.member(2);
     assert!(refusal(vote(&member, &target, 3).await).contains("the member it claims"));
-    let stranger = TonicTransport::new(make_identity("stranger"), system::ports());
-    assert!(refusal(vote(&stranger, &target, 2).await).contains("the member it claims"));
+    let non_member = TonicTransport::new(make_identity("stranger"), system::ports());
+    assert!(refusal(vote(&non_member, &target, 2).await).contains("the member it claims"));
     let forward = v1::ForwardRequest { from: 2, ..Default::default() };
-    let reply = stranger.forward(&target, forward, Duration::from_secs(5)).await;
+    let reply = non_member.forward(&target, forward, Duration::from_secs(5)).await;
     assert!(forward_refusal(reply).contains("the member it claims"));
 }
 
@@ -262,8 +262,8 @@ async fn a_removed_node_is_greeted_a_stranger_and_a_liar_are_not() {
     assert!(refusal(removed.greet(&target, greeting(7)).await).contains("claims"));
     let fetch = v1::FetchSnapshotRequest { from: 8, reach_index: 3 };
     assert!(refusal(removed.fetch_snapshot(&target, fetch).await.map(drop)).contains("claims"));
-    let stranger = TonicTransport::new(make_identity("nobody"), system::ports());
-    assert!(refusal(stranger.greet(&target, greeting(8)).await).contains("claims"));
+    let non_member = TonicTransport::new(make_identity("nobody"), system::ports());
+    assert!(refusal(non_member.greet(&target, greeting(8)).await).contains("claims"));
 }
 
 /// What it says of itself would be remembered of the member, which would then count as rolled back.

@@ -156,7 +156,7 @@ mod tampered {
         }
 
         async fn code(&mut self, request: v1::JoinRequest) -> Code {
-            match self.client.join(request, 1).await {
+            match self.client.join(request).await {
                 Ok(_) => Code::Ok,
                 Err(status) => status.code(),
             }

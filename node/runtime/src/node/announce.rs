@@ -13,7 +13,7 @@ use conclave_seal::static_recipient;
 use futures::future::join_all;
 
 use super::Node;
-use crate::peer::seal_answer;
+use crate::peer::seal_challenge;
 
 impl Node {
     /// Announces periodically until the node is dropped.
@@ -59,7 +59,7 @@ impl Node {
             cluster_addr: self.config.cluster_addr.to_string(),
             api_addr: self.config.api_addr.to_string(),
             wants_seal_key_fingerprint: false,
-            seal_trial: migration.as_ref().map(|one| seal_answer::into_reply(one.trial.clone())),
+            seal_trial: migration.as_ref().map(|one| seal_challenge::into_reply(one.trial.clone())),
         };
         // The phase holds the keys and the open files, which must not wait for slow peers.
         drop(phase);
@@ -111,7 +111,7 @@ impl Node {
         self.transport.set_address(request.from, &request.cluster_addr);
         let phase = self.phase();
         let fingerprint = match request.seal_trial.clone() {
-            Some(trial) => seal_answer::from_reply(trial).and_then(|trial| self.on_trial(trial)),
+            Some(trial) => seal_challenge::from_reply(trial).and_then(|trial| self.on_trial(trial)),
             // A leader of an older version compares static keys instead.
             None => {
                 phase.opened().filter(|_| request.wants_seal_key_fingerprint).and_then(|opened| {

@@ -23,7 +23,7 @@ use super::restore::restore;
 use super::stream_end::StreamEnd;
 use super::{Node, Running};
 use crate::backup::{
-    About, BackupError, BackupKey, BackupWriter, PublicKey, Spool, Verified, verify,
+    BackupError, BackupInfo, BackupKey, BackupWriter, PublicKey, Spool, Verified, verify,
 };
 use crate::peer::ForwardError;
 use crate::tls::ClusterCa;
@@ -130,7 +130,7 @@ impl Node {
         let state = running.state.clone();
         self.require_free_bytes(state.engine_bytes())?;
         debug_assert!(state.applied_id().is_some_and(|id| id.index >= revision));
-        let about = About {
+        let about = BackupInfo {
             cluster_id: running.cluster_id,
             cluster_name: self.seal_record(running)?.cluster_name,
             keyring_term: core.barrier().term(),

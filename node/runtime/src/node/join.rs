@@ -16,7 +16,7 @@ use super::join_bound::JoinBound;
 use super::phase::Phase;
 use super::seal::from_disk_error;
 use crate::commands::rejoin::TOKEN_FILE;
-use crate::peer::{JoinParams, JoinToken, Standing, join, standing_of};
+use crate::peer::{JoinParams, JoinToken, PeerStatus, join, peer_status};
 
 /// Where to join and what proves that this node may.
 pub(super) struct Invitation {
@@ -134,15 +134,15 @@ impl Node {
             )));
         }
         for address in self.retry_join_addresses() {
-            match standing_of(&self.tls, &self.ports, &address).await {
-                Standing::Alone => {}
-                Standing::Initialised => {
+            match peer_status(&self.tls, &self.ports, &address).await {
+                PeerStatus::Alone => {}
+                PeerStatus::Initialised => {
                     return Err(Error::invalid(format!(
                         "the configured peer {address} is already initialized: join its cluster instead of initializing a new one"
                     )));
                 }
                 // The founder of a cluster is often the first to start.
-                Standing::Silent => tracing::warn!(
+                PeerStatus::Silent => tracing::warn!(
                     address,
                     "a configured peer does not respond: if it is already initialized, this creates a second cluster"
                 ),

@@ -16,7 +16,7 @@ use super::Node;
 use super::join::Invitation;
 use super::phase::{Phase, not_initialized};
 use super::seal::{from_seal_error, seal_unavailable};
-use crate::peer::{SEAL_ANSWER_ID, derive_seal_answer, join, most_telling, seal_record_of};
+use crate::peer::{SEAL_ANSWER_ID, derive_seal_answer, join, most_informative, seal_record_of};
 
 /// A cluster that this node may join once its seal opens. Nothing of it is proven before.
 pub(super) struct SealedInvitation {
@@ -43,7 +43,7 @@ impl Node {
                 Err(error) => errors.push(error),
             }
         }
-        Err(match most_telling(errors) {
+        Err(match most_informative(errors) {
             Some(error) => self.join_bound().refusal(&error, ErrorCode::InvalidRequest),
             None => Error::invalid("no address of a member is known; name one in the request"),
         })

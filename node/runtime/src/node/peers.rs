@@ -22,8 +22,8 @@ use super::forward::{Forwarded, open_forwarded, outcome_unknown, seal_reply};
 use super::phase::Phase;
 use super::{Node, Running};
 use crate::peer::{
-    JoinRefusal, PeerDirectory, PeerHandler, SEAL_ANSWER_ID, UnsealKey, UnsealPlace, VerifiedJoin,
-    derive_seal_answer, seal_root_key,
+    JoinRefusal, PeerDirectory, PeerHandler, SEAL_ANSWER_ID, UnsealContext, UnsealKey,
+    VerifiedJoin, derive_seal_answer, seal_root_key,
 };
 use crate::tls::SpkiPin;
 
@@ -348,13 +348,18 @@ fn unseal_place(
     running: &Running,
     request: &v1::PeerUnsealRequest,
     giver: u64,
-) -> Result<UnsealPlace, Error> {
+) -> Result<UnsealContext, Error> {
     let boot_id = request
         .boot_id
         .as_ref()
         .try_into()
         .map_err(|_| Error::invalid("the boot id is not 16 bytes long"))?;
-    Ok(UnsealPlace { cluster_id: running.cluster_id.to_vec(), boot_id, giver, taker: request.from })
+    Ok(UnsealContext {
+        cluster_id: running.cluster_id.to_vec(),
+        boot_id,
+        giver,
+        taker: request.from,
+    })
 }
 
 /// The start and the key of each member that was given the root key last.

@@ -104,8 +104,8 @@ async fn row_075_only_a_plain_file_of_ours_is_written_to() {
     fs::create_dir(at("folder")).unwrap();
     Command::new("mkfifo").arg(at("pipe")).status().unwrap();
     for path in [at("link"), at("folder"), at("pipe"), "/dev/zero".into(), at("no/such")] {
-        let place = Place { config: file_config(&path), from_api: None };
-        let outcome = place.open().await;
+        let destination = Destination { config: file_config(&path), from_api: None };
+        let outcome = destination.open().await;
         let error = outcome.err().expect("it is refused").to_string();
         assert!(error.contains("cannot be used"), "{error}");
     }

@@ -26,7 +26,7 @@ use super::phase::Phase;
 use crate::commands::rejoin::parts_in;
 use crate::config::InitialRequest;
 use crate::files::write_private;
-use crate::peer::{Standing, probe};
+use crate::peer::{PeerStatus, probe};
 use sources::History;
 
 impl Node {
@@ -89,7 +89,7 @@ impl Node {
         addresses.sort();
         for (index, address) in addresses.iter().enumerate() {
             match probe(&self.tls, &self.ports, address).await {
-                Some((Standing::Alone, pin)) => ensure!(
+                Some((PeerStatus::Alone, pin)) => ensure!(
                     index > 0 || pin == self.tls.pin(),
                     "that is left to {address}, whose `retry_join` must list all voters and itself"
                 ),

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use conclave_system::text::{decode, parse_boolean};
 use serde::Deserialize;
 use serde_json::Value;
-
-use crate::config::parse_boolean;
 
 /// The requests that have succeeded and their responses, by name.
 #[derive(Default)]
@@ -58,7 +57,7 @@ impl History {
             Source::File { path } => {
                 let path = base.join(path);
                 let bytes = std::fs::read(&path).with_context(|| path.display().to_string())?;
-                let content = conclave_system::text::decode(&bytes);
+                let content = decode(&bytes);
                 // A password must not gain the line ending that an editor added.
                 let line = content.trim_end_matches(['\r', '\n']);
                 Ok(if line.contains('\n') { content.as_str() } else { line }.into())

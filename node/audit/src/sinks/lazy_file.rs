@@ -1,5 +1,5 @@
-//! A file that is opened by its device's writer, and again until it can be: a place that is not
-//! there, full or forbidden holds up requests and nothing else of the node.
+//! A file sink that the writer opens, with retries. A missing, full or forbidden file blocks
+//! requests, but not the rest of the node.
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -9,30 +9,29 @@ use super::file::FileSink;
 use super::{AuditConfig, DeviceConfig, Target, blocking};
 use crate::{AppendError, LINE_BYTES_MAX, Sink, SinkError, Tail};
 
-/// Where a file device writes once it is open.
-pub(super) struct LaterFile {
-    place: Result<Place, String>,
+pub(super) struct LazyFile {
+    destination: Result<Destination, String>,
     open: Option<FileSink>,
 }
 
-/// A file, and what must hold each time it is opened.
+/// A device and the restrictions to check whenever it is opened.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct Destination {
     /// The device.
     pub config: DeviceConfig,
     /// The node's settings, if the device was enabled through the API.
     pub from_api: Option<AuditConfig>,
 }
 
-impl LaterFile {
-    /// `Err`: why the device takes nothing here.
-    pub(super) fn new(place: Result<Place, String>) -> Self {
-        Self { place, open: None }
+impl LazyFile {
+    /// With `Err`, the sink always fails for that reason.
+    pub(super) fn new(destination: Result<Destination, String>) -> Self {
+        Self { destination, open: None }
     }
 }
 
-impl Place {
-    /// Opens the file now, where it may be opened.
+impl Destination {
+    /// Checks the restrictions and opens the file.
     pub(super) async fn open(self) -> Result<(FileSink, Tail), SinkError> {
         let Self { config, from_api } = self;
         let Target::File { path, mode } = config.target.clone() else {
@@ -50,7 +49,7 @@ impl Place {
     }
 }
 
-impl Sink for LaterFile {
+impl Sink for LazyFile {
     fn append(&mut self, lines: Vec<Bytes>) -> BoxFuture<'_, Result<(), AppendError>> {
         match &mut self.open {
             Some(file) => file.append(lines),
@@ -70,9 +69,9 @@ impl Sink for LaterFile {
     }
 
     fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>> {
-        let place = self.place.clone().map_err(SinkError::Unusable);
+        let destination = self.destination.clone().map_err(SinkError::Unusable);
         async move {
-            let (file, tail) = place?.open().await?;
+            let (file, tail) = destination?.open().await?;
             self.open = Some(file);
             Ok(tail)
         }

@@ -1,4 +1,4 @@
-//! Joining by the seal's answer: who can open the cluster's seal may join it.
+//! The seal challenge: a node that can open the cluster's seal may join.
 //!
 //! ```text
 //! joiner                                   member
@@ -10,13 +10,12 @@
 //! secret = HKDF-SHA256(salt = cluster id, key = root key, info = "conclave join by the seal v1")
 //! ```
 //!
-//! The cluster id is the seal record's. Where another cluster's backup was restored, that is the id of
-//! the cluster that made it, and not the one that members have in their certificates.
+//! The cluster ID comes from the seal record. After a restore from another cluster, it differs from
+//! the ID in the members' certificates.
 //!
-//! The seal record is not secret, it stands readable on every disk; it opens with enough shares only,
-//! and nobody is told which share was wrong. The challenge is the session's own: each proof is bound to
-//! the TLS session, to both keys and to both nonces, is good for one answer, and ends with the
-//! connection, which a stranger has for a minute.
+//! The seal record is not secret: every disk has it, and it does not reveal which share is wrong.
+//! Each proof is bound to the TLS session, both keys and both nonces. It is single-use and expires
+//! with the connection, within a minute.
 
 use std::sync::Arc;
 
@@ -33,10 +32,10 @@ use zeroize::Zeroizing;
 use crate::JoinError;
 use crate::connect::{CONNECT_TIMEOUT, dial, single_channel};
 
-/// Stands where a join token's id does. Those are longer.
+/// Used in place of a join token ID, which is always longer.
 pub const SEAL_ANSWER_ID: &[u8] = b"seal";
 
-/// What both sides of a join by the seal's answer prove to know; the formula is the module's.
+/// Derives the join secret from the root key, with the module's formula.
 #[must_use]
 pub fn derive_seal_answer(root_key: &RootKey, cluster_id: &[u8; 16]) -> Zeroizing<Vec<u8>> {
     let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, cluster_id);
@@ -48,10 +47,10 @@ pub fn derive_seal_answer(root_key: &RootKey, cluster_id: &[u8; 16]) -> Zeroizin
     secret
 }
 
-/// Asks the member at `address` (`host:port` of a peer listener) for its cluster's seal record.
+/// Fetches the seal record from the peer listener at `address`.
 ///
 /// # Errors
-/// Nobody answers there, or it belongs to no cluster, or what it answers is no seal record.
+/// The peer is unreachable or uninitialized, or its response is invalid.
 pub async fn seal_record_of(
     identity: &Arc<NodeIdentity>,
     ports: &Ports,
@@ -60,7 +59,7 @@ pub async fn seal_record_of(
     let unreachable =
         |reason: String| JoinError::Unreachable { address: address.to_owned(), reason };
     let asked = async {
-        // Whoever answers: a record that is not the cluster's opens with no share of it.
+        // Any server will do, because the cluster's shares cannot open a forged record.
         let expect = Expect::AnyoneWhoProvesLater;
         let connection = dial(Arc::clone(identity), address.to_owned(), expect)
             .await

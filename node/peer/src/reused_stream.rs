@@ -1,7 +1,6 @@
-//! Requests that come one at a time, on a stream that stays open for them.
+//! Unary calls over a reused stream.
 //!
-//! Heartbeats come all the time, and a question for a read point with every few reads. To open a stream
-//! costs both ends many times what a message on it does.
+//! Heartbeats and ReadIndex requests are frequent, and a new stream costs far more than a message.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -11,13 +10,12 @@ use futures::stream::BoxStream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// What a peer answers on one stream.
 pub(crate) type ReplyStream<Reply> = BoxStream<'static, Result<Reply, PeerError>>;
 
-/// The way of single requests of one kind to one peer. **They must bear coming twice.**
+/// Sends one kind of request to one peer. **Requests must be idempotent.**
 #[derive(Default)]
-pub(crate) struct Line<Request, Reply> {
-    /// The stream that nobody waits at.
+pub(crate) struct ReusedStream<Request, Reply> {
+    /// The stream, while no call is using it.
     idle: Mutex<Option<Stream<Request, Reply>>>,
 }
 
@@ -26,10 +24,10 @@ struct Stream<Request, Reply> {
     replies: ReplyStream<Reply>,
 }
 
-impl<Request: Clone, Reply> Line<Request, Reply> {
-    /// Sends one request; none where the peer ends the stream without an answer. Whoever gives up
-    /// before the answer takes the stream along, so that none is ever taken for another's.
-    pub(crate) async fn ask<Opened>(
+impl<Request: Clone, Reply> ReusedStream<Request, Reply> {
+    /// Sends a request; `None` if the stream ends without a reply. A cancelled call drops the
+    /// stream, so its reply cannot reach a later call.
+    pub(crate) async fn request<Opened>(
         &self,
         request: Request,
         open: impl FnOnce(ReceiverStream<Request>) -> Opened,
@@ -45,8 +43,7 @@ impl<Request: Clone, Reply> Line<Request, Reply> {
             self.keep(stream);
             return Ok(Some(reply));
         }
-        // The first one, or the peer has ended the stream since. The request goes with the opening: who
-        // has time for one way there and back would else never get an answer.
+        // Queue the request before opening a new stream, so that the call takes one round trip.
         let (requests, sent) = mpsc::channel(1);
         requests.try_send(request).expect("a new channel has room");
         let mut replies = open(ReceiverStream::new(sent)).await?;

@@ -1,17 +1,18 @@
 //! Secrets without versions: a name has one value, and a write replaces all of it.
 //!
-//! What version 1 of KV and the cubbyhole share; each gives the directory that its rows are in.
+//! KV version 1 and the cubbyhole share these routes.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use conclave_mount::{
-    EngineError, ErrorCode, MountOptions, Operation, Request, Response, Route, Storage,
+    Context, EngineError, Event, MountOptions, Operation, Request, Response, Router, Storage,
+    delete, get, list, post, scan,
 };
 use prost::Message;
 use serde_json::value::RawValue;
 
-use crate::listing::{self, Visible};
+use crate::listing;
 use crate::longest;
 
 /// One value. It has no `Debug`: it is secret. Tags are never reused.
@@ -23,91 +24,86 @@ struct PlainRecord {
     data: Bytes,
 }
 
-/// Serves every operation; a read's answer is all the caller still may add to.
-pub(crate) fn serve(
-    request: &Request,
-    storage: &mut dyn Storage,
-    directory: &str,
-    visible: Visible<'_>,
-) -> Result<Response, EngineError> {
-    if request.operation.lists() {
-        return names(request, storage, directory, visible);
+/// What differs between the engines.
+pub(crate) trait Unversioned: 'static {
+    /// Whether watchers are notified of changes.
+    const EMITS_EVENTS: bool = false;
+
+    /// The storage path of the request's secret or directory.
+    fn row(request: &Request) -> Result<String, EngineError>;
+
+    /// Whether a listing includes `name`.
+    fn is_visible(_request: &Request, _name: &str) -> bool {
+        true
     }
-    if request.path.is_empty() {
-        return Err(EngineError::invalid("missing path"));
-    }
-    let row = format!("{directory}/{}", request.path);
-    match request.operation {
-        Operation::Read => read(storage, &row),
-        Operation::Write => write(request, storage, &row),
-        Operation::Delete => {
-            storage.delete(&row)?;
-            Ok(Response::empty())
-        }
-        Operation::Patch | Operation::List | Operation::Scan => {
-            Err(EngineError::new(ErrorCode::UnsupportedOperation, "unsupported operation"))
-        }
+
+    /// The `lease_duration` of a secret with this data.
+    fn keep_ms(_request: &Request, _data: &[u8]) -> u64 {
+        0
     }
 }
 
-/// Whether the request's name has a value.
-pub(crate) fn exists(
-    request: &Request,
-    storage: &mut dyn Storage,
-    directory: &str,
-) -> Result<bool, EngineError> {
-    Ok(storage.get(&format!("{directory}/{}", request.path))?.is_some())
+pub(crate) fn router<E: Unversioned>(kind: &'static str) -> Router {
+    let help = "Read, write, delete or list secrets.";
+    Router::secrets(kind).serving([
+        get("*path", help, read::<E>),
+        post("*path", help, write::<E>)
+            .creates_unless(|request, storage| Ok(storage.get(&E::row(request)?)?.is_some())),
+        delete("*path", help, remove::<E>),
+        list("*path", help, names::<E>),
+        scan("*path", help, names::<E>),
+    ])
 }
 
-/// The value of one row.
-pub(crate) fn read(storage: &mut dyn Storage, row: &str) -> Result<Response, EngineError> {
-    let entry = storage.get(row)?.ok_or_else(EngineError::not_found)?;
-    let record = PlainRecord::decode(entry.value)
-        .map_err(|error| EngineError::internal(format!("a secret cannot be read: {error}")))?;
-    Ok(Response { data: Some(record.data), ..Response::default() })
+async fn read<E: Unversioned>(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let row = secret_row::<E>(cx.request)?;
+    let data = load(cx.storage(), &row)?;
+    Ok(Response { keep_ms: E::keep_ms(cx.request, &data), data: Some(data), ..Response::default() })
 }
 
-fn write(request: &Request, storage: &mut dyn Storage, row: &str) -> Result<Response, EngineError> {
-    let fields: BTreeMap<String, &RawValue> = request.parse()?;
+async fn write<E: Unversioned>(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let row = secret_row::<E>(cx.request)?;
+    let fields: BTreeMap<String, &RawValue> = cx.request.parse()?;
     if fields.is_empty() {
         return Err(EngineError::invalid("missing data fields"));
     }
-    let record = PlainRecord { data: Bytes::copy_from_slice(request.body.trim_ascii()) };
+    let record = PlainRecord { data: Bytes::copy_from_slice(cx.request.body.trim_ascii()) };
     longest::check(&record.data)?;
-    storage.put(row, record.encode_to_vec().into())?;
-    Ok(Response::empty())
+    cx.store(&row, &record)?;
+    emit::<E>(cx, "kv-v1/write")
 }
 
-fn names(
-    request: &Request,
-    storage: &mut dyn Storage,
-    directory: &str,
-    visible: Visible<'_>,
-) -> Result<Response, EngineError> {
-    let path = format!("{directory}/{}", request.path);
-    let path = path.trim_end_matches('/');
-    let names = match request.operation {
-        Operation::Scan => listing::scan(storage, path, &request.page, visible),
-        _ => listing::list(storage, path, &request.page, visible),
-    };
-    names?.answer()
+async fn remove<E: Unversioned>(mut cx: Context<'_>) -> Result<(), EngineError> {
+    cx.delete(&secret_row::<E>(cx.request)?)?;
+    emit::<E>(cx, "kv-v1/delete")
+}
+
+fn emit<E: Unversioned>(mut cx: Context<'_>, event_type: &'static str) -> Result<(), EngineError> {
+    let event = Event { event_type, name: &cx.request.path, ..Event::default() };
+    if E::EMITS_EVENTS { Ok(cx.storage().emit(event)?) } else { Ok(()) }
+}
+
+async fn names<E: Unversioned>(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let request = cx.request;
+    let visible = |name: &str| E::is_visible(request, name);
+    let names = if request.operation == Operation::Scan { listing::scan } else { listing::list };
+    names(cx.storage(), E::row(request)?.trim_end_matches('/'), &request.page, &visible)?.answer()
+}
+
+fn secret_row<E: Unversioned>(request: &Request) -> Result<String, EngineError> {
+    let row = E::row(request)?;
+    if request.path.is_empty() { Err(EngineError::invalid("missing path")) } else { Ok(row) }
+}
+
+/// Reads the secret in a row.
+pub(crate) fn load(storage: &mut dyn Storage, row: &str) -> Result<Bytes, EngineError> {
+    storage.load(row)?.map(|PlainRecord { data }| data).ok_or_else(EngineError::not_found)
 }
 
 /// Whether a mount's lists show only what the caller may read.
 pub(crate) fn filters_lists(options: &MountOptions) -> bool {
     options.get("list_filter").is_some_and(|value| value == "true")
 }
-
-/// Everything at any name.
-pub(crate) const ROUTES: &[Route] = {
-    use Operation::{Delete, List, Read, Scan, Write};
-    &[Route::new(
-        "*path",
-        &[Read, Write, Delete, List, Scan],
-        "Read, write, delete or list secrets.",
-    )
-    .creates()]
-};
 
 #[cfg(test)]
 mod tests {

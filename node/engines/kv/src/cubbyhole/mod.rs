@@ -9,11 +9,9 @@
 #[cfg(test)]
 mod tests;
 
-use conclave_mount::{
-    Access, Engine, EngineError, ErrorCode, MountOptions, Operation, Request, Response, Route,
-    Storage,
-};
-use futures::future::BoxFuture;
+use std::sync::LazyLock;
+
+use conclave_mount::{Engine, EngineError, ErrorCode, MountOptions, Request, Router};
 
 use crate::plain;
 
@@ -35,39 +33,19 @@ impl Engine for Cubbyhole {
         "cubbyhole"
     }
 
-    fn routes(&self, _: &MountOptions) -> &'static [Route] {
-        plain::ROUTES
-    }
-
-    fn access(&self, _: &MountOptions, operation: Operation, _: &str) -> Access {
-        match operation {
-            Operation::Read | Operation::List | Operation::Scan => Access::Read,
-            Operation::Write | Operation::Delete | Operation::Patch => Access::Write,
-        }
-    }
-
-    fn exists(&self, request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
-        plain::exists(request, storage, &directory(request)?)
-    }
-
-    fn handle<'a>(
-        &'a self,
-        request: &'a Request,
-        storage: &'a mut dyn Storage,
-    ) -> BoxFuture<'a, Result<Response, EngineError>> {
-        Box::pin(async move {
-            let directory = directory(request)?;
-            plain::serve(request, storage, &directory, &|_| true)
-        })
+    fn router(&self, _: &MountOptions) -> Option<&Router> {
+        static ROUTER: LazyLock<Router> = LazyLock::new(|| plain::router::<Cubbyhole>("cubbyhole"));
+        Some(&ROUTER)
     }
 }
 
-/// Where the caller's secrets are. Who has no token, or one that is not stored, has none; an id
-/// that were more than one segment could reach into another's.
-fn directory(request: &Request) -> Result<String, EngineError> {
-    match request.caller.token_id.as_str() {
-        "" => Err(EngineError::new(ErrorCode::PermissionDenied, "permission denied")),
-        id if id.contains('/') => Err(EngineError::internal("a token's id has a slash")),
-        id => Ok(format!("tokens/{id}")),
+impl plain::Unversioned for Cubbyhole {
+    /// Only a stored token has a cubbyhole. An ID with a slash could reach another token's.
+    fn row(request: &Request) -> Result<String, EngineError> {
+        match request.caller.token_id.as_str() {
+            "" => Err(EngineError::new(ErrorCode::PermissionDenied, "permission denied")),
+            id if id.contains('/') => Err(EngineError::internal("a token's id has a slash")),
+            id => Ok(format!("tokens/{id}/{}", request.path)),
+        }
     }
 }

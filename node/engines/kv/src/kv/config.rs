@@ -2,19 +2,16 @@
 
 use std::fmt;
 
-use conclave_mount::fields::{Flag, Object, Whole};
-use conclave_mount::{
-    BodyFields, EngineError, Kind, Request, Response, Storage, format_duration, parse_duration,
-    word,
-};
+use conclave_mount::fields::{DurationMs, Flag, Whole};
+use conclave_mount::{Context, EngineError, Response, format_duration, parse_duration};
+use schemars::JsonSchema;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::record::{ConfigRecord, VERSIONS_MAX};
 
-/// The settings in force.
-pub(super) fn read(storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    let config = ConfigRecord::load(storage)?;
+pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let config = ConfigRecord::load(cx.storage())?;
     Response::json(&ConfigView {
         cas_required: config.cas_required,
         delete_version_after: match config.never_deletes {
@@ -26,10 +23,9 @@ pub(super) fn read(storage: &mut dyn Storage) -> Result<Response, EngineError> {
     })
 }
 
-/// Changes the settings that the body names.
-pub(super) fn write(request: &Request, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    let Object(body): Object<ConfigBody> = request.parse()?;
-    let mut config = ConfigRecord::load(storage)?;
+/// Updates the given settings.
+pub(super) async fn write(mut cx: Context<'_>, body: ConfigBody) -> Result<(), EngineError> {
+    let mut config = ConfigRecord::load(cx.storage())?;
     let before = config.clone();
     if let Some(Whole(max_versions)) = body.max_versions {
         config.max_versions = check_max_versions(max_versions)?;
@@ -48,9 +44,9 @@ pub(super) fn write(request: &Request, storage: &mut dyn Storage) -> Result<Resp
         };
     }
     if config != before {
-        config.store(storage)?;
+        config.store(cx.storage())?;
     }
-    Ok(Response::empty())
+    Ok(())
 }
 
 /// All versions of a name leave in one log entry with it, so that there can be only so many.
@@ -61,22 +57,16 @@ pub(super) fn check_max_versions(number: u64) -> Result<u64, EngineError> {
     Err(EngineError::invalid(format!("'max_versions' must be at most {VERSIONS_MAX}")))
 }
 
-pub(super) const CONFIG: BodyFields = BodyFields::of::<ConfigBody>(&[
-    word("max_versions", "Number of versions kept per secret; 0 uses the default."),
-    word("cas_required", "Require `cas` on every write."),
-    word("metadata_cas_required", "Require `metadata_cas` on every metadata update."),
-    word(
-        "delete_version_after",
-        "Time after which a version is deleted; a negative value disables deletion.",
-    )
-    .holds(Kind::Duration),
-]);
-
-#[derive(Deserialize)]
-struct ConfigBody {
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct ConfigBody {
+    /// Number of versions kept per secret; 0 uses the default.
     max_versions: Option<Whole>,
+    /// Require `cas` on every write.
     cas_required: Option<Flag>,
+    /// Require `metadata_cas` on every metadata update.
     metadata_cas_required: Option<Flag>,
+    /// Time after which a version is deleted; a negative value disables deletion.
+    #[schemars(with = "Option<DurationMs>")]
     delete_version_after: Option<DeleteAfter>,
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use conclave_mount::fields::{Object, Whole, present, query_whole};
-use conclave_mount::{BodyFields, EngineError, ErrorCode, Kind, Request, Response, Storage, word};
+use conclave_mount::{BodyFields, Context, EngineError, ErrorCode, Kind, Request, Response, word};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -11,26 +11,29 @@ use super::merge;
 use super::record::{ConfigRecord, NameRecord, VersionMetadata};
 use super::view::VersionView;
 
-/// Reads the version that `?version=` names, or the newest.
-pub(super) fn read(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
+pub(super) async fn read(cx: Context<'_>) -> Result<Response, EngineError> {
+    read_as(cx, "data", Ok)
+}
+
+/// Reads the version in `?version=`, or the latest, and returns its converted data as `field`.
+pub(super) fn read_as(
+    mut cx: Context<'_>,
+    field: &str,
+    convert: impl FnOnce(Bytes) -> Result<Bytes, EngineError>,
 ) -> Result<Response, EngineError> {
-    let number = version_asked(request)?;
-    let record = NameRecord::load(storage, name)?.ok_or_else(EngineError::not_found)?;
+    let (name, number) = (cx.param("path"), version_asked(cx.request)?);
+    let record = NameRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
     let version = record.version(number).ok_or_else(EngineError::not_found)?;
-    if !version.is_readable(request.now_ms) {
-        let data = compose("data", b"null", &record, version)?;
+    if !version.is_readable(cx.request.now_ms) {
+        let data = compose(field, b"null", &record, version)?;
         return Err(EngineError::not_found().with_data(data));
     }
-    let data = record.data(storage, version)?;
-    let data = compose("data", &data, &record, version)?;
-    Ok(Response { data: Some(data), ..Response::default() })
+    let data = convert(record.data(cx.storage(), version)?)?;
+    Ok(Response { data: Some(compose(field, &data, &record, version)?), ..Response::default() })
 }
 
 /// The number in `?version=`; 0, the newest, where there is none. Clients that fill in a template send it empty.
-pub(super) fn version_asked(request: &Request) -> Result<u64, EngineError> {
+fn version_asked(request: &Request) -> Result<u64, EngineError> {
     if request.query.get("version").is_some_and(String::is_empty) {
         return Ok(0);
     }
@@ -38,11 +41,8 @@ pub(super) fn version_asked(request: &Request) -> Result<u64, EngineError> {
 }
 
 /// Writes the next version.
-pub(super) fn write(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
+pub(super) async fn write(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let (request, name, storage) = (cx.request, cx.param("path"), cx.storage());
     let body = Body::parse(request)?;
     let config = ConfigRecord::load(storage)?;
     let mut record = NameRecord::load(storage, name)?
@@ -56,11 +56,8 @@ pub(super) fn write(
 }
 
 /// Writes the next version as a change of the newest, which must be readable.
-pub(super) fn patch(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
+pub(super) async fn patch(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let (request, name, storage) = (cx.request, cx.param("path"), cx.storage());
     let body = Body::parse(request)?;
     let mut record = NameRecord::load(storage, name)?.ok_or_else(EngineError::not_found)?;
     let config = ConfigRecord::load(storage)?;
@@ -96,7 +93,7 @@ fn check_cas(
 
 /// `{"data": …, "metadata": {…}}`. The data was checked when it was written and goes out as the
 /// bytes it came in, without being parsed again.
-pub(super) fn compose(
+fn compose(
     field: &str,
     data: &[u8],
     record: &NameRecord,

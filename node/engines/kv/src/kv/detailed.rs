@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::{EngineError, Request, Response, Storage};
+use conclave_mount::{Context, EngineError, Response};
 use serde::Serialize;
 
 use super::metadata;
@@ -15,19 +15,16 @@ const NAMES_MAX: usize = 1_000;
 /// Versions in one answer, over all names.
 const VERSIONS_MAX: usize = 20_000;
 
-/// The names at `directory` as `metadata/` lists them, and under `key_info` the metadata of those
-/// that are no directories. That needs no right to `metadata/`, but a name that is denied there is left out.
-pub(super) fn list(
-    request: &Request,
-    directory: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let page = request.page.clone().at_most(NAMES_MAX);
-    let rights = request.caller.rights.as_deref();
+/// Lists like `metadata/`, and adds each secret's metadata as `key_info`. This needs no capability on
+/// `metadata/`, but omits the secrets that are denied there.
+pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let directory = cx.param("path");
+    let page = cx.request.page.clone().at_most(NAMES_MAX);
+    let rights = cx.request.caller.rights.as_deref();
     let wanted = |name: &str| {
         rights.is_none_or(|rights| !rights.is_denied(&format!("metadata/{directory}{name}")))
     };
-    let mut names = metadata::names(request, directory, &page, wanted, storage)?;
+    let mut names = metadata::names(cx.request, directory, &page, wanted, cx.storage())?;
     let (mut records, mut versions) = (BTreeMap::new(), 0);
     for (place, key) in names.keys.iter().enumerate() {
         if versions > VERSIONS_MAX {
@@ -38,7 +35,7 @@ pub(super) fn list(
         if key.ends_with('/') {
             continue;
         }
-        let record = NameRecord::load(storage, &format!("{directory}{key}"))?
+        let record = NameRecord::load(cx.storage(), &format!("{directory}{key}"))?
             .ok_or_else(|| EngineError::internal("a listed secret has no record"))?;
         versions += record.versions.len();
         records.insert(key.clone(), record);

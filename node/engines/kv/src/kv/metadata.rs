@@ -1,7 +1,6 @@
 //! `metadata/*path`: names, their settings and their history.
 
-use conclave_mount::fields::Object;
-use conclave_mount::{EngineError, Operation, Page, Request, Response, Storage};
+use conclave_mount::{Context, EngineError, Operation, Page, Request, Response, Storage};
 
 use super::events::EventType;
 use super::metadata_fields::{Change, PatchBody, WriteBody};
@@ -10,14 +9,9 @@ use super::view::NameView;
 use crate::listing::{self, Names};
 use crate::plain;
 
-/// The names directly below `directory`, those with more below them with a slash; for SCAN all
-/// names in and below it.
-pub(super) fn list(
-    request: &Request,
-    directory: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    names(request, directory, &request.page, |_| true, storage)?.answer()
+/// Lists the secrets and directories in a directory. SCAN lists secrets recursively.
+pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    names(cx.request, cx.param("path"), &cx.request.page, |_| true, cx.storage())?.answer()
 }
 
 /// What the page has of the names at `directory` that the caller may see and that are `wanted`.
@@ -51,52 +45,41 @@ fn is_visible(request: &Request, directory: &str, name: &str) -> bool {
     }
 }
 
-/// Everything about a name but its data.
-pub(super) fn read(name: &str, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    let record = NameRecord::load(storage, name)?.ok_or_else(EngineError::not_found)?;
+pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let name = cx.param("path");
+    let record = NameRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
     Response::json(&NameView::new(&record))
 }
 
-/// Changes the settings that the body names; makes the name where it is not there yet. A body that
-/// names none changes nothing.
-pub(super) fn write(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let Object(body): Object<WriteBody> = request.parse()?;
+/// Updates the given settings, and creates the secret if needed. An empty update does nothing.
+pub(super) async fn write(mut cx: Context<'_>, body: WriteBody) -> Result<Response, EngineError> {
+    let (request, name) = (cx.request, cx.param("path"));
     let change = Change::from(body);
     if change.is_empty() {
         return Ok(Response::empty());
     }
-    let record = NameRecord::load(storage, name)?
+    let record = NameRecord::load(cx.storage(), name)?
         .unwrap_or_else(|| NameRecord::new(&request.unique, request.now_ms));
-    settle(request, name, record, change, storage)
+    update(cx, record, change)
 }
 
-/// Changes the settings that the body names, takes away those it gives as `null`, and merges
-/// `custom_metadata`. The name must be there.
-pub(super) fn patch(
-    request: &Request,
-    name: &str,
-    storage: &mut dyn Storage,
-) -> Result<Response, EngineError> {
-    let Object(body): Object<PatchBody> = request.parse()?;
+/// Updates an existing secret's settings. `null` resets one, and `custom_metadata` is merged.
+pub(super) async fn patch(mut cx: Context<'_>, body: PatchBody) -> Result<Response, EngineError> {
+    let name = cx.param("path");
     let change = Change::from(body);
-    let record = NameRecord::load(storage, name)?.ok_or_else(EngineError::not_found)?;
+    let record = NameRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
     if change.is_empty() {
         return Ok(Response::empty());
     }
-    settle(request, name, record, change, storage)
+    update(cx, record, change)
 }
 
-fn settle(
-    request: &Request,
-    name: &str,
+fn update(
+    mut cx: Context<'_>,
     mut record: NameRecord,
     change: Change,
-    storage: &mut dyn Storage,
 ) -> Result<Response, EngineError> {
+    let (request, name, storage) = (cx.request, cx.param("path"), cx.storage());
     let config = ConfigRecord::load(storage)?;
     let warnings = change.apply(&mut record, &config)?;
     record.touch(&request.caller, request.now_ms);
@@ -109,11 +92,12 @@ fn settle(
     Ok(Response { warnings, ..Response::default() })
 }
 
-/// Removes a name and all its versions; no error where it is not there.
-pub(super) fn delete(name: &str, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    if let Some(record) = NameRecord::load(storage, name)? {
-        record.remove(storage, name)?;
-        EventType::MetadataDelete.emit(storage, name, 0)?;
+/// Deletes a secret, if it exists, with all its versions.
+pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let name = cx.param("path");
+    if let Some(record) = NameRecord::load(cx.storage(), name)? {
+        record.remove(cx.storage(), name)?;
+        EventType::MetadataDelete.emit(cx.storage(), name, 0)?;
     }
-    Ok(Response::empty())
+    Ok(())
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::{DurationMs, Flag, TextMap, Whole, present};
-use conclave_mount::{BodyFields, EngineError, ErrorCode, word};
+use conclave_mount::{EngineError, ErrorCode};
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
 use super::config::check_max_versions;
@@ -13,36 +14,28 @@ const CUSTOM_KEYS_MAX: usize = 64;
 const CUSTOM_KEY_BYTES_MAX: usize = 128;
 const CUSTOM_VALUE_BYTES_MAX: usize = 512;
 
-pub(super) const METADATA: BodyFields = BodyFields::of::<WriteBody>(&[
-    word("max_versions", "Number of versions to keep, if greater than the mount's setting."),
-    word("cas_required", "Require `cas` on every write."),
-    word(
-        "delete_version_after",
-        "Time after which a version is deleted; 0 uses the mount's setting.",
-    ),
-    word("custom_metadata", "Custom metadata, as strings by name."),
-    word("metadata_cas", "Check-and-set: the expected metadata version."),
-    word(
-        "metadata_cas_required",
-        "Require `metadata_cas` on every update of this secret's metadata.",
-    ),
-]);
-
 /// The body of a write: what is not named stays.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 pub(super) struct WriteBody {
+    /// Number of versions to keep, if greater than the mount's setting.
     max_versions: Option<Whole>,
+    /// Require `cas` on every write.
     cas_required: Option<Flag>,
+    /// Time after which a version is deleted; 0 uses the mount's setting.
     delete_version_after: Option<DurationMs>,
+    /// Custom metadata, as strings by name.
     #[serde(default, deserialize_with = "present")]
     custom_metadata: Option<TextMap>,
+    /// Check-and-set: the expected metadata version.
     #[serde(default, deserialize_with = "present")]
     metadata_cas: Option<Whole>,
+    /// Require `metadata_cas` on every update of this secret's metadata.
     metadata_cas_required: Option<Flag>,
 }
 
 /// The body of a patch: `null` takes away what stood there.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
+#[schemars(with = "WriteBody")]
 pub(super) struct PatchBody {
     #[serde(default, deserialize_with = "nullable")]
     max_versions: Option<Option<Whole>>,

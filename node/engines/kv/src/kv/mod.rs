@@ -5,8 +5,6 @@ mod attribution;
 mod config;
 mod copy;
 mod data;
-mod delete;
-mod destroy;
 mod detailed;
 mod events;
 mod merge;
@@ -17,22 +15,22 @@ mod relocate;
 mod subkeys;
 mod transactional;
 mod transfer;
-mod undelete;
 mod upgrade;
+mod versions;
 mod view;
 
 #[cfg(test)]
 mod tests;
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use conclave_mount::{
-    Access, BodyFields, Engine, EngineError, ErrorCode, MountOptions, Operation, Request, Response,
-    Route, Storage, Transactional, word,
+    Engine, EngineError, ErrorCode, MountOptions, Request, Router, Storage, Transactional, delete,
+    get, list, patch, post, scan,
 };
-use futures::future::BoxFuture;
 
 use crate::kv1;
-use conclave_mount::fields::{Object, WholeList};
 use record::NameRecord;
 
 /// The engine. One value serves every mount of type `kv`.
@@ -65,27 +63,12 @@ impl Engine for Kv {
         "kv"
     }
 
-    fn routes(&self, options: &MountOptions) -> &'static [Route] {
-        match Version::of(options) {
-            Some(Version::One) => kv1::ROUTES,
-            Some(Version::Two) => ROUTES,
-            None => &[],
-        }
-    }
-
-    fn access(&self, _: &MountOptions, operation: Operation, _path: &str) -> Access {
-        match operation {
-            Operation::Read | Operation::List | Operation::Scan => Access::Read,
-            Operation::Write | Operation::Delete | Operation::Patch => Access::Write,
-        }
-    }
-
-    fn exists(&self, request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
-        match Version::of(&request.mount.options) {
-            Some(Version::One) => kv1::exists(request, storage),
-            Some(Version::Two) => exists(request, storage),
-            None => Ok(true),
-        }
+    fn router(&self, options: &MountOptions) -> Option<&Router> {
+        Some(match Version::of(options) {
+            Some(Version::One) => &kv1::ROUTER,
+            Some(Version::Two) => &ROUTER,
+            None => &UNKNOWN_VERSION,
+        })
     }
 
     fn transactional(&self, options: &MountOptions) -> Option<&'static dyn Transactional> {
@@ -103,22 +86,6 @@ impl Engine for Kv {
         storage: &mut dyn Storage,
     ) -> Result<bool, EngineError> {
         upgrade::step(unique, now_ms, names, storage)
-    }
-
-    fn handle<'a>(
-        &'a self,
-        request: &'a Request,
-        storage: &'a mut dyn Storage,
-    ) -> BoxFuture<'a, Result<Response, EngineError>> {
-        Box::pin(async move {
-            match Version::of(&request.mount.options) {
-                Some(Version::One) => kv1::serve(request, storage),
-                Some(Version::Two) => dispatch(request, storage),
-                None => Err(EngineError::invalid(
-                    "the mount's 'version' option must be 1 or 2; tune the mount",
-                )),
-            }
-        })
     }
 }
 
@@ -138,54 +105,55 @@ impl Version {
     }
 }
 
-/// A write to `data/` or `metadata/` makes a name where it is not there yet.
+static ROUTER: LazyLock<Router> = LazyLock::new(|| {
+    let data = "Read a version, write or patch a new one, or delete the latest.";
+    let metadata =
+        "List secrets, read or update a secret's metadata, or delete it with all its versions.";
+    Router::secrets("kv").on_unknown_path(wrong_path).serving([
+        get("config", "Read or update the mount's settings.", config::read),
+        post("config", "Read or update the mount's settings.", config::write),
+        get("data/*path", data, data::read),
+        post("data/*path", data, data::write).takes(&[data::DATA]).creates_unless(exists),
+        patch("data/*path", data, data::patch).takes(&[data::DATA]),
+        delete("data/*path", data, versions::delete_latest),
+        get("subkeys/*path", "Read a version's keys without their values.", subkeys::read),
+        post("delete/*path", "Delete versions. They can be undeleted.", versions::delete),
+        post("undelete/*path", "Restore deleted versions.", versions::undelete),
+        post("destroy/*path", "Permanently destroy the data of versions.", versions::destroy),
+        get("metadata/*path", metadata, metadata::read),
+        post("metadata/*path", metadata, metadata::write).creates_unless(exists),
+        patch("metadata/*path", metadata, metadata::patch),
+        list("metadata/*path", metadata, metadata::list),
+        scan("metadata/*path", metadata, metadata::list),
+        delete("metadata/*path", metadata, metadata::delete),
+        list("detailed-metadata/*path", "List secrets with their metadata.", detailed::list),
+        scan("detailed-metadata/*path", "List secrets with their metadata.", detailed::list),
+        post(
+            "move/*path",
+            "Move a secret, or all secrets below a path, with their history.",
+            relocate::names,
+        ),
+        post(
+            "copy/*path",
+            "Copy a secret, or all secrets below a path, with their history.",
+            copy::names,
+        ),
+    ])
+});
+
+static UNKNOWN_VERSION: LazyLock<Router> = LazyLock::new(|| {
+    Router::secrets("kv").on_unknown_path(|_| {
+        EngineError::invalid("the mount's 'version' option must be 1 or 2; tune the mount")
+    })
+});
+
 fn exists(request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
-    match request.path.split_once('/') {
-        Some(("data" | "metadata", name)) => NameRecord::exists(storage, name),
-        _ => Ok(true),
-    }
-}
-
-fn dispatch(request: &Request, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    use Operation::{Delete, List, Patch, Read, Scan, Write};
-    let (head, name) = match request.path.split_once('/') {
-        Some((head, name)) => (head, Some(name)),
-        None => (request.path.as_str(), None),
-    };
-    match (head, name, request.operation) {
-        ("config", None, Read) => config::read(storage),
-        ("config", None, Write) => config::write(request, storage),
-        ("metadata", name, List | Scan) => metadata::list(request, name.unwrap_or(""), storage),
-        ("metadata", Some(name), Read) => metadata::read(name, storage),
-        ("metadata", Some(name), Write) => metadata::write(request, name, storage),
-        ("metadata", Some(name), Patch) => metadata::patch(request, name, storage),
-        ("metadata", Some(name), Delete) => metadata::delete(name, storage),
-        ("detailed-metadata", name, List | Scan) => {
-            detailed::list(request, name.unwrap_or(""), storage)
-        }
-        ("data", Some(name), Read) => data::read(request, name, storage),
-        ("data", Some(name), Write) => data::write(request, name, storage),
-        ("data", Some(name), Patch) => data::patch(request, name, storage),
-        ("data", Some(name), Delete) => delete::latest(request, name, storage),
-        ("subkeys", Some(name), Read) => subkeys::read(request, name, storage),
-        ("delete", Some(name), Write) => delete::versions(request, name, storage),
-        ("undelete", Some(name), Write) => undelete::versions(request, name, storage),
-        ("destroy", Some(name), Write) => destroy::versions(request, name, storage),
-        ("move", Some(name), Write) => relocate::names(request, name, storage),
-        ("copy", Some(name), Write) => copy::names(request, name, storage),
-        ("config", None, _) => Err(unsupported()),
-        (head, Some(_), _) if HEADS.contains(&head) => Err(unsupported()),
-        _ => Err(wrong_path()),
-    }
-}
-
-fn unsupported() -> EngineError {
-    EngineError::new(ErrorCode::UnsupportedOperation, "unsupported operation")
+    request.path.split_once('/').map_or(Ok(true), |(_, name)| NameRecord::exists(storage, name))
 }
 
 /// People write `secret/app` where the API wants `secret/data/app`; the answer must say so, as a
 /// warning beside a `data` that is null, where clients look for it.
-fn wrong_path() -> EngineError {
+fn wrong_path(_: &str) -> EngineError {
     EngineError::new(
         ErrorCode::NotFound,
         "Invalid path for a versioned K/V secrets engine. Put 'data/' or 'metadata/' between the \
@@ -193,79 +161,3 @@ fn wrong_path() -> EngineError {
     )
     .with_data(Bytes::from_static(b"null"))
 }
-
-const VERSIONS: BodyFields =
-    BodyFields::of::<VersionsBody>(&[word("versions", "The version numbers.").required()]);
-
-/// The body of `delete`, `undelete` and `destroy`.
-#[derive(serde::Deserialize)]
-struct VersionsBody {
-    #[serde(default)]
-    versions: WholeList,
-}
-
-/// The version numbers that the body names, at least one.
-fn parse_versions(request: &Request) -> Result<Vec<u64>, EngineError> {
-    let Object(VersionsBody { versions: WholeList(versions) }) = request.parse()?;
-    if versions.is_empty() {
-        return Err(EngineError::invalid(
-            "no version number provided; specify at least one in 'versions'",
-        ));
-    }
-    Ok(versions)
-}
-
-/// What stands before a name.
-const HEADS: [&str; 9] = [
-    "data",
-    "metadata",
-    "detailed-metadata",
-    "subkeys",
-    "delete",
-    "undelete",
-    "destroy",
-    "move",
-    "copy",
-];
-
-const ROUTES: &[Route] = {
-    use Operation::{Delete, List, Patch, Read, Scan, Write};
-    &[
-        Route::new("config", &[Read, Write], "Read or update the mount's settings.")
-            .takes(&[config::CONFIG]),
-        Route::new(
-            "data/*path",
-            &[Read, Write, Patch, Delete],
-            "Read a version, write or patch a new one, or delete the latest.",
-        )
-        .creates()
-        .takes(&[data::DATA]),
-        Route::new("subkeys/*path", &[Read], "Read a version's keys without their values."),
-        Route::new("delete/*path", &[Write], "Delete versions. They can be undeleted.")
-            .takes(&[VERSIONS]),
-        Route::new("undelete/*path", &[Write], "Restore deleted versions.").takes(&[VERSIONS]),
-        Route::new("destroy/*path", &[Write], "Permanently destroy the data of versions.")
-            .takes(&[VERSIONS]),
-        Route::new(
-            "metadata/*path",
-            &[Read, Write, Patch, List, Scan, Delete],
-            "List secrets, read or update a secret's metadata, or delete it with all its \
-             versions.",
-        )
-        .creates()
-        .takes(&[metadata_fields::METADATA]),
-        Route::new("detailed-metadata/*path", &[List, Scan], "List secrets with their metadata."),
-        Route::new(
-            "move/*path",
-            &[Write],
-            "Move a secret, or all secrets below a path, with their history.",
-        )
-        .takes(&[transfer::TRANSFER]),
-        Route::new(
-            "copy/*path",
-            &[Write],
-            "Copy a secret, or all secrets below a path, with their history.",
-        )
-        .takes(&[transfer::TRANSFER]),
-    ]
-};

@@ -146,7 +146,7 @@ pub(super) struct VersionRecord {
 
 impl ConfigRecord {
     pub(super) fn load(storage: &mut dyn Storage) -> Result<Self, EngineError> {
-        Ok(load(storage, CONFIG)?.unwrap_or_default())
+        Ok(storage.load(CONFIG)?.unwrap_or_default())
     }
 
     pub(super) fn store(&self, storage: &mut dyn Storage) -> Result<(), EngineError> {
@@ -178,7 +178,7 @@ impl NameRecord {
     }
 
     pub(super) fn load(storage: &mut dyn Storage, name: &str) -> Result<Option<Self>, EngineError> {
-        load(storage, &name_path(name))
+        storage.load(&name_path(name))
     }
 
     /// Whether there is one at this name, whatever it says.
@@ -294,7 +294,7 @@ impl NameRecord {
         if let Some(data) = &version.data {
             return Ok(data.clone());
         }
-        let row: Option<VersionRecord> = load(storage, &self.data_path(version.number)?)?;
+        let row: Option<VersionRecord> = storage.load(&self.data_path(version.number)?)?;
         let row = row.ok_or_else(|| EngineError::internal("a version's data is missing"))?;
         Ok(row.data)
     }
@@ -376,14 +376,4 @@ impl VersionMetadata {
 
 fn name_path(name: &str) -> String {
     format!("{NAMES}/{name}")
-}
-
-fn load<T: Message + Default>(
-    storage: &mut dyn Storage,
-    path: &str,
-) -> Result<Option<T>, EngineError> {
-    let Some(entry) = storage.get(path)? else { return Ok(None) };
-    let record = T::decode(entry.value)
-        .map_err(|error| EngineError::internal(format!("a KV record cannot be read: {error}")))?;
-    Ok(Some(record))
 }

@@ -548,7 +548,8 @@ fn the_option_version_chooses_the_engine() {
 #[test]
 fn routes_are_what_is_served() {
     use Operation::{Delete, List, Patch, Read, Scan, Write};
-    for route in Kv::new().routes(&mount().view.options) {
+    let routes = Kv::new().routes(&mount().view.options);
+    for route in routes {
         for operation in [Read, Write, List, Delete, Patch, Scan] {
             let mut mount = mount();
             mount.put("app", 1).unwrap();
@@ -557,7 +558,9 @@ fn routes_are_what_is_served() {
             let answer = mount.call_raw(operation, &path, b"{}", &[]);
             let served =
                 answer.map_err(|error| error.code).err() != Some(ErrorCode::UnsupportedOperation);
-            assert_eq!(served, route.operations.contains(&operation), "{operation:?} {path}");
+            let mut rows = routes.iter().filter(|row| row.pattern == route.pattern);
+            let listed = rows.any(|row| row.operations == [operation]);
+            assert_eq!(served, listed, "{operation:?} {path}");
         }
     }
 }

@@ -5,11 +5,11 @@
 //! the body, and below the path, is asked here, name by name, about the same routes that would have
 //! to be called otherwise.
 
-use conclave_mount::fields::{Flag, Object, Whole, present};
+use conclave_mount::fields::{Flag, Whole, present};
 use conclave_mount::{
-    BodyFields, EngineError, ErrorCode, Operation, Page, Request, Response, Rights, Storage, path,
-    word,
+    Context, EngineError, ErrorCode, Operation, Page, Response, Rights, Storage, path,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::data::CAS_MISMATCH;
@@ -40,13 +40,8 @@ pub(super) struct Step {
 }
 
 /// What is to be done, allowed and possible.
-pub(super) fn plan(
-    request: &Request,
-    from: &str,
-    kind: Kind,
-    storage: &mut dyn Storage,
-) -> Result<Vec<Step>, EngineError> {
-    let Object(body): Object<Body> = request.parse()?;
+pub(super) fn plan(cx: &mut Context<'_>, body: Body, kind: Kind) -> Result<Vec<Step>, EngineError> {
+    let (request, from, storage) = (cx.request, cx.param("path"), cx.storage());
     let to = body
         .to
         .as_deref()
@@ -224,19 +219,16 @@ pub(super) fn answer(steps: usize) -> Result<Response, EngineError> {
     Response::json(&TransferView { names: steps })
 }
 
-pub(super) const TRANSFER: BodyFields = BodyFields::of::<Body>(&[
-    word("to", "The destination path.").required(),
-    word("recursive", "Include all secrets below the path."),
-    word("cas", "Check-and-set: the expected current version."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("required" = ["to"]))]
+pub(super) struct Body {
+    /// The destination path.
     #[serde(default, deserialize_with = "present")]
     to: Option<String>,
+    /// Include all secrets below the path.
     #[serde(default, deserialize_with = "present")]
     recursive: Option<Flag>,
-    /// The source's current version.
+    /// Check-and-set: the expected current version.
     #[serde(default, deserialize_with = "present")]
     cas: Option<Whole>,
 }

@@ -20,7 +20,7 @@ pub(super) fn step(
     let (config, nobody, mut bytes) = (ConfigRecord::default(), Caller::default(), 0);
     for (index, name) in (0..).zip(&found.keys) {
         let row = format!("{}/{name}", kv1::SECRETS);
-        let data = plain::read(storage, &row)?.data.unwrap_or_default();
+        let data = plain::load(storage, &row)?;
         bytes += data.len();
         if index > 0 && bytes > BYTES_MAX {
             return Ok(false);

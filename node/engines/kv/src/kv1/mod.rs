@@ -6,57 +6,45 @@
 #[cfg(test)]
 mod tests;
 
+use std::sync::LazyLock;
+
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{EngineError, Event, Operation, Request, Response, Route, Storage};
+use conclave_mount::{EngineError, Operation, Request, Router};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::plain;
 
-/// Serves a mount whose option `version` is absent or 1.
-pub(crate) fn serve(request: &Request, storage: &mut dyn Storage) -> Result<Response, EngineError> {
-    let visible = |name: &str| is_visible(request, name);
-    let event_type = match request.operation {
-        Operation::Write => Some("kv-v1/write"),
-        Operation::Delete => Some("kv-v1/delete"),
-        _ => None,
-    };
-    let mut response = plain::serve(request, storage, SECRETS, &visible)?;
-    if let Some(event_type) = event_type {
-        storage.emit(Event { event_type, name: &request.path, ..Event::default() })?;
-    }
-    if request.operation == Operation::Read {
-        let data = response.data.as_deref().unwrap_or_default();
-        response.keep_ms = keep_ms(data).unwrap_or(request.mount.default_lease_ttl_ms);
-    }
-    Ok(response)
-}
+pub(crate) static ROUTER: LazyLock<Router> = LazyLock::new(|| plain::router::<Kv1>("kv"));
 
-/// Whether a write replaces something.
-pub(crate) fn exists(request: &Request, storage: &mut dyn Storage) -> Result<bool, EngineError> {
-    plain::exists(request, storage, SECRETS)
-}
+struct Kv1;
 
-/// What the secret itself says. A text without a meaning says nothing.
-fn keep_ms(data: &[u8]) -> Option<u64> {
-    let hint: Hint<'_> = serde_json::from_slice(data).ok()?;
-    let DurationMs(ms) = serde_json::from_str(hint.ttl.or(hint.lease)?.get()).ok()?;
-    Some(ms)
-}
+impl plain::Unversioned for Kv1 {
+    const EMITS_EVENTS: bool = true;
 
-/// With the mount's option `list_filter`, a name is shown to who may read it, a directory to who
-/// may list it.
-fn is_visible(request: &Request, name: &str) -> bool {
-    if !plain::filters_lists(&request.mount.options) {
-        return true;
+    fn row(request: &Request) -> Result<String, EngineError> {
+        Ok(format!("{SECRETS}/{}", request.path))
     }
-    let path = format!("{}{name}", request.path);
-    let may = |operation| {
-        request.caller.rights.as_ref().is_some_and(|rights| rights.may(operation, &path))
-    };
-    match name.ends_with('/') {
-        true => may(Operation::List) || may(Operation::Scan),
-        false => may(Operation::Read),
+
+    fn keep_ms(request: &Request, data: &[u8]) -> u64 {
+        let hint = serde_json::from_slice::<Hint<'_>>(data).ok();
+        let ttl = hint.and_then(|hint| serde_json::from_str(hint.ttl.or(hint.lease)?.get()).ok());
+        ttl.map_or(request.mount.default_lease_ttl_ms, |DurationMs(ms)| ms)
+    }
+
+    /// With the mount's option `list_filter`, the caller must be allowed to read or list the name.
+    fn is_visible(request: &Request, name: &str) -> bool {
+        if !plain::filters_lists(&request.mount.options) {
+            return true;
+        }
+        let path = format!("{}{name}", request.path);
+        let may = |operation| {
+            request.caller.rights.as_ref().is_some_and(|rights| rights.may(operation, &path))
+        };
+        match name.ends_with('/') {
+            true => may(Operation::List) || may(Operation::Scan),
+            false => may(Operation::Read),
+        }
     }
 }
 
@@ -67,8 +55,6 @@ struct Hint<'a> {
     #[serde(borrow, default)]
     lease: Option<&'a RawValue>,
 }
-
-pub(crate) const ROUTES: &[Route] = plain::ROUTES;
 
 /// The directory of secrets.
 pub(crate) const SECRETS: &str = "secrets";

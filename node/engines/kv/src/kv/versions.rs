@@ -1,0 +1,99 @@
+//! Deletes, undeletes and destroys versions. A missing secret or version is not an error.
+
+use conclave_mount::fields::WholeList;
+use conclave_mount::{Context, EngineError, Request, Storage};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::events::EventType;
+use super::record::{ConfigRecord, NameRecord};
+
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("required" = ["versions"]))]
+pub(super) struct VersionsBody {
+    /// The version numbers.
+    #[serde(default)]
+    versions: WholeList,
+}
+
+impl VersionsBody {
+    fn numbers(self) -> Result<Vec<u64>, EngineError> {
+        let missing = "no version number provided; specify at least one in 'versions'";
+        let WholeList(numbers) = self.versions;
+        if numbers.is_empty() { Err(EngineError::invalid(missing)) } else { Ok(numbers) }
+    }
+}
+
+pub(super) async fn delete_latest(cx: Context<'_>) -> Result<(), EngineError> {
+    mark_deleted(cx, None)
+}
+
+pub(super) async fn delete(cx: Context<'_>, body: VersionsBody) -> Result<(), EngineError> {
+    mark_deleted(cx, Some(body.numbers()?))
+}
+
+fn mark_deleted(cx: Context<'_>, numbers: Option<Vec<u64>>) -> Result<(), EngineError> {
+    let event = if numbers.is_some() { EventType::Delete } else { EventType::DataDelete };
+    update(cx, event, |record, request, _| {
+        let by = record.actor(&request.caller);
+        for number in numbers.unwrap_or_else(|| vec![record.current_version]) {
+            if let Some(version) = record.version_mut(number)
+                && version.is_readable(request.now_ms)
+            {
+                version.deletion_ms = request.now_ms;
+                version.deleted_by = by;
+            }
+        }
+        Ok(())
+    })
+}
+
+/// Restores versions. They get the deletion time that a new version would get.
+pub(super) async fn undelete(cx: Context<'_>, body: VersionsBody) -> Result<(), EngineError> {
+    let numbers = body.numbers()?;
+    update(cx, EventType::Undelete, |record, request, storage| {
+        let deletion_ms = record.deletion_ms(&ConfigRecord::load(storage)?, request.now_ms);
+        for number in numbers {
+            if let Some(version) = record.version_mut(number).filter(|version| !version.destroyed) {
+                version.deletion_ms = deletion_ms;
+                version.deleted_by = 0;
+            }
+        }
+        Ok(())
+    })
+}
+
+/// Permanently removes the data of versions, and keeps their metadata.
+pub(super) async fn destroy(cx: Context<'_>, body: VersionsBody) -> Result<(), EngineError> {
+    let numbers = body.numbers()?;
+    update(cx, EventType::Destroy, |record, request, storage| {
+        let by = record.actor(&request.caller);
+        for number in numbers {
+            if let Some(version) = record.version_mut(number).filter(|version| !version.destroyed) {
+                let before = version.clone();
+                version.destroyed = true;
+                version.destroyed_by = by;
+                version.data = None;
+                record.remove_row(storage, &before)?;
+            }
+        }
+        Ok(())
+    })
+}
+
+/// Applies `change` to the request's secret. If a version changed, stores it and emits `event`.
+fn update(
+    mut cx: Context<'_>,
+    event: EventType,
+    change: impl FnOnce(&mut NameRecord, &Request, &mut dyn Storage) -> Result<(), EngineError>,
+) -> Result<(), EngineError> {
+    let name = cx.param("path");
+    let Some(mut record) = NameRecord::load(cx.storage(), name)? else { return Ok(()) };
+    let before = record.versions.clone();
+    change(&mut record, cx.request, cx.storage())?;
+    if record.versions != before {
+        record.store(cx.storage(), name)?;
+        event.emit(cx.storage(), name, record.current_version)?;
+    }
+    Ok(())
+}

@@ -7,6 +7,8 @@
 mod cluster;
 mod files;
 mod http;
+mod links;
+mod members;
 mod pace;
 mod ports;
 mod proxy;

@@ -11,8 +11,8 @@ use futures::future::try_join_all;
 use serde_json::json;
 
 use super::backup;
-use super::members::wait_equal;
 use crate::cluster::Cluster;
+use crate::members::wait_equal;
 use crate::pace;
 use crate::rows::{Cell, Request, the_code_is_demanded_after};
 

@@ -8,10 +8,10 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::Effort;
-use super::members::{wait_equal, wait_unfit};
 use super::writers::Writers;
 use crate::cluster::Cluster;
 use crate::http::{Answer, Raw};
+use crate::members::{wait_equal, wait_unfit};
 use crate::report::{Report, Row};
 use crate::{files, pace};
 

@@ -7,10 +7,10 @@ use conclave_sdk::{Client, Error};
 use serde_json::json;
 
 use super::Effort;
-use super::members::{Ids, wait_equal, wait_rejoined, wait_voters};
 use super::writers::Writers;
 use crate::cluster::Cluster;
 use crate::http::Raw;
+use crate::members::{Ids, wait_equal, wait_rejoined, wait_voters};
 use crate::pace;
 use crate::report::{Report, Row};
 use crate::seed::Seed;

@@ -13,7 +13,6 @@ mod fire;
 mod increments;
 mod kill;
 mod lifecycle;
-mod members;
 mod membership;
 mod model;
 mod once;

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use super::Effort;
 use super::backup::epoch;
 use super::fire::{serves_nothing, wait_words};
-use super::members::{wait_equal, wait_rejoined, wait_voters};
 use super::model::Model;
 use crate::cluster::{Cluster, Node};
+use crate::members::{wait_equal, wait_rejoined, wait_voters};
 use crate::report::{Report, Row};
 use crate::{files, pace};
 

@@ -6,9 +6,9 @@ use conclave_sdk::Client;
 
 use super::Effort;
 use super::fire::{serves_nothing, wait_words};
-use super::members::{wait_equal, wait_rejoined, wait_voters};
 use super::model::Model;
 use crate::cluster::Cluster;
+use crate::members::{wait_equal, wait_rejoined, wait_voters};
 use crate::report::{Report, Row};
 use crate::{files, pace};
 

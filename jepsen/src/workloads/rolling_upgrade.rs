@@ -8,9 +8,9 @@ use conclave_sdk::Client;
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::members::wait_equal;
 use super::writers::Writers;
 use crate::cluster::{Cluster, conclaved};
+use crate::members::wait_equal;
 use crate::pace;
 use crate::report::{Report, Row};
 

@@ -8,9 +8,9 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 
 use super::Effort;
-use super::members::wait_equal;
 use super::model::Model;
 use crate::cluster::Cluster;
+use crate::members::wait_equal;
 use crate::report::{Report, Row};
 use crate::seed::Seed;
 use crate::{files, pace};

@@ -7,9 +7,9 @@ use anyhow::{Context, ensure};
 use conclave_sdk::Client;
 
 use super::Effort;
-use super::members::{wait_equal, wait_unfit};
 use super::writers::Writers;
 use crate::cluster::Cluster;
+use crate::members::{wait_equal, wait_unfit};
 use crate::report::{Report, Row};
 use crate::{pace, shim};
 

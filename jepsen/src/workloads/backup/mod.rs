@@ -11,11 +11,11 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::Effort;
-use super::members::wait_equal;
 use super::model::Model;
 use super::writers::{History, Writers};
 use crate::cluster::Cluster;
 use crate::http::{Answer, Raw};
+use crate::members::wait_equal;
 use crate::pace;
 use crate::report::{Report, Row};
 use crate::seed::Seed;

@@ -17,9 +17,9 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::Effort;
-use super::members::{wait_equal_kept, wait_rejoined, wait_voters};
 use super::model::Model;
 use crate::cluster::Cluster;
+use crate::members::{wait_equal_kept, wait_rejoined, wait_voters};
 use crate::report::{self, Report, Row};
 use crate::seed::Seed;
 use crate::{files, pace};

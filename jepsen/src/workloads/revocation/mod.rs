@@ -1,7 +1,6 @@
 //! Nothing that was revoked can be used again: at no node, through kills, partitions and pauses.
 
 mod history;
-mod links;
 mod tree;
 mod work;
 
@@ -22,8 +21,8 @@ use crate::report::{Report, Row};
 use crate::rows::Door;
 use crate::seed::Seed;
 
+use crate::links::Links;
 use history::{History, Visitor};
-use links::Links;
 use work::{HOLDERS, KEPT, USER_POLICY, Worker};
 
 /// First one large tree of tokens ends. Then workers make tokens, trees of tokens, entities, groups,

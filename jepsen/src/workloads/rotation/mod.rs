@@ -10,9 +10,9 @@ use anyhow::{Context, ensure};
 use conclave_sdk::Client;
 use serde_json::json;
 
-use super::members::wait_equal;
 use super::{Effort, shares};
 use crate::cluster::Cluster;
+use crate::members::wait_equal;
 use crate::pace;
 use crate::report::{Report, Row};
 use crate::rows::Caller;

@@ -20,7 +20,7 @@ use crate::cluster::Cluster;
 use crate::{pace, ports, shim};
 
 /// All of them, in a cluster of three.
-pub(super) struct Links {
+pub(crate) struct Links {
     cuts: Arc<Cuts>,
     /// What gives a node its source address.
     preloaded: PathBuf,
@@ -36,12 +36,12 @@ struct Cuts(Mutex<BTreeSet<Link>>);
 
 impl Links {
     /// Kills all nodes and starts each behind a proxy. They must unseal by themselves.
-    pub(super) async fn interpose(
+    pub(crate) async fn interpose(
         cluster: &mut Cluster,
         client: &conclave_sdk::Client,
     ) -> anyhow::Result<Self> {
         ensure!(cluster.ready.nodes.len() == SOURCES.len(), "links are for three nodes");
-        let (code, flags) = (include_str!("../../../shim/source.c"), ["-shared", "-fPIC"]);
+        let (code, flags) = (include_str!("../shim/source.c"), ["-shared", "-fPIC"]);
         let preloaded = shim::compile(cluster.directory.path(), "source.so", code, &flags).await?;
         let mut links = Self { cuts: Arc::default(), preloaded, accepting: Vec::new() };
         let index = cluster.committed(client).await;
@@ -67,20 +67,20 @@ impl Links {
     }
 
     /// Starts a node again, with its source address: without that it reaches no peer.
-    pub(super) fn restart(&self, cluster: &mut Cluster, place: usize) -> anyhow::Result<()> {
+    pub(crate) fn restart(&self, cluster: &mut Cluster, place: usize) -> anyhow::Result<()> {
         let preload = format!("LD_PRELOAD={}", self.preloaded.display());
         let source = format!("SOURCE_ADDRESS={}", SOURCES[place]);
         cluster.restart_through(place, &["env", &preload, &source].map(Path::new))
     }
 
     /// Cuts a node off from all others, in both directions.
-    pub(super) fn isolate(&self, place: usize) {
+    pub(crate) fn isolate(&self, place: usize) {
         let others = (0..SOURCES.len()).filter(|other| *other != place);
         self.cuts.lock().extend(others.flat_map(|other| [(place, other), (other, place)]));
     }
 
     /// Heals every link.
-    pub(super) fn heal(&self) {
+    pub(crate) fn heal(&self) {
         self.cuts.lock().clear();
     }
 }

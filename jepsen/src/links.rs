@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use crate::cluster::Cluster;
 use crate::{pace, ports, shim};
 
-/// All of them, in a cluster of three.
+/// The proxies in front of every node's peer port.
 pub(crate) struct Links {
     cuts: Arc<Cuts>,
     /// What gives a node its source address.
@@ -40,13 +40,14 @@ impl Links {
         cluster: &mut Cluster,
         client: &conclave_sdk::Client,
     ) -> anyhow::Result<Self> {
-        ensure!(cluster.ready.nodes.len() == SOURCES.len(), "links are for three nodes");
+        let nodes = cluster.ready.nodes.len();
+        ensure!(nodes <= SOURCES.len(), "links support at most {} nodes", SOURCES.len());
         let (code, flags) = (include_str!("../shim/source.c"), ["-shared", "-fPIC"]);
         let preloaded = shim::compile(cluster.directory.path(), "source.so", code, &flags).await?;
         let mut links = Self { cuts: Arc::default(), preloaded, accepting: Vec::new() };
         let index = cluster.committed(client).await;
         cluster.kill_all().await?;
-        for place in 0..SOURCES.len() {
+        for place in 0..nodes {
             let known = peer_address(&cluster.ready.nodes[place].config)?;
             let behind = SocketAddr::from(([127, 0, 0, 1], ports::take(1)?));
             let listener = TcpListener::bind(known).await.context("where peers dial")?;
@@ -57,7 +58,7 @@ impl Links {
             links.restart(cluster, place)?;
         }
         // Whom a node followed before may lead no more; a new leader writes an entry.
-        for place in 0..SOURCES.len() {
+        for place in 0..nodes {
             cluster
                 .wait_caught_up(client, place, index + 1)
                 .await
@@ -77,6 +78,11 @@ impl Links {
     pub(crate) fn isolate(&self, place: usize) {
         let others = (0..SOURCES.len()).filter(|other| *other != place);
         self.cuts.lock().extend(others.flat_map(|other| [(place, other), (other, place)]));
+    }
+
+    /// Holds back everything that one node sends to another, responses included.
+    pub(crate) fn cut(&self, from: usize, to: usize) {
+        self.cuts.lock().insert((from, to));
     }
 
     /// Heals every link.
@@ -147,7 +153,12 @@ async fn copy(
 }
 
 /// Where the node at each place dials from.
-const SOURCES: [Ipv4Addr; 3] =
-    [Ipv4Addr::new(127, 0, 0, 2), Ipv4Addr::new(127, 0, 0, 3), Ipv4Addr::new(127, 0, 0, 4)];
+const SOURCES: [Ipv4Addr; 5] = [
+    Ipv4Addr::new(127, 0, 0, 2),
+    Ipv4Addr::new(127, 0, 0, 3),
+    Ipv4Addr::new(127, 0, 0, 4),
+    Ipv4Addr::new(127, 0, 0, 5),
+    Ipv4Addr::new(127, 0, 0, 6),
+];
 const PIECE_BYTES: usize = 64 << 10;
 const POLL: Duration = Duration::from_millis(10);

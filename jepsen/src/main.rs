@@ -3,11 +3,15 @@
 //!
 //! Each workload starts a fresh cluster with `conclaved dev`, does something to it, and checks what
 //! the clients were told against what the cluster holds afterwards. It knows no node from inside.
+//!
+//! [`workloads`] holds scripted scenarios. [`matrix`] combines any workload with any fault, records
+//! a history, and checks it for linearizability.
 
 mod cluster;
 mod files;
 mod http;
 mod links;
+mod matrix;
 mod members;
 mod pace;
 mod ports;
@@ -35,14 +39,17 @@ use workloads::{Effort, Workload};
 /// raw timings are written to `target/jepsen`.
 #[derive(Parser)]
 #[command(name = "conclave-jepsen", version)]
+#[command(subcommand_negates_reqs = true, args_conflicts_with_subcommands = true)]
 struct Arguments {
+    #[command(subcommand)]
+    command: Option<matrix::Command>,
     /// `short`: one short run of each kind of fault, without wall-clock thresholds. `timed` and
     /// `untimed`: the longer runs with and without thresholds; `timed` needs an idle machine. `ci`:
     /// both. `all`: both at full length. `rolling-upgrade`: an upgrade from the release given by
     /// `--old`. `rows-at-scale`: six abuse scenarios at full scale, for a release build. Or the name
     /// of one workload. `JEPSEN_CONCLAVED` overrides the `conclaved` beside this program.
-    #[arg(value_parser = parse_selection)]
-    what: Selection,
+    #[arg(value_parser = parse_selection, required = true)]
+    what: Option<Selection>,
     /// Multiplies operation counts and durations by this factor.
     #[arg(long, default_value_t = 1)]
     scale: u32,
@@ -115,7 +122,11 @@ impl Selection {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let Arguments { what, scale, full, short, jobs, old, seed } = Arguments::parse();
+    let Arguments { command, what, scale, full, short, jobs, old, seed } = Arguments::parse();
+    if let Some(command) = command {
+        return command.execute().await;
+    }
+    let what = what.expect("clap requires a selection without a subcommand");
     let short = short || what == Selection::Short;
     let effort = Effort { scale, full: full || what == Selection::All, short, seed };
     if short {

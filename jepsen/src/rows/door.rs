@@ -90,6 +90,11 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Hands an unused connection to an HTTP library.
+    pub(crate) fn into_stream(self) -> TlsStream<TcpStream> {
+        self.stream
+    }
+
     /// Sends bytes as they are. A node that refuses early may have stopped to read: what it said is
     /// what counts, so that is no error here.
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> bool {

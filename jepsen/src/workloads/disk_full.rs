@@ -69,7 +69,7 @@ async fn round() -> anyhow::Result<(Duration, usize)> {
 /// Sets the cap so that a quarter of the reserve is left, which is full; or takes it away. A reserve
 /// is a tenth of the cap at most, so that what is left is a share of what the node takes, which
 /// differs with how much it was given to write.
-fn cap(cluster: &Cluster, place: usize, full: bool) -> anyhow::Result<()> {
+pub(crate) fn cap(cluster: &Cluster, place: usize, full: bool) -> anyhow::Result<()> {
     let data = cluster.ready.nodes[place].data();
     let used = files::bytes_below(&data)?;
     cluster.configure(place, |config| {

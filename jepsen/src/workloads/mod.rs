@@ -7,7 +7,7 @@ mod ceremonies;
 mod clocks;
 mod crash_rows;
 mod damage;
-mod disk_full;
+pub(crate) mod disk_full;
 mod failover;
 mod fire;
 mod increments;

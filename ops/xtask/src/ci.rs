@@ -7,6 +7,9 @@ use crate::{check, docs, needs, outside, scripts, step};
 
 const SIM_SEEDS: &str = "100";
 
+/// The workloads and nemeses of the fault matrix that every change runs.
+const MATRIX_CELLS: [(&str, &str); 2] = [("register", "partition-leader"), ("single-use", "kill")];
+
 /// Runs every step, even after one fails.
 ///
 /// # Errors
@@ -45,6 +48,14 @@ fn test(report: &Report) {
     report.command("unit and integration tests", tests);
     report.step("examples in the manual", || docs::run_pages(docs::PAGES, &step::built_folder()?));
     report.program("fault tests", "conclave-jepsen", &["short"]);
+    for (workload, nemesis) in MATRIX_CELLS {
+        let name = format!("linearizability: {workload} under {nemesis}");
+        let cell = ["run", "--workload", workload, "--nemesis", nemesis, "--seconds", "15"];
+        report.step(&name, || {
+            needs::programs(&["go"])?;
+            step::run(&name, step::built("conclave-jepsen", &cell)?)
+        });
+    }
     for client in Client::ALL {
         report.step(&format!("{} client", client.name()), || client.run(&step::built_folder()?));
     }

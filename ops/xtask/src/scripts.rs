@@ -9,6 +9,7 @@ use crate::{needs, step};
 
 pub(crate) fn lint(report: &Report) {
     report.step("console lints and types", console);
+    report.step("gofmt and go vet", history_checker);
     for (linter, patterns) in LINTERS {
         report.step(linter, || tracked_files(linter, patterns));
     }
@@ -20,6 +21,17 @@ fn console() -> anyhow::Result<()> {
     let mut npm = Command::new(program("npm"));
     npm.current_dir(directory).args(["run", "--silent", "lint"]);
     step::run("Prettier, ESLint and TypeScript", npm)
+}
+
+fn history_checker() -> anyhow::Result<()> {
+    needs::programs(&["go"])?;
+    let directory = step::root().join("jepsen/porcupine");
+    let gofmt = program("go").canonicalize()?.with_file_name("gofmt");
+    let diff = Command::new(gofmt).arg("-d").arg(&directory).output()?.stdout;
+    anyhow::ensure!(diff.is_empty(), "gofmt:\n{}", String::from_utf8_lossy(&diff));
+    let mut vet = Command::new(program("go"));
+    vet.current_dir(directory).env("CGO_ENABLED", "0").arg("vet");
+    step::run("go vet", vet)
 }
 
 fn tracked_files(linter: &str, patterns: &str) -> anyhow::Result<()> {
@@ -34,7 +46,7 @@ fn tracked_files(linter: &str, patterns: &str) -> anyhow::Result<()> {
     step::run(linter, command)
 }
 
-/// Each linter, and the Git patterns of its files. The tests that build Go code run `go vet`.
+/// Each linter, and the Git patterns of its files. The tests that build other Go code run `go vet`.
 const LINTERS: [(&str, &str); 6] = [
     ("shellcheck", "*.sh .ci/run ops/packaging/debian/p*"),
     (

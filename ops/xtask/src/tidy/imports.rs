@@ -99,7 +99,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-sdk", &["proto", "cloud"]),
     ("conclave-cli", &["sdk", "hcl", "agent", "dotenv", "injector", "migrate"]),
     ("conclave-dotenv", &[]),
-    ("conclave-jepsen", &["sdk"]),
+    ("conclave-jepsen", &["sdk", "testkit"]),
     (
         "conclave-benches",
         &[

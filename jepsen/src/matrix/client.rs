@@ -1,0 +1,143 @@
+//! A client of one node. It never retries an operation, so each is one request in the history.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use serde_json::Value;
+
+use super::history::{Event, History, Kind, UNEXPECTED};
+use crate::pace;
+use crate::rows::{Caller, Reply, Request, Session};
+use crate::seed::Seed;
+
+pub(super) struct Client<'a> {
+    pub(super) process: usize,
+    /// The index of its node.
+    pub(super) node: usize,
+    pub(super) random: Seed,
+    pub(super) http: Connection,
+    pub(super) history: &'a History,
+    /// Keys on which a write of this client has an unknown outcome. Workloads send no further
+    /// unconditional writes to them, because each unknown one doubles Porcupine's search.
+    pub(super) uncertain_keys: BTreeSet<usize>,
+}
+
+/// Why an operation has no result.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// The request was not sent, or the server guarantees that it was not executed.
+    Refused(String),
+    /// The request may have been executed.
+    Unknown(String),
+    /// The response is wrong whatever the fault. It fails the cell.
+    Unexpected(anyhow::Error),
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Unexpected(error)
+    }
+}
+
+impl Client<'_> {
+    /// Runs and records one operation. Returns its result, if it has one.
+    pub(super) async fn invoke(
+        &mut self,
+        f: &str,
+        key: Option<usize>,
+        value: Value,
+        operation: impl AsyncFnOnce(&mut Connection) -> Result<Value, Failure>,
+    ) -> Option<Value> {
+        let (process, node) = (Some(self.process), Some(self.node + 1));
+        let event = Event { process, node, f: f.to_owned(), key, ..Event::default() };
+        self.history.record(Event { kind: Kind::Invoke, value, ..event.clone() });
+        let (kind, error) = match operation(&mut self.http).await {
+            Ok(value) => {
+                self.history.record(Event { kind: Kind::Ok, value: value.clone(), ..event });
+                return Some(value);
+            }
+            Err(Failure::Refused(error)) => (Kind::Fail, error),
+            Err(Failure::Unknown(error)) => (Kind::Info, error),
+            Err(Failure::Unexpected(error)) => (Kind::Info, format!("{UNEXPECTED}: {error:#}")),
+        };
+        self.uncertain_keys.extend(key.filter(|_| kind == Kind::Info));
+        self.history.record(Event { kind, error: Some(error), ..event });
+        pace::pause(BACKOFF).await;
+        None
+    }
+}
+
+/// A keep-alive HTTP connection that reconnects on the request after a failure.
+pub(super) struct Connection {
+    pub(super) root: Caller,
+    session: Option<Session>,
+}
+
+impl Connection {
+    pub(super) fn new(root: Caller) -> Self {
+        Self { root, session: None }
+    }
+
+    pub(super) async fn get(&mut self, path: &str) -> Result<Reply, Failure> {
+        self.send("GET", path, None, &[], &Value::Null).await
+    }
+
+    pub(super) async fn post(&mut self, path: &str, body: &Value) -> Result<Reply, Failure> {
+        self.send("POST", path, None, &[], body).await
+    }
+
+    /// Sends a request with `token`, or else with the root token.
+    pub(super) async fn send(
+        &mut self,
+        method: &str,
+        path: &str,
+        token: Option<&str>,
+        headers: &[(&str, &str)],
+        body: &Value,
+    ) -> Result<Reply, Failure> {
+        let session = match self.session.take() {
+            Some(session) => Ok(session),
+            None => pace::within(TIMEOUT, "a connection", self.root.door.session()).await.flatten(),
+        };
+        let mut session = session.map_err(|error| Failure::Refused(error.to_string()))?;
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let (target, token) = (&format!("/v1/{path}"), token.unwrap_or(&self.root.token));
+        let request = Request { method, target, token, headers, body: body.as_bytes() };
+        let reply = pace::within(TIMEOUT, "a response", session.ask(&request)).await.flatten();
+        let reply = reply.map_err(|error| Failure::Unknown(error.to_string()))?;
+        self.session = Some(session);
+        classify(reply)
+    }
+}
+
+/// Takes the server at its word: if a refused write takes effect, the history becomes invalid.
+fn classify(reply: Reply) -> Result<Reply, Failure> {
+    let length = reply.header("content-length").and_then(|length| length.parse::<usize>().ok());
+    if length.is_some_and(|length| reply.body.len() < length) {
+        return Err(Failure::Unknown("truncated response".into()));
+    }
+    let refused = || ["nothing was executed", "is sealed"].iter().any(|s| reply.body.contains(s));
+    match reply.status {
+        429 | 501 | 507 => Err(Failure::Refused(reply.to_string())),
+        503 if refused() => Err(Failure::Refused(reply.to_string())),
+        503 => Err(Failure::Unknown(reply.to_string())),
+        _ => Ok(reply),
+    }
+}
+
+/// Repeats a set-up request until it succeeds, because a loaded machine causes elections.
+pub(super) async fn configure(root: &Caller, path: &str, body: Value) -> anyhow::Result<()> {
+    let mut last = Err(anyhow!("no response"));
+    let done = pace::until(SET_UP_MAX, path, async || {
+        last = root.post(path, &body).await;
+        last.as_ref().is_ok_and(|reply| reply.status < 300 || reply.body.contains("already in use"))
+    });
+    done.await
+        .with_context(|| last.map_or_else(|error| error.to_string(), |reply| reply.to_string()))
+}
+
+/// Shorter than a fault, so that a deposed leader receives requests after its successor's writes.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const BACKOFF: Duration = Duration::from_millis(100);
+const SET_UP_MAX: Duration = Duration::from_secs(120);

@@ -123,8 +123,27 @@ impl Session for PostgresSession {
 }
 
 impl PostgresSession {
+    /// Starts over if a concurrent revocation drops the role between two steps.
     async fn revoke(&self, name: &str, statements: &[String]) -> Result<(), Error> {
         let exists = self.has_role(name).await? || self.is_being_created(name).await?;
+        match self.try_revoke(name, statements, exists).await {
+            Err(error) if exists && failure(&error).kind == FailureKind::Rejected => {
+                self.client.batch_execute("ROLLBACK").await?;
+                if self.has_role(name).await? {
+                    return Err(error);
+                }
+                self.try_revoke(name, statements, false).await
+            }
+            done => done,
+        }
+    }
+
+    async fn try_revoke(
+        &self,
+        name: &str,
+        statements: &[String],
+        exists: bool,
+    ) -> Result<(), Error> {
         if statements.is_empty() {
             return if exists { self.drop_role(name).await } else { Ok(()) };
         }

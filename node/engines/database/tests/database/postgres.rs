@@ -6,7 +6,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 
 use crate::certificates::Certificates;
-use crate::mount::{HOUR, intend, issue, mount, put, refusal, restart, with};
+use crate::mount::{HOUR, Mount, User, intend, issue, mount, put, refusal, restart, with};
 use crate::scenarios::{self, ADMIN_PASSWORD, Database, configured, static_password};
 
 const CREATE: &str =
@@ -48,6 +48,7 @@ async fn dynamic_users() {
     default_revocation_removes_every_grant(&server).await;
     a_user_who_owns_objects_loses_access_and_no_data(&server).await;
     revocation_waits_for_a_creation_in_flight(&server).await;
+    concurrent_revocations_both_succeed(&server).await;
     custom_statements_outlive_their_role(&server).await;
     the_pool_is_bounded_and_reconnects(&server).await;
 }
@@ -114,12 +115,27 @@ async fn a_user_who_owns_objects_loses_access_and_no_data(server: &Postgres) {
 async fn revocation_waits_for_a_creation_in_flight(server: &Postgres) {
     let mut mount = configured(server).await;
     let (user, _) = intend(&mut mount, "app").await.unwrap();
+    revoke_during(server, &mut mount, &user, "CREATE");
+}
+
+async fn concurrent_revocations_both_succeed(server: &Postgres) {
+    for revocation in [json!([]), json!(["DROP ROLE {{name}}"])] {
+        let mut mount = configured(server).await;
+        let role = json!({"creation_statements": CREATE, "revocation_statements": revocation});
+        put(&mut mount, "roles/app", role).await;
+        let user = issue(&mut mount, "app").await.unwrap();
+        revoke_during(server, &mut mount, &user, "DROP");
+    }
+}
+
+/// Another session creates or drops the user, and commits once the revocation waits for it.
+fn revoke_during(server: &Postgres, mount: &mut Mount, user: &User, verb: &str) {
     let until_blocking = "DO $$ BEGIN FOR i IN 1..600 LOOP
         EXIT WHEN EXISTS (SELECT FROM pg_locks WHERE NOT granted); PERFORM pg_sleep(0.05);
         END LOOP; END $$";
-    let creation = format!(r#"BEGIN; CREATE ROLE "{}"; {until_blocking}; COMMIT"#, user.name);
+    let change = format!(r#"BEGIN; {verb} ROLE "{}"; {until_blocking}; COMMIT"#, user.name);
     std::thread::scope(|scope| {
-        scope.spawn(|| server.query(&creation).unwrap());
+        scope.spawn(|| server.query(&change).unwrap());
         wait_for_sleep(server);
         let revoke = || tokio::runtime::Handle::current().block_on(mount.revoke(&user.lease));
         tokio::task::block_in_place(revoke).unwrap();

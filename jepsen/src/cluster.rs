@@ -111,6 +111,7 @@ impl Cluster {
             true => Vec::new(),
             false => vec!["--listen-base-port".to_owned(), ports::take(PORTS_MAX)?.to_string()],
         };
+        let log = directory.path().join("dev.log");
         let mut supervisor = Command::new(&program)
             .arg("dev")
             .arg("--data-dir")
@@ -120,6 +121,7 @@ impl Cluster {
             .args(base_port)
             .args(arguments)
             .stdout(Stdio::null())
+            .stderr(std::fs::File::create(&log)?)
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .spawn()
@@ -128,8 +130,10 @@ impl Cluster {
             ready_file.exists() || supervisor.try_wait().ok().flatten().is_some()
         });
         start.await?;
-        let text = std::fs::read_to_string(&ready_file)
-            .context("conclaved dev exited before its cluster was ready")?;
+        let text = std::fs::read_to_string(&ready_file).with_context(|| {
+            let log = std::fs::read_to_string(&log).unwrap_or_default();
+            format!("conclaved dev exited before its cluster was ready: {log}")
+        })?;
         let ready = serde_json::from_str(&text).context("the ready file")?;
         let remains = Remains::of(directory.path());
         Ok(Self { program, ready, remains, directory, supervisor, own: BTreeMap::new() })

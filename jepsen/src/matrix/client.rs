@@ -117,7 +117,7 @@ fn classify(reply: Reply) -> Result<Reply, Failure> {
     if length.is_some_and(|length| reply.body.len() < length) {
         return Err(Failure::Unknown("truncated response".into()));
     }
-    let refused = || ["nothing was executed", "is sealed"].iter().any(|s| reply.body.contains(s));
+    let refused = || NOT_EXECUTED.iter().any(|message| reply.body.contains(message));
     match reply.status {
         429 | 501 | 507 => Err(Failure::Refused(reply.to_string())),
         503 if refused() => Err(Failure::Refused(reply.to_string())),
@@ -137,6 +137,9 @@ pub(super) async fn configure(root: &Caller, path: &str, body: Value) -> anyhow:
         .with_context(|| last.map_or_else(|error| error.to_string(), |reply| reply.to_string()))
 }
 
+/// Over HTTP, only the message distinguishes a 503 that is safe to retry.
+const NOT_EXECUTED: [&str; 4] =
+    ["nothing was executed", "is sealed", "has just started", "no longer a member"];
 /// Shorter than a fault, so that a deposed leader receives requests after its successor's writes.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const BACKOFF: Duration = Duration::from_millis(100);

@@ -24,7 +24,7 @@ pub(super) struct Lease {
 impl Leases {
     pub(super) async fn start() -> anyhow::Result<Self> {
         // SCRAM would spend most of the cell's CPU time on hashing new passwords.
-        let server = Postgres::start_with(&["password_encryption=md5"], &[]);
+        let server = Postgres::start_with(&["password_encryption=md5"], &[("pg_hba.conf", ACCESS)]);
         let mut config = tokio_postgres::Config::new();
         config.host("127.0.0.1").port(server.port);
         config.user(Postgres::SUPERUSER).password(Postgres::PASSWORD);
@@ -93,5 +93,7 @@ impl Issuer for Leases {
     }
 }
 
+/// Nodes behind proxies connect from their own loopback addresses.
+const ACCESS: &str = "host all all 127.0.0.0/8 scram-sha-256";
 /// One issue in this many also takes a lease that is left to expire.
 const EXPIRING_INTERVAL: usize = 8;

@@ -141,9 +141,12 @@ async fn transaction(
 ) -> Result<Value, Failure> {
     let operations = accesses.iter().map(|Access { register, write, cas }| {
         let path = format!("{}/{register}/{key}", MOUNTS[*register]);
-        match write {
-            Some(value) => json!({"op": "write", "path": path, "data": {"n": value}, "cas": cas}),
-            None => json!({"op": "read", "path": path}),
+        match (write, cas) {
+            (Some(n), Some(cas)) => {
+                json!({"op": "write", "path": path, "data": {"n": n}, "cas": cas})
+            }
+            (Some(n), None) => json!({"op": "write", "path": path, "data": {"n": n}}),
+            (None, _) => json!({"op": "read", "path": path}),
         }
     });
     let reply = http.post("sys/txn", &json!({"operations": Value::from_iter(operations)})).await?;

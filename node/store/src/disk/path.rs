@@ -21,6 +21,7 @@ pub(super) fn parent(path: &str) -> &str {
 }
 
 /// The last component of `path`.
+#[cfg(any(test, feature = "testing"))]
 pub(super) fn name(path: &str) -> &str {
     path.rsplit_once('/').map_or(path, |(_, name)| name)
 }

@@ -163,6 +163,7 @@ impl<'a> ReadBatch<'a> {
 
 /// Whether bytes that are about to be written are a batch of votes and nothing else. For disks of
 /// tests, which treat the sync of a vote apart.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) fn is_votes_only(batch: &[u8]) -> bool {
     let mut at = BATCH_HEADER_BYTES;
     let Some(count) = number_u32(batch, 20) else { return false };

@@ -74,6 +74,7 @@ mod standing;
 mod synced;
 mod writer;
 
+#[cfg(any(test, feature = "testing"))]
 pub(crate) use format::is_votes_only;
 
 pub use figures::{LogEvent, LogFigures, LogProgress};

@@ -1,20 +1,20 @@
-//! Records of what a node does beside its pipeline: before it has a key, or at a member's request.
+//! Audit records of operations outside the pipeline, such as unsealing and joining.
 //!
-//! The node says what may be read of it; shares, keys, tokens and nonces are not handed in at all, so
-//! nothing has to be hidden and the device's key does not matter.
+//! The node passes only fields that may be logged in clear, never shares, keys, tokens or nonces.
 
 use std::sync::Arc;
 
+use conclave_audit::{Audit, HashKey, MountPart, NamespacePart, Record, RequestPart, ResponsePart};
+use conclave_kernel::Error;
+use conclave_kernel::audit_devices::{AuditPlaces, OpenDevices, WantedDevice};
+use conclave_kernel::ids::format_uuid;
+use conclave_kernel::mounts::BuiltIn;
+use conclave_kernel::request_audit::blocked;
 use conclave_mount::Operation;
 use conclave_ports::Ports;
 use serde_json::{Map, Value};
 
-use super::trail::blocked;
-use super::{AuditPlaces, Enabled, WantedDevice};
-use crate::audit::{Audit, HashKey, MountPart, NamespacePart, Record, RequestPart, ResponsePart};
-use crate::built_in::BuiltIn;
-use crate::uuid::format_uuid;
-use crate::{Core, Error};
+use crate::Core;
 
 /// What a node is asked to do.
 #[derive(Debug, Clone)]
@@ -43,7 +43,7 @@ pub struct CeremonyTrail {
 enum Devices {
     /// Of the configuration alone: what an API enabled is not known without a key.
     Configured(Audit),
-    All(Arc<Enabled>),
+    All(Arc<OpenDevices>),
 }
 
 impl CeremonyTrail {
@@ -71,10 +71,11 @@ impl CeremonyTrail {
     /// # Errors
     /// `Unavailable`: no device takes the record. As of a read.
     pub async fn begin(core: &Core, ceremony: Ceremony) -> Result<Self, Error> {
-        let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-        let enabled = core.audits.at(&mut tx)?;
+        let kernel = core.kernel();
+        let mut tx = kernel.transaction();
+        let enabled = kernel.audit_devices.at(&mut tx)?;
         drop(tx);
-        Self::log(Devices::All(enabled), &core.ports, ceremony).await
+        Self::log(Devices::All(enabled), &kernel.ports, ceremony).await
     }
 
     async fn log(devices: Devices, ports: &Ports, ceremony: Ceremony) -> Result<Self, Error> {

@@ -1,100 +1,32 @@
-//! A ledger in memory and a core on it, for the tests of this crate.
+//! A whole core on an in-memory ledger.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_barrier::{Barrier, NewBarrier, NewRecipient, SealKey};
-use conclave_memory::SecretKey;
+use conclave_barrier::Barrier;
+use conclave_kernel::audit_devices::NoAuditPlaces;
+use conclave_kernel::kernel::CoreParts;
+use conclave_kernel::key_ceremonies::{
+    KeyCeremonies, RekeyPlan, RekeyProgress, RekeyStep, RootProgress, RootStep, Share, ShareSet,
+};
+use conclave_kernel::mounts::EngineRegistry;
+use conclave_kernel::operator::{Member, MemberList, Operator};
+use conclave_kernel::policy_store::{self, PolicyRecord};
+use conclave_kernel::request::{Idempotency, PassCodes, ReadLevel, RequestNumber};
+use conclave_kernel::testing::{MemoryLedger, World, finish, new_barrier};
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, ErrorCode, Operation, Request, Response, Settings, Token};
 use conclave_mount::testing::Counted;
-use conclave_ports::{Clock, Ports, Rng, Spawn};
-use futures::FutureExt;
+use conclave_policy::Policy;
+use conclave_ports::Ports;
 use futures::future::{BoxFuture, pending, ready};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-use crate::key_ceremonies::{
-    KeyCeremonies, RekeyPlan, RekeyProgress, RekeyStep, RootProgress, RootStep, Share, ShareSet,
-};
-use crate::policies::{self, PolicyRecord};
-use crate::policy::Policy;
-use crate::update::update;
-use crate::{
-    Core, CoreParts, EngineRegistry, Error, ErrorCode, Idempotency, Member, MemberList,
-    NoAuditPlaces, Operation, Operator, PassCodes, ReadLevel, Request, RequestNumber, Response,
-    Settings, Token,
-};
-
-mod ledger;
-
-pub(crate) use ledger::{MemoryLedger, SESSIONS_MAX};
-
-pub(crate) const START_MS: u64 = 1_521_685_466_945;
-
-/// Time that passes only when a test says so, randomness from a counter.
-#[derive(Default)]
-pub(crate) struct World {
-    counter: AtomicU64,
-    pub(crate) out_of_time: AtomicBool,
-    /// What [`Clock::monotonic`] tells.
-    pub(crate) monotonic_ms: AtomicU64,
-    /// The wall clock follows the time of this ledger.
-    ledger: Option<Arc<MemoryLedger>>,
-    /// How far the wall clock is behind the cluster's time.
-    pub(crate) wall_behind_ms: AtomicU64,
-    /// Tasks that were started and wait for [`World::run_tasks`].
-    tasks: Mutex<Vec<BoxFuture<'static, ()>>>,
-}
-
-impl World {
-    /// Runs whatever was started since, as far as it comes without waiting. False where nothing was.
-    pub(crate) fn run_tasks(&self) -> bool {
-        let tasks = std::mem::take(&mut *self.tasks.lock().unwrap());
-        let any = !tasks.is_empty();
-        for task in tasks {
-            let _ = task.now_or_never();
-        }
-        any
-    }
-}
-
-impl Clock for World {
-    fn wall_ms(&self) -> u64 {
-        let ledger = self.ledger.as_ref();
-        let cluster_ms = ledger.map_or(START_MS, |ledger| ledger.now_ms.load(Ordering::Relaxed));
-        cluster_ms - self.wall_behind_ms.load(Ordering::Relaxed)
-    }
-
-    fn monotonic(&self) -> Duration {
-        Duration::from_millis(self.monotonic_ms.load(Ordering::Relaxed))
-    }
-
-    fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
-        if self.out_of_time.load(Ordering::Relaxed) {
-            Box::pin(ready(()))
-        } else {
-            Box::pin(pending())
-        }
-    }
-}
-
-impl Rng for World {
-    fn fill(&self, out: &mut [u8]) {
-        for chunk in out.chunks_mut(32) {
-            let counter = self.counter.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-            let digest = ring::digest::digest(&ring::digest::SHA256, &counter);
-            chunk.copy_from_slice(&digest.as_ref()[..chunk.len()]);
-        }
-    }
-}
-
-impl Spawn for World {
-    fn spawn(&self, _: &'static str, task: BoxFuture<'static, ()>) {
-        self.tasks.lock().unwrap().push(task);
-    }
-}
+use crate::core::Core;
 
 /// A node that notes what it was asked for.
 #[derive(Default)]
@@ -273,8 +205,8 @@ pub(crate) struct Bench {
 impl Bench {
     pub(crate) fn new() -> Self {
         let ledger = Arc::new(MemoryLedger::new());
-        let world = Arc::new(World { ledger: Some(ledger.clone()), ..World::default() });
-        let ports = Ports { clock: world.clone(), rng: world.clone(), spawn: world.clone() };
+        let world = Arc::new(World::following(&ledger));
+        let ports = world.ports();
         let new = new_barrier(&ledger, &ports);
         let secrets = vec![("ca".to_owned(), zeroize::Zeroizing::new(b"ca key".to_vec()))];
         let made = finish(Core::initialise(new, &ports, secrets));
@@ -320,6 +252,7 @@ impl Bench {
         self.methods.push(method);
         let kv = self
             .core
+            .kernel()
             .engines
             .get(conclave_mount::Class::Secret, "kv")
             .expect("every core here has one");
@@ -331,6 +264,7 @@ impl Bench {
         let bench = Self { settings, ..self };
         let kv = bench
             .core
+            .kernel()
             .engines
             .get(conclave_mount::Class::Secret, "kv")
             .expect("every core here has one");
@@ -342,10 +276,10 @@ impl Bench {
         let record = PolicyRecord { text: text.into(), ..PolicyRecord::default() };
         let parsed = Policy::parse(name, text).unwrap();
         let write = update(&self.barrier, |tx, _| {
-            if let Some(namespace) = self.core.namespaces.at(tx)?.get(namespace) {
-                self.core.enter(tx, namespace.id()?)?;
+            if let Some(namespace) = self.core.kernel().namespaces.at(tx)?.get(namespace) {
+                self.core.kernel().enter(tx, namespace.id()?)?;
             }
-            policies::put(tx, name, record.clone(), &parsed)
+            policy_store::put(tx, name, record.clone(), &parsed)
         });
         finish(write).unwrap();
     }
@@ -422,14 +356,6 @@ impl Bench {
     }
 }
 
-/// The keys of a cluster that is not made yet.
-pub(crate) fn new_barrier(ledger: &Arc<MemoryLedger>, ports: &Ports) -> NewBarrier {
-    let key = SealKey::new(SecretKey::fill_with(|key| *key = [7; 32]));
-    let recipient = NewRecipient { kind: "static".into(), shares: 1, threshold: 1, key };
-    NewBarrier::make(ledger.clone(), ports.clone(), [1; 16], "test", vec![recipient])
-        .unwrap_or_else(|error| panic!("{error}"))
-}
-
 fn open_core(
     barrier: &Arc<Barrier>,
     node: &Arc<Node>,
@@ -448,11 +374,6 @@ fn open_core(
         workers: workers.clone(),
     };
     Arc::new(Core::open_with(parts, settings).unwrap_or_else(|error| panic!("{error}")))
-}
-
-/// Runs what needs no waiting here.
-pub(crate) fn finish<F: Future>(future: F) -> F::Output {
-    future.now_or_never().expect("nothing in these tests waits for ever")
 }
 
 pub(crate) fn code<T>(answer: Result<T, Error>) -> ErrorCode {

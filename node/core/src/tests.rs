@@ -1,20 +1,26 @@
 //! The core as its doors see it, on a ledger in memory.
 
+mod api_inventory;
 mod approle;
+mod audit;
 mod bad_engine;
 mod ceremonies;
 mod engine_contract;
 mod engine_services;
+mod help;
 mod idempotency;
 mod identity;
 mod join_tokens;
 mod leases;
 mod letter_case;
-mod lock_out;
+mod lockout;
 mod mounting;
+mod name_rotation;
 mod namespaces;
+mod oidc;
 mod pipeline;
-mod respelling;
+mod quotas;
+mod routes;
 mod rules;
 mod settings;
 mod sys;

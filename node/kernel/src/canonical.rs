@@ -1,10 +1,6 @@
-//! The one canonicaliser: routing, policy, audit and storage see what passed here, and only that.
-//! The doors only decode; they ask here, too, before they read a body.
+//! Canonical paths. Routing, policy, audit and storage see no other form.
 
-pub(crate) use conclave_mount::path::is_plain;
-#[cfg(test)]
-use conclave_mount::path::{SEGMENT_BYTES_MAX, SEGMENTS_MAX};
-pub(crate) use conclave_policy::fold::{fold_name, fold_path, one_sigma};
+use conclave_policy::fold::fold_path;
 
 use crate::{Error, Operation};
 
@@ -45,6 +41,7 @@ fn names_a_mount(path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use conclave_mount::path::{SEGMENT_BYTES_MAX, SEGMENTS_MAX};
     use proptest::prelude::*;
 
     use super::*;

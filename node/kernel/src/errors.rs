@@ -1,4 +1,4 @@
-//! What the caller is told. The one place where failures below become answers.
+//! Common errors, and the translation of storage errors for clients.
 
 use conclave_barrier::BarrierError;
 use conclave_barrier::ledger::LedgerError;
@@ -7,7 +7,7 @@ use conclave_mount::StorageError;
 use crate::{Error, ErrorCode};
 
 /// For a missing token, or one whose policies do not allow the request: clients compare the text.
-pub(crate) fn permission_denied() -> Error {
+pub fn permission_denied() -> Error {
     Error::new(ErrorCode::PermissionDenied, "permission denied")
 }
 
@@ -47,12 +47,13 @@ pub(crate) fn only_in_root() -> Error {
     Error::invalid("operation only available in root namespace")
 }
 
-pub(crate) fn unsupported_operation() -> Error {
+/// The path exists, but not with this operation.
+pub fn unsupported_operation() -> Error {
     Error::new(ErrorCode::UnsupportedOperation, "unsupported operation")
 }
 
-/// For what a request cannot carry: the doors have ways of their own for it.
-pub(crate) fn not_a_stream() -> Error {
+/// A streaming route was called as an ordinary request.
+pub fn not_a_stream() -> Error {
     Error::new(
         ErrorCode::UnsupportedOperation,
         "a backup is a byte stream; use the HTTP endpoint, or the SaveSnapshot and \
@@ -71,7 +72,8 @@ pub(crate) fn lost_too_many_races() -> Error {
     Error::new(ErrorCode::Busy, "too many concurrent changes to the same data; try again")
 }
 
-pub(crate) fn from_barrier(error: BarrierError) -> Error {
+/// Translates a transaction error.
+pub fn from_barrier(error: BarrierError) -> Error {
     match error {
         BarrierError::Ledger(error) => from_ledger(error),
         BarrierError::NotInitialized => not_initialized(),
@@ -88,7 +90,8 @@ pub(crate) fn from_barrier(error: BarrierError) -> Error {
     }
 }
 
-pub(crate) fn from_ledger(error: LedgerError) -> Error {
+/// Translates a replication error.
+pub fn from_ledger(error: LedgerError) -> Error {
     let (code, message) = match error {
         LedgerError::NotLeader => {
             (ErrorCode::NoLeader, "no leader could be reached and nothing was executed; try again")

@@ -8,10 +8,8 @@ use conclave_barrier::{BarrierError, Transaction};
 use conclave_mount::{Event, StorageError};
 use prost::Message;
 
-use super::LEVEL;
-use crate::mounts::AUTH_PREFIX;
-use crate::routes::Ask;
-use crate::{Core, Error, FEATURE_LEVEL_RECORD, errors, rows};
+use crate::feature_level::FEATURE_LEVEL_RECORD;
+use crate::{Error, Kernel, errors, rows};
 
 /// A committed change. Paths are relative to the namespace.
 pub struct WatchEvent {
@@ -45,11 +43,11 @@ impl WatchEvent {
         self.event_type.rsplit('/').next().unwrap_or_default()
     }
 
-    pub(super) fn is_of_mount(&self) -> bool {
+    pub(crate) fn is_of_mount(&self) -> bool {
         self.path == self.mount_path
     }
 
-    pub(super) fn affects(&self, prefix: &str) -> bool {
+    pub(crate) fn affects(&self, prefix: &str) -> bool {
         self.path.starts_with(prefix) || (self.is_of_mount() && prefix.starts_with(&self.path))
     }
 }
@@ -74,19 +72,19 @@ struct EventRecord {
 }
 
 /// Adds an event to the transaction, unless a member is too old to store it.
-pub(crate) fn emit(
-    core: &Core,
+pub fn emit(
+    kernel: &Kernel,
     tx: &mut Transaction,
     mount: &str,
     event: Event<'_>,
 ) -> Result<(), StorageError> {
     let epoch = tx.view().epoch();
-    if core.watchers.enabled_epoch.load(Ordering::Relaxed) != epoch {
-        if core.feature_level() < LEVEL {
+    if kernel.events_epoch.load(Ordering::Relaxed) != epoch {
+        if kernel.operator.feature_level() < LEVEL {
             // As a condition, this keeps a write without events from committing after the upgrade.
             return history_start(tx).map(drop).map_err(errors::into_storage_error);
         }
-        core.watchers.enabled_epoch.store(epoch, Ordering::Relaxed);
+        kernel.events_epoch.store(epoch, Ordering::Relaxed);
     }
     let record = EventRecord {
         event_type: event.event_type.into(),
@@ -95,36 +93,24 @@ pub(crate) fn emit(
         route: event.route.into(),
         data_route: event.data_route.into(),
         version: event.version,
-        time_ms: core.ports.clock.wall_ms(),
+        time_ms: kernel.ports.clock.wall_ms(),
     };
     tx.append_event(&record.encode_length_delimited_to_vec()).map_err(errors::into_storage_error)
 }
 
-/// Reports a change to all secrets of a mount.
-pub(crate) fn emit_for_mount(
-    ask: &mut Ask<'_>,
-    event_type: &str,
-    mount: &str,
-) -> Result<(), StorageError> {
-    if mount.starts_with(AUTH_PREFIX) {
-        return Ok(());
-    }
-    emit(ask.core, ask.tx, mount, Event { event_type, ..Event::default() })
-}
-
 /// The revision that raised the feature level. Earlier writes may have no events.
-pub(super) fn history_start(tx: &mut Transaction) -> Result<u64, BarrierError> {
+pub(crate) fn history_start(tx: &mut Transaction) -> Result<u64, BarrierError> {
     tx.revision_of(&rows::cluster_secret(FEATURE_LEVEL_RECORD))
 }
 
 /// Decrypts the events of one commit in the transaction's namespace.
-pub(super) fn decode(
-    core: &Core,
+pub(crate) fn decode(
+    kernel: &Kernel,
     tx: &mut Transaction,
     row: &Row,
 ) -> Result<Vec<Arc<WatchEvent>>, Error> {
     let mut plaintext = tx.open_event(&row.value).map_err(errors::from_barrier)?;
-    let mounts = core.mounts.at(tx)?;
+    let mounts = kernel.mounts.at(tx)?;
     let mut events = Vec::new();
     while !plaintext.is_empty() {
         let record = EventRecord::decode_length_delimited(&mut plaintext)
@@ -149,7 +135,10 @@ pub(super) fn decode(
 }
 
 /// How much of the history is read at a time.
-pub(super) const PAGE_BYTES: usize = 32 << 10;
+pub(crate) const PAGE_BYTES: usize = 32 << 10;
+
+/// The feature level that introduced the change history.
+pub(crate) const LEVEL: u32 = 1;
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,10 @@
-//! Ids as clients expect them to look.
+//! Random identifiers: UUIDs, tokens and accessors.
+
+use conclave_ports::Ports;
+use zeroize::Zeroizing;
 
 /// 8-4-4-4-12 hexadecimal digits.
-pub(crate) fn format_uuid(id: &[u8; 16]) -> String {
+pub fn format_uuid(id: &[u8; 16]) -> String {
     let text = hex::encode(id);
     [&text[..8], &text[8..12], &text[12..16], &text[16..20], &text[20..]].join("-")
 }
@@ -13,6 +16,36 @@ pub(crate) fn is_uuid(text: &str) -> bool {
         _ => matches!(byte, b'0'..=b'9' | b'a'..=b'f'),
     };
     text.len() == 36 && text.bytes().enumerate().all(fits)
+}
+
+/// Characters after the prefix: 142 bits.
+const RANDOM_CHARACTERS: usize = 24;
+
+const BASE62: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+
+/// The text of a service token: `hvs.` and 24 characters, as log redactors know it.
+pub fn make_token(ports: &Ports) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(4 + RANDOM_CHARACTERS));
+    text.push_str("hvs.");
+    text.push_str(&make_base62(ports));
+    text
+}
+
+/// 24 characters, each uniform over 62: the six bits of a byte that are above 61 are drawn again.
+pub fn make_base62(ports: &Ports) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(RANDOM_CHARACTERS));
+    while text.len() < RANDOM_CHARACTERS {
+        let bytes: Zeroizing<[u8; 32]> = Zeroizing::new(ports.random());
+        let characters = bytes.iter().filter_map(|byte| BASE62.get(usize::from(byte & 63)));
+        let missing = RANDOM_CHARACTERS - text.len();
+        text.extend(characters.take(missing).map(|byte| char::from(*byte)));
+    }
+    text
+}
+
+/// A new id.
+pub fn make_id(ports: &Ports) -> String {
+    format_uuid(&ports.random())
 }
 
 #[cfg(test)]

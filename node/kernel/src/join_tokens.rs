@@ -12,11 +12,12 @@ use prost::Message;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-use crate::update::update;
-use crate::{Core, Error, ErrorCode, MemberList, call, errors, rows};
+use crate::operator::MemberList;
+use crate::transaction::{self, update};
+use crate::{Error, ErrorCode, Kernel, errors, rows};
 
 /// How long a join token lives at most, and where nobody says.
-pub(crate) const TTL_MAX: Duration = Duration::from_secs(600);
+pub const TTL_MAX: Duration = Duration::from_secs(600);
 
 /// The longest id that is looked up.
 const ID_BYTES_MAX: usize = 64;
@@ -25,7 +26,7 @@ const ID_BYTES_MAX: usize = 64;
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}
-/// printable::<conclave_core::JoinToken>();
+/// printable::<conclave_kernel::join_tokens::JoinToken>();
 /// ```
 pub struct JoinToken {
     /// Names it.
@@ -47,53 +48,45 @@ struct JoinTokenRecord {
     epoch: u64,
 }
 
-impl Core {
-    /// Makes a join token that lives for `ttl`, at most ten minutes.
-    ///
-    /// # Errors
-    /// As a write; `InvalidRequest` for a longer life.
-    pub async fn create_join_token(&self, ttl: Duration) -> Result<JoinToken, Error> {
-        let token = JoinToken::make(&self.ports);
-        update(&self.barrier, |tx, now_ms| token.store(tx, ttl, now_ms)).await?;
-        Ok(token)
-    }
+/// Makes a join token that lives for `ttl`, at most ten minutes.
+///
+/// # Errors
+/// As a write; `InvalidRequest` for a longer life.
+pub async fn create(kernel: &Kernel, ttl: Duration) -> Result<JoinToken, Error> {
+    let token = JoinToken::make(&kernel.ports);
+    update(&kernel.barrier, |tx, now_ms| token.store(tx, ttl, now_ms)).await?;
+    Ok(token)
+}
 
-    /// The secret of a join token that is neither used nor over.
-    ///
-    /// # Errors
-    /// `PermissionDenied` for any other.
-    pub async fn join_token_secret(&self, id: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let ledger = self.barrier.ledger();
-        let point = ledger.read_barrier().await.map_err(errors::from_ledger)?;
-        let mut tx = self.barrier.transaction(ledger.view());
-        let now_ms = call::now_ms(&point, &tx);
-        read(&mut tx, id, now_ms)
-    }
+/// The secret of a join token that is neither used nor over.
+///
+/// # Errors
+/// `PermissionDenied` for any other.
+pub async fn load_secret(kernel: &Kernel, id: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
+    let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    read(&mut tx, id, now_ms)
+}
 
-    /// Uses a join token up: of several that try, exactly one succeeds.
-    ///
-    /// # Errors
-    /// `PermissionDenied` where it was used or is over; otherwise as a write.
-    pub async fn consume_join_token(&self, id: &[u8]) -> Result<(), Error> {
-        update(&self.barrier, |tx, now_ms| {
-            read(tx, id, now_ms)?;
-            tx.delete(&rows::join_token(id)).map_err(errors::from_barrier)
-        })
-        .await
-    }
+/// Uses a join token up: of several that try, exactly one succeeds.
+///
+/// # Errors
+/// `PermissionDenied` where it was used or is over; otherwise as a write.
+pub async fn consume(kernel: &Kernel, id: &[u8]) -> Result<(), Error> {
+    update(&kernel.barrier, |tx, now_ms| {
+        read(tx, id, now_ms)?;
+        tx.delete(&rows::join_token(id)).map_err(errors::from_barrier)
+    })
+    .await
 }
 
 impl JoinToken {
-    pub(crate) fn make(ports: &Ports) -> Self {
+    /// Generates a token.
+    pub fn make(ports: &Ports) -> Self {
         Self { id: ports.random(), secret: Zeroizing::new(ports.random()) }
     }
 
-    pub(crate) fn store(
-        &self,
-        tx: &mut Transaction,
-        ttl: Duration,
-        now_ms: u64,
-    ) -> Result<(), Error> {
+    /// Stores it with a TTL.
+    pub fn store(&self, tx: &mut Transaction, ttl: Duration, now_ms: u64) -> Result<(), Error> {
         if ttl.is_zero() || ttl > TTL_MAX {
             return Err(Error::invalid(format!(
                 "a join token's 'ttl' must be from 1 to {} seconds",
@@ -107,11 +100,11 @@ impl JoinToken {
             epoch: tx.view().epoch(),
         };
         let row = rows::join_token(&self.id);
-        tx.put(&row, record.encode_to_vec().into()).map_err(errors::from_barrier)
+        rows::write(tx, &row, &record)
     }
 
     /// The text for the operator.
-    pub(crate) fn text(&self, members: &MemberList) -> Result<String, Error> {
+    pub fn text(&self, members: &MemberList) -> Result<String, Error> {
         #[derive(Serialize)]
         struct Text<'a> {
             v: u32,
@@ -136,9 +129,7 @@ fn read(tx: &mut Transaction, id: &[u8], now_ms: u64) -> Result<Zeroizing<Vec<u8
     if id.is_empty() || id.len() > ID_BYTES_MAX {
         return Err(refused());
     }
-    let row = tx.get(&rows::join_token(id)).map_err(errors::from_barrier)?.ok_or_else(refused)?;
-    let record = JoinTokenRecord::decode(row.value)
-        .map_err(|error| Error::internal(format!("a join token cannot be read: {error}")))?;
+    let record: JoinTokenRecord = rows::read(tx, &rows::join_token(id))?.ok_or_else(refused)?;
     let secret = Zeroizing::new(record.secret);
     let is_over = record.expires_ms <= now_ms || record.epoch != tx.view().epoch();
     if is_over { Err(refused()) } else { Ok(secret) }

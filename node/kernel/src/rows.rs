@@ -11,7 +11,7 @@
 //! removed-mounts/<id>           a disabled mount whose rows are being swept
 //! password-policies/<name>      what generated passwords look like
 //! identity/…                    entities, aliases and groups; see `identity/mod.rs`
-//! oidc/…                        identity tokens and the provider, see `identity/oidc/mod.rs`
+//! oidc/…                        identity tokens and the provider, see `conclave-oidc`
 //! namespace-secrets/<id>        what the keys of a namespace below this one derive from
 //! ```
 //!
@@ -49,7 +49,23 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_barrier::{MountId, NamespaceId, Owner, Path};
+use conclave_barrier::{MountId, NamespaceId, Owner, Path, Transaction};
+use prost::Message;
+
+use crate::{Error, errors};
+
+/// Reads and decodes a record. The row becomes a condition of the commit.
+pub fn read<T: Message + Default>(tx: &mut Transaction, row: &Path) -> Result<Option<T>, Error> {
+    let Some(row) = tx.get(row).map_err(errors::from_barrier)? else { return Ok(None) };
+    let corrupt =
+        |error| Error::internal(format!("cannot decode {}: {error}", std::any::type_name::<T>()));
+    T::decode(row.value).map(Some).map_err(corrupt)
+}
+
+/// Encodes and writes a record.
+pub fn write(tx: &mut Transaction, row: &Path, record: &impl Message) -> Result<(), Error> {
+    tx.put(row, record.encode_to_vec().into()).map_err(errors::from_barrier)
+}
 
 pub(crate) fn mounts() -> Path {
     path(&["mounts"], false)
@@ -59,16 +75,18 @@ pub(crate) fn cluster_secret(name: &str) -> Path {
     cluster(&["cluster-secrets", name], false)
 }
 
-pub(crate) fn token(hash: &[u8; 32]) -> Path {
+/// A token's record.
+pub fn token(hash: &[u8; 32]) -> Path {
     cluster(&["tokens", &encode(hash)], true)
 }
 
-pub(crate) fn tokens() -> Path {
+/// The directory of tokens.
+pub fn tokens() -> Path {
     cluster(&["tokens"], true)
 }
 
 /// The hash that a row below `tokens` is named by.
-pub(crate) fn decode_hash(name: &str) -> Option<[u8; 32]> {
+pub fn decode_hash(name: &str) -> Option<[u8; 32]> {
     URL_SAFE_NO_PAD.decode(name).ok()?.try_into().ok()
 }
 
@@ -80,7 +98,8 @@ pub(crate) fn held_requests() -> Path {
     path(&["held-requests"], false)
 }
 
-pub(crate) fn held_request(accessor: &str) -> Path {
+/// A request that awaits approval.
+pub fn held_request(accessor: &str) -> Path {
     path(&["held-requests", accessor], false)
 }
 
@@ -90,7 +109,7 @@ pub(crate) fn namespaces() -> Path {
 }
 
 /// In the parent of the namespace with this id.
-pub(crate) fn namespace_secret(id: NamespaceId) -> Path {
+pub fn namespace_secret(id: NamespaceId) -> Path {
     path(&["namespace-secrets", &hex::encode(id.0)], false)
 }
 
@@ -98,7 +117,8 @@ pub(crate) fn token_role(name: &str) -> Path {
     path(&["token-roles", name], false)
 }
 
-pub(crate) fn token_roles() -> Path {
+/// The directory of token roles.
+pub fn token_roles() -> Path {
     path(&["token-roles"], false)
 }
 
@@ -119,11 +139,13 @@ pub(crate) fn policies_on_logins() -> Path {
     path(&["policies-on-logins"], false)
 }
 
-pub(crate) fn authority() -> Path {
+/// The row whose revision keys the ACL cache.
+pub fn authority() -> Path {
     path(&["authority"], false)
 }
 
-pub(crate) fn rotation() -> Path {
+/// The key rotation settings.
+pub fn rotation() -> Path {
     cluster(&["rotation"], false)
 }
 
@@ -145,16 +167,17 @@ pub(crate) fn audit() -> Path {
 }
 
 /// Which versions have led.
-pub(crate) fn versions() -> Path {
+pub fn versions() -> Path {
     cluster(&["versions"], false)
 }
 
-/// Which origins of web pages may call, if any may.
-pub(crate) fn autopilot() -> Path {
+/// The autopilot configuration.
+pub fn autopilot() -> Path {
     cluster(&["autopilot"], false)
 }
 
-pub(crate) fn cors() -> Path {
+/// The CORS rules.
+pub fn cors() -> Path {
     cluster(&["cors"], false)
 }
 
@@ -181,7 +204,8 @@ pub(crate) fn lock_outs() -> Path {
     cluster(&["lock-outs"], true)
 }
 
-pub(crate) fn rekey_backup(kind: &str) -> Path {
+/// The encrypted shares of the last rekey.
+pub fn rekey_backup(kind: &str) -> Path {
     cluster(&["rekey-backups", kind], false)
 }
 
@@ -198,12 +222,12 @@ pub(crate) fn password_policies() -> Path {
 }
 
 /// A place of `identity/`.
-pub(crate) fn identity(below: &[&str]) -> Path {
+pub fn identity(below: &[&str]) -> Path {
     path(&[&["identity"], below].concat(), false)
 }
 
 /// Of identity tokens and the provider.
-pub(crate) fn oidc(segments: &[&str]) -> Path {
+pub fn oidc(segments: &[&str]) -> Path {
     path(&[&["oidc"], segments].concat(), false)
 }
 
@@ -217,17 +241,19 @@ pub(crate) fn spent_code_at(name: &str) -> Path {
     cluster(&["spent-codes", name], true)
 }
 
-pub(crate) fn spent_codes() -> Path {
+/// The directory of redeemed codes.
+pub fn spent_codes() -> Path {
     cluster(&["spent-codes"], true)
 }
 
 /// A lease, or the directory of those whose ids begin with `id`.
-pub(crate) fn lease(id: &str) -> Path {
+pub fn lease(id: &str) -> Path {
     let segments: Vec<_> = std::iter::once("leases").chain(id.split('/')).collect();
     cluster(&segments, false)
 }
 
-pub(crate) fn leases() -> Path {
+/// The directory of leases.
+pub fn leases() -> Path {
     cluster(&["leases"], false)
 }
 
@@ -281,18 +307,18 @@ pub(crate) fn lease_quotas() -> Path {
 }
 
 /// Everything of a mount of the namespace that the transaction is in.
-pub(crate) fn of_mount(mount: MountId) -> Path {
+pub fn of_mount(mount: MountId) -> Path {
     Path { owner: Owner::Namespace, mount, segments: Vec::new(), flat: false }
 }
 
 /// Every flat directory, since no walk over the others meets them.
-pub(crate) fn flat_directories() -> [Path; 6] {
+pub fn flat_directories() -> [Path; 6] {
     let names = ["tokens", "accessors", "join-tokens", "lock-outs", "audit-anchors", "spent-codes"];
     names.map(|name| cluster(&[name], true))
 }
 
 /// Bytes as text for names and tokens.
-pub(crate) fn encode(bytes: &[u8]) -> String {
+pub fn encode(bytes: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 

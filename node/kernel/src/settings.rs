@@ -36,11 +36,13 @@ pub struct UserLockout {
 }
 
 impl Settings {
-    pub(crate) fn default_ttl_ms(&self) -> u64 {
+    /// The default TTL of leases and tokens.
+    pub fn default_ttl_ms(&self) -> u64 {
         ttl_ms(self.default_lease_ttl)
     }
 
-    pub(crate) fn max_ttl_ms(&self) -> u64 {
+    /// The maximum TTL of leases and tokens.
+    pub fn max_ttl_ms(&self) -> u64 {
         ttl_ms(self.max_lease_ttl)
     }
 

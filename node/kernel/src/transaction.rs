@@ -1,17 +1,18 @@
-//! Changes that the core makes for itself, outside a client's request.
+//! Transactions that the kernel runs outside a request's own.
 
 use std::sync::Arc;
 
-use conclave_barrier::{Barrier, CommitOutcome, Transaction};
+use conclave_barrier::ledger::ReadPoint;
+use conclave_barrier::{Barrier, CommitOutcome, Path, Transaction};
 
-use crate::{Error, call, errors};
+use crate::{Error, errors};
 
 /// How often a request is run again after its commit lost a race. The one bound for all.
-pub(crate) const ATTEMPTS_MAX: usize = 8;
+pub const ATTEMPTS_MAX: usize = 8;
 
 /// Runs `change` in a transaction behind a read barrier and commits it. `change` is given the
 /// cluster's time and runs again where the commit lost a race.
-pub(crate) async fn update<T>(
+pub async fn update<T>(
     barrier: &Arc<Barrier>,
     mut change: impl FnMut(&mut Transaction, u64) -> Result<T, Error>,
 ) -> Result<T, Error> {
@@ -19,7 +20,7 @@ pub(crate) async fn update<T>(
     let point = ledger.read_barrier().await.map_err(errors::from_ledger)?;
     for _ in 0..ATTEMPTS_MAX {
         let mut tx = barrier.transaction(ledger.view());
-        let now_ms = call::now_ms(&point, &tx);
+        let now_ms = now_ms(&point, &tx);
         let value = change(&mut tx, now_ms)?;
         match tx.commit(None).await.map_err(errors::from_barrier)? {
             CommitOutcome::Applied { .. } => return Ok(value),
@@ -41,4 +42,44 @@ fn unexpected(outcome: &CommitOutcome) -> Error {
         CommitOutcome::SessionLimit => "session limit",
     };
     Error::internal(format!("a commit without a request id ended as '{outcome}'"))
+}
+
+/// Starts a transaction behind a read barrier, and returns the cluster time with it.
+pub async fn begin(barrier: &Arc<Barrier>) -> Result<(Transaction, u64), Error> {
+    let ledger = barrier.ledger();
+    let point = ledger.read_barrier().await.map_err(errors::from_ledger)?;
+    let tx = barrier.transaction(ledger.view());
+    let now_ms = now_ms(&point, &tx);
+    Ok((tx, now_ms))
+}
+
+/// The cluster time. It uses the leader's clock, so it advances on an idle cluster too.
+pub fn now_ms(point: &ReadPoint, tx: &Transaction) -> u64 {
+    point.leader_ms.max(tx.view().stamped_ms())
+}
+
+/// Rows that one entry takes away.
+pub(crate) const ROWS_MAX: usize = 256;
+
+/// Rows in and below `directory`, as many as one entry takes away. Only names of a mount's own rows
+/// nest, and their depth is bounded where they are made.
+pub(crate) fn collect_rows(
+    tx: &mut Transaction,
+    directory: &Path,
+    found: &mut Vec<Path>,
+) -> Result<(), Error> {
+    let limit = ROWS_MAX - found.len();
+    let page = tx.list(directory, None, limit).map_err(errors::from_barrier)?;
+    for name in page.names {
+        if found.len() >= ROWS_MAX {
+            return Ok(());
+        }
+        let mut below = directory.clone();
+        below.segments.push(name.trim_end_matches('/').to_owned());
+        match name.ends_with('/') {
+            true => collect_rows(tx, &below, found)?,
+            false => found.push(below),
+        }
+    }
+    Ok(())
 }

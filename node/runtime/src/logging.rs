@@ -178,7 +178,9 @@ fn filter_for(level: LogLevel) -> EnvFilter {
 /// `raft` for the target `conclave_raft::node`, and `runtime` for crates without a logger.
 fn logger_of(target: &str) -> &'static str {
     let name = target.split("::").next().and_then(|name| name.strip_prefix("conclave_"));
-    if target.starts_with("conclave_audit::writer") {
+    let is_core =
+        matches!(name, Some("kernel" | "sys_api" | "token_api" | "identity_api" | "mfa" | "oidc"));
+    if is_core || target.starts_with("conclave_audit::writer") {
         return "core";
     }
     LOGGERS.into_iter().find(|logger| Some(*logger) == name).unwrap_or("runtime")

@@ -1,14 +1,12 @@
-//! What goes after its owner: members of groups that are gone, and what auth methods that were
-//! disabled had called entities and groups. The leader takes it away in small entries between
-//! requests, and a crash only leaves the rest for later.
+//! Deletes the memberships of deleted groups and the aliases of disabled auth mounts.
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::identity::{ENTITY_ALIASES, GROUP_ALIASES, membership};
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows};
 
-use super::shelf::{ENTITY_ALIASES, GROUP_ALIASES};
-use super::{entity_aliases, group_aliases, membership};
-use crate::update::update;
-use crate::{Core, Error, ErrorCode, errors, rows};
+use crate::{entity_aliases, group_aliases};
 
 /// Members that one entry takes off a list out of force.
 const MEMBERS_MAX: usize = 256;
@@ -18,15 +16,15 @@ const ALIASES_MAX: usize = 64;
 
 const DISABLED: &str = "disabled-mounts";
 
-/// Notes with the commit that an auth method says nothing any more.
-pub(crate) fn note_disabled(tx: &mut Transaction, accessor: &str) -> Result<(), Error> {
+/// Queues the aliases of a disabled auth mount for deletion.
+pub fn note_disabled(tx: &mut Transaction, accessor: &str) -> Result<(), Error> {
     tx.put(&rows::identity(&[DISABLED, accessor]), Bytes::new()).map_err(errors::from_barrier)
 }
 
-/// Takes away some of it in a namespace, if there is any.
-pub(crate) async fn sweep_step(core: &Core, namespace: NamespaceId) -> Result<(), Error> {
-    let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-    core.enter(&mut tx, namespace)?;
+/// Deletes one batch of obsolete memberships or aliases in a namespace.
+pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error> {
+    let mut tx = kernel.transaction();
+    kernel.enter(&mut tx, namespace)?;
     if membership::first_abandoned(&mut tx)?.is_none() && first_disabled(&mut tx)?.is_none() {
         return Ok(());
     }
@@ -34,13 +32,13 @@ pub(crate) async fn sweep_step(core: &Core, namespace: NamespaceId) -> Result<()
     let mut count = MEMBERS_MAX;
     loop {
         let step = |tx: &mut Transaction, now_ms| {
-            core.enter(tx, namespace)?;
+            kernel.enter(tx, namespace)?;
             if membership::sweep(tx, count)? {
                 return Ok(());
             }
             sweep_aliases(tx, count.min(ALIASES_MAX), now_ms)
         };
-        match update(&core.barrier, step).await {
+        match update(&kernel.barrier, step).await {
             // Each has a record written again, which may be long.
             Err(error) if error.code == ErrorCode::TooLarge && count > 1 => count /= 2,
             done => return done,

@@ -1,94 +1,97 @@
-//! `identity/entity…`: who is behind tokens.
+//! `identity/entity`: entities.
 
+use conclave_kernel::identity::membership::{self, Member};
+use conclave_kernel::identity::{
+    ENTITIES, ENTITY_ALIASES, EntityRecord, MERGED, alias_metadata, validate,
+};
+use conclave_kernel::ids::make_id;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, errors, policy_store, rows};
 use conclave_mount::fields::{Flag, Object, Pairs, TextList};
 use conclave_mount::{BodyFields, word};
 use serde::{Deserialize, Serialize};
 
-use super::holder::MERGED;
-use super::membership::{self, Member};
-use super::record::EntityRecord;
-use super::shelf::{ENTITIES, ENTITY_ALIASES};
-use super::{checks, make_id, mfa, told, views};
-use crate::routes::Ask;
-use crate::{Error, Response, errors, policies, rows};
+use crate::views;
 
 /// Entities that one request may delete: all in one entry.
 const BATCH_MAX: usize = 500;
 
 /// Makes an entity, or changes the one that the body names.
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    update(ask, body)
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    update(cx, body)
 }
 
-pub(super) fn write_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    let id = Some(ask.name().to_owned());
-    update(ask, Body { id, ..body })
+pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let id = Some(cx.name().to_owned());
+    update(cx, Body { id, ..body })
 }
 
-pub(super) fn write_by_name(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
+pub(crate) fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
     // The path is in lower case; templates have the name as it was given.
     let name = Some(
-        ENTITIES.by_name(ask)?.map_or_else(|| ask.name_as_sent().to_owned(), |entity| entity.name),
+        ENTITIES
+            .by_name(cx.tx, cx.name())?
+            .map_or_else(|| cx.name_as_sent().to_owned(), |entity| entity.name),
     );
     // Policies have judged the path: no id in the body leads to another one.
-    update(ask, Body { id: None, name, ..body })
+    update(cx, Body { id: None, name, ..body })
 }
 
-fn update(ask: &mut Ask<'_>, body: Body) -> Result<Response, Error> {
-    let before = ENTITIES.meant(ask.tx, body.id.as_deref(), body.name.as_deref())?;
+fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let before = ENTITIES.meant(cx.tx, body.id.as_deref(), body.name.as_deref())?;
     let mut entity = before.clone().unwrap_or_default();
     body.apply(&mut entity)?;
     if before.as_ref() == Some(&entity) {
         return Ok(Response::empty());
     }
-    entity.updated_ms = ask.call.now_ms;
+    entity.updated_ms = cx.call.now_ms;
     if let Some(before) = before {
-        ENTITIES.replace(ask.tx, &before, &entity)?;
-        policies::touch(ask.tx)?;
+        ENTITIES.replace(cx.tx, &before, &entity)?;
+        policy_store::invalidate_acls(cx.tx)?;
         return Ok(Response::empty());
     }
-    let entity = EntityRecord { id: make_id(&ask.core.ports), ..entity };
-    let entity = add(ask, entity)?;
+    let entity = EntityRecord { id: make_id(&cx.kernel.ports), ..entity };
+    let entity = add(cx, entity)?;
     Response::json(&MadeView { aliases: None, id: &entity.id, name: &entity.name })
 }
 
 /// Adds an entity, under a name of its own where it was given none. Nobody's rights change.
-pub(super) fn add(ask: &mut Ask<'_>, mut entity: EntityRecord) -> Result<EntityRecord, Error> {
+pub(crate) fn add(cx: &mut Context<'_>, mut entity: EntityRecord) -> Result<EntityRecord, Error> {
     if entity.name.is_empty() {
         entity.name = format!("entity_{}", entity.id);
     }
-    entity.created_ms = ask.call.now_ms;
-    entity.updated_ms = ask.call.now_ms;
-    ENTITIES.add(ask.tx, &entity)?;
+    entity.created_ms = cx.call.now_ms;
+    entity.updated_ms = cx.call.now_ms;
+    ENTITIES.add(cx.tx, &entity)?;
     Ok(entity)
 }
 
-pub(super) fn read_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let entity = ENTITIES.by_id(ask)?;
-    views::entity(ask, &entity.ok_or_else(Error::not_found)?)
+pub(crate) fn read_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let entity = ENTITIES.load(cx.tx, cx.name())?;
+    views::entity(cx, &entity.ok_or_else(Error::not_found)?)
 }
 
-pub(super) fn read_by_name(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let entity = ENTITIES.by_name(ask)?;
-    views::entity(ask, &entity.ok_or_else(Error::not_found)?)
+pub(crate) fn read_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let entity = ENTITIES.by_name(cx.tx, cx.name())?;
+    views::entity(cx, &entity.ok_or_else(Error::not_found)?)
 }
 
-pub(super) fn delete_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let entity = ENTITIES.by_id(ask)?;
-    delete(ask, entity.as_slice())
+pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let entity = ENTITIES.load(cx.tx, cx.name())?;
+    delete(cx, entity.as_slice())
 }
 
-pub(super) fn delete_by_name(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let entity = ENTITIES.by_name(ask)?;
-    delete(ask, entity.as_slice())
+pub(crate) fn delete_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let entity = ENTITIES.by_name(cx.tx, cx.name())?;
+    delete(cx, entity.as_slice())
 }
 
 /// Those in the body, as far as they are there.
-pub(super) fn delete_batch(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Batch { entity_ids }) = ask.request.parse()?;
+pub(crate) fn delete_batch(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Batch { entity_ids }) = cx.request.parse()?;
     let TextList(mut ids) = entity_ids.unwrap_or_default();
     if ids.is_empty() {
         return Err(Error::invalid("missing entity ids to delete"));
@@ -100,33 +103,33 @@ pub(super) fn delete_batch(ask: &mut Ask<'_>) -> Result<Response, Error> {
     ids.dedup();
     let mut entities = Vec::with_capacity(ids.len());
     for id in &ids {
-        entities.extend(ENTITIES.load(ask.tx, id)?);
+        entities.extend(ENTITIES.load(cx.tx, id)?);
     }
-    delete(ask, &entities)
+    delete(cx, &entities)
 }
 
 /// Takes entities away. Their tokens are refused from then on.
-fn delete(ask: &mut Ask<'_>, entities: &[EntityRecord]) -> Result<Response, Error> {
+fn delete(cx: &mut Context<'_>, entities: &[EntityRecord]) -> Result<Response, Error> {
     for entity in entities {
         for id in &entity.alias_ids {
-            if let Some(alias) = ENTITY_ALIASES.load(ask.tx, id)? {
-                told::remove_alias(ask.tx, &alias)?;
+            if let Some(alias) = ENTITY_ALIASES.load(cx.tx, id)? {
+                alias_metadata::remove_alias(cx.tx, &alias)?;
             }
         }
         for id in &entity.merged_ids {
-            ask.tx.delete(&rows::identity(&[MERGED, id])).map_err(errors::from_barrier)?;
+            cx.tx.delete(&rows::identity(&[MERGED, id])).map_err(errors::from_barrier)?;
         }
-        membership::leave_all(ask.tx, Member::Entity, &entity.id)?;
-        mfa::forget_keys(ask.tx, &entity.id)?;
-        ENTITIES.remove(ask.tx, entity)?;
+        membership::leave_all(cx.tx, Member::Entity, &entity.id)?;
+        conclave_mfa::forget_keys(cx.tx, &entity.id)?;
+        ENTITIES.remove(cx.tx, entity)?;
     }
     if !entities.is_empty() {
-        policies::touch(ask.tx)?;
+        policy_store::invalidate_acls(cx.tx)?;
     }
     Ok(Response::empty())
 }
 
-pub(super) const ENTITY: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const ENTITY: BodyFields = BodyFields::of::<Body>(&[
     word(
         "id",
         "ID of the entity to update. A new entity is created if neither ID nor name exists.",
@@ -149,15 +152,15 @@ struct Body {
 impl Body {
     fn apply(self, entity: &mut EntityRecord) -> Result<(), Error> {
         if let Some(name) = self.name.filter(|name| !name.is_empty()) {
-            checks::name(&name)?;
+            validate::name(&name)?;
             entity.name = name;
         }
         if let Some(Pairs(metadata)) = self.metadata {
-            checks::metadata(&metadata)?;
+            validate::metadata(&metadata)?;
             entity.metadata = metadata;
         }
         if let Some(TextList(policies)) = self.policies {
-            entity.policies = checks::policies(&policies)?;
+            entity.policies = validate::policies(&policies)?;
         }
         if let Some(Flag(disabled)) = self.disabled {
             entity.disabled = disabled;
@@ -166,7 +169,7 @@ impl Body {
     }
 }
 
-pub(super) const BATCH: BodyFields =
+pub(crate) const BATCH: BodyFields =
     BodyFields::of::<Batch>(&[word("entity_ids", "IDs of the entities to delete.").required()]);
 
 #[derive(Deserialize)]

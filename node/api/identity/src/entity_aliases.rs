@@ -1,64 +1,67 @@
-//! `identity/entity-alias…`: what auth methods call an entity.
+//! `identity/entity-alias`: an entity's name in an auth method.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::identity::{
+    AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, Indexed, alias_key, alias_metadata,
+    validate,
+};
+use conclave_kernel::ids::make_id;
+use conclave_kernel::login::refresh_groups;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, policy_store};
 use conclave_mount::fields::{Object, Pairs};
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
-use super::log_in::refresh_groups;
-use super::record::{AliasRecord, EntityRecord};
-use super::shelf::{ENTITIES, ENTITY_ALIASES, Kept, alias_key};
-use super::{checks, entities, make_id, told, views};
-use crate::routes::Ask;
-use crate::{Error, Response, policies};
+use crate::{entities, views};
 
 /// Makes an alias, or changes the one that the body names by id, or by mount and name.
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    update(ask, body)
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    update(cx, body)
 }
 
-pub(super) fn write_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    let id = Some(ask.name().to_owned());
-    update(ask, Body { id, ..body })
+pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let id = Some(cx.name().to_owned());
+    update(cx, Body { id, ..body })
 }
 
-fn update(ask: &mut Ask<'_>, body: Body) -> Result<Response, Error> {
+fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let body = body.without_empty();
     if let Some(Pairs(metadata)) = &body.custom_metadata {
-        checks::metadata(metadata)?;
+        validate::metadata(metadata)?;
     }
     if let Some(id) = &body.id {
-        let known = ENTITY_ALIASES.load(ask.tx, id)?;
+        let known = ENTITY_ALIASES.load(cx.tx, id)?;
         let known = known.ok_or_else(|| Error::invalid("invalid alias ID provided"))?;
-        return change(ask, known, body);
+        return change(cx, known, body);
     }
     let (Some(name), Some(accessor)) = (&body.name, &body.mount_accessor) else {
         return Err(Error::invalid("'id' or 'mount_accessor' and 'name' must be provided"));
     };
-    checks::alias_name(name)?;
-    views::check_accessor(ask, accessor)?;
-    match ENTITY_ALIASES.find(ask.tx, &alias_key(accessor, name))? {
-        Some(known) => change(ask, known, body),
-        None => create(ask, body),
+    validate::alias_name(name)?;
+    views::check_accessor(cx, accessor)?;
+    match ENTITY_ALIASES.find(cx.tx, &alias_key(accessor, name))? {
+        Some(known) => change(cx, known, body),
+        None => create(cx, body),
     }
 }
 
 /// The entity is the one that the body names, or a new one.
-fn create(ask: &mut Ask<'_>, body: Body) -> Result<Response, Error> {
+fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let known = match &body.canonical_id {
         Some(id) => {
-            let known = ENTITIES.load(ask.tx, id)?;
+            let known = ENTITIES.load(cx.tx, id)?;
             Some(known.ok_or_else(|| Error::invalid("invalid canonical ID"))?)
         }
         None => None,
     };
     let accessor = body.mount_accessor.unwrap_or_default();
     if let Some(entity) = &known {
-        refuse_second(ask, entity, &accessor, "")?;
+        refuse_second(cx, entity, &accessor, "")?;
     }
-    let ports = &ask.core.ports;
+    let ports = &cx.kernel.ports;
     let owner_id = known.as_ref().map_or_else(|| make_id(ports), |entity| entity.id.clone());
     let alias = AliasRecord {
         id: make_id(ports),
@@ -66,25 +69,25 @@ fn create(ask: &mut Ask<'_>, body: Body) -> Result<Response, Error> {
         accessor,
         owner_id,
         custom_metadata: body.custom_metadata.unwrap_or_default().0,
-        created_ms: ask.call.now_ms,
-        updated_ms: ask.call.now_ms,
+        created_ms: cx.call.now_ms,
+        updated_ms: cx.call.now_ms,
         ..AliasRecord::default()
     };
-    ENTITY_ALIASES.add(ask.tx, &alias)?;
+    ENTITY_ALIASES.add(cx.tx, &alias)?;
     match known {
         Some(entity) => {
-            give(ask, entity, &alias.id)?;
-            policies::touch(ask.tx)?;
+            give(cx, entity, &alias.id)?;
+            policy_store::invalidate_acls(cx.tx)?;
         }
         None => {
             let (id, alias_ids) = (alias.owner_id.clone(), vec![alias.id.clone()]);
-            entities::add(ask, EntityRecord { id, alias_ids, ..EntityRecord::default() })?;
+            entities::add(cx, EntityRecord { id, alias_ids, ..EntityRecord::default() })?;
         }
     }
     views::written_alias(&alias)
 }
 
-fn change(ask: &mut Ask<'_>, before: AliasRecord, body: Body) -> Result<Response, Error> {
+fn change(cx: &mut Context<'_>, before: AliasRecord, body: Body) -> Result<Response, Error> {
     let mut alias = AliasRecord {
         name: body.name.unwrap_or_else(|| before.name.clone()),
         accessor: body.mount_accessor.unwrap_or_else(|| before.accessor.clone()),
@@ -97,45 +100,45 @@ fn change(ask: &mut Ask<'_>, before: AliasRecord, body: Body) -> Result<Response
     if alias == before {
         return Ok(Response::empty());
     }
-    checks::alias_name(&alias.name)?;
-    views::check_accessor(ask, &alias.accessor)?;
+    validate::alias_name(&alias.name)?;
+    views::check_accessor(cx, &alias.accessor)?;
     let moves = alias.owner_id != before.owner_id;
     let renamed = alias.key() != before.key();
-    if renamed && ENTITY_ALIASES.find(ask.tx, &alias.key())?.is_some() {
+    if renamed && ENTITY_ALIASES.find(cx.tx, &alias.key())?.is_some() {
         return Err(Error::invalid(
             "alias with combination of mount accessor and name already exists",
         ));
     }
-    let owner = ENTITIES.load(ask.tx, &alias.owner_id)?;
+    let owner = ENTITIES.load(cx.tx, &alias.owner_id)?;
     let owner = owner
         .ok_or_else(|| Error::invalid("given 'canonical_id' is not associated with an entity"))?;
-    refuse_second(ask, &owner, &alias.accessor, &alias.id)?;
+    refuse_second(cx, &owner, &alias.accessor, &alias.id)?;
     if renamed {
         // The method said it of the name that it was.
-        told::forget(ask.tx, &alias.id)?;
+        alias_metadata::delete(cx.tx, &alias.id)?;
     }
     if renamed || moves {
-        refresh_groups(ask.tx, &before.owner_id, &before.accessor, &[])?;
+        refresh_groups(cx.tx, &before.owner_id, &before.accessor, &[])?;
     }
     if moves {
-        take(ask.tx, &before)?;
-        give(ask, owner, &alias.id)?;
+        take(cx.tx, &before)?;
+        give(cx, owner, &alias.id)?;
     }
-    alias.updated_ms = ask.call.now_ms;
-    ENTITY_ALIASES.replace(ask.tx, &before, &alias)?;
-    policies::touch(ask.tx)?;
+    alias.updated_ms = cx.call.now_ms;
+    ENTITY_ALIASES.replace(cx.tx, &before, &alias)?;
+    policy_store::invalidate_acls(cx.tx)?;
     views::written_alias(&alias)
 }
 
 /// An entity has one alias on a mount: of two, nobody could tell which one a template means.
 fn refuse_second(
-    ask: &mut Ask<'_>,
+    cx: &mut Context<'_>,
     entity: &EntityRecord,
     accessor: &str,
     but: &str,
 ) -> Result<(), Error> {
     for id in entity.alias_ids.iter().filter(|id| *id != but) {
-        let other = ENTITY_ALIASES.load(ask.tx, id)?;
+        let other = ENTITY_ALIASES.load(cx.tx, id)?;
         if other.is_some_and(|other| other.accessor == accessor) {
             return Err(Error::invalid(
                 "Alias already exists for requested entity and mount accessor; merge the entities, \
@@ -146,10 +149,10 @@ fn refuse_second(
     Ok(())
 }
 
-fn give(ask: &mut Ask<'_>, before: EntityRecord, alias_id: &str) -> Result<(), Error> {
+fn give(cx: &mut Context<'_>, before: EntityRecord, alias_id: &str) -> Result<(), Error> {
     let mut entity = before.clone();
     entity.alias_ids.push(alias_id.to_owned());
-    ENTITIES.replace(ask.tx, &before, &entity)
+    ENTITIES.replace(cx.tx, &before, &entity)
 }
 
 /// Takes an alias from the entity that has it.
@@ -160,28 +163,28 @@ fn take(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
     ENTITIES.replace(tx, &before, &entity)
 }
 
-pub(super) fn read_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let alias = ENTITY_ALIASES.by_id(ask)?;
-    views::alias(ask, &alias.ok_or_else(Error::not_found)?)
+pub(crate) fn read_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let alias = ENTITY_ALIASES.load(cx.tx, cx.name())?;
+    views::alias(cx, &alias.ok_or_else(Error::not_found)?)
 }
 
-pub(super) fn delete_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    if let Some(alias) = ENTITY_ALIASES.by_id(ask)? {
-        remove(ask.tx, &alias)?;
+pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    if let Some(alias) = ENTITY_ALIASES.load(cx.tx, cx.name())? {
+        remove(cx.tx, &alias)?;
     }
     Ok(Response::empty())
 }
 
 /// Takes an alias away, and its entity out of the groups that came with it. Whoever logs in by that
 /// name next is somebody new.
-pub(super) fn remove(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
+pub(crate) fn remove(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
     refresh_groups(tx, &alias.owner_id, &alias.accessor, &[])?;
     take(tx, alias)?;
-    told::remove_alias(tx, alias)?;
-    policies::touch(tx)
+    alias_metadata::remove_alias(tx, alias)?;
+    policy_store::invalidate_acls(tx)
 }
 
-pub(super) const ALIAS: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const ALIAS: BodyFields = BodyFields::of::<Body>(&[
     word("id", "ID of the alias to update."),
     word("name", "The entity's name in the auth method."),
     word("mount_accessor", "Accessor of the auth mount."),

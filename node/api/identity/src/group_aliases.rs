@@ -1,33 +1,35 @@
-//! `identity/group-alias…`: what auth methods call an external group.
+//! `identity/group-alias`: an external group's name in an auth method.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::identity::{
+    AliasRecord, GROUP_ALIASES, GROUPS, GroupRecord, Indexed, membership, validate,
+};
+use conclave_kernel::ids::make_id;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, policy_store};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
-use super::record::{AliasRecord, GroupRecord};
-use super::shelf::{GROUP_ALIASES, GROUPS, Kept};
-use super::{checks, groups, make_id, membership, views};
-use crate::routes::Ask;
-use crate::{Error, Response, policies};
+use crate::{groups, views};
 
 /// Makes an alias, or changes the one that the body names.
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    update(ask, body)
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    update(cx, body)
 }
 
-pub(super) fn write_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    let id = Some(ask.name().to_owned());
-    update(ask, Body { id, ..body })
+pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let id = Some(cx.name().to_owned());
+    update(cx, Body { id, ..body })
 }
 
-fn update(ask: &mut Ask<'_>, body: Body) -> Result<Response, Error> {
+fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let said = |text: Option<String>| text.filter(|text| !text.is_empty());
     let before = match said(body.id) {
         Some(id) => {
-            let known = GROUP_ALIASES.load(ask.tx, &id)?;
+            let known = GROUP_ALIASES.load(cx.tx, &id)?;
             Some(known.ok_or_else(|| Error::invalid("invalid group alias ID"))?)
         }
         None => None,
@@ -35,8 +37,8 @@ fn update(ask: &mut Ask<'_>, body: Body) -> Result<Response, Error> {
     let name = said(body.name).ok_or_else(|| Error::invalid("missing alias name"))?;
     let accessor =
         said(body.mount_accessor).ok_or_else(|| Error::invalid("missing mount_accessor"))?;
-    checks::alias_name(&name)?;
-    views::check_accessor(ask, &accessor)?;
+    validate::alias_name(&name)?;
+    views::check_accessor(cx, &accessor)?;
     let mut alias = AliasRecord { name, accessor, ..before.clone().unwrap_or_default() };
     if let Some(id) = said(body.canonical_id) {
         alias.owner_id = id;
@@ -44,54 +46,54 @@ fn update(ask: &mut Ask<'_>, body: Body) -> Result<Response, Error> {
     if before.as_ref() == Some(&alias) {
         return views::written_alias(&alias);
     }
-    let other = GROUP_ALIASES.find(ask.tx, &alias.key())?;
+    let other = GROUP_ALIASES.find(cx.tx, &alias.key())?;
     if other.is_some_and(|other| other.id != alias.id) {
         return Err(Error::invalid("combination of mount and group alias name is already in use"));
     }
-    put(ask, before, alias)
+    put(cx, before, alias)
 }
 
 /// Whoever was in the group by what its alias was before is out of it.
 fn put(
-    ask: &mut Ask<'_>,
+    cx: &mut Context<'_>,
     before: Option<AliasRecord>,
     mut alias: AliasRecord,
 ) -> Result<Response, Error> {
     if alias.id.is_empty() {
-        alias.id = make_id(&ask.core.ports);
-        alias.created_ms = ask.call.now_ms;
+        alias.id = make_id(&cx.kernel.ports);
+        alias.created_ms = cx.call.now_ms;
     }
-    alias.updated_ms = ask.call.now_ms;
+    alias.updated_ms = cx.call.now_ms;
     if let Some(before) = before.as_ref().filter(|before| before.owner_id != alias.owner_id)
-        && let Some(group) = GROUPS.load(ask.tx, &before.owner_id)?
+        && let Some(group) = GROUPS.load(cx.tx, &before.owner_id)?
     {
-        point(ask.tx, &group, "", ask.call.now_ms)?;
+        point(cx.tx, &group, "", cx.call.now_ms)?;
     }
     match alias.owner_id.is_empty() {
         true => {
-            alias.owner_id = make_id(&ask.core.ports);
+            alias.owner_id = make_id(&cx.kernel.ports);
             let (id, alias_id) = (alias.owner_id.clone(), alias.id.clone());
             let group = GroupRecord { id, alias_id, external: true, ..GroupRecord::default() };
-            groups::add(ask, group)?;
+            groups::add(cx, group)?;
         }
         false => {
-            let group = GROUPS.load(ask.tx, &alias.owner_id)?;
+            let group = GROUPS.load(cx.tx, &alias.owner_id)?;
             let group =
                 group.ok_or_else(|| Error::invalid("invalid group ID given in 'canonical_id'"))?;
             if !group.external {
                 return Err(Error::invalid("alias can't be set on an internal group"));
             }
             if group.alias_id != alias.id
-                && let Some(replaced) = GROUP_ALIASES.load(ask.tx, &group.alias_id)?
+                && let Some(replaced) = GROUP_ALIASES.load(cx.tx, &group.alias_id)?
             {
-                GROUP_ALIASES.remove(ask.tx, &replaced)?;
+                GROUP_ALIASES.remove(cx.tx, &replaced)?;
             }
-            point(ask.tx, &group, &alias.id, ask.call.now_ms)?;
+            point(cx.tx, &group, &alias.id, cx.call.now_ms)?;
         }
     }
     match before {
-        Some(before) => GROUP_ALIASES.replace(ask.tx, &before, &alias)?,
-        None => GROUP_ALIASES.add(ask.tx, &alias)?,
+        Some(before) => GROUP_ALIASES.replace(cx.tx, &before, &alias)?,
+        None => GROUP_ALIASES.add(cx.tx, &alias)?,
     }
     views::written_alias(&alias)
 }
@@ -107,30 +109,30 @@ fn point(
     membership::abandon(tx, group)?;
     let now = GroupRecord { alias_id: alias_id.into(), roster: group.roster + 1, ..group.clone() };
     groups::replace(tx, group, now, now_ms)?;
-    policies::touch(tx)
+    policy_store::invalidate_acls(tx)
 }
 
-pub(super) fn read_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let alias = GROUP_ALIASES.by_id(ask)?;
-    views::alias(ask, &alias.ok_or_else(Error::not_found)?)
+pub(crate) fn read_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let alias = GROUP_ALIASES.load(cx.tx, cx.name())?;
+    views::alias(cx, &alias.ok_or_else(Error::not_found)?)
 }
 
-pub(super) fn delete_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    if let Some(alias) = GROUP_ALIASES.by_id(ask)? {
-        remove(ask.tx, &alias, ask.call.now_ms)?;
+pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    if let Some(alias) = GROUP_ALIASES.load(cx.tx, cx.name())? {
+        remove(cx.tx, &alias, cx.call.now_ms)?;
     }
     Ok(Response::empty())
 }
 
 /// Takes an alias away, and everybody out of its group.
-pub(super) fn remove(tx: &mut Transaction, alias: &AliasRecord, now_ms: u64) -> Result<(), Error> {
+pub(crate) fn remove(tx: &mut Transaction, alias: &AliasRecord, now_ms: u64) -> Result<(), Error> {
     if let Some(group) = GROUPS.load(tx, &alias.owner_id)? {
         point(tx, &group, "", now_ms)?;
     }
     GROUP_ALIASES.remove(tx, alias)
 }
 
-pub(super) const ALIAS: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const ALIAS: BodyFields = BodyFields::of::<Body>(&[
     word("id", "ID of the alias to update."),
     word("name", "The group's name in the auth method.").required(),
     word("mount_accessor", "Accessor of the auth mount.").required(),

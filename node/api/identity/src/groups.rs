@@ -3,78 +3,82 @@
 use std::collections::BTreeSet;
 
 use conclave_barrier::Transaction;
+use conclave_kernel::identity::membership::{self, Member};
+use conclave_kernel::identity::{
+    ENTITIES, GROUP_ALIASES, GROUPS, GroupRecord, Indexed, Table, validate,
+};
+use conclave_kernel::ids::make_id;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, policy_store};
 use conclave_mount::fields::{Object, Pairs, TextList};
 use conclave_mount::{BodyFields, word};
 use serde::{Deserialize, Serialize};
 
-use super::membership::{self, Member};
-use super::record::GroupRecord;
-use super::shelf::{ENTITIES, GROUP_ALIASES, GROUPS, Kept, Shelf};
-use super::{checks, make_id, views};
-use crate::routes::Ask;
-use crate::{Error, Response, policies};
+use crate::views;
 
 /// Makes a group, or changes the one that the body names.
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    update(ask, body)
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    update(cx, body)
 }
 
-pub(super) fn write_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    let id = Some(ask.name().to_owned());
-    update(ask, Body { id, ..body })
+pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let id = Some(cx.name().to_owned());
+    update(cx, Body { id, ..body })
 }
 
-pub(super) fn write_by_name(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
+pub(crate) fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
     // The path is in lower case; templates have the name as it was given.
     let name = Some(
-        GROUPS.by_name(ask)?.map_or_else(|| ask.name_as_sent().to_owned(), |group| group.name),
+        GROUPS
+            .by_name(cx.tx, cx.name())?
+            .map_or_else(|| cx.name_as_sent().to_owned(), |group| group.name),
     );
     // Policies have judged the path: no id in the body leads to another one.
-    update(ask, Body { id: None, name, ..body })
+    update(cx, Body { id: None, name, ..body })
 }
 
-fn update(ask: &mut Ask<'_>, body: Body) -> Result<Response, Error> {
-    let before = GROUPS.meant(ask.tx, body.id.as_deref(), body.name.as_deref())?;
+fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let before = GROUPS.meant(cx.tx, body.id.as_deref(), body.name.as_deref())?;
     let mut group = before.clone().unwrap_or_default();
     let members = body.apply(before.is_none(), &mut group)?;
     let is_same = before.as_ref() == Some(&group);
     if before.is_none() {
-        group.id = make_id(&ask.core.ports);
+        group.id = make_id(&cx.kernel.ports);
     }
     let mut changed = before.is_some() && !is_same;
     for (kind, ids) in members {
-        let ids = known_members(ask, kind, ids)?;
-        changed |= membership::set_members(ask.tx, &group, kind, &ids)?;
+        let ids = known_members(cx, kind, ids)?;
+        changed |= membership::set_members(cx.tx, &group, kind, &ids)?;
     }
     if changed {
-        policies::touch(ask.tx)?;
+        policy_store::invalidate_acls(cx.tx)?;
     }
     let Some(before) = before else {
-        let group = add(ask, group)?;
+        let group = add(cx, group)?;
         return Response::json(&MadeView { id: &group.id, name: &group.name });
     };
     if changed {
-        replace(ask.tx, &before, group, ask.call.now_ms)?;
+        replace(cx.tx, &before, group, cx.call.now_ms)?;
     }
     Ok(Response::empty())
 }
 
 /// Adds a group, under a name of its own where it was given none.
-pub(super) fn add(ask: &mut Ask<'_>, mut group: GroupRecord) -> Result<GroupRecord, Error> {
+pub(crate) fn add(cx: &mut Context<'_>, mut group: GroupRecord) -> Result<GroupRecord, Error> {
     if group.name.is_empty() {
         group.name = format!("group_{}", group.id);
     }
-    group.created_ms = ask.call.now_ms;
-    group.updated_ms = ask.call.now_ms;
+    group.created_ms = cx.call.now_ms;
+    group.updated_ms = cx.call.now_ms;
     group.version = 1;
-    GROUPS.add(ask.tx, &group)?;
+    GROUPS.add(cx.tx, &group)?;
     Ok(group)
 }
 
-pub(super) fn replace(
+pub(crate) fn replace(
     tx: &mut Transaction,
     before: &GroupRecord,
     mut group: GroupRecord,
@@ -86,24 +90,24 @@ pub(super) fn replace(
 }
 
 fn known_members(
-    ask: &mut Ask<'_>,
+    cx: &mut Context<'_>,
     kind: Member,
     ids: Vec<String>,
 ) -> Result<BTreeSet<String>, Error> {
     match kind {
-        Member::Entity => refuse_unknown(ask, &ENTITIES, &ids)?,
-        Member::Group => refuse_unknown(ask, &GROUPS, &ids)?,
+        Member::Entity => refuse_unknown(cx, &ENTITIES, &ids)?,
+        Member::Group => refuse_unknown(cx, &GROUPS, &ids)?,
     }
     Ok(ids.into_iter().collect())
 }
 
-fn refuse_unknown<T: Kept>(
-    ask: &mut Ask<'_>,
-    shelf: &Shelf<T>,
+fn refuse_unknown<T: Indexed>(
+    cx: &mut Context<'_>,
+    shelf: &Table<T>,
     ids: &[String],
 ) -> Result<(), Error> {
     for id in ids {
-        if shelf.load(ask.tx, id)?.is_none() {
+        if shelf.load(cx.tx, id)?.is_none() {
             return Err(Error::invalid(format!(
                 "invalid {} ID among the members; remove IDs that no longer exist",
                 shelf.what()
@@ -113,39 +117,39 @@ fn refuse_unknown<T: Kept>(
     Ok(())
 }
 
-pub(super) fn read_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let group = GROUPS.by_id(ask)?;
-    views::group(ask, &group.ok_or_else(Error::not_found)?)
+pub(crate) fn read_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let group = GROUPS.load(cx.tx, cx.name())?;
+    views::group(cx, &group.ok_or_else(Error::not_found)?)
 }
 
-pub(super) fn read_by_name(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let group = GROUPS.by_name(ask)?;
-    views::group(ask, &group.ok_or_else(Error::not_found)?)
+pub(crate) fn read_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let group = GROUPS.by_name(cx.tx, cx.name())?;
+    views::group(cx, &group.ok_or_else(Error::not_found)?)
 }
 
-pub(super) fn delete_by_id(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let group = GROUPS.by_id(ask)?;
-    delete(ask, group)
+pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let group = GROUPS.load(cx.tx, cx.name())?;
+    delete(cx, group)
 }
 
-pub(super) fn delete_by_name(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let group = GROUPS.by_name(ask)?;
-    delete(ask, group)
+pub(crate) fn delete_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let group = GROUPS.by_name(cx.tx, cx.name())?;
+    delete(cx, group)
 }
 
-fn delete(ask: &mut Ask<'_>, group: Option<GroupRecord>) -> Result<Response, Error> {
+fn delete(cx: &mut Context<'_>, group: Option<GroupRecord>) -> Result<Response, Error> {
     let Some(group) = group else { return Ok(Response::empty()) };
-    if let Some(alias) = GROUP_ALIASES.load(ask.tx, &group.alias_id)? {
-        GROUP_ALIASES.remove(ask.tx, &alias)?;
+    if let Some(alias) = GROUP_ALIASES.load(cx.tx, &group.alias_id)? {
+        GROUP_ALIASES.remove(cx.tx, &alias)?;
     }
-    membership::leave_all(ask.tx, Member::Group, &group.id)?;
-    membership::abandon(ask.tx, &group)?;
-    GROUPS.remove(ask.tx, &group)?;
-    policies::touch(ask.tx)?;
+    membership::leave_all(cx.tx, Member::Group, &group.id)?;
+    membership::abandon(cx.tx, &group)?;
+    GROUPS.remove(cx.tx, &group)?;
+    policy_store::invalidate_acls(cx.tx)?;
     Ok(Response::empty())
 }
 
-pub(super) const GROUP: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const GROUP: BodyFields = BodyFields::of::<Body>(&[
     word("id", "ID of the group to update. A new group is created if neither ID nor name exists."),
     word("name", "The name. It is unique without regard to case."),
     word("type", "`internal`, or `external` if logins determine its members."),
@@ -190,15 +194,15 @@ impl Body {
             group.external = external;
         }
         if let Some(name) = self.name.filter(|name| !name.is_empty()) {
-            checks::name(&name)?;
+            validate::name(&name)?;
             group.name = name;
         }
         if let Some(Pairs(metadata)) = self.metadata {
-            checks::metadata(&metadata)?;
+            validate::metadata(&metadata)?;
             group.metadata = metadata;
         }
         if let Some(TextList(policies)) = self.policies {
-            group.policies = checks::policies(&policies)?;
+            group.policies = validate::policies(&policies)?;
         }
         let asked =
             [(Member::Entity, self.member_entity_ids), (Member::Group, self.member_group_ids)];

@@ -1,25 +1,6 @@
-//! `identity/…`: who is behind tokens, whichever way they log in, and what that gives them.
-//!
-//! ```text
-//! identity/entities/<id>                          an entity; `entity-names` finds it by name
-//! identity/entity-aliases/<id>                    what a mount calls it; `entity-alias-names` finds it
-//! identity/told/<alias id>                        what the mount told of it at the last login
-//! identity/groups/<id>, identity/group-aliases/<id>          the same for groups
-//! identity/{memberships,members,old-rosters}/…    who is in which group: see `membership.rs`
-//! identity/merged/<id>                            the entity that another one became part of
-//! identity/disabled-mounts/<accessor>             a method whose aliases are being swept
-//! identity/{mfa,mfa-keys/<id>}                    second factors: see `mfa/mod.rs`
-//! ```
-//!
-//! A token has an entity's id. What the entity and its groups give is worked out once for each state
-//! of the `authority` row, which whoever may change the rights of an entity that is there rewrites; so
-//! a request reads no row of these, and what changes counts on every node at once. A login that makes
-//! an entity changes nobody's rights, and one that finds everything as it was writes nothing here.
+//! The handlers of `identity/` for entities, groups and aliases. The kernel stores the records.
 
-// The order to read in.
-mod holder;
-mod log_in;
-
+mod cleanup;
 mod entities;
 mod entity_aliases;
 mod group_aliases;
@@ -29,117 +10,60 @@ mod lookup;
 mod merge;
 mod views;
 
-pub(crate) mod mfa;
-pub(crate) mod oidc;
+use conclave_kernel::router::{Endpoint, delete, get, list, post};
 
-// What the above stands on.
-mod checks;
-mod membership;
-mod record;
-mod shelf;
-mod sweep;
-mod told;
+pub use cleanup::{note_disabled, sweep};
+pub use lists::count_entities;
 
-pub(crate) use holder::{Holder, holder, untold_holder};
-pub(crate) use lists::count_entities;
-pub(crate) use log_in::{log_in, renew_groups};
-pub(crate) use sweep::{note_disabled, sweep_step};
-
-use conclave_mount::Operation::{self, Delete, List, Read, Write};
-use conclave_ports::Ports;
-
-use crate::routes::Ask;
-use crate::routes::CoreRoute;
-use crate::routes::Handler::Now;
-use crate::routes::Kind::{Reads, WritesRows};
-use crate::uuid::format_uuid;
-use crate::{Error, Response};
-
-/// A new id.
-fn make_id(ports: &Ports) -> String {
-    format_uuid(&ports.random())
+/// The routes of entities, groups and aliases.
+pub fn routes() -> Vec<Endpoint> {
+    vec![
+        post("identity/entity", "Create or update an entity.", entities::write)
+            .takes(&[entities::ENTITY]),
+        list("identity/entity/id", "List entity IDs.", lists::entities_by_id),
+        get("identity/entity/id/:id", "Read an entity.", entities::read_by_id),
+        post("identity/entity/id/:id", "Update an entity.", entities::write_by_id)
+            .takes(&[entities::ENTITY]),
+        delete("identity/entity/id/:id", "Delete an entity.", entities::delete_by_id),
+        list("identity/entity/name", "List entity names.", lists::entities_by_name),
+        get("identity/entity/name/*name", "Read an entity.", entities::read_by_name),
+        post("identity/entity/name/*name", "Create or update an entity.", entities::write_by_name)
+            .takes(&[entities::ENTITY]),
+        delete("identity/entity/name/*name", "Delete an entity.", entities::delete_by_name),
+        post("identity/entity/batch-delete", "Delete entities.", entities::delete_batch)
+            .takes(&[entities::BATCH]),
+        post("identity/entity/merge", "Merge entities into another entity.", merge::merge)
+            .takes(&[merge::MERGE]),
+        post("identity/entity-alias", "Create or update an entity alias.", entity_aliases::write)
+            .takes(&[entity_aliases::ALIAS]),
+        list("identity/entity-alias/id", "List entity alias IDs.", lists::entity_aliases),
+        get("identity/entity-alias/id/:id", "Read an alias.", entity_aliases::read_by_id),
+        post("identity/entity-alias/id/:id", "Update an alias.", entity_aliases::write_by_id)
+            .takes(&[entity_aliases::ALIAS]),
+        delete("identity/entity-alias/id/:id", "Delete an alias.", entity_aliases::delete_by_id),
+        post("identity/group", "Create or update a group.", groups::write).takes(&[groups::GROUP]),
+        list("identity/group/id", "List group IDs.", lists::groups_by_id),
+        get("identity/group/id/:id", "Read a group.", groups::read_by_id),
+        post("identity/group/id/:id", "Update a group.", groups::write_by_id)
+            .takes(&[groups::GROUP]),
+        delete("identity/group/id/:id", "Delete a group.", groups::delete_by_id),
+        list("identity/group/name", "List group names.", lists::groups_by_name),
+        get("identity/group/name/*name", "Read a group.", groups::read_by_name),
+        post("identity/group/name/*name", "Create or update a group.", groups::write_by_name)
+            .takes(&[groups::GROUP]),
+        delete("identity/group/name/*name", "Delete a group.", groups::delete_by_name),
+        post("identity/group-alias", "Create or update a group alias.", group_aliases::write)
+            .takes(&[group_aliases::ALIAS]),
+        list("identity/group-alias/id", "List group alias IDs.", lists::group_aliases),
+        get("identity/group-alias/id/:id", "Read an alias.", group_aliases::read_by_id),
+        post("identity/group-alias/id/:id", "Update an alias.", group_aliases::write_by_id)
+            .takes(&[group_aliases::ALIAS]),
+        delete("identity/group-alias/id/:id", "Delete an alias.", group_aliases::delete_by_id),
+        post("identity/lookup/entity", "Look up an entity.", lookup::entity)
+            .read_only()
+            .takes(&[lookup::LOOKUP]),
+        post("identity/lookup/group", "Look up a group.", lookup::group)
+            .read_only()
+            .takes(&[lookup::LOOKUP]),
+    ]
 }
-
-type Serve = fn(&mut Ask<'_>) -> Result<Response, Error>;
-
-const fn reads(
-    pattern: &'static str,
-    operation: Operation,
-    serve: Serve,
-    help: &'static str,
-) -> CoreRoute {
-    CoreRoute::new(pattern, operation, Reads, Now(serve), help)
-}
-
-const fn writes(
-    pattern: &'static str,
-    operation: Operation,
-    serve: Serve,
-    help: &'static str,
-) -> CoreRoute {
-    CoreRoute::new(pattern, operation, WritesRows, Now(serve), help)
-}
-
-pub(crate) const ROUTES: &[CoreRoute] = &[
-    writes("identity/entity", Write, entities::write, "Create or update an entity.")
-        .takes(&[entities::ENTITY]),
-    reads("identity/entity/id", List, lists::entities_by_id, "List entity IDs."),
-    reads("identity/entity/id/:id", Read, entities::read_by_id, "Read an entity."),
-    writes("identity/entity/id/:id", Write, entities::write_by_id, "Update an entity.")
-        .takes(&[entities::ENTITY]),
-    writes("identity/entity/id/:id", Delete, entities::delete_by_id, "Delete an entity."),
-    reads("identity/entity/name", List, lists::entities_by_name, "List entity names."),
-    reads("identity/entity/name/*name", Read, entities::read_by_name, "Read an entity."),
-    writes(
-        "identity/entity/name/*name",
-        Write,
-        entities::write_by_name,
-        "Create or update an entity.",
-    )
-    .takes(&[entities::ENTITY]),
-    writes("identity/entity/name/*name", Delete, entities::delete_by_name, "Delete an entity."),
-    writes("identity/entity/batch-delete", Write, entities::delete_batch, "Delete entities.")
-        .takes(&[entities::BATCH]),
-    writes("identity/entity/merge", Write, merge::merge, "Merge entities into another entity.")
-        .takes(&[merge::MERGE]),
-    writes(
-        "identity/entity-alias",
-        Write,
-        entity_aliases::write,
-        "Create or update an entity alias.",
-    )
-    .takes(&[entity_aliases::ALIAS]),
-    reads("identity/entity-alias/id", List, lists::entity_aliases, "List entity alias IDs."),
-    reads("identity/entity-alias/id/:id", Read, entity_aliases::read_by_id, "Read an alias."),
-    writes("identity/entity-alias/id/:id", Write, entity_aliases::write_by_id, "Update an alias.")
-        .takes(&[entity_aliases::ALIAS]),
-    writes(
-        "identity/entity-alias/id/:id",
-        Delete,
-        entity_aliases::delete_by_id,
-        "Delete an alias.",
-    ),
-    writes("identity/group", Write, groups::write, "Create or update a group.")
-        .takes(&[groups::GROUP]),
-    reads("identity/group/id", List, lists::groups_by_id, "List group IDs."),
-    reads("identity/group/id/:id", Read, groups::read_by_id, "Read a group."),
-    writes("identity/group/id/:id", Write, groups::write_by_id, "Update a group.")
-        .takes(&[groups::GROUP]),
-    writes("identity/group/id/:id", Delete, groups::delete_by_id, "Delete a group."),
-    reads("identity/group/name", List, lists::groups_by_name, "List group names."),
-    reads("identity/group/name/*name", Read, groups::read_by_name, "Read a group."),
-    writes("identity/group/name/*name", Write, groups::write_by_name, "Create or update a group.")
-        .takes(&[groups::GROUP]),
-    writes("identity/group/name/*name", Delete, groups::delete_by_name, "Delete a group."),
-    writes("identity/group-alias", Write, group_aliases::write, "Create or update a group alias.")
-        .takes(&[group_aliases::ALIAS]),
-    reads("identity/group-alias/id", List, lists::group_aliases, "List group alias IDs."),
-    reads("identity/group-alias/id/:id", Read, group_aliases::read_by_id, "Read an alias."),
-    writes("identity/group-alias/id/:id", Write, group_aliases::write_by_id, "Update an alias.")
-        .takes(&[group_aliases::ALIAS]),
-    writes("identity/group-alias/id/:id", Delete, group_aliases::delete_by_id, "Delete an alias."),
-    reads("identity/lookup/entity", Write, lookup::entity, "Look up an entity.")
-        .takes(&[lookup::LOOKUP]),
-    reads("identity/lookup/group", Write, lookup::group, "Look up a group.")
-        .takes(&[lookup::LOOKUP]),
-];

@@ -1,37 +1,37 @@
-//! `identity/lookup/…`: an entity or group by whatever is known of it.
+//! `identity/lookup`: finds an entity or group by ID, name or alias.
 
+use conclave_kernel::identity::{
+    AliasRecord, ENTITIES, ENTITY_ALIASES, GROUP_ALIASES, GROUPS, Indexed, Table, alias_key,
+    name_key,
+};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
-use super::record::AliasRecord;
-use super::shelf::{
-    ENTITIES, ENTITY_ALIASES, GROUP_ALIASES, GROUPS, Kept, Shelf, alias_key, name_key,
-};
-use super::views;
-use crate::routes::Ask;
-use crate::{Error, Response};
+use crate::views;
 
-pub(super) fn entity(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match find(ask, &ENTITIES, &ENTITY_ALIASES)? {
-        Some(entity) => views::entity(ask, &entity),
+pub(crate) fn entity(cx: &mut Context<'_>) -> Result<Response, Error> {
+    match find(cx, &ENTITIES, &ENTITY_ALIASES)? {
+        Some(entity) => views::entity(cx, &entity),
         None => Ok(Response::empty()),
     }
 }
 
-pub(super) fn group(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match find(ask, &GROUPS, &GROUP_ALIASES)? {
-        Some(group) => views::group(ask, &group),
+pub(crate) fn group(cx: &mut Context<'_>) -> Result<Response, Error> {
+    match find(cx, &GROUPS, &GROUP_ALIASES)? {
+        Some(group) => views::group(cx, &group),
         None => Ok(Response::empty()),
     }
 }
 
-fn find<T: Kept>(
-    ask: &mut Ask<'_>,
-    shelf: &Shelf<T>,
-    aliases: &Shelf<AliasRecord>,
+fn find<T: Indexed>(
+    cx: &mut Context<'_>,
+    shelf: &Table<T>,
+    aliases: &Table<AliasRecord>,
 ) -> Result<Option<T>, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
+    let Object(body): Object<Body> = cx.request.parse()?;
     let said = |text: &'_ Option<String>| text.clone().filter(|text| !text.is_empty());
     let asked = [
         said(&body.id),
@@ -44,11 +44,11 @@ fn find<T: Kept>(
         [None, None, None, None, None] => {
             return Err(Error::invalid("query parameter not supplied; name an id, name or alias"));
         }
-        [Some(id), None, None, None, None] => return shelf.load(ask.tx, &id),
-        [None, Some(name), None, None, None] => return shelf.find(ask.tx, &name_key(&name)),
-        [None, None, Some(id), None, None] => aliases.load(ask.tx, &id)?,
+        [Some(id), None, None, None, None] => return shelf.load(cx.tx, &id),
+        [None, Some(name), None, None, None] => return shelf.find(cx.tx, &name_key(&name)),
+        [None, None, Some(id), None, None] => aliases.load(cx.tx, &id)?,
         [None, None, None, Some(name), Some(accessor)] => {
-            aliases.find(ask.tx, &alias_key(&accessor, &name))?
+            aliases.find(cx.tx, &alias_key(&accessor, &name))?
         }
         [None, None, None, _, _] => {
             return Err(Error::invalid(
@@ -62,10 +62,10 @@ fn find<T: Kept>(
         }
     };
     let Some(alias) = alias else { return Ok(None) };
-    shelf.load(ask.tx, &alias.owner_id)
+    shelf.load(cx.tx, &alias.owner_id)
 }
 
-pub(super) const LOOKUP: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const LOOKUP: BodyFields = BodyFields::of::<Body>(&[
     word("id", "The ID."),
     word("name", "The name."),
     word("alias_id", "ID of one of its aliases."),

@@ -1,28 +1,26 @@
-//! `identity/entity/merge`: several entities turn out to be one.
+//! `identity/entity/merge`: merges entities.
 
 use std::collections::BTreeSet;
 
 use conclave_barrier::Transaction;
+use conclave_kernel::identity::membership::{self, Member};
+use conclave_kernel::identity::{
+    AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, MERGED, alias_metadata,
+};
+use conclave_kernel::login::refresh_groups;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, errors, policy_store, rows};
 use conclave_mount::fields::{Flag, Object, TextList};
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
-
-use super::holder::MERGED;
-use super::log_in::refresh_groups;
-use super::membership::{self, Member};
-use super::record::{AliasRecord, EntityRecord};
-use super::shelf::{ENTITIES, ENTITY_ALIASES};
-use super::{mfa, told};
-use crate::routes::Ask;
-use crate::{Error, Response, errors, policies, rows};
 
 /// Entities that one request may merge: all in one entry.
 const FROM_MAX: usize = 100;
 
 /// Makes entities part of another one, which takes over their aliases, groups, tokens and keys for second
 /// factors. It keeps its own name, metadata and policies.
-pub(super) fn merge(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
+pub(crate) fn merge(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
     let id = body.to_entity_id.filter(|id| !id.is_empty());
     let id = id.ok_or_else(|| Error::invalid("missing entity id to merge to"))?;
     let from: BTreeSet<String> = body.from_entity_ids.unwrap_or_default().0.into_iter().collect();
@@ -37,14 +35,14 @@ pub(super) fn merge(ask: &mut Ask<'_>) -> Result<Response, Error> {
              at a time",
         ));
     }
-    let before = ENTITIES.load(ask.tx, &id)?;
+    let before = ENTITIES.load(cx.tx, &id)?;
     let before = before.ok_or_else(|| Error::invalid("entity id to merge to is invalid"))?;
     let mut into = before.clone();
     for id in &from {
         if *id == into.id {
             return Err(Error::invalid("to_entity_id should not be present in from_entity_ids"));
         }
-        let from = ENTITIES.load(ask.tx, id)?;
+        let from = ENTITIES.load(cx.tx, id)?;
         let from = from.ok_or_else(|| Error::invalid("entity id to merge from is invalid"))?;
         if from.disabled && !into.disabled {
             return Err(Error::invalid(format!(
@@ -52,12 +50,12 @@ pub(super) fn merge(ask: &mut Ask<'_>) -> Result<Response, Error> {
                  disable the target entity"
             )));
         }
-        mfa::merge_keys(ask.tx, id, &into.id, force)?;
-        absorb(ask.tx, &mut into, from, &kept)?;
+        conclave_mfa::merge_keys(cx.tx, id, &into.id, force)?;
+        absorb(cx.tx, &mut into, from, &kept)?;
     }
-    into.updated_ms = ask.call.now_ms;
-    ENTITIES.replace(ask.tx, &before, &into)?;
-    policies::touch(ask.tx)?;
+    into.updated_ms = cx.call.now_ms;
+    ENTITIES.replace(cx.tx, &before, &into)?;
+    policy_store::invalidate_acls(cx.tx)?;
     Ok(Response::empty())
 }
 
@@ -121,10 +119,10 @@ fn take_over(
 /// Takes an alias away, and whoever had it out of the groups that came with it.
 fn forget(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
     refresh_groups(tx, &alias.owner_id, &alias.accessor, &[])?;
-    told::remove_alias(tx, alias)
+    alias_metadata::remove_alias(tx, alias)
 }
 
-pub(super) const MERGE: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const MERGE: BodyFields = BodyFields::of::<Body>(&[
     word("from_entity_ids", "IDs of the entities to merge into the target.").required(),
     word("to_entity_id", "ID of the target entity.").required(),
     word(

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::identity::alias_metadata::{self, AliasMetadata};
+use conclave_kernel::identity::membership::{self, Above, Member};
+use conclave_kernel::identity::{
+    AliasRecord, ENTITY_ALIASES, EntityRecord, GROUP_ALIASES, GroupRecord,
+};
+use conclave_kernel::mounts::MountTable;
+use conclave_kernel::namespaces::display_id;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::format_time;
 use serde::Serialize;
-
-use super::membership::{self, Above, Member};
-use super::record::{AliasRecord, EntityRecord, GroupRecord};
-use super::shelf::{ENTITY_ALIASES, GROUP_ALIASES};
-use super::told::{self, ToldRecord};
-use crate::mounts::MountTable;
-use crate::namespaces::shown_id;
-use crate::routes::Ask;
-use crate::{Error, Response};
 
 /// Where some lists and all maps are empty, clients know `null`.
 type Texts<'a> = Option<&'a [String]>;
@@ -31,16 +31,16 @@ fn ids(groups: &[GroupRecord]) -> Vec<&str> {
 }
 
 /// An entity with its aliases and the groups that it is in.
-pub(super) fn entity(ask: &mut Ask<'_>, entity: &EntityRecord) -> Result<Response, Error> {
-    let Above { direct, inherited } = membership::above(ask.tx, &entity.id)?;
+pub(crate) fn entity(cx: &mut Context<'_>, entity: &EntityRecord) -> Result<Response, Error> {
+    let Above { direct, inherited } = membership::above(cx.tx, &entity.id)?;
     let mut aliases = Vec::with_capacity(entity.alias_ids.len());
     for id in &entity.alias_ids {
-        if let Some(alias) = ENTITY_ALIASES.load(ask.tx, id)? {
-            aliases.push((alias, told::load(ask.tx, id)?));
+        if let Some(alias) = ENTITY_ALIASES.load(cx.tx, id)? {
+            aliases.push((alias, alias_metadata::load(cx.tx, id)?));
         }
     }
-    let table = ask.core.mounts.at(ask.tx)?;
-    let namespace = shown_id(&ask.call.place.namespace.id);
+    let table = cx.kernel.mounts.at(cx.tx)?;
+    let namespace = display_id(&cx.call.location.namespace.id);
     Response::json(&EntityView {
         aliases: aliases
             .iter()
@@ -62,14 +62,14 @@ pub(super) fn entity(ask: &mut Ask<'_>, entity: &EntityRecord) -> Result<Respons
 }
 
 /// A group with its members and those that it is in itself.
-pub(super) fn group(ask: &mut Ask<'_>, group: &GroupRecord) -> Result<Response, Error> {
-    let entities = membership::members(ask.tx, group, Member::Entity)?;
-    let groups = membership::members(ask.tx, group, Member::Group)?;
-    let parents = membership::direct(ask.tx, &group.id)?;
+pub(crate) fn group(cx: &mut Context<'_>, group: &GroupRecord) -> Result<Response, Error> {
+    let entities = membership::members(cx.tx, group, Member::Entity)?;
+    let groups = membership::members(cx.tx, group, Member::Group)?;
+    let parents = membership::direct(cx.tx, &group.id)?;
     let parents: Vec<String> = parents.into_iter().map(|group| group.id).collect();
-    let alias = GROUP_ALIASES.load(ask.tx, &group.alias_id)?;
-    let (nothing, table) = (ToldRecord::default(), ask.core.mounts.at(ask.tx)?);
-    let namespace = shown_id(&ask.call.place.namespace.id);
+    let alias = GROUP_ALIASES.load(cx.tx, &group.alias_id)?;
+    let (nothing, table) = (AliasMetadata::default(), cx.kernel.mounts.at(cx.tx)?);
+    let namespace = display_id(&cx.call.location.namespace.id);
     Response::json(&GroupView {
         alias: alias.as_ref().map_or(AliasOrNone::None {}, |alias| {
             AliasOrNone::Some(Box::new(AliasView::new(alias, &nothing, &table, &namespace)))
@@ -90,14 +90,14 @@ pub(super) fn group(ask: &mut Ask<'_>, group: &GroupRecord) -> Result<Response, 
 }
 
 /// An alias of an entity or a group.
-pub(super) fn alias(ask: &mut Ask<'_>, alias: &AliasRecord) -> Result<Response, Error> {
-    let (told, table) = (told::load(ask.tx, &alias.id)?, ask.core.mounts.at(ask.tx)?);
-    let namespace = shown_id(&ask.call.place.namespace.id);
+pub(crate) fn alias(cx: &mut Context<'_>, alias: &AliasRecord) -> Result<Response, Error> {
+    let (told, table) = (alias_metadata::load(cx.tx, &alias.id)?, cx.kernel.mounts.at(cx.tx)?);
+    let namespace = display_id(&cx.call.location.namespace.id);
     Response::json(&AliasView::new(alias, &told, &table, &namespace))
 }
 
 /// What is told of an alias that was made or changed.
-pub(super) fn written_alias(alias: &AliasRecord) -> Result<Response, Error> {
+pub(crate) fn written_alias(alias: &AliasRecord) -> Result<Response, Error> {
     #[derive(Serialize)]
     struct WrittenView<'a> {
         canonical_id: &'a str,
@@ -107,8 +107,8 @@ pub(super) fn written_alias(alias: &AliasRecord) -> Result<Response, Error> {
 }
 
 /// Refuses an accessor that no auth method has.
-pub(super) fn check_accessor(ask: &mut Ask<'_>, accessor: &str) -> Result<(), Error> {
-    match ask.core.mounts.at(ask.tx)?.by_accessor(accessor) {
+pub(crate) fn check_accessor(cx: &mut Context<'_>, accessor: &str) -> Result<(), Error> {
+    match cx.kernel.mounts.at(cx.tx)?.by_accessor(accessor) {
         Some(_) => Ok(()),
         None => Err(Error::invalid("invalid mount accessor; see 'sys/auth'")),
     }
@@ -177,7 +177,7 @@ struct AliasView<'a> {
 impl<'a> AliasView<'a> {
     fn new(
         alias: &'a AliasRecord,
-        told: &'a ToldRecord,
+        told: &'a AliasMetadata,
         table: &'a MountTable,
         namespace_id: &'a str,
     ) -> Self {
@@ -186,7 +186,7 @@ impl<'a> AliasView<'a> {
             creation_time: format_time(alias.created_ms),
             custom_metadata: pairs(&alias.custom_metadata),
             id: &alias.id,
-            last_update_time: format_time(alias.updated_ms.max(told.told_ms)),
+            last_update_time: format_time(alias.updated_ms.max(told.updated_ms)),
             local: false,
             merged_from_canonical_ids: texts(&alias.merged_from_ids),
             metadata: pairs(&told.metadata),
@@ -200,13 +200,13 @@ impl<'a> AliasView<'a> {
 
 /// Absent where the mount is gone.
 #[derive(Serialize)]
-pub(super) struct MountName<'a> {
+pub(crate) struct MountName<'a> {
     mount_path: &'a str,
     mount_type: &'a str,
 }
 
 impl<'a> MountName<'a> {
-    pub(super) fn of(alias: &AliasRecord, table: &'a MountTable) -> Option<Self> {
+    pub(crate) fn of(alias: &AliasRecord, table: &'a MountTable) -> Option<Self> {
         let (mount_path, mount_type) = table.by_accessor(&alias.accessor)?;
         Some(Self { mount_path, mount_type })
     }

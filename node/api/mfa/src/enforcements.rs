@@ -2,38 +2,37 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::identity::{GROUPS, entity, validate};
+use conclave_kernel::ids::make_id;
+use conclave_kernel::namespaces::{NamespaceRecord, display_id};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Object, TextList};
 use conclave_mount::{BodyFields, word};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::record::{EnforcementRecord, SettingsRecord};
-use super::settings;
-use crate::identity::holder::entity;
-use crate::identity::shelf::GROUPS;
-use crate::identity::{checks, make_id};
-use crate::namespaces::{NamespaceRecord, shown_id};
-use crate::routes::Ask;
-use crate::{Error, Response};
+use crate::record::{EnforcementRecord, SettingsRecord};
+use crate::settings;
 
 /// Of each of the lists in one.
 const NAMED_MAX: usize = 256;
 
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    let (mut settings, name) = (settings::load(ask.tx)?, ask.name().to_owned());
-    checks::name(&name)?;
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let (mut settings, name) = (settings::load(cx.tx)?, cx.name().to_owned());
+    validate::name(&name)?;
     let known = settings.enforcement(&name).cloned().unwrap_or_else(|| {
-        let id = make_id(&ask.core.ports);
+        let id = make_id(&cx.kernel.ports);
         EnforcementRecord { id, name: name.clone(), ..EnforcementRecord::default() }
     });
     let rule = body.apply(known.clone());
     check(&settings, &rule)?;
-    check_new(ask, &known, &rule)?;
+    check_new(cx, &known, &rule)?;
     settings.enforcements.retain(|other| other.name != name);
     settings.enforcements.push(rule);
     settings.enforcements.sort_by(|one, other| one.name.cmp(&other.name));
-    settings::store(ask.tx, &settings)?;
+    settings::store(cx.tx, &settings)?;
     Ok(Response::empty())
 }
 
@@ -62,25 +61,25 @@ fn check(settings: &SettingsRecord, rule: &EnforcementRecord) -> Result<(), Erro
 
 /// What a rule names from now on must be there: whom a misspelt one means would log in without a code.
 fn check_new(
-    ask: &mut Ask<'_>,
+    cx: &mut Context<'_>,
     known: &EnforcementRecord,
     rule: &EnforcementRecord,
 ) -> Result<(), Error> {
-    let table = ask.core.mounts.at(ask.tx)?;
+    let table = cx.kernel.mounts.at(cx.tx)?;
     for accessor in added(&known.accessors, &rule.accessors) {
         table.by_accessor(accessor).ok_or_else(|| unknown("auth_method_accessors"))?;
     }
     for kind in added(&known.mount_types, &rule.mount_types) {
-        ask.core
+        cx.kernel
             .engines
             .get(conclave_mount::Class::Auth, kind)
             .ok_or_else(|| unknown("auth_method_types"))?;
     }
     for id in added(&known.group_ids, &rule.group_ids) {
-        GROUPS.load(ask.tx, id)?.ok_or_else(|| unknown("identity_group_ids"))?;
+        GROUPS.load(cx.tx, id)?.ok_or_else(|| unknown("identity_group_ids"))?;
     }
     for id in added(&known.entity_ids, &rule.entity_ids) {
-        entity(ask.tx, id)?.ok_or_else(|| unknown("identity_entity_ids"))?;
+        entity(cx.tx, id)?.ok_or_else(|| unknown("identity_entity_ids"))?;
     }
     Ok(())
 }
@@ -93,28 +92,28 @@ fn unknown(field: &str) -> Error {
     Error::invalid(format!("{field} refers to something that does not exist"))
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let settings = settings::load(ask.tx)?;
-    let enforcement = settings.enforcement(ask.name()).ok_or_else(Error::not_found)?;
-    Response::json(&EnforcementView::new(enforcement, &ask.call.place.namespace))
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let settings = settings::load(cx.tx)?;
+    let enforcement = settings.enforcement(cx.name()).ok_or_else(Error::not_found)?;
+    Response::json(&EnforcementView::new(enforcement, &cx.call.location.namespace))
 }
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let rules = settings::load(ask.tx)?.enforcements;
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let rules = settings::load(cx.tx)?.enforcements;
     if rules.is_empty() {
         return Err(Error::not_found());
     }
     let keys: Vec<&String> = rules.iter().map(|rule| &rule.name).collect();
-    let namespace = &ask.call.place.namespace;
+    let namespace = &cx.call.location.namespace;
     let about = rules.iter().map(|rule| (&rule.name, EnforcementView::new(rule, namespace)));
     Response::json(&json!({ "keys": keys, "key_info": about.collect::<BTreeMap<_, _>>() }))
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let mut settings = settings::load(ask.tx)?;
-    if settings.enforcement(ask.name()).is_some() {
-        settings.enforcements.retain(|other| other.name != ask.name());
-        settings::store(ask.tx, &settings)?;
+pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let mut settings = settings::load(cx.tx)?;
+    if settings.enforcement(cx.name()).is_some() {
+        settings.enforcements.retain(|other| other.name != cx.name());
+        settings::store(cx.tx, &settings)?;
     }
     Ok(Response::empty())
 }
@@ -142,13 +141,13 @@ impl<'a> EnforcementView<'a> {
             identity_group_ids: &rule.group_ids,
             mfa_method_ids: &rule.method_ids,
             name: &rule.name,
-            namespace_id: shown_id(&namespace.id),
+            namespace_id: display_id(&namespace.id),
             namespace_path: &namespace.path,
         }
     }
 }
 
-pub(super) const ENFORCEMENT: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const ENFORCEMENT: BodyFields = BodyFields::of::<Body>(&[
     word(
         "mfa_method_ids",
         "IDs of the MFA methods, one of which must be satisfied. Required on creation.",

@@ -1,56 +1,54 @@
-//! The keys of entities: made, taken away, and what codes are checked against.
+//! Generates, destroys and verifies the TOTP keys of entities.
 
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::identity::entity;
+use conclave_kernel::router::Context;
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, Kernel, Response, errors, rows};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use conclave_otp::{Totp, barcode};
-use prost::Message;
 use serde::Deserialize;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::record::{KeyRecord, KeysRecord, MethodRecord};
-use super::settings;
-use crate::identity::holder::entity;
-use crate::identity::shelf::read;
-use crate::routes::Ask;
-use crate::update::update;
-use crate::{Core, Error, Response, errors, rows};
+use crate::record::{KeyRecord, KeysRecord, MethodRecord};
+use crate::settings;
 
 /// The directory of them.
-pub(super) const KEYS: &str = "mfa-keys";
+pub(crate) const KEYS: &str = "mfa-keys";
 
 /// For so long after too many wrong codes none is looked at: longer than any code is taken.
 const LOCKED_MS: u64 = 20 * 60 * 1000;
 
 /// Makes the key of whoever holds the caller's token.
-pub(super) fn make_own(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(OwnBody { method_id }) = ask.request.parse()?;
-    let entity_id = ask.call.permit.holder().map(|holder| holder.id().to_owned());
-    add(ask, &method_id, &entity_id.unwrap_or_default())
+pub(crate) fn make_own(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(OwnBody { method_id }) = cx.request.parse()?;
+    let entity_id = cx.call.permit.identity().map(|identity| identity.id().to_owned());
+    add(cx, &method_id, &entity_id.unwrap_or_default())
 }
 
 /// Makes the key of any entity.
-pub(super) fn make(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Body { method_id, entity_id }) = ask.request.parse()?;
-    add(ask, &method_id, &entity_id)
+pub(crate) fn make(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Body { method_id, entity_id }) = cx.request.parse()?;
+    add(cx, &method_id, &entity_id)
 }
 
 /// Nobody's key is replaced: whoever has lost one is given another after it was destroyed.
-fn add(ask: &mut Ask<'_>, method_id: &str, entity_id: &str) -> Result<Response, Error> {
-    let entity = entity(ask.tx, entity_id)?.ok_or_else(no_entity)?;
-    let settings = settings::in_force(ask.core, ask.tx)?;
+fn add(cx: &mut Context<'_>, method_id: &str, entity_id: &str) -> Result<Response, Error> {
+    let entity = entity(cx.tx, entity_id)?.ok_or_else(no_entity)?;
+    let settings = settings::in_force(cx.kernel, cx.tx)?;
     let method = settings
         .method(method_id)
         .ok_or_else(|| Error::invalid("unknown method_id; list 'identity/mfa/method/totp'"))?;
-    let mut keys = load(ask.tx, &entity.id)?;
+    let mut keys = load(cx.tx, &entity.id)?;
     if keys.of(method_id).is_some() {
         let warning =
             "the entity already has a secret for this MFA method; destroy it to generate a new one";
         return Ok(Response { warnings: vec![warning.into()], ..Response::default() });
     }
     let mut key = Zeroizing::new(vec![0; usize::try_from(method.key_bytes).unwrap_or_default()]);
-    ask.core.ports.rng.fill(&mut key);
+    cx.kernel.ports.rng.fill(&mut key);
     let (algorithm, digits, period_s) = (method.algorithm(), method.digits, method.period_s);
     let url = Totp { algorithm, digits, period_s, skew: method.skew }.url(
         &method.issuer,
@@ -75,18 +73,18 @@ fn add(ask: &mut Ask<'_>, method_id: &str, entity_id: &str) -> Result<Response, 
         algorithm: method.algorithm,
         digits: method.digits,
     });
-    store(ask.tx, &entity.id, &keys)?;
+    store(cx.tx, &entity.id, &keys)?;
     Response::json(&json!({ "barcode": *barcode, "url": *url }))
 }
 
 /// Takes a key away. The answer is the same where there is none.
-pub(super) fn destroy(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Body { method_id, entity_id }) = ask.request.parse()?;
-    let entity = entity(ask.tx, &entity_id)?.ok_or_else(no_entity)?;
-    let mut keys = load(ask.tx, &entity.id)?;
+pub(crate) fn destroy(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Body { method_id, entity_id }) = cx.request.parse()?;
+    let entity = entity(cx.tx, &entity_id)?.ok_or_else(no_entity)?;
+    let mut keys = load(cx.tx, &entity.id)?;
     if keys.of(&method_id).is_some() {
         keys.keys.retain(|key| key.method_id != method_id);
-        store(ask.tx, &entity.id, &keys)?;
+        store(cx.tx, &entity.id, &keys)?;
     }
     Ok(Response::empty())
 }
@@ -95,8 +93,8 @@ fn no_entity() -> Error {
     Error::invalid("entity not found; list 'identity/entity/id'")
 }
 
-/// Takes the keys of an entity away that is deleted.
-pub(crate) fn forget_keys(tx: &mut Transaction, entity_id: &str) -> Result<(), Error> {
+/// Deletes an entity's keys.
+pub fn forget_keys(tx: &mut Transaction, entity_id: &str) -> Result<(), Error> {
     let row = rows::identity(&[KEYS, entity_id]);
     match tx.get(&row).map_err(errors::from_barrier)? {
         Some(_) => tx.delete(&row).map_err(errors::from_barrier),
@@ -104,9 +102,9 @@ pub(crate) fn forget_keys(tx: &mut Transaction, entity_id: &str) -> Result<(), E
     }
 }
 
-/// Hands the keys of an entity to the one that it becomes part of. Where both have one for a method, that
-/// one's stays if the request says `force`.
-pub(crate) fn merge_keys(
+/// Moves a merged entity's keys. If both entities have a key for a method, `force` keeps the
+/// target's.
+pub fn merge_keys(
     tx: &mut Transaction,
     from_id: &str,
     into_id: &str,
@@ -135,7 +133,7 @@ pub(crate) fn merge_keys(
 }
 
 /// Whether a code is right and was not used yet; it is used with the commit.
-pub(super) fn use_code(
+pub(crate) fn use_code(
     tx: &mut Transaction,
     method: &MethodRecord,
     entity_id: &str,
@@ -158,14 +156,14 @@ pub(super) fn use_code(
 
 /// Notes that codes were not taken, in an entry of their own: the login itself leaves none. Nothing is
 /// written where none would have been looked at.
-pub(super) async fn count_failure(
-    core: &Core,
+pub(crate) async fn count_failure(
+    kernel: &Kernel,
     namespace: NamespaceId,
     tried: &[&MethodRecord],
     entity_id: &str,
 ) -> Result<(), Error> {
-    update(&core.barrier, |tx, now_ms| {
-        core.enter(tx, namespace)?;
+    update(&kernel.barrier, |tx, now_ms| {
+        kernel.enter(tx, namespace)?;
         let (mut keys, mut counted) = (load(tx, entity_id)?, false);
         for method in tried {
             if let Some(key) = keys.of(&method.id).filter(|key| !key.is_locked(method, now_ms)) {
@@ -203,15 +201,15 @@ impl KeyRecord {
 }
 
 fn load(tx: &mut Transaction, entity_id: &str) -> Result<KeysRecord, Error> {
-    Ok(read(tx, &rows::identity(&[KEYS, entity_id]))?.unwrap_or_default())
+    Ok(rows::read(tx, &rows::identity(&[KEYS, entity_id]))?.unwrap_or_default())
 }
 
 fn store(tx: &mut Transaction, entity_id: &str, keys: &KeysRecord) -> Result<(), Error> {
     let row = rows::identity(&[KEYS, entity_id]);
-    tx.put(&row, keys.encode_to_vec().into()).map_err(errors::from_barrier)
+    rows::write(tx, &row, keys)
 }
 
-pub(super) const OWN: BodyFields =
+pub(crate) const OWN: BodyFields =
     BodyFields::of::<OwnBody>(&[word("method_id", "ID of the MFA method.").required()]);
 
 #[derive(Deserialize)]
@@ -220,7 +218,7 @@ struct OwnBody {
     method_id: String,
 }
 
-pub(super) const KEY: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const KEY: BodyFields = BodyFields::of::<Body>(&[
     word("method_id", "ID of the MFA method.").required(),
     word("entity_id", "ID of the entity.").required(),
 ]);

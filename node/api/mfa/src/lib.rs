@@ -1,106 +1,109 @@
-//! A second factor between a login and its token: codes that are made of a key and the time.
+//! Login MFA with TOTP.
 //!
 //! ```text
-//! identity/mfa                       methods, and which logins need one
-//! identity/mfa-keys/<entity id>      an entity's keys, the newest code that was used, and failures
+//! identity/mfa                       methods and login enforcements
+//! identity/mfa-keys/<entity id>      an entity's keys, last used code and failure count
 //! ```
 //!
-//! A login that needs more than it brought is answered with what it needs, and an id that carries the
-//! login itself, sealed: nothing is stored, and any node goes on with it. Whoever sends that id with a
-//! code gets the token. A code's use is part of the entry that makes the token, and what was read is a
-//! condition of it, so one code is good for one token, whoever leads.
+//! A login without a required code gets a request ID that carries the encrypted login, so any node
+//! can complete it. The log entry that creates the token also records the code, so each code works
+//! once.
 //!
-//! A rule holds in the namespaces below its own too, for the types of auth methods that it names. An entity's
-//! keys stand in the entity's namespace, also those for a method from above.
-
-// The order to read in.
-mod demand;
-mod pending;
-mod validate;
+//! An enforcement by auth method type also applies in child namespaces. Keys are stored in the
+//! entity's namespace.
 
 mod enforcements;
 mod keys;
 mod methods;
-
-// What the above stands on.
-mod pass_codes;
+mod pending;
 mod record;
+mod requirement;
 mod settings;
+mod validate;
 
-#[cfg(test)]
-pub(crate) mod testing;
+use std::ops::ControlFlow;
 
-pub(crate) use demand::Demand;
-pub(crate) use keys::{forget_keys, merge_keys};
-pub use pass_codes::PassCodes;
-pub(crate) use pending::ask_for_more;
+use conclave_barrier::Transaction;
+use conclave_kernel::identity::Identity;
+use conclave_kernel::login::LoginAttempt;
+use conclave_kernel::router::{Endpoint, delete, get, list, post};
+use conclave_kernel::tokens::NewToken;
+use conclave_kernel::{Error, Response};
 
-use conclave_mount::Operation::{Delete, List, Read, Write};
+use requirement::Requirement;
 
-use super::{reads, writes};
-use crate::routes::Handler::Anybody;
-use crate::routes::Kind::WritesRows;
-use crate::routes::{CoreRoute, Tokenless};
+pub use keys::{forget_keys, merge_keys};
 
-pub(crate) const ROUTES: &[CoreRoute] = &[
-    CoreRoute::new(
-        "sys/mfa/validate",
-        Write,
-        WritesRows,
-        Anybody(validate::validate),
-        "Complete a login that requires MFA.",
-    )
-    .apart()
-    .tokenless(Tokenless::Always)
-    .takes(&[validate::VALIDATE]),
-    reads("identity/mfa/method", List, methods::list, "List MFA methods."),
-    reads("identity/mfa/method/:id", Read, methods::read, "Read an MFA method."),
-    reads("identity/mfa/method/totp", List, methods::list, "List TOTP MFA methods."),
-    writes("identity/mfa/method/totp", Write, methods::create, "Create a TOTP MFA method.")
-        .takes(&[methods::METHOD]),
-    writes(
-        "identity/mfa/method/totp/generate",
-        Write,
-        keys::make_own,
-        "Generate a TOTP secret for the caller's entity.",
-    )
-    .takes(&[keys::OWN]),
-    writes(
-        "identity/mfa/method/totp/admin-generate",
-        Write,
-        keys::make,
-        "Generate a TOTP secret for an entity.",
-    )
-    .takes(&[keys::KEY]),
-    writes(
-        "identity/mfa/method/totp/admin-destroy",
-        Write,
-        keys::destroy,
-        "Destroy an entity's TOTP secret.",
-    )
-    .takes(&[keys::KEY]),
-    reads("identity/mfa/method/totp/:id", Read, methods::read, "Read a TOTP MFA method."),
-    writes("identity/mfa/method/totp/:id", Write, methods::change, "Update a TOTP MFA method.")
-        .takes(&[methods::METHOD]),
-    writes("identity/mfa/method/totp/:id", Delete, methods::delete, "Delete a TOTP MFA method."),
-    reads("identity/mfa/login-enforcement", List, enforcements::list, "List login enforcements."),
-    reads(
-        "identity/mfa/login-enforcement/:name",
-        Read,
-        enforcements::read,
-        "Read a login enforcement.",
-    ),
-    writes(
-        "identity/mfa/login-enforcement/:name",
-        Write,
-        enforcements::write,
-        "Create or update a login enforcement, which selects the logins that require MFA.",
-    )
-    .takes(&[enforcements::ENFORCEMENT]),
-    writes(
-        "identity/mfa/login-enforcement/:name",
-        Delete,
-        enforcements::delete,
-        "Delete a login enforcement.",
-    ),
-];
+/// The routes of `identity/mfa/` and `sys/mfa/validate`.
+pub fn routes() -> Vec<Endpoint> {
+    vec![
+        post("sys/mfa/validate", "Complete a login that requires MFA.", validate::validate)
+            .concurrent()
+            .public()
+            .takes(&[validate::VALIDATE]),
+        list("identity/mfa/method", "List MFA methods.", methods::list),
+        get("identity/mfa/method/:id", "Read an MFA method.", methods::read),
+        list("identity/mfa/method/totp", "List TOTP MFA methods.", methods::list),
+        post("identity/mfa/method/totp", "Create a TOTP MFA method.", methods::create)
+            .takes(&[methods::METHOD]),
+        post(
+            "identity/mfa/method/totp/generate",
+            "Generate a TOTP secret for the caller's entity.",
+            keys::make_own,
+        )
+        .takes(&[keys::OWN]),
+        post(
+            "identity/mfa/method/totp/admin-generate",
+            "Generate a TOTP secret for an entity.",
+            keys::make,
+        )
+        .takes(&[keys::KEY]),
+        post(
+            "identity/mfa/method/totp/admin-destroy",
+            "Destroy an entity's TOTP secret.",
+            keys::destroy,
+        )
+        .takes(&[keys::KEY]),
+        get("identity/mfa/method/totp/:id", "Read a TOTP MFA method.", methods::read),
+        post("identity/mfa/method/totp/:id", "Update a TOTP MFA method.", methods::change)
+            .takes(&[methods::METHOD]),
+        delete("identity/mfa/method/totp/:id", "Delete a TOTP MFA method.", methods::delete),
+        list("identity/mfa/login-enforcement", "List login enforcements.", enforcements::list),
+        get(
+            "identity/mfa/login-enforcement/:name",
+            "Read a login enforcement.",
+            enforcements::read,
+        ),
+        post(
+            "identity/mfa/login-enforcement/:name",
+            "Create or update a login enforcement, which selects the logins that require MFA.",
+            enforcements::write,
+        )
+        .takes(&[enforcements::ENFORCEMENT]),
+        delete(
+            "identity/mfa/login-enforcement/:name",
+            "Delete a login enforcement.",
+            enforcements::delete,
+        ),
+    ]
+}
+
+/// Checks a login's second factor, or responds with a challenge if one is required and missing.
+pub async fn enforce(
+    LoginAttempt { kernel, call, mount }: LoginAttempt<'_>,
+    identity: Option<&Identity>,
+    new: NewToken,
+    tx: &mut Transaction,
+) -> Result<ControlFlow<Response, NewToken>, Error> {
+    if let Some(requirement) =
+        Requirement::of(kernel, tx, (&mount.accessor, &mount.kind), identity)?
+    {
+        let codes = &call.request.codes;
+        if codes.is_empty() {
+            return pending::challenge(kernel, call, tx, mount, &requirement, new)
+                .map(ControlFlow::Break);
+        }
+        requirement.satisfy(kernel, tx, codes, call.now_ms).await?;
+    }
+    Ok(ControlFlow::Continue(new))
+}

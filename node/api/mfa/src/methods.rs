@@ -1,29 +1,29 @@
-//! `identity/mfa/method/…`: how codes are made and taken.
+//! `identity/mfa/method`: TOTP methods.
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::ids::make_id;
+use conclave_kernel::namespaces::{NamespaceRecord, display_id};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{DurationMs, Object, Whole};
 use conclave_mount::{BodyFields, word};
 use conclave_otp::Algorithm;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::record::MethodRecord;
-use super::settings;
-use crate::identity::make_id;
-use crate::namespaces::{NamespaceRecord, shown_id};
-use crate::routes::Ask;
-use crate::{Error, Response};
+use crate::record::MethodRecord;
+use crate::settings;
 
 const PERIOD_S_MAX: u64 = 300;
 const KEY_BYTES: std::ops::RangeInclusive<u64> = 16..=64;
 const QR_PIXELS_MAX: u64 = 1000;
 const NAME_BYTES_MAX: usize = 256;
 
-pub(super) fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
+pub(crate) fn create(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
     let new = MethodRecord {
-        id: make_id(&ask.core.ports),
+        id: make_id(&cx.kernel.ports),
         period_s: 30,
         key_bytes: 20,
         qr_pixels: 200,
@@ -33,49 +33,49 @@ pub(super) fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
         ..MethodRecord::default()
     };
     let id = new.id.clone();
-    put(ask, body.apply(new)?)?;
+    put(cx, body.apply(new)?)?;
     Response::json(&json!({ "method_id": id }))
 }
 
-pub(super) fn change(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    let settings = settings::load(ask.tx)?;
-    let known = settings.method(ask.name()).cloned().ok_or_else(Error::not_found)?;
-    put(ask, body.apply(known)?)?;
-    Response::json(&json!({ "method_id": ask.name() }))
+pub(crate) fn change(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let settings = settings::load(cx.tx)?;
+    let known = settings.method(cx.name()).cloned().ok_or_else(Error::not_found)?;
+    put(cx, body.apply(known)?)?;
+    Response::json(&json!({ "method_id": cx.name() }))
 }
 
-fn put(ask: &mut Ask<'_>, method: MethodRecord) -> Result<(), Error> {
-    let mut settings = settings::load(ask.tx)?;
+fn put(cx: &mut Context<'_>, method: MethodRecord) -> Result<(), Error> {
+    let mut settings = settings::load(cx.tx)?;
     settings.methods.retain(|other| other.id != method.id);
     if settings.methods.iter().any(|other| !method.name.is_empty() && other.name == method.name) {
         return Err(Error::invalid("a method with this name exists; choose another"));
     }
     settings.methods.push(method);
     settings.methods.sort_by(|one, other| one.id.cmp(&other.id));
-    settings::store(ask.tx, &settings)
+    settings::store(cx.tx, &settings)
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let settings = settings::load(ask.tx)?;
-    let method = settings.method(ask.name()).ok_or_else(Error::not_found)?;
-    Response::json(&MethodView::new(method, &ask.call.place.namespace))
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let settings = settings::load(cx.tx)?;
+    let method = settings.method(cx.name()).ok_or_else(Error::not_found)?;
+    Response::json(&MethodView::new(method, &cx.call.location.namespace))
 }
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let methods = settings::load(ask.tx)?.methods;
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let methods = settings::load(cx.tx)?.methods;
     if methods.is_empty() {
         return Err(Error::not_found());
     }
-    let namespace = &ask.call.place.namespace;
+    let namespace = &cx.call.location.namespace;
     let keys: Vec<&String> = methods.iter().map(|method| &method.id).collect();
     let about = methods.iter().map(|method| (&method.id, MethodView::new(method, namespace)));
     Response::json(&json!({ "keys": keys, "key_info": about.collect::<BTreeMap<_, _>>() }))
 }
 
 /// The keys for it open nothing any more.
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (mut settings, id) = (settings::load(ask.tx)?, ask.name().to_owned());
+pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (mut settings, id) = (settings::load(cx.tx)?, cx.name().to_owned());
     let mut users = settings.enforcements.iter();
     if let Some(user) = users.find(|user| user.method_ids.contains(&id)) {
         return Err(Error::invalid(format!(
@@ -85,7 +85,7 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
     }
     if settings.method(&id).is_some() {
         settings.methods.retain(|method| method.id != id);
-        settings::store(ask.tx, &settings)?;
+        settings::store(cx.tx, &settings)?;
     }
     Ok(Response::empty())
 }
@@ -118,7 +118,7 @@ impl<'a> MethodView<'a> {
             key_size: method.key_bytes,
             max_validation_attempts: method.attempts_max,
             name: &method.name,
-            namespace_id: shown_id(&namespace.id),
+            namespace_id: display_id(&namespace.id),
             namespace_path: &namespace.path,
             period: method.period_s,
             qr_size: method.qr_pixels,
@@ -128,7 +128,7 @@ impl<'a> MethodView<'a> {
     }
 }
 
-pub(super) const METHOD: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const METHOD: BodyFields = BodyFields::of::<Body>(&[
     word("method_name", "A name that logins can use instead of the method's ID."),
     word("issuer", "Issuer shown by authenticator apps. Required on creation.").required(),
     word("period", "How long each code is valid. Defaults to 30 seconds."),

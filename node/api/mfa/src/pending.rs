@@ -1,19 +1,20 @@
-//! A login that waits for its second factor. The id that the client is given carries it, sealed.
+//! A login that awaits its second factor, encrypted in the MFA request ID.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::authorization::token_issuer;
+use conclave_kernel::call::Call;
+use conclave_kernel::identity::{Identity, resolve_without_metadata};
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::tokens::{NewToken, STATELESS_BYTES_MAX, TokenRecord, stateless};
+use conclave_kernel::{Error, Kernel, Response, errors, policy_store, spent_codes};
 use prost::Message;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::demand::Demand;
-use crate::call::Call;
-use crate::identity::{Holder, oidc, untold_holder};
-use crate::mounts::MountRecord;
-use crate::token::{self, CARRIED_BYTES_MAX, NewToken, TokenRecord, carried};
-use crate::{Core, Error, Response, errors};
+use crate::requirement::Requirement;
 
 /// For how long a second factor may come.
-const WAITS_MS: u64 = 5 * 60 * 1000;
+const TTL_MS: u64 = 5 * 60 * 1000;
 
 /// Part of what is authenticated.
 const FORMAT: &[u8] = b"conclave login 1";
@@ -42,27 +43,27 @@ struct PendingRecord {
 }
 
 /// The answer to a login that needs a second factor and brought none.
-pub(crate) fn ask_for_more(
-    core: &Core,
+pub(crate) fn challenge(
+    kernel: &Kernel,
     call: &Call<'_>,
     tx: &mut Transaction,
     mount: &MountRecord,
-    demand: &Demand,
+    requirement: &Requirement,
     new: NewToken,
 ) -> Result<Response, Error> {
-    let token = into_record(new, &call.place.namespace.id);
-    let holder = untold_holder(tx, &token.entity_id)?;
+    let token = into_record(new, &call.location.namespace.id);
+    let identity = resolve_without_metadata(tx, &token.entity_id)?;
     let pending = PendingRecord {
         accessor: mount.accessor.clone(),
-        is_of_user: token::is_given_now(core, tx, &token)?,
-        alias: alias_name(holder.as_ref(), &mount.accessor).to_owned(),
+        is_of_user: token_issuer::is_still_granted(kernel, tx, &token)?,
+        alias: alias_name(identity.as_ref(), &mount.accessor).to_owned(),
         token,
-        expires_ms: call.now_ms + WAITS_MS,
+        expires_ms: call.now_ms + TTL_MS,
         epoch: tx.view().epoch(),
     };
     let pending = Zeroizing::new(pending.encode_to_vec());
-    let id = carried::seal(&core.barrier, &core.ports, FORMAT, pending)?;
-    if id.len() > CARRIED_BYTES_MAX {
+    let id = stateless::seal(&kernel.barrier, &kernel.ports, FORMAT, pending)?;
+    if id.len() > STATELESS_BYTES_MAX {
         return Err(Error::invalid(
             "this login's policies and metadata are too large for two-step MFA; send the code \
              with the login in the X-Vault-MFA header",
@@ -72,7 +73,7 @@ pub(crate) fn ask_for_more(
         "client_token": "", "accessor": "", "policies": null, "token_policies": null,
         "metadata": null, "lease_duration": 0, "renewable": false, "entity_id": "",
         "token_type": "default", "orphan": false, "num_uses": 0,
-        "mfa_requirement": { "mfa_request_id": *id, "mfa_constraints": demand.constraints() },
+        "mfa_requirement": { "mfa_request_id": *id, "mfa_constraints": requirement.constraints() },
     });
     let warning = "this login requires MFA; send the code and the mfa_request_id to 'sys/mfa/validate' within \
      5 minutes";
@@ -81,7 +82,7 @@ pub(crate) fn ask_for_more(
 }
 
 /// A login that came back with its second factor.
-pub(super) struct Pending {
+pub(crate) struct Pending {
     record: PendingRecord,
     salt: [u8; 32],
 }
@@ -89,45 +90,46 @@ pub(super) struct Pending {
 impl Pending {
     /// The login that an id carries; none where its time is over, or it has its token. That it has none
     /// is a condition of the commit.
-    pub(super) fn open(
-        core: &Core,
+    pub(crate) fn open(
+        kernel: &Kernel,
         tx: &mut Transaction,
         id: &str,
         now_ms: u64,
     ) -> Result<Option<Self>, Error> {
-        let Some(carried) = carried::open(&core.barrier, FORMAT, id) else { return Ok(None) };
+        let Some(carried) = stateless::open(&kernel.barrier, FORMAT, id) else { return Ok(None) };
         let record = PendingRecord::decode(carried.record.as_slice())
             .map_err(|_| Error::internal("cannot decode a pending MFA login"))?;
         let is_over = now_ms >= record.expires_ms || record.epoch != tx.view().epoch();
-        if is_over || !record.token.is_of(tx) || oidc::is_spent(tx, &carried.salt)? {
+        if is_over || !record.token.is_of(tx) || spent_codes::is_spent(tx, &carried.salt)? {
             return Ok(None);
         }
         Ok(Some(Self { record, salt: carried.salt }))
     }
 
     /// Of the auth method's mount.
-    pub(super) fn accessor(&self) -> &str {
+    pub(crate) fn accessor(&self) -> &str {
         &self.record.accessor
     }
 
     /// Whoever logs in; empty where it is nobody.
-    pub(super) fn entity_id(&self) -> &str {
+    pub(crate) fn entity_id(&self) -> &str {
         &self.record.token.entity_id
     }
 
     /// What the token is to be. With the commit no other is given for this login.
-    pub(super) fn redeem(
+    pub(crate) fn redeem(
         self,
-        core: &Core,
+        kernel: &Kernel,
         tx: &mut Transaction,
-        holder: Option<&Holder>,
+        identity: Option<&Identity>,
     ) -> Result<NewToken, Error> {
-        if (self.record.is_of_user && !token::is_given_now(core, tx, &self.record.token)?)
-            || self.record.alias != alias_name(holder, self.accessor())
+        if (self.record.is_of_user
+            && !token_issuer::is_still_granted(kernel, tx, &self.record.token)?)
+            || self.record.alias != alias_name(identity, self.accessor())
         {
             return Err(errors::permission_denied());
         }
-        oidc::spend(tx, &self.salt, self.record.expires_ms)?;
+        spent_codes::spend(tx, &self.salt, self.record.expires_ms)?;
         let record = self.record.token;
         Ok(NewToken {
             kind: record.kind(),
@@ -153,15 +155,15 @@ impl Pending {
 }
 
 /// What an entity is called at a mount; empty where it has no name there.
-fn alias_name<'a>(holder: Option<&'a Holder>, accessor: &str) -> &'a str {
-    let alias = holder.and_then(|holder| holder.view.aliases.get(accessor));
+fn alias_name<'a>(identity: Option<&'a Identity>, accessor: &str) -> &'a str {
+    let alias = identity.and_then(|identity| identity.view.aliases.get(accessor));
     alias.map_or("", |alias| alias.name.as_str())
 }
 
 /// All that a login says of its token.
 fn into_record(mut new: NewToken, namespace: &[u8]) -> TokenRecord {
     if !new.no_default_policy {
-        new.policies.push(token::DEFAULT_POLICY.into());
+        new.policies.push(policy_store::DEFAULT_POLICY.into());
     }
     TokenRecord {
         kind: new.kind as i32,

@@ -6,104 +6,104 @@ use zeroize::Zeroize;
 
 /// Everything that operators have set: one row, for every login reads it.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct SettingsRecord {
+pub(crate) struct SettingsRecord {
     #[prost(message, repeated, tag = "1")]
-    pub(super) methods: Vec<MethodRecord>,
+    pub(crate) methods: Vec<MethodRecord>,
     #[prost(message, repeated, tag = "2")]
-    pub(super) enforcements: Vec<EnforcementRecord>,
+    pub(crate) enforcements: Vec<EnforcementRecord>,
 }
 
 /// How codes are made and taken.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct MethodRecord {
+pub(crate) struct MethodRecord {
     #[prost(string, tag = "1")]
-    pub(super) id: String,
+    pub(crate) id: String,
     /// May be empty; unique otherwise.
     #[prost(string, tag = "2")]
-    pub(super) name: String,
+    pub(crate) name: String,
     /// What apps show beside the code.
     #[prost(string, tag = "3")]
-    pub(super) issuer: String,
+    pub(crate) issuer: String,
     #[prost(uint64, tag = "4")]
-    pub(super) period_s: u64,
+    pub(crate) period_s: u64,
     #[prost(uint64, tag = "5")]
-    pub(super) key_bytes: u64,
+    pub(crate) key_bytes: u64,
     /// The width of the barcode; 0: none is drawn.
     #[prost(uint64, tag = "6")]
-    pub(super) qr_pixels: u64,
+    pub(crate) qr_pixels: u64,
     #[prost(enumeration = "Algorithm", tag = "7")]
-    pub(super) algorithm: i32,
+    pub(crate) algorithm: i32,
     #[prost(uint32, tag = "8")]
-    pub(super) digits: u32,
+    pub(crate) digits: u32,
     #[prost(uint64, tag = "9")]
-    pub(super) skew: u64,
+    pub(crate) skew: u64,
     /// Wrong codes in a row, before none is looked at for a while.
     #[prost(uint64, tag = "10")]
-    pub(super) attempts_max: u64,
+    pub(crate) attempts_max: u64,
 }
 
 /// Which logins need a second factor, and which ones will do.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct EnforcementRecord {
+pub(crate) struct EnforcementRecord {
     #[prost(string, tag = "1")]
-    pub(super) id: String,
+    pub(crate) id: String,
     #[prost(string, tag = "2")]
-    pub(super) name: String,
+    pub(crate) name: String,
     /// One of them is enough.
     #[prost(string, repeated, tag = "3")]
-    pub(super) method_ids: Vec<String>,
+    pub(crate) method_ids: Vec<String>,
     // Whom it is about: whoever one of these names.
     #[prost(string, repeated, tag = "4")]
-    pub(super) accessors: Vec<String>,
+    pub(crate) accessors: Vec<String>,
     /// Types of auth methods.
     #[prost(string, repeated, tag = "5")]
-    pub(super) mount_types: Vec<String>,
+    pub(crate) mount_types: Vec<String>,
     #[prost(string, repeated, tag = "6")]
-    pub(super) group_ids: Vec<String>,
+    pub(crate) group_ids: Vec<String>,
     #[prost(string, repeated, tag = "7")]
-    pub(super) entity_ids: Vec<String>,
+    pub(crate) entity_ids: Vec<String>,
 }
 
 /// The keys of an entity. One whose method is gone opens nothing, and falls away with the next write.
 #[derive(Message)]
 #[prost(skip_debug)]
-pub(super) struct KeysRecord {
+pub(crate) struct KeysRecord {
     #[prost(message, repeated, tag = "1")]
-    pub(super) keys: Vec<KeyRecord>,
+    pub(crate) keys: Vec<KeyRecord>,
 }
 
 /// The key of an entity for one method, and what was tried with it. It has no `Debug` and is wiped on
 /// drop. How it makes codes stays as its app was told, whatever becomes of the method.
 #[derive(Message)]
 #[prost(skip_debug)]
-pub(super) struct KeyRecord {
+pub(crate) struct KeyRecord {
     #[prost(string, tag = "1")]
-    pub(super) method_id: String,
+    pub(crate) method_id: String,
     #[prost(bytes = "vec", tag = "2")]
-    pub(super) key: Vec<u8>,
+    pub(crate) key: Vec<u8>,
     /// The newest step whose code was used: no code of it or before is taken again.
     #[prost(uint64, tag = "3")]
-    pub(super) step_used: u64,
+    pub(crate) step_used: u64,
     /// Wrong codes since the last right one.
     #[prost(uint64, tag = "4")]
-    pub(super) failures: u64,
+    pub(crate) failures: u64,
     /// Of the last one.
     #[prost(uint64, tag = "5")]
-    pub(super) failed_ms: u64,
+    pub(crate) failed_ms: u64,
     #[prost(uint64, tag = "6")]
-    pub(super) period_s: u64,
+    pub(crate) period_s: u64,
     #[prost(enumeration = "Algorithm", tag = "7")]
-    pub(super) algorithm: i32,
+    pub(crate) algorithm: i32,
     #[prost(uint32, tag = "8")]
-    pub(super) digits: u32,
+    pub(crate) digits: u32,
     /// The last step that was used while the clocks were ahead. It stays used when its time comes.
     #[prost(uint64, tag = "9")]
-    pub(super) step_used_ahead: u64,
+    pub(crate) step_used_ahead: u64,
 }
 
 impl KeyRecord {
     /// How it makes codes, of which so many count around the current one.
-    pub(super) fn totp(&self, skew: u64) -> Totp {
+    pub(crate) fn totp(&self, skew: u64) -> Totp {
         let (digits, period_s) = (self.digits, self.period_s.max(1));
         Totp { algorithm: self.algorithm(), digits, period_s, skew }
     }

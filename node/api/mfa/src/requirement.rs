@@ -1,20 +1,19 @@
-//! What a login needs beside its first factor, and whether it has it.
+//! Finds the enforcements that apply to a login, and checks its codes.
 
 use std::collections::BTreeSet;
 
 use conclave_barrier::Transaction;
+use conclave_kernel::canonical::CanonicalPath;
+use conclave_kernel::identity::{Identity, entity};
+use conclave_kernel::request::PassCodes;
+use conclave_kernel::{Error, ErrorCode, Kernel, Operation};
 use serde_json::{Value, json};
 
-use super::pass_codes::PassCodes;
-use super::record::{EnforcementRecord, MethodRecord, SettingsRecord};
-use super::{keys, settings};
-use crate::canonical::CanonicalPath;
-use crate::identity::Holder;
-use crate::identity::holder::entity;
-use crate::{Core, Error, ErrorCode, Operation};
+use crate::record::{EnforcementRecord, MethodRecord, SettingsRecord};
+use crate::{keys, settings};
 
 /// The rules that a login is subject to.
-pub(crate) struct Demand {
+pub(crate) struct Requirement {
     settings: SettingsRecord,
     /// Never empty.
     rules: Vec<EnforcementRecord>,
@@ -22,23 +21,23 @@ pub(crate) struct Demand {
     entity_id: String,
 }
 
-impl Demand {
+impl Requirement {
     /// What a login at the mount with this accessor and type needs; none where the first factor is enough.
     pub(crate) fn of(
-        core: &Core,
+        kernel: &Kernel,
         tx: &mut Transaction,
         (accessor, mount_type): (&str, &str),
-        holder: Option<&Holder>,
+        identity: Option<&Identity>,
     ) -> Result<Option<Self>, Error> {
-        let settings = settings::in_force(core, tx)?;
+        let settings = settings::in_force(kernel, tx)?;
         if settings.enforcements.is_empty() {
             return Ok(None);
         }
         // Whoever was merged into this entity took its rules along.
-        let entity = holder.map(|holder| entity(tx, holder.id())).transpose()?.flatten();
+        let entity = identity.map(|identity| entity(tx, identity.id())).transpose()?.flatten();
         let ids = entity.iter().flat_map(|entity| entity.merged_ids.iter().chain([&entity.id]));
         let ids: BTreeSet<&String> = ids.collect();
-        let groups = holder.iter().flat_map(|holder| &holder.view.groups);
+        let groups = identity.iter().flat_map(|identity| &identity.view.groups);
         let groups: BTreeSet<&String> = groups.map(|group| &group.id).collect();
         let applies = |rule: &&EnforcementRecord| {
             rule.accessors.iter().any(|own| own == accessor)
@@ -47,7 +46,7 @@ impl Demand {
                 || rule.group_ids.iter().any(|id| groups.contains(id))
         };
         let rules: Vec<_> = settings.enforcements.iter().filter(applies).cloned().collect();
-        let entity_id = holder.map(|holder| holder.id().to_owned()).unwrap_or_default();
+        let entity_id = identity.map(|identity| identity.id().to_owned()).unwrap_or_default();
         Ok((!rules.is_empty()).then_some(Self { settings, rules, entity_id }))
     }
 
@@ -61,7 +60,7 @@ impl Demand {
     /// `PermissionDenied`, the same for every code that is not taken, whatever the reason.
     pub(crate) async fn satisfy(
         &self,
-        core: &Core,
+        kernel: &Kernel,
         tx: &mut Transaction,
         codes: &PassCodes,
         now_ms: u64,
@@ -69,14 +68,14 @@ impl Demand {
         if self.entity_id.is_empty() {
             return Err(refused());
         }
-        let turn = format!("identity/{}/{}", keys::KEYS, self.entity_id);
-        let turn = CanonicalPath::new(&turn, Operation::Write)?;
-        let _turn = core.turns.wait(&turn).await?;
+        let path = format!("identity/{}/{}", keys::KEYS, self.entity_id);
+        let path = CanonicalPath::new(&path, Operation::Write)?;
+        let _guard = kernel.path_locks.lock(&path).await?;
         let (mut tried, mut right) = (Vec::new(), BTreeSet::new());
         for method in self.methods() {
-            let Some(code) = codes.of(method) else { continue };
+            let Some(code) = codes.of(&method.id, &method.name) else { continue };
             tried.push(method);
-            if keys::use_code(tx, method, &self.entity_id, code, now_ms, core.wall_ms())? {
+            if keys::use_code(tx, method, &self.entity_id, code, now_ms, kernel.wall_ms())? {
                 right.insert(&method.id);
             }
         }
@@ -84,7 +83,7 @@ impl Demand {
             return Ok(());
         }
         // Which of several was wrong is told to nobody.
-        keys::count_failure(core, tx.namespace(), &tried, &self.entity_id).await?;
+        keys::count_failure(kernel, tx.namespace(), &tried, &self.entity_id).await?;
         Err(refused())
     }
 
@@ -97,7 +96,7 @@ impl Demand {
     }
 
     /// The rules by name, as clients know them.
-    pub(super) fn constraints(&self) -> Value {
+    pub(crate) fn constraints(&self) -> Value {
         let method = |id: &String| {
             let name = self.settings.method(id).map_or("", |method| &method.name);
             json!({ "type": "totp", "id": id, "uses_passcode": true, "name": name })

@@ -2,48 +2,45 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::request::PassCodes;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, errors, identity, login, tokens};
 use conclave_mount::fields::{Object, TextList};
 use conclave_mount::{BodyFields, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use serde::Deserialize;
 
-use super::demand::Demand;
-use super::pass_codes::PassCodes;
-use super::pending::Pending;
-use crate::routes::Anybody;
-use crate::{Error, Response, auth_token, errors, identity, token};
+use crate::pending::Pending;
+use crate::requirement::Requirement;
 
 /// Gives the token of a login whose second factor is right. Who has lost its user, a policy, its entity, its alias
 /// or its mount since, or is subject to another rule now, is not let in by what was so before.
-pub(super) fn validate(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error>> {
-    async move {
-        let Anybody { core, call, request, tx, .. } = ask;
-        let Object(Body { mfa_request_id, mfa_payload }) = request.parse()?;
-        let codes = PassCodes::of_body(mfa_payload);
-        let pending = Pending::open(core, tx, &mfa_request_id, call.now_ms)?;
-        let pending = pending.ok_or_else(|| {
-            Error::invalid("the mfa_request_id is invalid or expired; log in again")
-        })?;
-        let table = core.mounts.at(tx)?;
-        let (_, mount_type) =
-            table.by_accessor(pending.accessor()).ok_or_else(errors::permission_denied)?;
-        let holder = match pending.entity_id() {
-            "" => None,
-            id => Some(identity::untold_holder(tx, id)?.ok_or_else(errors::permission_denied)?),
-        };
-        let demand = Demand::of(core, tx, (pending.accessor(), mount_type), holder.as_ref())?;
-        if let Some(demand) = demand {
-            demand.satisfy(core, tx, &codes, call.now_ms).await?;
-        }
-        let new = pending.redeem(core, tx, holder.as_ref())?;
-        let made = token::make(&core.barrier, &core.ports, tx, new, call.now_ms)?;
-        auth_token::granted(&made.text, &made.record, holder.as_ref(), made.warnings, call.now_ms)
+pub(crate) async fn validate(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (kernel, call, request, tx) = (cx.kernel, cx.call, cx.request, &mut *cx.tx);
+    let Object(Body { mfa_request_id, mfa_payload }) = request.parse()?;
+    let codes = PassCodes::of_body(mfa_payload);
+    let pending = Pending::open(kernel, tx, &mfa_request_id, call.now_ms)?;
+    let pending = pending
+        .ok_or_else(|| Error::invalid("the mfa_request_id is invalid or expired; log in again"))?;
+    let table = kernel.mounts.at(tx)?;
+    let (_, mount_type) =
+        table.by_accessor(pending.accessor()).ok_or_else(errors::permission_denied)?;
+    let identity = match pending.entity_id() {
+        "" => None,
+        id => Some(
+            identity::resolve_without_metadata(tx, id)?.ok_or_else(errors::permission_denied)?,
+        ),
+    };
+    let requirement =
+        Requirement::of(kernel, tx, (pending.accessor(), mount_type), identity.as_ref())?;
+    if let Some(requirement) = requirement {
+        requirement.satisfy(kernel, tx, &codes, call.now_ms).await?;
     }
-    .boxed()
+    let new = pending.redeem(kernel, tx, identity.as_ref())?;
+    let made = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
+    login::token_response(&made.text, &made.record, identity.as_ref(), made.warnings, call.now_ms)
 }
 
-pub(super) const VALIDATE: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const VALIDATE: BodyFields = BodyFields::of::<Body>(&[
     word("mfa_request_id", "The request ID that the login returned.").required(),
     word("mfa_payload", "The code for each method, keyed by the method's ID or name.").required(),
 ]);

@@ -1,13 +1,12 @@
 //! The algorithms that tokens are signed with (RFC 7518 §3.1, RFC 8037).
 
 use aws_lc_rs::digest::{self, digest};
-
-use crate::rows;
+use conclave_kernel::rows;
 
 /// A name in `alg`. The numbers stand in records and are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
-pub(super) enum Algorithm {
+pub(crate) enum Algorithm {
     Rs256 = 0,
     Rs384 = 1,
     Rs512 = 2,
@@ -18,10 +17,10 @@ pub(super) enum Algorithm {
 }
 
 impl Algorithm {
-    pub(super) const ALL: [Self; 7] =
+    pub(crate) const ALL: [Self; 7] =
         [Self::Rs256, Self::Rs384, Self::Rs512, Self::Es256, Self::Es384, Self::Es512, Self::EdDsa];
 
-    pub(super) const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Rs256 => "RS256",
             Self::Rs384 => "RS384",
@@ -33,14 +32,14 @@ impl Algorithm {
         }
     }
 
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|algorithm| algorithm.name() == name)
     }
 
     /// `base64url(left half of H(text))`, as `at_hash` and `c_hash` bind a token to what it was
     /// issued with (OpenID Connect Core §3.3.2.11). `H` is the hash of the signature; for Ed25519
     /// that is SHA-512.
-    pub(super) fn half_hash(self, text: &str) -> String {
+    pub(crate) fn half_hash(self, text: &str) -> String {
         let hash = match self {
             Self::Rs256 | Self::Es256 => &digest::SHA256,
             Self::Rs384 | Self::Es384 => &digest::SHA384,

@@ -1,21 +1,17 @@
-//! Claims from a template: `{"team": {{identity.entity.metadata.team}}}`.
+//! Claim templates, such as `{"team": {{identity.entity.metadata.team}}}`.
 //!
-//! A template is JSON with places for values. It is parsed once with all places open, and each value
-//! is put into its place as a JSON value afterwards: whatever stands in somebody's metadata stays a
-//! text there, and no quote in it can begin another claim. A place may stand where a value may, not
-//! in a name and not inside a text.
-//!
-//! What an entity does not have is an empty text, list or object, as clients of the Vault API expect.
+//! A template is parsed first, and placeholders are then replaced by JSON values, so metadata
+//! cannot inject a claim. A placeholder cannot be part of a name or a string. A missing value
+//! becomes an empty string, list or object, as in Vault.
 
 use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use conclave_kernel::Error;
 use conclave_mount::parse_duration;
+use conclave_policy::{AliasView, IdentityView};
 use serde_json::{Map, Value, json};
-
-use crate::Error;
-use crate::policy::{AliasView, IdentityView};
 
 /// What a token says by itself and no template may say.
 const RESERVED: [&str; 10] =
@@ -29,7 +25,7 @@ const TEMPLATE_BYTES_MAX: usize = 64 << 10;
 const MARK: char = '\0';
 
 /// The claims of a template, whose open places are [`MARK`] and a number.
-pub(super) struct Template {
+pub(crate) struct Template {
     claims: Map<String, Value>,
     selectors: Vec<Selector>,
 }
@@ -59,7 +55,7 @@ enum AliasField {
 }
 
 /// A template as clients write it: as it is, or in base64.
-pub(super) fn decode(text: String) -> Result<String, Error> {
+pub(crate) fn decode(text: String) -> Result<String, Error> {
     let decoded = STANDARD.decode(&text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let text = decoded.unwrap_or(text);
     Template::new(&text)?;
@@ -68,7 +64,7 @@ pub(super) fn decode(text: String) -> Result<String, Error> {
 
 impl Template {
     /// Takes a template; an empty one has no claims.
-    pub(super) fn new(text: &str) -> Result<Self, Error> {
+    pub(crate) fn new(text: &str) -> Result<Self, Error> {
         if text.len() > TEMPLATE_BYTES_MAX {
             return Err(Error::invalid(format!(
                 "the template has {} bytes, the limit is {TEMPLATE_BYTES_MAX}",
@@ -105,12 +101,12 @@ impl Template {
     }
 
     /// The names of its claims.
-    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
         self.claims.keys()
     }
 
     /// The claims about this entity.
-    pub(super) fn fill(self, entity: &IdentityView, now_ms: u64) -> Map<String, Value> {
+    pub(crate) fn fill(self, entity: &IdentityView, now_ms: u64) -> Map<String, Value> {
         let Self { mut claims, selectors } = self;
         claims.values_mut().for_each(|value| fill(value, &selectors, entity, now_ms));
         claims
@@ -259,10 +255,10 @@ fn parse_time(text: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use conclave_policy::GroupView;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::policy::GroupView;
 
     fn pairs(list: &[(&str, &str)]) -> BTreeMap<String, String> {
         list.iter().map(|(k, v)| (String::from(*k), String::from(*v))).collect()

@@ -1,17 +1,15 @@
-//! `identity/oidc/config`: who the tokens say that they are of.
+//! `identity/oidc/config`: the issuer.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::call::Call;
+use conclave_kernel::router::Context;
+use conclave_kernel::routing::Location;
+use conclave_kernel::{Error, Kernel, Response, rows};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use prost::Message;
 use serde::Deserialize;
 use serde_json::json;
-
-use super::store;
-use crate::call::Call;
-use crate::namespaces::Place;
-use crate::routes::Ask;
-use crate::{Core, Error, Response, rows};
 
 /// Settings of the tokens as they are stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -24,10 +22,10 @@ struct ConfigRecord {
     default_issuer: String,
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let ConfigRecord { issuer, default_issuer } = load(ask.tx)?;
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let ConfigRecord { issuer, default_issuer } = load(cx.tx)?;
     let mut response = Response::json(&json!({"issuer": issuer}))?;
-    if issuer.is_empty() && default_issuer.is_empty() && ask.core.operator.api_addr().is_empty() {
+    if issuer.is_empty() && default_issuer.is_empty() && cx.kernel.operator.api_addr().is_empty() {
         response.warnings.push(
             "neither \"issuer\" nor \"api_addr\" is set, so tokens have no reachable issuer".into(),
         );
@@ -35,31 +33,31 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(response)
 }
 
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Body { issuer }) = ask.request.parse()?;
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Body { issuer }) = cx.request.parse()?;
     let Some(issuer) = issuer else { return Ok(Response::empty()) };
     let warnings = check_issuer(&issuer)?;
-    let mut config = load(ask.tx)?;
+    let mut config = load(cx.tx)?;
     // Clearing an explicit issuer is how an operator moves the default to the current address.
     if issuer.is_empty() && !config.issuer.is_empty() {
-        config.default_issuer = ask.core.operator.api_addr();
+        config.default_issuer = cx.kernel.operator.api_addr();
     }
-    store::write(ask.tx, &rows::oidc(&["config"]), &ConfigRecord { issuer, ..config })?;
+    rows::write(cx.tx, &rows::oidc(&["config"]), &ConfigRecord { issuer, ..config })?;
     Ok(Response { warnings, ..Response::empty() })
 }
 
 /// What `iss` begins with in tokens of all kinds: the configured origin, or else the default one.
-pub(super) fn base(
-    core: &Core,
-    place: &Place<'_>,
+pub(crate) fn base(
+    kernel: &Kernel,
+    location: &Location<'_>,
     configured: &str,
     tx: &mut Transaction,
 ) -> Result<String, Error> {
-    base_in(core, &place.namespace.path, configured, tx)
+    base_in(kernel, &location.namespace.path, configured, tx)
 }
 
 fn base_in(
-    core: &Core,
+    kernel: &Kernel,
     namespace_path: &str,
     configured: &str,
     tx: &mut Transaction,
@@ -69,41 +67,45 @@ fn base_in(
         origin = load(tx)?.default_issuer;
     }
     if origin.is_empty() {
-        origin = core.operator.api_addr();
+        origin = kernel.operator.api_addr();
     }
     Ok(format!("{}/v1/{namespace_path}identity/oidc", origin.trim_end_matches('/')))
 }
 
 /// The issuer of identity tokens.
-pub(super) fn issuer(call: &Call<'_>, core: &Core, tx: &mut Transaction) -> Result<String, Error> {
-    issuer_in(core, &call.place.namespace.path, tx)
+pub(crate) fn issuer(
+    call: &Call<'_>,
+    kernel: &Kernel,
+    tx: &mut Transaction,
+) -> Result<String, Error> {
+    issuer_in(kernel, &call.location.namespace.path, tx)
 }
 
 /// [`issuer`] outside a request.
-pub(super) fn issuer_in(
-    core: &Core,
+pub(crate) fn issuer_in(
+    kernel: &Kernel,
     namespace_path: &str,
     tx: &mut Transaction,
 ) -> Result<String, Error> {
-    base_in(core, namespace_path, &load(tx)?.issuer, tx)
+    base_in(kernel, namespace_path, &load(tx)?.issuer, tx)
 }
 
 /// Stores the cluster's address as the default issuer, unless one is stored. Verifiers compare the
 /// issuer, so it must not change when members come and go.
-pub(super) fn store_default(core: &Core, tx: &mut Transaction) -> Result<(), Error> {
+pub(crate) fn store_default(kernel: &Kernel, tx: &mut Transaction) -> Result<(), Error> {
     let config = load(tx)?;
     if !config.default_issuer.is_empty() {
         return Ok(());
     }
-    let default_issuer = core.operator.api_addr();
+    let default_issuer = kernel.operator.api_addr();
     if default_issuer.is_empty() {
         return Ok(());
     }
-    store::write(tx, &rows::oidc(&["config"]), &ConfigRecord { default_issuer, ..config })
+    rows::write(tx, &rows::oidc(&["config"]), &ConfigRecord { default_issuer, ..config })
 }
 
 /// Checks what is to stand in `iss`; what its writer should know comes back.
-pub(super) fn check_issuer(issuer: &str) -> Result<Vec<String>, Error> {
+pub(crate) fn check_issuer(issuer: &str) -> Result<Vec<String>, Error> {
     if issuer.is_empty() {
         return Ok(Vec::new());
     }
@@ -140,10 +142,10 @@ fn is_origin(text: &str) -> bool {
 }
 
 fn load(tx: &mut Transaction) -> Result<ConfigRecord, Error> {
-    Ok(store::read(tx, &rows::oidc(&["config"]))?.unwrap_or_default())
+    Ok(rows::read(tx, &rows::oidc(&["config"]))?.unwrap_or_default())
 }
 
-pub(super) const CONFIG: BodyFields = BodyFields::of::<Body>(&[word(
+pub(crate) const CONFIG: BodyFields = BodyFields::of::<Body>(&[word(
     "issuer",
     "Issuer URL in tokens: scheme, host and port. Empty uses the cluster's API address.",
 )]);

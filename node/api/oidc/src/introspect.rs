@@ -1,42 +1,42 @@
-//! `identity/oidc/introspect`: whether a token is good, for who cannot verify it by itself.
+//! `identity/oidc/introspect`: verifies an identity token.
 
+use conclave_kernel::identity::entity;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::jws::Unverified;
-use super::{config, well_known};
-use crate::identity::holder::entity;
-use crate::routes::Ask;
-use crate::{Error, Response};
+use crate::jws::Unverified;
+use crate::{config, well_known};
 
 /// What a clock of another machine may be off by.
 const LEEWAY_S: u64 = 60;
 
 /// Always an answer: a token that is not good is no error of who asks.
-pub(super) fn introspect(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Body { token, client_id }) = ask.request.parse()?;
-    match find_fault(ask, &token, &client_id)? {
+pub(crate) fn introspect(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Body { token, client_id }) = cx.request.parse()?;
+    match find_fault(cx, &token, &client_id)? {
         None => Response::json(&json!({"active": true})),
         Some(fault) => Response::json(&json!({"active": false, "error": fault})),
     }
 }
 
 fn find_fault(
-    ask: &mut Ask<'_>,
+    cx: &mut Context<'_>,
     token: &str,
     client_id: &str,
 ) -> Result<Option<&'static str>, Error> {
     let Some(token) = Unverified::parse(token) else {
         return Ok(Some("error parsing token: not a JSON Web Token"));
     };
-    let keys = well_known::of_roles(ask.tx)?;
-    let now_ms = ask.call.now_ms;
+    let keys = well_known::of_roles(cx.tx)?;
+    let now_ms = cx.call.now_ms;
     let Some(claims) = token.verify(keys.iter().flat_map(|key| key.published(now_ms))) else {
         return Ok(Some("unable to validate the token signature"));
     };
-    let issuer = config::issuer(ask.call, ask.core, ask.tx)?;
+    let issuer = config::issuer(cx.call, cx.kernel, cx.tx)?;
     let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();
     if text("iss") != issuer {
         return Ok(Some("error validating claims: wrong issuer"));
@@ -44,10 +44,10 @@ fn find_fault(
     if !client_id.is_empty() && text("aud") != client_id {
         return Ok(Some("error validating claims: wrong audience"));
     }
-    if has_ended(&claims, ask.core.wall_ms()) {
+    if has_ended(&claims, cx.kernel.wall_ms()) {
         return Ok(Some("error validating claims: token is expired"));
     }
-    Ok(match entity(ask.tx, text("sub"))? {
+    Ok(match entity(cx.tx, text("sub"))? {
         None => Some("entity was not found"),
         Some(entity) if entity.disabled => Some("entity is disabled"),
         Some(_) => None,
@@ -59,7 +59,7 @@ fn has_ended(claims: &Map<String, Value>, wall_ms: u64) -> bool {
     wall_ms / 1000 > ends_s.saturating_add(LEEWAY_S)
 }
 
-pub(super) const INTROSPECT: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const INTROSPECT: BodyFields = BodyFields::of::<Body>(&[
     word("token", "The token to verify.").required(),
     word("client_id", "The required audience. Any audience is accepted if omitted."),
 ]);

@@ -7,12 +7,12 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_barrier::Transaction;
+use conclave_kernel::{Error, rows};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::algorithm::Algorithm;
-use super::key::{KeyRecord, PairRecord};
-use crate::{Error, rows};
+use crate::algorithm::Algorithm;
+use crate::signing_key::{KeyRecord, PairRecord};
 
 /// The longest text that is looked at.
 const TEXT_BYTES_MAX: usize = 128 << 10;
@@ -25,7 +25,7 @@ struct Header {
 }
 
 /// A text that has the form of a token: nothing about it is known to be true.
-pub(super) struct Unverified<'a> {
+pub(crate) struct Unverified<'a> {
     header: Header,
     claims: Vec<u8>,
     signature: Vec<u8>,
@@ -33,7 +33,7 @@ pub(super) struct Unverified<'a> {
 }
 
 /// Signs claims with the pair of this key whose turn it is.
-pub(super) fn sign(
+pub(crate) fn sign(
     tx: &mut Transaction,
     key: &KeyRecord,
     claims: &impl Serialize,
@@ -53,7 +53,7 @@ fn encode(part: &impl Serialize) -> Result<String, Error> {
 
 impl<'a> Unverified<'a> {
     /// Takes a text apart; `None` where it is no token.
-    pub(super) fn parse(text: &'a str) -> Option<Self> {
+    pub(crate) fn parse(text: &'a str) -> Option<Self> {
         if text.len() > TEXT_BYTES_MAX {
             return None;
         }
@@ -70,7 +70,7 @@ impl<'a> Unverified<'a> {
 
     /// The claims, where one of these pairs signed them. The pair says by which algorithm, not the
     /// token.
-    pub(super) fn verify<'p>(
+    pub(crate) fn verify<'p>(
         &self,
         pairs: impl IntoIterator<Item = &'p PairRecord>,
     ) -> Option<Map<String, Value>> {

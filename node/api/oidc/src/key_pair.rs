@@ -11,16 +11,16 @@ use aws_lc_rs::signature::{
     KeyPair as _, RsaEncoding, RsaKeyPair, RsaParameters, RsaPublicKeyComponents,
     UnparsedPublicKey,
 };
+use conclave_kernel::{Error, rows};
 use prost::Message;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-use super::algorithm::Algorithm;
-use crate::{Error, rows};
+use crate::algorithm::Algorithm;
 
 /// The half that everybody may know. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct PublicKey {
+pub(crate) struct PublicKey {
     /// RSA: the modulus; curves: the point, `04 ‖ x ‖ y`; Ed25519: its 32 bytes.
     #[prost(bytes = "vec", tag = "1")]
     value: Vec<u8>,
@@ -30,9 +30,9 @@ pub(super) struct PublicKey {
 }
 
 /// Both halves. The private one is PKCS#8 (RFC 5208), and wiped on drop.
-pub(super) struct KeyPair {
-    pub(super) private: Zeroizing<Vec<u8>>,
-    pub(super) public: PublicKey,
+pub(crate) struct KeyPair {
+    pub(crate) private: Zeroizing<Vec<u8>>,
+    pub(crate) public: PublicKey,
 }
 
 /// What signs with an algorithm.
@@ -63,7 +63,7 @@ fn family(algorithm: Algorithm) -> Family {
 
 impl KeyPair {
     /// Makes a pair. **For RSA this computes for up to a second**: a matter for workers.
-    pub(super) fn make(algorithm: Algorithm) -> Result<Self, Error> {
+    pub(crate) fn make(algorithm: Algorithm) -> Result<Self, Error> {
         Self::try_make(algorithm).map_err(|_| Error::internal("a key pair cannot be made"))
     }
 
@@ -97,7 +97,7 @@ impl KeyPair {
 
 /// The signature of `message` by a private key of this algorithm, as a JWS has it (RFC 7518 §3.3-3.4,
 /// RFC 8037 §3.1).
-pub(super) fn sign(algorithm: Algorithm, private: &[u8], message: &[u8]) -> Result<Vec<u8>, Error> {
+pub(crate) fn sign(algorithm: Algorithm, private: &[u8], message: &[u8]) -> Result<Vec<u8>, Error> {
     let fault = || Error::internal("a private key for identity tokens cannot be used");
     let random = SystemRandom::new();
     match family(algorithm) {
@@ -121,7 +121,7 @@ pub(super) fn sign(algorithm: Algorithm, private: &[u8], message: &[u8]) -> Resu
 
 /// A public key as a member of a key set (RFC 7517 §4).
 #[derive(Serialize)]
-pub(super) struct Jwk<'a> {
+pub(crate) struct Jwk<'a> {
     #[serde(rename = "use")]
     purpose: &'static str,
     kty: &'static str,
@@ -141,7 +141,7 @@ pub(super) struct Jwk<'a> {
 
 impl PublicKey {
     /// Whether `signature` is of `message` and by the private half.
-    pub(super) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
+    pub(crate) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         let Self { value, exponent } = self;
         match family(algorithm) {
             Family::Rsa(_, parameters) => {
@@ -159,7 +159,7 @@ impl PublicKey {
     }
 
     /// For a key set.
-    pub(super) fn jwk<'a>(&self, algorithm: Algorithm, id: &'a str) -> Jwk<'a> {
+    pub(crate) fn jwk<'a>(&self, algorithm: Algorithm, id: &'a str) -> Jwk<'a> {
         let jwk = Jwk {
             purpose: "sig",
             kty: "RSA",
@@ -191,6 +191,8 @@ impl PublicKey {
 
 #[cfg(test)]
 mod tests {
+    use aws_lc_rs::signature::KeyPair as _;
+
     use super::*;
 
     /// Each algorithm's signature holds for its own message, key and algorithm alone.

@@ -7,13 +7,13 @@
 
 use bytes::Bytes;
 use conclave_barrier::Transaction;
+use conclave_kernel::{Error, errors, rows};
 
-use super::store;
-use crate::{Error, errors, rows};
+use crate::store;
 
 /// A kind of user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum User {
+pub(crate) enum User {
     /// A role of identity tokens.
     Role,
     /// A client of a provider.
@@ -32,7 +32,7 @@ impl User {
 const KEY_USERS: &str = "key-users";
 
 /// Moves a user from the key that it had, if any, to the key that it has now, if any.
-pub(super) fn note(
+pub(crate) fn note(
     tx: &mut Transaction,
     user: User,
     name: &str,
@@ -52,11 +52,11 @@ pub(super) fn note(
 }
 
 /// The names of a key's users, sorted.
-pub(super) fn of(tx: &mut Transaction, key: &str, user: User) -> Result<Vec<String>, Error> {
+pub(crate) fn of(tx: &mut Transaction, key: &str, user: User) -> Result<Vec<String>, Error> {
     store::below(tx, &[KEY_USERS, key, user.directory()])
 }
 
 /// Whether a key has users of this kind.
-pub(super) fn are_there(tx: &mut Transaction, key: &str, user: User) -> Result<bool, Error> {
+pub(crate) fn are_there(tx: &mut Transaction, key: &str, user: User) -> Result<bool, Error> {
     store::has_any(tx, &[KEY_USERS, key, user.directory()])
 }

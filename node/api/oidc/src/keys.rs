@@ -1,30 +1,28 @@
 //! `identity/oidc/key`: the named keys that sign tokens.
 
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{DurationMs, Object, TextList};
 use conclave_mount::{BodyFields, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::algorithm::Algorithm;
-use super::config;
-use super::key::{KeyRecord, NewPair};
-use super::key_users::{self, User};
-use super::provider::ClientRecord;
-use super::roles::RoleRecord;
-use super::store::{self, Named};
-use crate::routes::Ask;
-use crate::{Error, Response};
+use crate::algorithm::Algorithm;
+use crate::config;
+use crate::key_users::{self, User};
+use crate::provider::ClientRecord;
+use crate::roles::RoleRecord;
+use crate::signing_key::{KeyRecord, NewPair};
+use crate::store::{self, Named};
 
 const ROTATION_PERIOD_MS_MIN: u64 = 60_000;
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    store::list::<KeyRecord>(ask.tx)
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    store::list::<KeyRecord>(cx.tx)
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    let key: KeyRecord = store::load(ask.tx, &name)?.ok_or_else(Error::not_found)?;
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    let key: KeyRecord = store::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
     Response::json(&KeyView {
         algorithm: key.algorithm().name(),
         allowed_client_ids: &key.allowed_client_ids,
@@ -35,36 +33,33 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 /// Changes what the body names; makes the key where it is not there yet. Another algorithm means
 /// other pairs.
-pub(super) fn write<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async {
-        let name = ask.name().to_owned();
-        store::check_name(&name)?;
-        let Object(body): Object<Body> = ask.request.parse()?;
-        let before: Option<KeyRecord> = store::load(ask.tx, &name)?;
-        let mut key = before.clone().unwrap_or_else(KeyRecord::with_defaults);
-        body.apply(&mut key)?;
-        check_users(ask, &name, &key)?;
-        let rotation_ms = ask.call.now_ms.saturating_add(key.rotation_period_ms);
-        if key.next_rotation_ms == 0 || rotation_ms < key.next_rotation_ms {
-            key.next_rotation_ms = rotation_ms;
-        }
-        let is_other = before.is_none_or(|before| before.algorithm != key.algorithm);
-        if is_other {
-            begin(ask, &mut key).await?;
-        }
-        store::put(ask.tx, &name, &key)?;
-        Ok(Response::empty())
+pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    store::check_name(&name)?;
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let before: Option<KeyRecord> = store::load(cx.tx, &name)?;
+    let mut key = before.clone().unwrap_or_else(KeyRecord::with_defaults);
+    body.apply(&mut key)?;
+    check_users(cx, &name, &key)?;
+    let rotation_ms = cx.call.now_ms.saturating_add(key.rotation_period_ms);
+    if key.next_rotation_ms == 0 || rotation_ms < key.next_rotation_ms {
+        key.next_rotation_ms = rotation_ms;
     }
-    .boxed()
+    let is_other = before.is_none_or(|before| before.algorithm != key.algorithm);
+    if is_other {
+        begin(cx, &mut key).await?;
+    }
+    store::put(cx.tx, &name, &key)?;
+    Ok(Response::empty())
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
+pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
     if name == KeyRecord::BUILT_IN {
         return Err(Error::invalid(format!("deletion of key {name:?} not allowed")));
     }
     for (user, kind) in [(User::Role, "roles"), (User::Client, "clients")] {
-        let users = key_users::of(ask.tx, &name, user)?;
+        let users = key_users::of(cx.tx, &name, user)?;
         if !users.is_empty() {
             return Err(Error::invalid(format!(
                 "unable to delete key {name:?} because it is currently referenced by these {kind}: \
@@ -73,58 +68,55 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
             )));
         }
     }
-    if let Some(key) = store::load::<KeyRecord>(ask.tx, &name)? {
-        key.forget(ask.tx)?;
-        store::delete::<KeyRecord>(ask.tx, &name)?;
+    if let Some(key) = store::load::<KeyRecord>(cx.tx, &name)? {
+        key.forget(cx.tx)?;
+        store::delete::<KeyRecord>(cx.tx, &name)?;
     }
     Ok(Response::empty())
 }
 
 /// Rotates a key now. A `verification_ttl` of the request counts for the pair that has signed so far:
 /// 0 takes it, and with it every token that it has signed.
-pub(super) fn rotate<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async {
-        let name = ask.name().to_owned();
-        let Object(RotateBody { verification_ttl }) = ask.request.parse()?;
-        let key = store::load(ask.tx, &name)?;
-        let mut key: KeyRecord =
-            key.ok_or_else(|| Error::invalid(format!("no named key found at {name:?}")))?;
-        let now_ms = ask.call.now_ms;
-        if key.signing.is_none() {
-            begin(ask, &mut key).await?;
-        } else {
-            let fresh = NewPair::make(ask.core, ask.call.computed, key.algorithm(), 0).await?;
-            key.rotate(ask.tx, &fresh, verification_ttl.map(|DurationMs(ms)| ms), now_ms)?;
-        }
-        store::put(ask.tx, &name, &key)?;
-        Ok(Response::empty())
+pub(crate) async fn rotate(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    let Object(RotateBody { verification_ttl }) = cx.request.parse()?;
+    let key = store::load(cx.tx, &name)?;
+    let mut key: KeyRecord =
+        key.ok_or_else(|| Error::invalid(format!("no named key found at {name:?}")))?;
+    let now_ms = cx.call.now_ms;
+    if key.signing.is_none() {
+        begin(cx, &mut key).await?;
+    } else {
+        let fresh = NewPair::make(cx.kernel, cx.call.computed, key.algorithm(), 0).await?;
+        key.rotate(cx.tx, &fresh, verification_ttl.map(|DurationMs(ms)| ms), now_ms)?;
     }
-    .boxed()
+    store::put(cx.tx, &name, &key)?;
+    Ok(Response::empty())
 }
 
 /// The key with this name, ready to sign: the one that is built in gets its pairs with its first user.
-pub(super) async fn ready(ask: &mut Ask<'_>, name: &str) -> Result<Option<KeyRecord>, Error> {
-    let Some(mut key) = store::load::<KeyRecord>(ask.tx, name)? else { return Ok(None) };
+pub(crate) async fn ready(cx: &mut Context<'_>, name: &str) -> Result<Option<KeyRecord>, Error> {
+    let Some(mut key) = store::load::<KeyRecord>(cx.tx, name)? else { return Ok(None) };
     if key.signing.is_none() {
-        key.next_rotation_ms = ask.call.now_ms.saturating_add(key.rotation_period_ms);
-        begin(ask, &mut key).await?;
-        store::put(ask.tx, name, &key)?;
+        key.next_rotation_ms = cx.call.now_ms.saturating_add(key.rotation_period_ms);
+        begin(cx, &mut key).await?;
+        store::put(cx.tx, name, &key)?;
     }
     Ok(Some(key))
 }
 
-async fn begin(ask: &mut Ask<'_>, key: &mut KeyRecord) -> Result<(), Error> {
-    let (core, computed, algorithm) = (ask.core, ask.call.computed, key.algorithm());
+async fn begin(cx: &mut Context<'_>, key: &mut KeyRecord) -> Result<(), Error> {
+    let (kernel, computed, algorithm) = (cx.kernel, cx.call.computed, key.algorithm());
     let pairs = [
-        NewPair::make(core, computed, algorithm, 0).await?,
-        NewPair::make(core, computed, algorithm, 1).await?,
+        NewPair::make(kernel, computed, algorithm, 0).await?,
+        NewPair::make(kernel, computed, algorithm, 1).await?,
     ];
-    config::store_default(core, ask.tx)?;
-    key.begin(ask.tx, &pairs, ask.call.now_ms)
+    config::store_default(kernel, cx.tx)?;
+    key.begin(cx.tx, &pairs, cx.call.now_ms)
 }
 
 /// Whoever signs with the key may give tokens no longer life than it is published for.
-fn check_users(ask: &mut Ask<'_>, name: &str, key: &KeyRecord) -> Result<(), Error> {
+fn check_users(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Result<(), Error> {
     let refuse = |users: &str| {
         Err(Error::invalid(format!(
             "unable to update key {name:?} because it is currently referenced by one or more \
@@ -132,14 +124,14 @@ fn check_users(ask: &mut Ask<'_>, name: &str, key: &KeyRecord) -> Result<(), Err
             key.verification_ttl_ms / 1000
         )))
     };
-    for role in key_users::of(ask.tx, name, User::Role)? {
-        let role: Option<RoleRecord> = store::load(ask.tx, &role)?;
+    for role in key_users::of(cx.tx, name, User::Role)? {
+        let role: Option<RoleRecord> = store::load(cx.tx, &role)?;
         if role.is_some_and(|role| role.ttl_ms > key.verification_ttl_ms) {
             return refuse("roles with a token ttl");
         }
     }
-    for client in key_users::of(ask.tx, name, User::Client)? {
-        let client: Option<ClientRecord> = store::load(ask.tx, &client)?;
+    for client in key_users::of(cx.tx, name, User::Client)? {
+        let client: Option<ClientRecord> = store::load(cx.tx, &client)?;
         if client.is_some_and(|client| client.id_token_ttl_ms > key.verification_ttl_ms) {
             return refuse("clients with an id_token_ttl");
         }
@@ -147,14 +139,14 @@ fn check_users(ask: &mut Ask<'_>, name: &str, key: &KeyRecord) -> Result<(), Err
     Ok(())
 }
 
-pub(super) const KEY: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const KEY: BodyFields = BodyFields::of::<Body>(&[
     word("algorithm", "`RS256`, `RS384`, `RS512`, `ES256`, `ES384`, `ES512` or `EdDSA`."),
     word("rotation_period", "How often the signing key is rotated."),
     word("verification_ttl", "How long a public key stays published after rotation."),
     word("allowed_client_ids", "Client IDs that may use this key; `*` allows all."),
 ]);
 
-pub(super) const ROTATE: BodyFields = BodyFields::of::<RotateBody>(&[word(
+pub(crate) const ROTATE: BodyFields = BodyFields::of::<RotateBody>(&[word(
     "verification_ttl",
     "How long the previous public key stays published. Defaults to the key's setting.",
 )]);

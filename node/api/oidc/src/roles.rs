@@ -1,47 +1,45 @@
-//! `identity/oidc/role`: what tokens of a role say, and who they are for.
+//! `identity/oidc/role`: the claims and audience of identity tokens.
 
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, ids};
 use conclave_mount::fields::{DurationMs, Object};
 use conclave_mount::{BodyFields, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use super::key::DAY_MS;
-use super::key_users::{self, User};
-use super::store::{self, Named};
-use super::{claims, keys};
-use crate::routes::Ask;
-use crate::{Error, Response, token};
+use crate::key_users::{self, User};
+use crate::signing_key::DAY_MS;
+use crate::store::{self, Named};
+use crate::{claims, keys};
 
 /// A role as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct RoleRecord {
+pub(crate) struct RoleRecord {
     /// The name of the key that signs.
     #[prost(string, tag = "1")]
-    pub(super) key: String,
+    pub(crate) key: String,
     /// Who the tokens are for.
     #[prost(string, tag = "2")]
-    pub(super) client_id: String,
-    /// What they say beside; see [`claims`].
+    pub(crate) client_id: String,
+    /// What they say beside; see [`crate::claims`].
     #[prost(string, tag = "3")]
-    pub(super) template: String,
+    pub(crate) template: String,
     /// How long they live.
     #[prost(uint64, tag = "4")]
-    pub(super) ttl_ms: u64,
+    pub(crate) ttl_ms: u64,
 }
 
 impl Named for RoleRecord {
     const DIRECTORY: &'static str = "roles";
 }
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    store::list::<RoleRecord>(ask.tx)
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    store::list::<RoleRecord>(cx.tx)
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    let role: RoleRecord = store::load(ask.tx, &name)?.ok_or_else(Error::not_found)?;
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    let role: RoleRecord = store::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
     Response::json(&RoleView {
         client_id: &role.client_id,
         key: &role.key,
@@ -51,44 +49,41 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// Changes what the body names; makes the role where it is not there yet.
-pub(super) fn write<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async {
-        let name = ask.name().to_owned();
-        store::check_name(&name)?;
-        let Object(body): Object<Body> = ask.request.parse()?;
-        let before: Option<RoleRecord> = store::load(ask.tx, &name)?;
-        let new = || RoleRecord { ttl_ms: DAY_MS, ..RoleRecord::default() };
-        let mut role = before.clone().unwrap_or_else(new);
-        body.apply(&mut role)?;
-        let key = keys::ready(ask, &role.key).await?;
-        let key = key.ok_or_else(|| Error::invalid(format!("cannot find key {:?}", role.key)))?;
-        if role.ttl_ms > key.verification_ttl_ms {
-            return Err(Error::invalid(
-                "a role's token ttl cannot be longer than the verification_ttl of the key it \
-                 references",
-            ));
-        }
-        if role.client_id.is_empty() {
-            role.client_id = token::make_base62(&ask.core.ports).to_string();
-        }
-        let before = before.as_ref().map(|before| before.key.as_str());
-        key_users::note(ask.tx, User::Role, &name, before, Some(&role.key))?;
-        store::put(ask.tx, &name, &role)?;
-        Ok(Response::empty())
+pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    store::check_name(&name)?;
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let before: Option<RoleRecord> = store::load(cx.tx, &name)?;
+    let new = || RoleRecord { ttl_ms: DAY_MS, ..RoleRecord::default() };
+    let mut role = before.clone().unwrap_or_else(new);
+    body.apply(&mut role)?;
+    let key = keys::ready(cx, &role.key).await?;
+    let key = key.ok_or_else(|| Error::invalid(format!("cannot find key {:?}", role.key)))?;
+    if role.ttl_ms > key.verification_ttl_ms {
+        return Err(Error::invalid(
+            "a role's token ttl cannot be longer than the verification_ttl of the key it \
+             references",
+        ));
     }
-    .boxed()
+    if role.client_id.is_empty() {
+        role.client_id = ids::make_base62(&cx.kernel.ports).to_string();
+    }
+    let before = before.as_ref().map(|before| before.key.as_str());
+    key_users::note(cx.tx, User::Role, &name, before, Some(&role.key))?;
+    store::put(cx.tx, &name, &role)?;
+    Ok(Response::empty())
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    if let Some(role) = store::load::<RoleRecord>(ask.tx, &name)? {
-        key_users::note(ask.tx, User::Role, &name, Some(&role.key), None)?;
-        store::delete::<RoleRecord>(ask.tx, &name)?;
+pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    if let Some(role) = store::load::<RoleRecord>(cx.tx, &name)? {
+        key_users::note(cx.tx, User::Role, &name, Some(&role.key), None)?;
+        store::delete::<RoleRecord>(cx.tx, &name)?;
     }
     Ok(Response::empty())
 }
 
-pub(super) const ROLE: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const ROLE: BodyFields = BodyFields::of::<Body>(&[
     word("key", "Name of the signing key. Required on creation."),
     word(
         "template",

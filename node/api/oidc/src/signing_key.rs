@@ -1,52 +1,47 @@
-//! A named key: the pair that signs, the one that will sign next, and those whose tokens still live.
+//! A named key with its current, next and retired key pairs.
 //!
-//! ```text
-//! made ──▶ next ──rotation──▶ signs ──rotation──▶ retired ──its last token has ended──▶ gone
-//!          └──────────────────── published ────────────────────┘
-//! ```
-//!
-//! A pair is published a whole period before it signs, so that whoever keeps a key set for a while
-//! knows it by then. Its private half goes with the rotation that retires it.
+//! A pair is published one rotation period before it signs, so cached key sets have it in time.
+//! Retirement deletes its private key; the public key stays until its last token has expired.
 
 use std::sync::Arc;
 
 use conclave_barrier::Transaction;
+use conclave_kernel::ids::format_uuid;
+use conclave_kernel::{Error, Kernel, errors, rows};
 use conclave_mount::Computed;
 use prost::Message;
 
-use super::algorithm::Algorithm;
-use super::key_pair::{self, KeyPair, PublicKey};
-use super::store::Named;
-use crate::uuid::format_uuid;
-use crate::{Core, Error, errors, rows};
+use crate::algorithm::Algorithm;
+use crate::key_pair::{self, KeyPair, PublicKey};
+use crate::store::Named;
 
 /// Pairs of one key that are published at a time.
 const RETIRED_MAX: usize = 256;
 
-pub(super) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Stands for every client.
-pub(super) const ANY: &str = "*";
+pub(crate) const ANY: &str = "*";
 
 /// A key as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct KeyRecord {
+pub(crate) struct KeyRecord {
     #[prost(enumeration = "Algorithm", tag = "1")]
-    pub(super) algorithm: i32,
+    pub(crate) algorithm: i32,
     #[prost(uint64, tag = "2")]
-    pub(super) rotation_period_ms: u64,
+    pub(crate) rotation_period_ms: u64,
     /// How long a pair is published after it has signed last; no token lives longer.
     #[prost(uint64, tag = "3")]
-    pub(super) verification_ttl_ms: u64,
+    pub(crate) verification_ttl_ms: u64,
     /// Who may have tokens signed with it; `*` for everybody.
     #[prost(string, repeated, tag = "4")]
-    pub(super) allowed_client_ids: Vec<String>,
+    pub(crate) allowed_client_ids: Vec<String>,
     /// In stamped time.
     #[prost(uint64, tag = "5")]
-    pub(super) next_rotation_ms: u64,
+    pub(crate) next_rotation_ms: u64,
     /// Absent, as is `next`, until somebody has a use for the key.
     #[prost(message, optional, tag = "6")]
-    pub(super) signing: Option<PairRecord>,
+    pub(crate) signing: Option<PairRecord>,
     #[prost(message, optional, tag = "7")]
     next: Option<PairRecord>,
     #[prost(message, repeated, tag = "8")]
@@ -55,14 +50,14 @@ pub(super) struct KeyRecord {
 
 /// What is published of a pair. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct PairRecord {
+pub(crate) struct PairRecord {
     /// The `kid`; the private half stands under it.
     #[prost(string, tag = "1")]
-    pub(super) id: String,
+    pub(crate) id: String,
     #[prost(enumeration = "Algorithm", tag = "2")]
-    pub(super) algorithm: i32,
+    pub(crate) algorithm: i32,
     #[prost(message, required, tag = "3")]
-    pub(super) public: PublicKey,
+    pub(crate) public: PublicKey,
     /// Of a retired pair: until when it is published.
     #[prost(uint64, tag = "4")]
     ends_ms: u64,
@@ -72,7 +67,7 @@ pub(super) struct PairRecord {
 }
 
 /// A pair that was just made.
-pub(super) struct NewPair {
+pub(crate) struct NewPair {
     id: String,
     algorithm: Algorithm,
     pair: Arc<KeyPair>,
@@ -89,15 +84,15 @@ impl Named for KeyRecord {
 
 impl NewPair {
     /// Makes one beside the tasks that serve: the `nth` of a request, the same in all its attempts.
-    pub(super) async fn make(
-        core: &Core,
+    pub(crate) async fn make(
+        kernel: &Kernel,
         computed: &Computed,
         algorithm: Algorithm,
         nth: usize,
     ) -> Result<Self, Error> {
         let work = move || KeyPair::make(algorithm).map(Arc::new);
-        let pair = computed.once(&*core.workers, (algorithm, nth), work).await?;
-        Ok(Self { id: format_uuid(&core.ports.random()), algorithm, pair })
+        let pair = computed.once(&*kernel.workers, (algorithm, nth), work).await?;
+        Ok(Self { id: format_uuid(&kernel.ports.random()), algorithm, pair })
     }
 
     /// Puts the private half in its row.
@@ -115,28 +110,28 @@ impl NewPair {
 
 impl KeyRecord {
     /// One that nobody has said anything about.
-    pub(super) fn with_defaults() -> Self {
+    pub(crate) fn with_defaults() -> Self {
         Self { rotation_period_ms: DAY_MS, verification_ttl_ms: DAY_MS, ..Self::default() }
     }
 
     /// Whether this client may have tokens signed with it.
-    pub(super) fn allows(&self, client_id: &str) -> bool {
+    pub(crate) fn allows(&self, client_id: &str) -> bool {
         self.allowed_client_ids.iter().any(|allowed| allowed == ANY || allowed == client_id)
     }
 
     /// The pairs that verify tokens at this time, the one that signs first.
-    pub(super) fn published(&self, now_ms: u64) -> impl Iterator<Item = &PairRecord> {
+    pub(crate) fn published(&self, now_ms: u64) -> impl Iterator<Item = &PairRecord> {
         let retired = self.retired.iter().filter(move |pair| now_ms < pair.ends_ms);
         self.signing.iter().chain(&self.next).chain(retired)
     }
 
     /// Whether another pair is to sign by now.
-    pub(super) fn is_due(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_due(&self, now_ms: u64) -> bool {
         self.signing.is_some() && self.next_rotation_ms <= now_ms
     }
 
     /// Starts over with two new pairs: a key's first, or those of another algorithm.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         tx: &mut Transaction,
         [signing, next]: &[NewPair; 2],
@@ -153,7 +148,7 @@ impl KeyRecord {
 
     /// Lets the next pair sign. The one that did is published for `ttl_ms` from now on, or, where
     /// nobody says, until its last token has ended.
-    pub(super) fn rotate(
+    pub(crate) fn rotate(
         &mut self,
         tx: &mut Transaction,
         fresh: &NewPair,
@@ -168,7 +163,7 @@ impl KeyRecord {
     }
 
     /// Sets how long tokens may live; what was signed before may live as long as it was told.
-    pub(super) fn set_verification_ttl(&mut self, ttl_ms: u64) {
+    pub(crate) fn set_verification_ttl(&mut self, ttl_ms: u64) {
         if let Some(signing) = &mut self.signing {
             signing.token_ttl_ms_max = signing.token_ttl_ms_max.max(self.verification_ttl_ms);
         }
@@ -197,13 +192,13 @@ impl KeyRecord {
     }
 
     /// Takes the private halves with the key.
-    pub(super) fn forget(&self, tx: &mut Transaction) -> Result<(), Error> {
+    pub(crate) fn forget(&self, tx: &mut Transaction) -> Result<(), Error> {
         let mut pairs = self.signing.iter().chain(&self.next);
         pairs.try_for_each(|pair| tx.delete(&private_row(&pair.id))).map_err(errors::from_barrier)
     }
 
     /// The signature of `message` by the pair that signs.
-    pub(super) fn sign(&self, tx: &mut Transaction, message: &[u8]) -> Result<Vec<u8>, Error> {
+    pub(crate) fn sign(&self, tx: &mut Transaction, message: &[u8]) -> Result<Vec<u8>, Error> {
         let missing = || Error::internal("a key has no signing key pair");
         let pair = self.signing.as_ref().ok_or_else(missing)?;
         let row = tx.get(&private_row(&pair.id)).map_err(errors::from_barrier)?;

@@ -1,10 +1,9 @@
 //! Records under names: a directory for each kind.
 
-use conclave_barrier::{Path, Transaction};
+use conclave_barrier::Transaction;
+use conclave_kernel::{Error, Response, errors, rows};
 use prost::Message;
 use serde::Serialize;
-
-use crate::{Error, Response, errors, rows};
 
 /// Names in one answer.
 const NAMES_MAX: usize = 100_000;
@@ -13,7 +12,7 @@ const NAMES_MAX: usize = 100_000;
 const NAME_BYTES_MAX: usize = 256;
 
 /// A kind of record that clients name.
-pub(super) trait Named: Message + Default {
+pub(crate) trait Named: Message + Default {
     /// Where its rows are, below `oidc`.
     const DIRECTORY: &'static str;
     /// The one that is there until somebody writes another of the same name.
@@ -26,30 +25,30 @@ pub(super) trait Named: Message + Default {
 }
 
 /// The record with this name.
-pub(super) fn load<T: Named>(tx: &mut Transaction, name: &str) -> Result<Option<T>, Error> {
-    let record = read(tx, &rows::oidc(&[T::DIRECTORY, name]))?;
+pub(crate) fn load<T: Named>(tx: &mut Transaction, name: &str) -> Result<Option<T>, Error> {
+    let record = rows::read(tx, &rows::oidc(&[T::DIRECTORY, name]))?;
     let built_in = || (!name.is_empty() && name == T::BUILT_IN).then(T::built_in);
     Ok(record.or_else(built_in))
 }
 
 /// Whether there is a record with this name.
-pub(super) fn exists<T: Named>(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
+pub(crate) fn exists<T: Named>(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
     Ok(load::<T>(tx, name)?.is_some())
 }
 
 /// Writes the record with this name.
-pub(super) fn put<T: Named>(tx: &mut Transaction, name: &str, record: &T) -> Result<(), Error> {
+pub(crate) fn put<T: Named>(tx: &mut Transaction, name: &str, record: &T) -> Result<(), Error> {
     check_name(name)?;
-    write(tx, &rows::oidc(&[T::DIRECTORY, name]), record)
+    rows::write(tx, &rows::oidc(&[T::DIRECTORY, name]), record)
 }
 
 /// Removes the record with this name.
-pub(super) fn delete<T: Named>(tx: &mut Transaction, name: &str) -> Result<(), Error> {
+pub(crate) fn delete<T: Named>(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     tx.delete(&rows::oidc(&[T::DIRECTORY, name])).map_err(errors::from_barrier)
 }
 
 /// The names of all records of this kind, sorted.
-pub(super) fn names<T: Named>(tx: &mut Transaction) -> Result<Vec<String>, Error> {
+pub(crate) fn names<T: Named>(tx: &mut Transaction) -> Result<Vec<String>, Error> {
     let mut names = below(tx, &[T::DIRECTORY])?;
     if !T::BUILT_IN.is_empty()
         && let Err(place) = names.binary_search_by(|name| name.as_str().cmp(T::BUILT_IN))
@@ -60,7 +59,7 @@ pub(super) fn names<T: Named>(tx: &mut Transaction) -> Result<Vec<String>, Error
 }
 
 /// The answer to a LIST of this kind.
-pub(super) fn list<T: Named>(tx: &mut Transaction) -> Result<Response, Error> {
+pub(crate) fn list<T: Named>(tx: &mut Transaction) -> Result<Response, Error> {
     #[derive(Serialize)]
     struct ListView {
         keys: Vec<String>,
@@ -70,36 +69,19 @@ pub(super) fn list<T: Named>(tx: &mut Transaction) -> Result<Response, Error> {
 }
 
 /// The names below a directory, sorted.
-pub(super) fn below(tx: &mut Transaction, directory: &[&str]) -> Result<Vec<String>, Error> {
+pub(crate) fn below(tx: &mut Transaction, directory: &[&str]) -> Result<Vec<String>, Error> {
     let page = tx.list(&rows::oidc(directory), None, NAMES_MAX).map_err(errors::from_barrier)?;
     Ok(page.names)
 }
 
 /// Whether there is any name below a directory.
-pub(super) fn has_any(tx: &mut Transaction, directory: &[&str]) -> Result<bool, Error> {
+pub(crate) fn has_any(tx: &mut Transaction, directory: &[&str]) -> Result<bool, Error> {
     let page = tx.list(&rows::oidc(directory), None, 1).map_err(errors::from_barrier)?;
     Ok(!page.names.is_empty())
 }
 
-/// A record at this place.
-pub(super) fn read<T: Message + Default>(
-    tx: &mut Transaction,
-    path: &Path,
-) -> Result<Option<T>, Error> {
-    let Some(row) = tx.get(path).map_err(errors::from_barrier)? else { return Ok(None) };
-    let record = T::decode(row.value).map_err(|error| {
-        Error::internal(format!("a record of the identity tokens cannot be read: {error}"))
-    })?;
-    Ok(Some(record))
-}
-
-/// Writes a record at this place.
-pub(super) fn write(tx: &mut Transaction, path: &Path, record: &impl Message) -> Result<(), Error> {
-    tx.put(path, record.encode_to_vec().into()).map_err(errors::from_barrier)
-}
-
 /// A name becomes part of URLs that others compare byte by byte, so it has one spelling there.
-pub(super) fn check_name(name: &str) -> Result<(), Error> {
+pub(crate) fn check_name(name: &str) -> Result<(), Error> {
     let inside = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     let at_end = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let fits = (1..=NAME_BYTES_MAX).contains(&name.len())

@@ -1,22 +1,22 @@
-//! `identity/oidc/token/:role`: a token that says who the caller is.
+//! `identity/oidc/token/:role`: issues an identity token for the caller.
 
+use conclave_kernel::call::Call;
+use conclave_kernel::namespaces::display_id;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, identity};
 use serde_json::{Map, Value, json};
 
-use super::claims::Template;
-use super::key::KeyRecord;
-use super::roles::RoleRecord;
-use super::{config, jws, store};
-use crate::call::Call;
-use crate::namespaces::shown_id;
-use crate::routes::Ask;
-use crate::{Error, Response, identity};
+use crate::claims::Template;
+use crate::roles::RoleRecord;
+use crate::signing_key::KeyRecord;
+use crate::{config, jws, store};
 
-pub(super) fn generate(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
+pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
     let refuse = |text: String| Error::invalid(text);
-    let role: Option<RoleRecord> = store::load(ask.tx, &name)?;
+    let role: Option<RoleRecord> = store::load(cx.tx, &name)?;
     let role = role.ok_or_else(|| refuse(format!("role {name:?} not found")))?;
-    let key: Option<KeyRecord> = store::load(ask.tx, &role.key)?;
+    let key: Option<KeyRecord> = store::load(cx.tx, &role.key)?;
     let key = key.ok_or_else(|| refuse(format!("key {:?} not found", role.key)))?;
     if !key.allows(&role.client_id) {
         return Err(refuse(format!(
@@ -24,23 +24,23 @@ pub(super) fn generate(ask: &mut Ask<'_>) -> Result<Response, Error> {
             role.key
         )));
     }
-    let holder = identity::holder(ask.tx, &ask.caller.record.entity_id)?;
-    let holder = holder.ok_or_else(|| {
+    let identity = identity::resolve(cx.tx, &cx.caller()?.record.entity_id)?;
+    let identity = identity.ok_or_else(|| {
         refuse("no entity associated with the request's token; log in with an auth method".into())
     })?;
     // The key may have been told a shorter time since.
     let ttl_ms = role.ttl_ms.min(key.verification_ttl_ms);
-    let issuer = config::issuer(ask.call, ask.core, ask.tx)?;
-    let wall_ms = ask.core.wall_ms();
-    let mut claims = Template::new(&role.template)?.fill(&holder.view, wall_ms);
-    claims.extend(standard(ask.call, &issuer, holder.id(), &role.client_id, wall_ms, ttl_ms));
-    let token = jws::sign(ask.tx, &key, &claims)?;
+    let issuer = config::issuer(cx.call, cx.kernel, cx.tx)?;
+    let wall_ms = cx.kernel.wall_ms();
+    let mut claims = Template::new(&role.template)?.fill(&identity.view, wall_ms);
+    claims.extend(standard(cx.call, &issuer, identity.id(), &role.client_id, wall_ms, ttl_ms));
+    let token = jws::sign(cx.tx, &key, &claims)?;
     let ttl = ttl_ms / 1000;
     Response::json(&json!({"client_id": role.client_id, "token": token, "ttl": ttl}))
 }
 
 /// What every token says. It comes last, so that no template can say otherwise.
-pub(super) fn standard(
+pub(crate) fn standard(
     call: &Call<'_>,
     issuer: &str,
     subject: &str,
@@ -50,7 +50,7 @@ pub(super) fn standard(
 ) -> Map<String, Value> {
     let claims: [(&str, Value); 6] = [
         ("iss", issuer.into()),
-        ("namespace", shown_id(&call.place.namespace.id).into()),
+        ("namespace", display_id(&call.location.namespace.id).into()),
         ("sub", subject.into()),
         ("aud", audience.into()),
         ("iat", (wall_ms / 1000).into()),

@@ -1,25 +1,24 @@
-//! `identity/oidc/.well-known/…`: what a verifier needs to know, told without a token (OpenID Connect
-//! Discovery §4, RFC 7517 §5).
+//! The discovery document and key set (OpenID Connect Discovery §4, RFC 7517 §5).
 
 use conclave_barrier::Transaction;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use serde::Serialize;
 use serde_json::json;
 
-use super::algorithm::Algorithm;
-use super::key::KeyRecord;
-use super::key_pair::Jwk;
-use super::key_users::{self, User};
-use super::{config, store};
-use crate::routes::Anybody;
-use crate::{Error, Response};
+use crate::algorithm::Algorithm;
+use crate::key_pair::Jwk;
+use crate::key_users::{self, User};
+use crate::signing_key::KeyRecord;
+use crate::{config, store};
 
 /// Where the tokens are from and where their keys are.
-pub(super) fn discovery(ask: Anybody<'_>) -> Result<Response, Error> {
-    document(&config::issuer(ask.call, ask.core, ask.tx)?)
+pub(crate) fn discovery(cx: &mut Context<'_>) -> Result<Response, Error> {
+    document(&config::issuer(cx.call, cx.kernel, cx.tx)?)
 }
 
 /// The discovery document of an issuer.
-pub(super) fn document(issuer: &str) -> Result<Response, Error> {
+pub(crate) fn document(issuer: &str) -> Result<Response, Error> {
     Response::json(&json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/.well-known/keys"),
@@ -30,12 +29,12 @@ pub(super) fn document(issuer: &str) -> Result<Response, Error> {
 }
 
 /// The public keys that verify identity tokens.
-pub(super) fn keys(ask: Anybody<'_>) -> Result<Response, Error> {
-    key_set(&of_roles(ask.tx)?, ask.call.now_ms)
+pub(crate) fn keys(cx: &mut Context<'_>) -> Result<Response, Error> {
+    key_set(&of_roles(cx.tx)?, cx.call.now_ms)
 }
 
 /// The keys that sign for a role: those of providers have key sets of their own.
-pub(super) fn of_roles(tx: &mut Transaction) -> Result<Vec<KeyRecord>, Error> {
+pub(crate) fn of_roles(tx: &mut Transaction) -> Result<Vec<KeyRecord>, Error> {
     let mut keys = Vec::new();
     for name in store::names::<KeyRecord>(tx)? {
         if key_users::are_there(tx, &name, User::Role)? {
@@ -46,7 +45,7 @@ pub(super) fn of_roles(tx: &mut Transaction) -> Result<Vec<KeyRecord>, Error> {
 }
 
 /// The set of all pairs of these keys that verify tokens at this time.
-pub(super) fn key_set(keys: &[KeyRecord], now_ms: u64) -> Result<Response, Error> {
+pub(crate) fn key_set(keys: &[KeyRecord], now_ms: u64) -> Result<Response, Error> {
     #[derive(Serialize)]
     struct KeySet<'a> {
         keys: Vec<Jwk<'a>>,

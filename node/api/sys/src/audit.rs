@@ -2,81 +2,76 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::audit_devices::{
+    DeviceAnchors, DeviceRecord, WantedDevice, read_anchors, read_table, write_table,
+};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Flag, Object};
-use conclave_mount::format_time;
-use conclave_mount::{BodyFields, word};
-use futures::future::BoxFuture;
+use conclave_mount::{BodyFields, format_time, word};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::audited::{
-    DeviceAnchors, DeviceRecord, WantedDevice, read_anchors, read_table, write_table,
-};
-use crate::routes::Ask;
-use crate::{Error, Response};
-
 /// The devices of the node that is asked: its own configuration's and the cluster's.
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let devices = devices(ask)?;
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let devices = devices(cx)?;
     let devices = devices.iter().map(|device| (device.path.as_str(), View::of(device)));
     Response::json(&devices.collect::<BTreeMap<_, _>>())
 }
 
 /// Those of this node's configuration, and those of the cluster.
-fn devices(ask: &mut Ask<'_>) -> Result<Vec<WantedDevice>, Error> {
-    let mut devices = ask.core.audits.places.configured();
-    for record in &read_table(ask.tx)?.devices {
+fn devices(cx: &mut Context<'_>) -> Result<Vec<WantedDevice>, Error> {
+    let mut devices = cx.kernel.audit_devices.places.configured();
+    for record in &read_table(cx.tx)?.devices {
         devices.push(record.wanted()?);
     }
     Ok(devices)
 }
 
-pub(super) fn enable<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    Box::pin(async move {
-        let record = new_device(ask)?;
-        record.check_sizes()?;
-        let mut table = read_table(ask.tx)?;
-        let others = devices(ask)?;
-        if others.iter().any(|device| device.path == record.path) {
-            return Err(Error::invalid("path already in use; disable the existing device first"));
-        }
-        ask.core.audits.places.probe(&record.wanted()?, &others).await?;
-        table.devices.push(record);
-        write_table(ask.tx, &table)?;
-        Ok(Response::empty())
-    })
+pub(crate) async fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let record = new_device(cx)?;
+    record.check_sizes()?;
+    let mut table = read_table(cx.tx)?;
+    let others = devices(cx)?;
+    if others.iter().any(|device| device.path == record.path) {
+        return Err(Error::invalid("path already in use; disable the existing device first"));
+    }
+    cx.kernel.audit_devices.places.probe(&record.wanted()?, &others).await?;
+    table.devices.push(record);
+    write_table(cx.tx, &table)?;
+    Ok(Response::empty())
 }
 
 /// No error where there is none.
-pub(super) fn disable(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let path = path(ask);
-    let configured = ask.core.audits.places.configured();
+pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let path = path(cx);
+    let configured = cx.kernel.audit_devices.places.configured();
     if configured.iter().any(|device| device.path == path) {
         return Err(Error::invalid(
             "the node's configuration enables this device; remove it there and restart the node",
         ));
     }
-    let mut table = read_table(ask.tx)?;
+    let mut table = read_table(cx.tx)?;
     let before = table.devices.len();
     table.devices.retain(|device| device.path != path);
     if table.devices.len() < before {
-        write_table(ask.tx, &table)?;
+        write_table(cx.tx, &table)?;
     }
     Ok(Response::empty())
 }
 
-pub(super) fn hash(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Input { input }) = ask.request.parse()?;
+pub(crate) fn hash(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Input { input }) = cx.request.parse()?;
     let input = input.ok_or_else(|| Error::invalid("missing 'input'"))?;
-    let enabled = ask.core.audits.at(ask.tx)?;
-    let hash = enabled.audit.hash(&path(ask), input.as_bytes());
+    let enabled = cx.kernel.audit_devices.at(cx.tx)?;
+    let hash = enabled.audit.hash(&path(cx), input.as_bytes());
     let hash = hash.map_err(|error| Error::invalid(error.to_string()))?;
     Response::json(&json!({"hash": hash}))
 }
 
 /// Of every device of every node, those that are no more among them.
-pub(super) fn anchors(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let nodes = read_anchors(ask.tx)?;
+pub(crate) fn anchors(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let nodes = read_anchors(cx.tx)?;
     let mut anchors = Vec::new();
     for (node, device) in nodes.iter().flat_map(|n| n.devices.iter().map(move |d| (&n.node, d))) {
         anchors.push(AnchorsView::of(node, device)?);
@@ -84,22 +79,22 @@ pub(super) fn anchors(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Response::json(&json!({"anchors": anchors}))
 }
 
-fn new_device(ask: &Ask<'_>) -> Result<DeviceRecord, Error> {
-    let Object(Body { kind, description, options, local }) = ask.request.parse()?;
+fn new_device(cx: &Context<'_>) -> Result<DeviceRecord, Error> {
+    let Object(Body { kind, description, options, local }) = cx.request.parse()?;
     Ok(DeviceRecord {
-        path: path(ask),
+        path: path(cx),
         kind: kind.unwrap_or_default(),
         description: description.unwrap_or_default(),
         options: texts(options.unwrap_or_default())?,
-        id: ask.call.unique.to_vec(),
-        salt: ask.core.ports.random::<32>().to_vec(),
+        id: cx.call.unique.to_vec(),
+        salt: cx.kernel.ports.random::<32>().to_vec(),
         local: matches!(local, Some(Flag(true))),
     })
 }
 
 /// With a slash at its end.
-fn path(ask: &Ask<'_>) -> String {
-    [ask.name(), "/"].concat()
+fn path(cx: &Context<'_>) -> String {
+    [cx.name(), "/"].concat()
 }
 
 fn texts(options: BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, Error> {
@@ -119,7 +114,7 @@ fn texts(options: BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, E
     Ok(texts)
 }
 
-pub(super) const DEVICE: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const DEVICE: BodyFields = BodyFields::of::<Body>(&[
     word("type", "`file`, `syslog` or `socket`.").required(),
     word("description", "A description."),
     word("options", "Device options, as strings by name."),
@@ -135,7 +130,7 @@ struct Body {
     local: Option<Flag>,
 }
 
-pub(super) const INPUT: BodyFields =
+pub(crate) const INPUT: BodyFields =
     BodyFields::of::<Input>(&[word("input", "The string to hash.").required()]);
 
 #[derive(Deserialize)]

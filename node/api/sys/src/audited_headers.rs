@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::audit_devices::{HeaderRecord, read_table, write_table};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Flag, Object};
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::{Value, json};
-
-use crate::audited::{HeaderRecord, read_table, write_table};
-use crate::routes::Ask;
-use crate::{Error, Response};
 
 /// The longest name.
 const NAME_BYTES_MAX: usize = 256;
@@ -18,41 +17,41 @@ const NAME_BYTES_MAX: usize = 256;
 /// field of its own.
 const NEVER: [&str; 3] = ["x-vault-token", "authorization", "x-vault-mfa"];
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let table = read_table(ask.tx)?;
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let table = read_table(cx.tx)?;
     let headers = table.headers.iter().map(|header| (header.name.as_str(), view(header)));
     Response::json(&json!({"headers": headers.collect::<BTreeMap<_, _>>()}))
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (table, name) = (read_table(ask.tx)?, ask.name().to_owned());
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (table, name) = (read_table(cx.tx)?, cx.name().to_owned());
     let found = table.headers.iter().find(|header| header.name == name);
     let found = found.ok_or_else(|| {
         Error::invalid("could not find header in config; `request-headers` lists them")
     })?;
-    Response::json(&BTreeMap::from([(ask.name_as_sent(), view(found))]))
+    Response::json(&BTreeMap::from([(cx.name_as_sent(), view(found))]))
 }
 
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Body { hmac }) = ask.request.parse()?;
-    let name = ask.name().to_owned();
-    if name.len() > NAME_BYTES_MAX || !super::is_header_name(&name) {
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Body { hmac }) = cx.request.parse()?;
+    let name = cx.name().to_owned();
+    if name.len() > NAME_BYTES_MAX || !crate::is_header_name(&name) {
         return Err(Error::invalid("invalid header name; use letters, digits and hyphens"));
     }
     if NEVER.contains(&name.as_str()) {
         return Err(Error::invalid("headers that carry a token or an MFA code cannot be audited"));
     }
-    let mut table = read_table(ask.tx)?;
+    let mut table = read_table(cx.tx)?;
     table.headers.retain(|header| header.name != name);
     table.headers.push(HeaderRecord { name, hmac: matches!(hmac, Some(Flag(true))) });
-    write_table(ask.tx, &table)?;
+    write_table(cx.tx, &table)?;
     Ok(Response::empty())
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (mut table, name) = (read_table(ask.tx)?, ask.name().to_owned());
+pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (mut table, name) = (read_table(cx.tx)?, cx.name().to_owned());
     table.headers.retain(|header| header.name != name);
-    write_table(ask.tx, &table)?;
+    write_table(cx.tx, &table)?;
     Ok(Response::empty())
 }
 
@@ -60,7 +59,7 @@ fn view(header: &HeaderRecord) -> Value {
     json!({"hmac": header.hmac})
 }
 
-pub(super) const HEADER: BodyFields =
+pub(crate) const HEADER: BodyFields =
     BodyFields::of::<Body>(&[word("hmac", "Whether the header's values are hashed.")]);
 
 #[derive(Deserialize)]

@@ -1,46 +1,27 @@
 //! The routes of autopilot and of scheduled backups. The node runtime does the work of both.
 
 use conclave_barrier::Transaction;
-use conclave_mount::Operation::{List, Read, Write};
+use conclave_kernel::router::{Context, Endpoint, get, list, post};
+use conclave_kernel::{Error, Response, rows};
 use conclave_mount::fields::{DurationMs, Flag, Object, Whole};
 use conclave_mount::{BodyFields, format_duration, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use prost::Message;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::route;
-use crate::routes::Handler::{Now, Waits};
-use crate::routes::Kind::{Reads, WritesRows};
-use crate::routes::{Ask, CoreRoute};
-use crate::{Core, Error, Response, errors, rows};
-
-pub(crate) const AUTOPILOT_ROUTES: &[CoreRoute] = &[
-    route(
-        "sys/storage/raft/autopilot/state",
-        Read,
-        Reads,
-        Waits(state),
-        "Read member health and failure tolerance.",
-    ),
-    route(CONFIGURATION, Read, Reads, Now(read), "Read the autopilot configuration."),
-    route(CONFIGURATION, Write, WritesRows, Now(write), "Configure autopilot.").takes(&[FIELDS]),
-    route(
-        "sys/storage/raft/snapshot-auto/config",
-        List,
-        Reads,
-        Now(list_backups),
-        "List the backup schedules.",
-    ),
-    route(
-        "sys/storage/raft/snapshot-auto/status/:name",
-        Read,
-        Reads,
-        Now(backup_status),
-        "Read the status of a backup schedule.",
-    ),
-];
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        get("sys/storage/raft/autopilot/state", "Read member health and failure tolerance.", state),
+        get(CONFIGURATION, "Read the autopilot configuration.", read),
+        post(CONFIGURATION, "Configure autopilot.", write).takes(&[FIELDS]),
+        list("sys/storage/raft/snapshot-auto/config", "List the backup schedules.", list_backups),
+        get(
+            "sys/storage/raft/snapshot-auto/status/:name",
+            "Read the status of a backup schedule.",
+            backup_status,
+        ),
+    ]
+}
 
 /// The autopilot configuration, as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -66,22 +47,12 @@ pub struct AutopilotConfig {
     pub stabilization_ms: u64,
 }
 
-impl Core {
-    /// The autopilot configuration in this node's latest state.
-    ///
-    /// # Errors
-    /// `Internal` if the record is corrupt.
-    pub fn autopilot_config(&self) -> Result<AutopilotConfig, Error> {
-        load(&mut self.barrier.transaction(self.barrier.ledger().view()))
-    }
+async fn state(cx: &mut Context<'_>) -> Result<Response, Error> {
+    Response::json(&cx.kernel.operator.autopilot_state().await?)
 }
 
-fn state<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async { Response::json(&ask.core.operator.autopilot_state().await?) }.boxed()
-}
-
-fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let config = load(ask.tx)?;
+fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let config = autopilot_config(cx.tx)?;
     Response::json(&json!({
         "cleanup_dead_servers": config.cleanup_dead_servers,
         "last_contact_threshold": format_duration(config.last_contact_threshold_ms),
@@ -93,11 +64,11 @@ fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
     }))
 }
 
-fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body) = ask.request.parse::<Object<Body>>()?;
-    let config = body.apply_to(&load(ask.tx)?);
+fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body) = cx.request.parse::<Object<Body>>()?;
+    let config = body.apply_to(&autopilot_config(cx.tx)?);
     validate(&config)?;
-    ask.tx.put(&rows::autopilot(), config.encode_to_vec().into()).map_err(errors::from_barrier)?;
+    rows::write(cx.tx, &rows::autopilot(), &config)?;
     let warning = (body.disable_upgrade_migration == Some(Flag(true)))
         .then(|| "disable_upgrade_migration has no effect: there is no upgrade migration".into());
     Ok(Response { warnings: Vec::from_iter(warning), ..Response::empty() })
@@ -117,23 +88,22 @@ fn validate(config: &AutopilotConfig) -> Result<(), Error> {
     Ok(())
 }
 
-fn load(tx: &mut Transaction) -> Result<AutopilotConfig, Error> {
-    let row = tx.get(&rows::autopilot()).map_err(errors::from_barrier)?;
-    AutopilotConfig::decode(row.map(|row| row.value).unwrap_or_default())
-        .map_err(|error| Error::internal(format!("corrupt autopilot configuration: {error}")))
+/// Reads the stored configuration, or the default.
+pub fn autopilot_config(tx: &mut Transaction) -> Result<AutopilotConfig, Error> {
+    Ok(rows::read(tx, &rows::autopilot())?.unwrap_or_default())
 }
 
-fn list_backups(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let schedules = ask.core.operator.backup_statuses()?;
+fn list_backups(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let schedules = cx.kernel.operator.backup_statuses()?;
     if schedules.is_empty() {
         return Err(Error::not_found());
     }
     Response::json(&json!({"keys": Vec::from_iter(schedules.keys()), "key_info": schedules}))
 }
 
-fn backup_status(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let schedules = ask.core.operator.backup_statuses()?;
-    Response::json(schedules.get(ask.name()).ok_or_else(Error::not_found)?)
+fn backup_status(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let schedules = cx.kernel.operator.backup_statuses()?;
+    Response::json(schedules.get(cx.name()).ok_or_else(Error::not_found)?)
 }
 
 #[derive(Deserialize)]

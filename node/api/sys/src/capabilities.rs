@@ -2,46 +2,47 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_kernel::authorization::{self, letter_case};
+use conclave_kernel::canonical::CanonicalPath;
+use conclave_kernel::router::Context;
+use conclave_kernel::routing::Target;
+use conclave_kernel::tokens::TokenRecord;
+use conclave_kernel::{Error, Operation, Response};
 use conclave_mount::fields::{Object, TextList};
 use conclave_mount::{BodyFields, word};
+use conclave_policy::Capability;
+use conclave_policy::fold::fold_path;
+use conclave_token_api::find_accessor;
 use serde::{Deserialize, Serialize};
 
-use crate::auth_token::{self, find_accessor};
-use crate::canonical::{CanonicalPath, fold_path};
-use crate::mounts::Target;
-use crate::policy::Capability;
-use crate::routes::Ask;
-use crate::token::TokenRecord;
-use crate::{Error, Operation, Response, letter_case};
-
 /// Of the token in the body.
-pub(super) fn of_token(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Body { token, .. }) = ask.request.parse()?;
+pub(crate) fn of_token(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Body { token, .. }) = cx.request.parse()?;
     let token = token.filter(|token| !token.is_empty());
     let token = token.ok_or_else(|| Error::invalid("missing token"))?;
-    let found = auth_token::find(ask, &token)?;
+    let found = conclave_token_api::find(cx, &token)?;
     let (_, record) = found.ok_or_else(|| Error::invalid("invalid token"))?;
-    of_record(ask, &record)
+    of_record(cx, &record)
 }
 
 /// Of the token of the accessor in the body.
-pub(super) fn of_accessor(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Body { accessor, .. }) = ask.request.parse()?;
+pub(crate) fn of_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Body { accessor, .. }) = cx.request.parse()?;
     let accessor = accessor.filter(|accessor| !accessor.is_empty());
     let accessor = accessor.ok_or_else(|| Error::invalid("missing accessor"))?;
-    let (_, record) = find_accessor(ask, &accessor)?;
-    of_record(ask, &record)
+    let (_, record) = find_accessor(cx, &accessor)?;
+    of_record(cx, &record)
 }
 
 /// Of the caller's token.
-pub(super) fn own(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let caller = ask.caller;
-    of_record(ask, &caller.record)
+pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let caller = cx.caller()?;
+    of_record(cx, &caller.record)
 }
 
 /// One key a path; a single path's are at the top as well, where old clients look.
-fn of_record(ask: &mut Ask<'_>, record: &TokenRecord) -> Result<Response, Error> {
-    let Object(Body { paths, path, .. }) = ask.request.parse()?;
+fn of_record(cx: &mut Context<'_>, record: &TokenRecord) -> Result<Response, Error> {
+    let Object(Body { paths, path, .. }) = cx.request.parse()?;
     let paths = paths.or(path).map(|TextList(paths)| paths).unwrap_or_default();
     if paths.is_empty() {
         return Err(Error::invalid("paths must be supplied"));
@@ -49,21 +50,21 @@ fn of_record(ask: &mut Ask<'_>, record: &TokenRecord) -> Result<Response, Error>
     if paths.len() > PATHS_MAX {
         return Err(Error::invalid(format!("at most {PATHS_MAX} paths are allowed per request")));
     }
-    let table = ask.core.namespaces.at(ask.tx)?;
+    let table = cx.kernel.namespaces.at(cx.tx)?;
     let (mut by_path, mut reached) = (BTreeMap::new(), BTreeSet::new());
     for path in &paths {
-        let (namespace, own) = ask.call.place.follow(&table, path.trim_start_matches('/'));
+        let (namespace, own) = cx.call.location.follow(&table, path.trim_start_matches('/'));
         reached.insert(namespace.id()?);
         if reached.len() > NAMESPACES_MAX {
             return Err(Error::invalid(format!(
                 "paths in at most {NAMESPACES_MAX} namespaces are allowed per request"
             )));
         }
-        let acl = ask.core.acl_in(record, &namespace, ask.call.now_ms, ask.tx)?;
-        let is_here = namespace.id == ask.call.place.namespace.id;
-        let target = if is_here { target_of(ask, own)? } else { None };
+        let acl = authorization::token_acl(cx.kernel, record, &namespace, cx.call.now_ms, cx.tx)?;
+        let is_here = namespace.id == cx.call.location.namespace.id;
+        let target = if is_here { target_of(cx, own)? } else { None };
         let own = fold_path(own);
-        let own = letter_case::for_policy(&acl, &own, target.as_ref(), Capability::Read, ask.tx)?;
+        let own = letter_case::for_policy(&acl, &own, target.as_ref(), Capability::Read, cx.tx)?;
         by_path.insert(path.clone(), acl.capabilities(&own));
     }
     let capabilities = match paths.as_slice() {
@@ -74,9 +75,10 @@ fn of_record(ask: &mut Ask<'_>, record: &TokenRecord) -> Result<Response, Error>
 }
 
 /// Where a path of the request's namespace leads, if anywhere.
-fn target_of(ask: &mut Ask<'_>, path: &str) -> Result<Option<Target>, Error> {
+fn target_of(cx: &mut Context<'_>, path: &str) -> Result<Option<Target>, Error> {
     let Ok(path) = CanonicalPath::new(path, Operation::Read) else { return Ok(None) };
-    Ok(ask.core.mounts.at(ask.tx)?.route(&path, Operation::Read, &ask.core.engines).ok())
+    let mounts = cx.kernel.mounts.at(cx.tx)?;
+    Ok(Target::find(cx.kernel, &mounts, &path, Operation::Read).ok())
 }
 
 /// Paths in one request.
@@ -85,7 +87,7 @@ const PATHS_MAX: usize = 1024;
 /// Namespaces that they lead into: policies are compiled for each.
 const NAMESPACES_MAX: usize = 32;
 
-pub(super) const CAPABILITIES: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const CAPABILITIES: BodyFields = BodyFields::of::<Body>(&[
     word("token", "The token whose capabilities are returned."),
     word("accessor", "Accessor of the token whose capabilities are returned."),
     word("paths", "Where."),

@@ -1,50 +1,33 @@
 //! `sys/control-group/`: listing, inspecting and approving held requests.
 
+use conclave_kernel::control_group::{self, HeldRequest, denied};
+use conclave_kernel::router::{Context, Endpoint, list, post};
+use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
+use conclave_policy::IdentityView;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::denied;
-use super::record::{self, HeldRequest};
-use crate::Operation::{List, Write};
-use crate::policy::IdentityView;
-use crate::routes::Handler::Now;
-use crate::routes::Kind::{Reads, WritesRows};
-use crate::routes::{Ask, CoreRoute};
-use crate::{Error, Response};
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        list(
+            "sys/control-group/pending",
+            "List the requests that you made or may approve.",
+            pending,
+        ),
+        post("sys/control-group/request", "Read a held request and its approvals.", request)
+            .read_only()
+            .takes(&[BODY]),
+        post("sys/control-group/authorize", "Approve a held request.", authorize).takes(&[BODY]),
+    ]
+}
 
-pub(crate) const ROUTES: &[CoreRoute] = &[
-    CoreRoute::new(
-        "sys/control-group/pending",
-        List,
-        Reads,
-        Now(pending),
-        "List the requests that you made or may approve.",
-    ),
-    CoreRoute::new(
-        "sys/control-group/request",
-        Write,
-        Reads,
-        Now(request),
-        "Read a held request and its approvals.",
-    )
-    .takes(&[BODY]),
-    CoreRoute::new(
-        "sys/control-group/authorize",
-        Write,
-        WritesRows,
-        Now(authorize),
-        "Approve a held request.",
-    )
-    .takes(&[BODY]),
-];
-
-fn pending(ask: &mut Ask<'_>) -> Result<Response, Error> {
+fn pending(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut key_info = Map::new();
-    for accessor in record::accessors(ask.tx)? {
-        if let Some(held) = HeldRequest::load(ask.core, ask.tx, &accessor, ask.call.now_ms)?
-            && let Some(status) = status(ask, &held)?
+    for accessor in control_group::accessors(cx.tx)? {
+        if let Some(held) = HeldRequest::load(cx.kernel, cx.tx, &accessor, cx.call.now_ms)?
+            && let Some(status) = status(cx, &held)?
         {
             key_info.insert(accessor, status);
         }
@@ -55,35 +38,34 @@ fn pending(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Response::json(&json!({"keys": Vec::from_iter(key_info.keys()), "key_info": key_info}))
 }
 
-fn request(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (_, held) = find(ask)?;
-    let mut status = status(ask, &held)?.ok_or_else(not_an_approver)?;
+fn request(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (_, held) = find(cx)?;
+    let mut status = status(cx, &held)?.ok_or_else(not_an_approver)?;
     status["request_data"] =
         serde_json::from_slice(&held.body).unwrap_or_else(|_| json!(held.query));
     Response::json(&status)
 }
 
-fn authorize(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (accessor, mut held) = find(ask)?;
-    let approver =
-        caller(ask, &held).filter(|one| held.accepts(one)).ok_or_else(not_an_approver)?;
-    if approver.id == held.review(ask.core, ask.tx)?.requester.id {
+fn authorize(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (accessor, mut held) = find(cx)?;
+    let approver = caller(cx, &held).filter(|one| held.accepts(one)).ok_or_else(not_an_approver)?;
+    if approver.id == held.review(cx.kernel, cx.tx)?.requester.id {
         return Err(denied("you cannot approve your own request"));
     }
     if !held.approver_ids.contains(&approver.id) {
         held.approver_ids.push(approver.id.clone());
-        held.store(ask.tx, &accessor)?;
+        held.store(cx.tx, &accessor)?;
     }
-    Response::json(&json!({"approved": held.review(ask.core, ask.tx)?.approved}))
+    Response::json(&json!({"approved": held.review(cx.kernel, cx.tx)?.approved}))
 }
 
 /// Returns `None` unless the caller is the requester, a possible approver or root.
-fn status(ask: &mut Ask<'_>, held: &HeldRequest) -> Result<Option<Value>, Error> {
+fn status(cx: &mut Context<'_>, held: &HeldRequest) -> Result<Option<Value>, Error> {
     let is_party = |one: &IdentityView| one.id == held.entity_id || held.accepts(one);
-    if !ask.acl.is_root() && !caller(ask, held).is_some_and(is_party) {
+    if !cx.acl().is_root() && !caller(cx, held).is_some_and(is_party) {
         return Ok(None);
     }
-    let review = held.review(ask.core, ask.tx)?;
+    let review = held.review(cx.kernel, cx.tx)?;
     // An entity's name is often generated, and tells an approver nothing.
     let aliases = |one: &IdentityView| Value::from_iter(one.aliases.values().map(|it| &*it.name));
     let approver = |one: &IdentityView| {
@@ -104,14 +86,14 @@ fn status(ask: &mut Ask<'_>, held: &HeldRequest) -> Result<Option<Value>, Error>
 }
 
 /// The caller's entity. A group of the same name in another namespace is another group.
-fn caller<'a>(ask: &Ask<'a>, held: &HeldRequest) -> Option<&'a IdentityView> {
-    let entity = ask.call.permit.holder()?;
-    (ask.caller.record.namespace == held.home).then_some(&entity.view)
+fn caller<'a>(cx: &Context<'a>, held: &HeldRequest) -> Option<&'a IdentityView> {
+    let entity = cx.call.permit.identity()?;
+    (cx.caller().ok()?.record.namespace == held.home).then_some(&entity.view)
 }
 
-fn find(ask: &mut Ask<'_>) -> Result<(String, HeldRequest), Error> {
-    let Object(Body { accessor }) = ask.request.parse()?;
-    let held = HeldRequest::load(ask.core, ask.tx, &accessor, ask.call.now_ms)?;
+fn find(cx: &mut Context<'_>) -> Result<(String, HeldRequest), Error> {
+    let Object(Body { accessor }) = cx.request.parse()?;
+    let held = HeldRequest::load(cx.kernel, cx.tx, &accessor, cx.call.now_ms)?;
     Ok((accessor, held.ok_or_else(|| Error::invalid("no pending request has this 'accessor'"))?))
 }
 
@@ -128,4 +110,16 @@ const BODY: BodyFields =
 struct Body {
     #[serde(default)]
     accessor: String,
+}
+
+/// If this wrapping token belongs to a held request, removes the request for the pipeline to run.
+pub(crate) fn release(cx: &mut Context<'_>, accessor: &str) -> Result<(), Error> {
+    let Some(held) = HeldRequest::load(cx.kernel, cx.tx, accessor, cx.call.now_ms)? else {
+        return Ok(());
+    };
+    if !held.review(cx.kernel, cx.tx)?.approved {
+        return Err(Error::invalid("request needs further authorization"));
+    }
+    *cx.released = Some(Box::new(held));
+    cx.tx.delete(&rows::held_request(accessor)).map_err(errors::from_barrier)
 }

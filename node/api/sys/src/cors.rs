@@ -1,22 +1,19 @@
-//! `sys/config/cors`: which web pages of other origins may call this API from a browser.
-//!
-//! The rules stand in one row. The door asks [`Core::cors`] for them before it looks at a token,
-//! because a browser sends none with its question.
+//! `sys/config/cors`: the CORS rules. The gateway reads them before authentication, because a
+//! preflight request has no token.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
 use conclave_barrier::Transaction;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Kernel, Response, errors, rows};
 use conclave_mount::fields::{Flag, Object, TextList, present};
 use conclave_mount::{BodyFields, word};
 use prost::Message;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::routes::Ask;
-use crate::{Core, Error, Response, errors, rows};
-
 /// Origins that can be named.
-const ORIGINS_MAX: usize = 256;
+pub const ORIGINS_MAX: usize = 256;
 
 /// The longest origin.
 const ORIGIN_BYTES_MAX: usize = 512;
@@ -31,7 +28,7 @@ const HEADER_BYTES_MAX: usize = 256;
 const ANY: &str = "*";
 
 /// What clients of this API send, so that nobody has to name it.
-const STANDARD_HEADERS: [&str; 12] = [
+pub const STANDARD_HEADERS: [&str; 12] = [
     "Content-Type",
     "X-Requested-With",
     "X-Vault-AWS-IAM-Server-ID",
@@ -91,9 +88,9 @@ impl CorsRules {
     }
 }
 
-/// The rules as this node saw them last.
+/// The rules that this node read last.
 #[derive(Default)]
-pub(crate) struct CorsCache {
+pub struct CorsCache {
     newest: RwLock<Seen>,
 }
 
@@ -104,18 +101,17 @@ struct Seen {
     rules: Arc<CorsRules>,
 }
 
-impl Core {
-    /// The rules in the newest view of this node. Never waits, for nothing but memory; rules that
-    /// cannot be read allow nothing.
-    pub fn cors(&self) -> Arc<CorsRules> {
-        let view = self.barrier.ledger().view();
+impl CorsCache {
+    /// The rules in this node's newest state. Unreadable rules allow nothing.
+    pub fn rules(&self, kernel: &Kernel) -> Arc<CorsRules> {
+        let view = kernel.barrier.ledger().view();
         let at = Some((view.epoch(), view.revision()));
-        let cache = &self.cors.newest;
+        let cache = &self.newest;
         let seen = cache.read().unwrap_or_else(PoisonError::into_inner).clone();
         if seen.at == at {
             return seen.rules;
         }
-        let rules = match load(&mut self.barrier.transaction(view)) {
+        let rules = match load(&mut kernel.barrier.transaction(view)) {
             Ok(record) => Arc::new(record.map(CorsRules::new).unwrap_or_default()),
             Err(error) => {
                 tracing::error!(%error, "cannot read the CORS configuration");
@@ -127,8 +123,8 @@ impl Core {
     }
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Some(record) = load(ask.tx)? else { return Response::json(&json!({"enabled": false})) };
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Some(record) = load(cx.tx)? else { return Response::json(&json!({"enabled": false})) };
     let rules = CorsRules::new(record);
     Response::json(&json!({
         "enabled": true,
@@ -137,30 +133,27 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
     }))
 }
 
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body) = ask.request.parse::<Object<Body>>()?;
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body) = cx.request.parse::<Object<Body>>()?;
     if matches!(body.enable, Some(Flag(false))) {
-        return delete(ask);
+        return delete(cx);
     }
     let TextList(origins) = body.allowed_origins.unwrap_or_default();
     let TextList(headers) = body.allowed_headers.unwrap_or_default();
     check_origins(&origins)?;
     check_headers(&headers)?;
     let record = CorsRecord { origins, headers };
-    ask.tx.put(&rows::cors(), record.encode_to_vec().into()).map_err(errors::from_barrier)?;
+    rows::write(cx.tx, &rows::cors(), &record)?;
     Ok(Response::empty())
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    ask.tx.delete(&rows::cors()).map_err(errors::from_barrier)?;
+pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    cx.tx.delete(&rows::cors()).map_err(errors::from_barrier)?;
     Ok(Response::empty())
 }
 
 fn load(tx: &mut Transaction) -> Result<Option<CorsRecord>, Error> {
-    let Some(row) = tx.get(&rows::cors()).map_err(errors::from_barrier)? else { return Ok(None) };
-    CorsRecord::decode(row.value)
-        .map(Some)
-        .map_err(|error| Error::internal(format!("the rules of CORS cannot be read: {error}")))
+    rows::read(tx, &rows::cors())
 }
 
 fn check_origins(origins: &[String]) -> Result<(), Error> {
@@ -185,7 +178,7 @@ fn check_origins(origins: &[String]) -> Result<(), Error> {
 }
 
 fn check_headers(headers: &[String]) -> Result<(), Error> {
-    let fits = |header: &String| header.len() <= HEADER_BYTES_MAX && super::is_header_name(header);
+    let fits = |header: &String| header.len() <= HEADER_BYTES_MAX && crate::is_header_name(header);
     match headers.len() <= HEADERS_MAX && headers.iter().all(fits) {
         true => Ok(()),
         false => Err(Error::invalid(format!(
@@ -195,7 +188,7 @@ fn check_headers(headers: &[String]) -> Result<(), Error> {
     }
 }
 
-pub(super) const CORS: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const CORS: BodyFields = BodyFields::of::<Body>(&[
     word("enable", "Whether CORS is enabled."),
     word("enabled", "Alias of `enable`."),
     word("allowed_origins", "Allowed origins, or `*` for all."),
@@ -216,75 +209,11 @@ struct Body {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Bench, code};
-    use crate::{ErrorCode, Operation};
-
-    const PATH: &str = "sys/config/cors";
 
     /// The layout on disk.
     #[test]
     fn golden_layout() {
         let record = CorsRecord { origins: vec!["o".into()], headers: vec!["h".into()] };
         assert_eq!(hex::encode(record.encode_to_vec()), "0a016f120168");
-    }
-
-    #[test]
-    fn rules_are_written_read_applied_and_removed() {
-        let bench = Bench::new();
-        assert_eq!(bench.read(PATH).unwrap(), json!({"enabled": false}));
-        assert!(!bench.core.cors().are_enabled() && !bench.core.cors().allows("https://a"));
-        let rules = json!({
-            "allowed_origins": "https://a, https://b",
-            "allowed_headers": ["X-Own", "x-vault-token"],
-        });
-        bench.write(PATH, &rules).unwrap();
-        let shown = bench.read(PATH).unwrap();
-        assert_eq!(shown["enabled"], true);
-        assert_eq!(shown["allowed_origins"], json!(["https://a", "https://b"]));
-        let headers = shown["allowed_headers"].as_array().unwrap();
-        assert_eq!(headers.len(), STANDARD_HEADERS.len() + 1, "each once");
-        assert!(headers.contains(&json!("X-Own")) && headers.contains(&json!("X-Vault-Token")));
-        let rules = bench.core.cors();
-        assert!(rules.allows("https://a") && rules.allows("https://b"));
-        for other in ["https://c", "https://a.example", "null", "", "*"] {
-            assert!(!rules.allows(other), "{other}");
-        }
-        assert_eq!(rules.allowed_headers().len(), headers.len());
-        assert!(bench.rival().cors().allows("https://a"), "every node has them");
-        bench.call(Operation::Delete, PATH, &json!({})).unwrap();
-        assert!(!bench.core.cors().are_enabled() && !bench.rival().cors().allows("https://a"));
-        assert_eq!(bench.read(PATH).unwrap(), json!({"enabled": false}));
-    }
-
-    #[test]
-    fn all_origins_stand_alone_and_can_be_taken_back() {
-        let bench = Bench::new();
-        bench.write(PATH, &json!({"allowed_origins": "*"})).unwrap();
-        assert!(bench.core.cors().allows("https://anything.example"));
-        bench.write(PATH, &json!({"enable": false})).unwrap();
-        assert!(!bench.core.cors().allows("https://anything.example"));
-    }
-
-    #[test]
-    fn what_is_no_rule_is_refused() {
-        let bench = Bench::new();
-        for (body, said) in [
-            (json!({}), "at least one origin"),
-            (json!({"allowed_origins": []}), "at least one origin"),
-            (json!({"allowed_origins": ["*", "https://a"]}), "must be the only value"),
-            (json!({"allowed_origins": ["https://a\r\nx: y"]}), "in the form https://"),
-            (json!({"allowed_origins": ["x".repeat(513)]}), "in the form https://"),
-            (json!({"allowed_origins": "*", "allowed_headers": ["a b"]}), "letters, digits"),
-            (json!({"allowed_origins": "*", "allowed_headers": ["a\r\nb"]}), "letters, digits"),
-            (json!({"allowed_origins": {"a": 1}}), ""),
-        ] {
-            let error = bench.write(PATH, &body).unwrap_err();
-            assert_eq!(error.code, ErrorCode::InvalidRequest, "{body}");
-            assert!(error.message.contains(said), "{body}: {}", error.message);
-        }
-        let many: Vec<_> = (0..=ORIGINS_MAX).map(|n| format!("https://{n}")).collect();
-        let answer = bench.write(PATH, &json!({"allowed_origins": many}));
-        assert_eq!(code(answer), ErrorCode::InvalidRequest);
-        assert!(!bench.core.cors().are_enabled());
     }
 }

@@ -1,94 +1,85 @@
 //! `sys/monitor`, `sys/loggers`, `sys/host-info`, `sys/config/state/sanitized` and
 //! `sys/replication/status`: the state of the node that received the request.
 
-use conclave_mount::Operation::{self, Delete, Read, Write};
+use conclave_kernel::operator::Diagnostics;
+use conclave_kernel::router::{Context, Endpoint, delete, get, post};
+use conclave_kernel::{Error, ErrorCode, Response, errors};
+use conclave_mount::Operation::Delete;
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::route;
-use crate::routes::Handler::{AnybodyNow, Now};
-use crate::routes::Kind::{ActsHere, Reads, ReadsHere, Streams};
-use crate::routes::Tokenless::Always;
-use crate::routes::{Anybody, Ask, CoreRoute};
-use crate::{Diagnostics, Error, ErrorCode, Response};
-
-pub(crate) const DIAGNOSTIC_ROUTES: &[CoreRoute] = &[
-    route("sys/monitor", Read, Streams, Now(not_streamed), "Stream this node's log."),
-    route("sys/loggers", Read, ReadsHere, Now(levels), "Read the level of every logger."),
-    change("sys/loggers", Write, "Set the level of every logger.").takes(&[LEVEL]),
-    change("sys/loggers", Delete, "Reset every logger to the configured level."),
-    route("sys/loggers/:name", Read, ReadsHere, Now(levels), "Read the level of a logger."),
-    change("sys/loggers/:name", Write, "Set the level of a logger.").takes(&[LEVEL]),
-    change("sys/loggers/:name", Delete, "Reset a logger to the configured level."),
-    route(
-        "sys/host-info",
-        Read,
-        ReadsHere,
-        Now(host),
-        "Read this node's CPU, memory and disk use.",
-    ),
-    route(
-        "sys/config/state/sanitized",
-        Read,
-        ReadsHere,
-        Now(configuration),
-        "Read this node's configuration, without secrets.",
-    ),
-    route(
-        "sys/replication/status",
-        Read,
-        Reads,
-        AnybodyNow(replication),
-        "Read the status of replication between clusters, which is always disabled.",
-    )
-    .tokenless(Always),
-];
-
-const fn change(pattern: &'static str, operation: Operation, help: &'static str) -> CoreRoute {
-    route(pattern, operation, ActsHere, Now(set_level), help)
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        get("sys/monitor", "Stream this node's log.", not_streamed).streams(),
+        get("sys/loggers", "Read the level of every logger.", levels).node_read(),
+        post("sys/loggers", "Set the level of every logger.", set_level)
+            .node_action()
+            .takes(&[LEVEL]),
+        delete("sys/loggers", "Reset every logger to the configured level.", set_level)
+            .node_action(),
+        get("sys/loggers/:name", "Read the level of a logger.", levels).node_read(),
+        post("sys/loggers/:name", "Set the level of a logger.", set_level)
+            .node_action()
+            .takes(&[LEVEL]),
+        delete("sys/loggers/:name", "Reset a logger to the configured level.", set_level)
+            .node_action(),
+        get("sys/host-info", "Read this node's CPU, memory and disk use.", host).node_read(),
+        get(
+            "sys/config/state/sanitized",
+            "Read this node's configuration, without secrets.",
+            configuration,
+        )
+        .node_read(),
+        get(
+            "sys/replication/status",
+            "Read the status of replication between clusters, which is always disabled.",
+            replication,
+        )
+        .public(),
+    ]
 }
 
-fn levels(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let mut levels = node(ask)?.log_levels()?;
-    levels.retain(|name, _| logger(ask).is_none_or(|wanted| wanted == *name));
+fn levels(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let mut levels = node(cx)?.log_levels()?;
+    levels.retain(|name, _| logger(cx).is_none_or(|wanted| wanted == *name));
     Response::json(&levels)
 }
 
-fn set_level(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let level = if ask.request.operation == Delete {
+fn set_level(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let level = if cx.request.operation == Delete {
         None
     } else {
-        let Object(Level { level }) = ask.request.parse()?;
+        let Object(Level { level }) = cx.request.parse()?;
         Some(level.ok_or_else(|| Error::invalid("level is required"))?)
     };
-    node(ask)?.set_log_level(logger(ask), level.as_deref())?;
+    node(cx)?.set_log_level(logger(cx), level.as_deref())?;
     Ok(Response::empty())
 }
 
-fn host(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    Response::json(&node(ask)?.host_info())
+fn host(cx: &mut Context<'_>) -> Result<Response, Error> {
+    Response::json(&node(cx)?.host_info())
 }
 
-fn configuration(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    Response::json(&node(ask)?.sanitized_config())
+fn configuration(cx: &mut Context<'_>) -> Result<Response, Error> {
+    Response::json(&node(cx)?.sanitized_config())
 }
 
-fn replication(_: Anybody<'_>) -> Result<Response, Error> {
+fn replication(_: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"mode": "disabled"}))
 }
 
-fn not_streamed(_: &mut Ask<'_>) -> Result<Response, Error> {
+fn not_streamed(_: &mut Context<'_>) -> Result<Response, Error> {
     Err(Error::new(ErrorCode::UnsupportedOperation, "the log is streamed over the HTTP API only"))
 }
 
-fn logger<'a>(ask: &'a Ask<'_>) -> Option<&'a str> {
-    ask.request.path.strip_prefix("sys/loggers/")
+fn logger<'a>(cx: &'a Context<'_>) -> Option<&'a str> {
+    cx.request.path.strip_prefix("sys/loggers/")
 }
 
-fn node<'a>(ask: &'a Ask<'_>) -> Result<&'a dyn Diagnostics, Error> {
-    ask.core.operator.diagnostics().ok_or_else(crate::errors::unsupported_operation)
+fn node<'a>(cx: &'a Context<'_>) -> Result<&'a dyn Diagnostics, Error> {
+    cx.kernel.operator.diagnostics().ok_or_else(errors::unsupported_operation)
 }
 
 const LEVEL: BodyFields = BodyFields::of::<Level>(&[word(

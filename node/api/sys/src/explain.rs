@@ -1,30 +1,30 @@
 //! Why policies allow or deny something.
 
+use conclave_kernel::canonical::CanonicalPath;
+use conclave_kernel::router::Context;
+use conclave_kernel::routing::Target;
+use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::{Error, ErrorCode, Operation, Response, authorization, namespaces};
 use conclave_mount::fields::{DurationMs, Object, TextList};
 use conclave_mount::{BodyFields, word};
+use conclave_policy::{AccessRequest, Capability, PageLimit, Usage};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::canonical::CanonicalPath;
-use crate::policy::{AccessRequest, Capability, PageLimit, Usage};
-use crate::routes::Ask;
-use crate::token::TokenRecord;
-use crate::{Error, ErrorCode, Operation, Response, auth_token, namespaces, token};
-
 /// Decides a request that is not made, and names the rule that decided and those that lost.
-pub(super) fn explain(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
+pub(crate) fn explain(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
     let capability = capability(body.operation.as_deref().unwrap_or("read"))?;
     let operation = operation_of(capability);
-    let (core, call, asked) = (ask.core, ask.call, body.path.as_deref().unwrap_or_default());
-    let table = core.namespaces.at(ask.tx)?;
-    let (namespace, own) = call.place.follow(&table, asked);
+    let (kernel, call, asked) = (cx.kernel, cx.call, body.path.as_deref().unwrap_or_default());
+    let table = kernel.namespaces.at(cx.tx)?;
+    let (namespace, own) = call.location.follow(&table, asked);
     let path = CanonicalPath::new(own, operation)?;
-    let record = whose(ask, &body)?;
-    let acl = core.acl_in(&record, &namespace, call.now_ms, ask.tx)?;
-    let mounts = core.at_home(ask.tx, namespace.id()?, |tx| core.mounts.at(tx))?;
-    let target = mounts.route(&path, operation, &core.engines);
-    let usage = usage(core.usage(call.request, &record, ask.tx)?, &body)?;
+    let record = whose(cx, &body)?;
+    let acl = authorization::token_acl(kernel, &record, &namespace, call.now_ms, cx.tx)?;
+    let mounts = kernel.in_namespace(cx.tx, namespace.id()?, |tx| kernel.mounts.at(tx))?;
+    let target = Target::find(kernel, &mounts, &path, operation);
+    let usage = usage(authorization::usage(kernel, call.request, &record, cx.tx)?, &body)?;
     let question = AccessRequest {
         usage: Some(&usage),
         needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
@@ -56,17 +56,17 @@ fn usage(mut usage: Usage, body: &Body) -> Result<Usage, Error> {
 }
 
 /// The token in the body, that of its accessor, or one of this namespace that has its policies.
-fn whose(ask: &mut Ask<'_>, body: &Body) -> Result<TokenRecord, Error> {
+fn whose(cx: &mut Context<'_>, body: &Body) -> Result<TokenRecord, Error> {
     match (&body.token, &body.accessor, &body.policies) {
         (Some(text), None, None) => {
-            let (_, record) = auth_token::find(ask, text)?
+            let (_, record) = conclave_token_api::find(cx, text)?
                 .ok_or_else(|| Error::new(ErrorCode::InvalidRequest, "token not found"))?;
             Ok(record)
         }
-        (None, Some(accessor), None) => Ok(auth_token::find_accessor(ask, accessor)?.1),
+        (None, Some(accessor), None) => Ok(conclave_token_api::find_accessor(cx, accessor)?.1),
         (None, None, Some(TextList(names))) => Ok(TokenRecord {
-            policies: token::derive_policies(names, false),
-            namespace: namespaces::stored_id(ask.tx.namespace()),
+            policies: tokens::derive_policies(names, false),
+            namespace: namespaces::stored_id(cx.tx.namespace()),
             ..TokenRecord::default()
         }),
         _ => Err(Error::invalid("specify one of 'token', 'accessor' and 'policies'")),
@@ -99,7 +99,7 @@ fn operation_of(capability: Capability) -> Operation {
     }
 }
 
-pub(super) const EXPLAIN: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const EXPLAIN: BodyFields = BodyFields::of::<Body>(&[
     word("token", "The token to evaluate."),
     word("accessor", "Accessor of the token to evaluate."),
     word("policies", "The policies to evaluate."),

@@ -5,110 +5,98 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use conclave_kernel::ceremony_state::Encryption;
+use conclave_kernel::key_ceremonies::{RootProgress, RootStep};
+use conclave_kernel::pgp::PgpKey;
+use conclave_kernel::router::Context;
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, Response, ids, tokens};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use conclave_ports::Ports;
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::key_shares::{
-    Encryption, charge, given, may_know_nonce, nonce_to_cancel, secret_json, share_and_nonce,
+use crate::key_shares::{
+    charge, given, may_know_nonce, nonce_to_cancel, secret_json, share_and_nonce,
 };
-use crate::key_ceremonies::{RootProgress, RootStep};
-use crate::routes::Anybody;
-use crate::update::update;
-use crate::{Error, PgpKey, Response, token};
 
 /// How far the attempt is.
-pub(super) fn look<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    let answer = || {
-        let mut progress = ask.core.operator.root_step(RootStep::Look)?;
-        let started = !progress.nonce.is_empty();
-        let encryption = ask.core.recipients.root.of(&progress.nonce).unwrap_or_default();
-        if !may_know_nonce(&ask) {
-            progress.nonce.clear();
-        }
-        secret_json(&View { started, ..View::of(&progress, &encryption) })
-    };
-    futures::future::ready(answer()).boxed()
+pub(crate) fn look(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let mut progress = cx.kernel.operator.root_step(RootStep::Look)?;
+    let started = !progress.nonce.is_empty();
+    let encryption = cx.kernel.recipients.root.of(&progress.nonce).unwrap_or_default();
+    if !may_know_nonce(cx) {
+        progress.nonce.clear();
+    }
+    secret_json(&View { started, ..View::of(&progress, &encryption) })
 }
 
 /// Begins an attempt.
-pub(super) fn start<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    let answer = || {
-        let Object(StartBody { otp, pgp_key }) = ask.request.parse()?;
-        charge(&ask)?;
-        let given = otp.filter(|otp| !otp.is_empty()).map(Zeroizing::new);
-        let pgp_key = pgp_key.filter(|key| !key.is_empty());
-        if given.is_some() && pgp_key.is_some() {
-            return Err(Error::invalid("specify only one of 'otp' and 'pgp_key'"));
-        }
-        let now_ms = ask.core.ports.clock.wall_ms();
-        let key = pgp_key.map(|key| PgpKey::parse("pgp_key", &key, now_ms)).transpose()?;
-        let made = given.is_none() && key.is_none();
-        let otp = given.unwrap_or_else(|| make_pad(&ask.core.ports));
-        if otp.len() != TOKEN_BYTES {
-            return Err(Error::invalid(format!(
-                "OTP string is wrong length; specify {} characters, or omit 'otp' to generate one",
-                TOKEN_BYTES
-            )));
-        }
-        let progress = ask.core.operator.root_step(RootStep::Start { otp: otp.clone() })?;
-        let recipients = &ask.core.recipients.root;
-        recipients.set(&progress.nonce, Encryption { keys: Vec::from_iter(key), backup: false });
-        let encryption = recipients.of(&progress.nonce)?;
-        let shown = if made { otp.as_str() } else { "" };
-        secret_json(&View { otp: shown, ..View::of(&progress, &encryption) })
-    };
-    futures::future::ready(answer()).boxed()
+pub(crate) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(StartBody { otp, pgp_key }) = cx.request.parse()?;
+    charge(cx)?;
+    let given = otp.filter(|otp| !otp.is_empty()).map(Zeroizing::new);
+    let pgp_key = pgp_key.filter(|key| !key.is_empty());
+    if given.is_some() && pgp_key.is_some() {
+        return Err(Error::invalid("specify only one of 'otp' and 'pgp_key'"));
+    }
+    let now_ms = cx.kernel.ports.clock.wall_ms();
+    let key = pgp_key.map(|key| PgpKey::parse("pgp_key", &key, now_ms)).transpose()?;
+    let made = given.is_none() && key.is_none();
+    let otp = given.unwrap_or_else(|| make_pad(&cx.kernel.ports));
+    if otp.len() != TOKEN_BYTES {
+        return Err(Error::invalid(format!(
+            "OTP string is wrong length; specify {} characters, or omit 'otp' to generate one",
+            TOKEN_BYTES
+        )));
+    }
+    let progress = cx.kernel.operator.root_step(RootStep::Start { otp: otp.clone() })?;
+    let recipients = &cx.kernel.recipients.root;
+    recipients.set(&progress.nonce, Encryption { keys: Vec::from_iter(key), backup: false });
+    let encryption = recipients.of(&progress.nonce)?;
+    let shown = if made { otp.as_str() } else { "" };
+    secret_json(&View { otp: shown, ..View::of(&progress, &encryption) })
 }
 
 /// Ends the attempt.
-pub(super) fn cancel<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    let answer = || {
-        let nonce = nonce_to_cancel(&ask)?;
-        charge(&ask)?;
-        ask.core.operator.root_step(RootStep::Cancel { nonce })?;
-        Ok(Response::empty())
-    };
-    futures::future::ready(answer()).boxed()
+pub(crate) fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let nonce = nonce_to_cancel(cx)?;
+    charge(cx)?;
+    cx.kernel.operator.root_step(RootStep::Cancel { nonce })?;
+    Ok(Response::empty())
 }
 
 /// Takes a share; the last one makes the token.
-pub(super) fn give<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let (share, nonce) = share_and_nonce(ask.request)?;
-        let operator = &ask.core.operator;
-        let encryption = ask.core.recipients.root.of(&operator.root_step(RootStep::Look)?.nonce)?;
-        let step = operator.root_step(RootStep::Give { nonce: nonce.clone(), share });
-        let progress = given(&ask, step)?;
-        let Some(otp) = &progress.granted else {
-            return secret_json(&View::of(&progress, &encryption));
-        };
-        let (barrier, ports) = (&ask.core.barrier, &ask.core.ports);
-        let made =
-            update(barrier, |tx, now_ms| token::create_root(barrier, ports, tx, now_ms)).await?;
-        operator.root_step(RootStep::End { nonce })?;
-        let encoded = match encryption.keys.first() {
-            Some(key) => Zeroizing::new(STANDARD.encode(key.encrypt(made.as_bytes())?)),
-            None => encode(&made, otp),
-        };
-        tracing::warn!("a root token was generated from key shares");
-        secret_json(&View {
-            complete: true,
-            encoded_token: &encoded,
-            encoded_root_token: &encoded,
-            ..View::of(&progress, &encryption)
-        })
-    }
-    .boxed()
+pub(crate) async fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (share, nonce) = share_and_nonce(cx.request)?;
+    let operator = &cx.kernel.operator;
+    let encryption = cx.kernel.recipients.root.of(&operator.root_step(RootStep::Look)?.nonce)?;
+    let step = operator.root_step(RootStep::Give { nonce: nonce.clone(), share });
+    let progress = given(cx, step)?;
+    let Some(otp) = &progress.granted else {
+        return secret_json(&View::of(&progress, &encryption));
+    };
+    let (barrier, ports) = (&cx.kernel.barrier, &cx.kernel.ports);
+    let made =
+        update(barrier, |tx, now_ms| tokens::create_root(barrier, ports, tx, now_ms)).await?;
+    operator.root_step(RootStep::End { nonce })?;
+    let encoded = match encryption.keys.first() {
+        Some(key) => Zeroizing::new(STANDARD.encode(key.encrypt(made.as_bytes())?)),
+        None => encode(&made, otp),
+    };
+    tracing::warn!("a root token was generated from key shares");
+    secret_json(&View {
+        complete: true,
+        encoded_token: &encoded,
+        encoded_root_token: &encoded,
+        ..View::of(&progress, &encryption)
+    })
 }
 
 /// As many characters of 62 as a token has: its random part, and some of another's.
 fn make_pad(ports: &Ports) -> Zeroizing<String> {
-    let (one, other) = (token::make_text(ports), token::make_text(ports));
+    let (one, other) = (ids::make_token(ports), ids::make_token(ports));
     let mut pad = Zeroizing::new(String::with_capacity(TOKEN_BYTES));
     pad.push_str(&one[PREFIX_BYTES..]);
     pad.push_str(&other[PREFIX_BYTES..2 * PREFIX_BYTES]);
@@ -122,7 +110,7 @@ fn encode(token: &str, pad: &str) -> Zeroizing<String> {
     Zeroizing::new(STANDARD_NO_PAD.encode(&*hidden))
 }
 
-pub(super) const START_ROOT: BodyFields = BodyFields::of::<StartBody>(&[
+pub(crate) const START_ROOT: BodyFields = BodyFields::of::<StartBody>(&[
     word("otp", "One-time password that encodes the new token. Generated if omitted."),
     word("pgp_key", "PGP public key that encrypts the new token, instead of a one-time password."),
 ]);

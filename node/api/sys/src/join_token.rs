@@ -2,31 +2,24 @@
 
 use std::time::Duration;
 
+use conclave_kernel::join_tokens::{JoinToken, TTL_MAX};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{DurationMs, Object, Whole, present};
 use conclave_mount::{BodyFields, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use crate::join_tokens::TTL_MAX;
-use crate::routes::Ask;
-use crate::{Error, JoinToken, Response};
-
-pub(super) fn create<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    make(ask).boxed()
-}
-
-async fn make(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
+pub(crate) async fn create(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
     let ttl = body.ttl()?;
-    let members = ask.core.operator.members().await?;
-    let token = JoinToken::make(&ask.core.ports);
-    token.store(ask.tx, ttl, ask.request.now_ms)?;
+    let members = cx.kernel.operator.members().await?;
+    let token = JoinToken::make(&cx.kernel.ports);
+    token.store(cx.tx, ttl, cx.request.now_ms)?;
     let ttl_ms = u64::try_from(ttl.as_millis()).expect("a stored token's ttl is short");
     Response::json(&View { token: token.text(&members)?, ttl: ttl_ms / 1000, ttl_ms })
 }
 
-pub(super) const JOIN_TOKEN: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const JOIN_TOKEN: BodyFields = BodyFields::of::<Body>(&[
     word("ttl", "TTL of the join token."),
     word("ttl_ms", "TTL of the join token, in milliseconds."),
 ]);

@@ -1,195 +1,173 @@
-//! The routes of the keys: root token by shares, new shares, another data key.
+//! The routes of root token generation, rekeying and key rotation.
 //!
-//! Attempts are the leader's to keep, so even a look at one goes there. Who begins or cancels one
-//! needs a token, unless the cluster is open as Vault once was; who gives a share needs none, because
-//! the nonce says that they were asked to, and the share decides.
+//! The leader holds each attempt, so it also serves reads. Starting or cancelling one needs a token
+//! unless ceremonies are public. Submitting a share needs only the nonce.
 
-use conclave_mount::Operation::{Delete, Read, Write};
+use conclave_kernel::router::{Endpoint, delete, get, post};
 
-use super::{generate_root, key_shares, rekey, rekey_backup, rotate, route};
-use crate::respelling;
-use crate::routes::CoreRoute;
-use crate::routes::Handler::{Anybody, Now, Waits};
-use crate::routes::Kind::{ActsOnCluster, Reads, WritesRows};
-use crate::routes::Tokenless::{Always, ToldLess, WhereOpen};
+use crate::{generate_root, key_shares, name_rotation, rekey, rekey_backup, rotate};
 
-pub(crate) const KEY_ROUTES: &[CoreRoute] = &[
-    root_look("sys/generate-root/attempt"),
-    root_start("sys/generate-root/attempt"),
-    root_cancel("sys/generate-root/attempt"),
-    root_give("sys/generate-root/update"),
-    root_look("sys/generate-root-token/attempt"),
-    root_start("sys/generate-root-token/attempt"),
-    root_cancel("sys/generate-root-token/attempt"),
-    root_give("sys/generate-root-token/update"),
-    rekey_look("sys/rekey/init"),
-    rekey_start("sys/rekey/init"),
-    rekey_cancel("sys/rekey/init"),
-    rekey_give("sys/rekey/update"),
-    verification_look("sys/rekey/verify"),
-    verification_give("sys/rekey/verify"),
-    verification_restart("sys/rekey/verify"),
-    rekey_look("sys/rekey-recovery-key/init"),
-    rekey_start("sys/rekey-recovery-key/init"),
-    rekey_cancel("sys/rekey-recovery-key/init"),
-    rekey_give("sys/rekey-recovery-key/update"),
-    verification_look("sys/rekey-recovery-key/verify"),
-    verification_give("sys/rekey-recovery-key/verify"),
-    verification_restart("sys/rekey-recovery-key/verify"),
-    rekey_look("sys/rotate/root/init"),
-    rekey_start("sys/rotate/root/init"),
-    rekey_cancel("sys/rotate/root/init"),
-    rekey_give("sys/rotate/root/update"),
-    verification_look("sys/rotate/root/verify"),
-    verification_give("sys/rotate/root/verify"),
-    verification_restart("sys/rotate/root/verify"),
-    rekey_look("sys/rotate/recovery/init"),
-    rekey_start("sys/rotate/recovery/init"),
-    rekey_cancel("sys/rotate/recovery/init"),
-    rekey_give("sys/rotate/recovery/update"),
-    verification_look("sys/rotate/recovery/verify"),
-    verification_give("sys/rotate/recovery/verify"),
-    verification_restart("sys/rotate/recovery/verify"),
-    backup_read("sys/rekey/backup"),
-    backup_delete("sys/rekey/backup"),
-    backup_read("sys/rekey/recovery-key-backup"),
-    backup_delete("sys/rekey/recovery-key-backup"),
-    backup_read("sys/rotate/root/backup"),
-    backup_delete("sys/rotate/root/backup"),
-    backup_read("sys/rotate/recovery/backup"),
-    backup_delete("sys/rotate/recovery/backup"),
-    route(
-        "sys/rotate/root",
-        Write,
-        ActsOnCluster,
-        Waits(rekey::rotate_root_key),
-        "Rotate the root key of a cluster that has no key shares.",
-    )
-    .sudo(),
-    rotation("sys/rotate"),
-    rotation("sys/rotate/keyring"),
-    rotation_config("sys/rotate/config"),
-    rotation_configure("sys/rotate/config"),
-    rotation_config("sys/rotate/keyring/config"),
-    rotation_configure("sys/rotate/keyring/config"),
-    route(
-        "sys/rotate/names",
-        Write,
-        ActsOnCluster,
-        Waits(respelling::begin),
-        "Re-encrypt stored names under a new key: all names, or those of a namespace or mount.",
-    )
-    .takes(&[respelling::BEGIN])
-    .sudo(),
-    route(
-        "sys/rotate/names",
-        Read,
-        Reads,
-        Now(respelling::status),
-        "Read the status of name re-encryption.",
-    )
-    .sudo(),
-    route(
-        "sys/key-status",
-        Read,
-        Reads,
-        Now(rotate::status),
-        "Read the status of the current encryption key.",
-    ),
-];
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        root_look("sys/generate-root/attempt"),
+        root_start("sys/generate-root/attempt"),
+        root_cancel("sys/generate-root/attempt"),
+        root_give("sys/generate-root/update"),
+        root_look("sys/generate-root-token/attempt"),
+        root_start("sys/generate-root-token/attempt"),
+        root_cancel("sys/generate-root-token/attempt"),
+        root_give("sys/generate-root-token/update"),
+        rekey_look("sys/rekey/init"),
+        rekey_start("sys/rekey/init"),
+        rekey_cancel("sys/rekey/init"),
+        rekey_give("sys/rekey/update"),
+        verification_look("sys/rekey/verify"),
+        verification_give("sys/rekey/verify"),
+        verification_restart("sys/rekey/verify"),
+        rekey_look("sys/rekey-recovery-key/init"),
+        rekey_start("sys/rekey-recovery-key/init"),
+        rekey_cancel("sys/rekey-recovery-key/init"),
+        rekey_give("sys/rekey-recovery-key/update"),
+        verification_look("sys/rekey-recovery-key/verify"),
+        verification_give("sys/rekey-recovery-key/verify"),
+        verification_restart("sys/rekey-recovery-key/verify"),
+        rekey_look("sys/rotate/root/init"),
+        rekey_start("sys/rotate/root/init"),
+        rekey_cancel("sys/rotate/root/init"),
+        rekey_give("sys/rotate/root/update"),
+        verification_look("sys/rotate/root/verify"),
+        verification_give("sys/rotate/root/verify"),
+        verification_restart("sys/rotate/root/verify"),
+        rekey_look("sys/rotate/recovery/init"),
+        rekey_start("sys/rotate/recovery/init"),
+        rekey_cancel("sys/rotate/recovery/init"),
+        rekey_give("sys/rotate/recovery/update"),
+        verification_look("sys/rotate/recovery/verify"),
+        verification_give("sys/rotate/recovery/verify"),
+        verification_restart("sys/rotate/recovery/verify"),
+        backup_read("sys/rekey/backup"),
+        backup_delete("sys/rekey/backup"),
+        backup_read("sys/rekey/recovery-key-backup"),
+        backup_delete("sys/rekey/recovery-key-backup"),
+        backup_read("sys/rotate/root/backup"),
+        backup_delete("sys/rotate/root/backup"),
+        backup_read("sys/rotate/recovery/backup"),
+        backup_delete("sys/rotate/recovery/backup"),
+        post(
+            "sys/rotate/root",
+            "Rotate the root key of a cluster that has no key shares.",
+            rekey::rotate_root_key,
+        )
+        .cluster_action()
+        .sudo(),
+        rotation("sys/rotate"),
+        rotation("sys/rotate/keyring"),
+        rotation_config("sys/rotate/config"),
+        rotation_configure("sys/rotate/config"),
+        rotation_config("sys/rotate/keyring/config"),
+        rotation_configure("sys/rotate/keyring/config"),
+        post(
+            "sys/rotate/names",
+            "Re-encrypt stored names under a new key: all names, or those of a namespace or mount.",
+            name_rotation::begin,
+        )
+        .cluster_action()
+        .takes(&[name_rotation::BEGIN])
+        .sudo(),
+        get("sys/rotate/names", "Read the status of name re-encryption.", name_rotation::status)
+            .sudo(),
+        get("sys/key-status", "Read the status of the current encryption key.", rotate::status),
+    ]
+}
 
-const fn root_look(pattern: &'static str) -> CoreRoute {
+fn root_look(pattern: &'static str) -> Endpoint {
     let help = "Read the progress of root token generation.";
-    route(pattern, Read, ActsOnCluster, Anybody(generate_root::look), help).tokenless(ToldLess)
+    get(pattern, help, generate_root::look).cluster_action().token_optional()
 }
 
-const fn root_start(pattern: &'static str) -> CoreRoute {
+fn root_start(pattern: &'static str) -> Endpoint {
     let help = "Start root token generation.";
-    route(pattern, Write, ActsOnCluster, Anybody(generate_root::start), help)
+    post(pattern, help, generate_root::start)
+        .cluster_action()
         .takes(&[generate_root::START_ROOT])
-        .tokenless(WhereOpen)
+        .public_if_ceremonies_are()
 }
 
-const fn root_cancel(pattern: &'static str) -> CoreRoute {
+fn root_cancel(pattern: &'static str) -> Endpoint {
     let help = "Cancel root token generation.";
-    route(pattern, Delete, ActsOnCluster, Anybody(generate_root::cancel), help)
+    delete(pattern, help, generate_root::cancel)
+        .cluster_action()
         .takes(&[key_shares::CANCEL])
-        .tokenless(WhereOpen)
+        .public_if_ceremonies_are()
 }
 
-const fn root_give(pattern: &'static str) -> CoreRoute {
+fn root_give(pattern: &'static str) -> Endpoint {
     let help = "Submit a key share for root token generation.";
-    route(pattern, Write, ActsOnCluster, Anybody(generate_root::give), help)
-        .takes(&[key_shares::GIVE])
-        .tokenless(Always)
+    post(pattern, help, generate_root::give).cluster_action().takes(&[key_shares::GIVE]).public()
 }
 
-const fn rekey_look(pattern: &'static str) -> CoreRoute {
+fn rekey_look(pattern: &'static str) -> Endpoint {
     let help = "Read the progress of a rekey.";
-    route(pattern, Read, ActsOnCluster, Anybody(rekey::look), help).tokenless(ToldLess)
+    get(pattern, help, rekey::look).cluster_action().token_optional()
 }
 
-const fn rekey_start(pattern: &'static str) -> CoreRoute {
+fn rekey_start(pattern: &'static str) -> Endpoint {
     let help = "Start a rekey.";
-    route(pattern, Write, ActsOnCluster, Anybody(rekey::start), help)
-        .tokenless(WhereOpen)
+    post(pattern, help, rekey::start)
+        .cluster_action()
+        .public_if_ceremonies_are()
         .takes(&[rekey::START_REKEY])
 }
 
-const fn rekey_cancel(pattern: &'static str) -> CoreRoute {
+fn rekey_cancel(pattern: &'static str) -> Endpoint {
     let help = "Cancel a rekey.";
-    route(pattern, Delete, ActsOnCluster, Anybody(rekey::cancel), help)
-        .tokenless(WhereOpen)
+    delete(pattern, help, rekey::cancel)
+        .cluster_action()
+        .public_if_ceremonies_are()
         .takes(&[key_shares::CANCEL])
 }
 
-const fn rekey_give(pattern: &'static str) -> CoreRoute {
+fn rekey_give(pattern: &'static str) -> Endpoint {
     let help = "Submit a key share for a rekey.";
-    route(pattern, Write, ActsOnCluster, Anybody(rekey::give), help)
-        .tokenless(Always)
-        .takes(&[key_shares::GIVE])
+    post(pattern, help, rekey::give).cluster_action().public().takes(&[key_shares::GIVE])
 }
 
-const fn verification_look(pattern: &'static str) -> CoreRoute {
+fn verification_look(pattern: &'static str) -> Endpoint {
     let (help, handler) = ("Read the progress of rekey verification.", rekey::look_at_verification);
-    route(pattern, Read, ActsOnCluster, Anybody(handler), help).tokenless(ToldLess)
+    get(pattern, help, handler).cluster_action().token_optional()
 }
 
-const fn verification_give(pattern: &'static str) -> CoreRoute {
+fn verification_give(pattern: &'static str) -> Endpoint {
     let help = "Submit a new key share for verification.";
-    route(pattern, Write, ActsOnCluster, Anybody(rekey::verify), help)
-        .tokenless(Always)
-        .takes(&[key_shares::GIVE])
+    post(pattern, help, rekey::verify).cluster_action().public().takes(&[key_shares::GIVE])
 }
 
-const fn verification_restart(pattern: &'static str) -> CoreRoute {
+fn verification_restart(pattern: &'static str) -> Endpoint {
     let (help, handler) = ("Restart rekey verification.", rekey::restart_verification);
-    route(pattern, Delete, ActsOnCluster, Anybody(handler), help).tokenless(WhereOpen)
+    delete(pattern, help, handler).cluster_action().public_if_ceremonies_are()
 }
 
-const fn backup_read(pattern: &'static str) -> CoreRoute {
+fn backup_read(pattern: &'static str) -> Endpoint {
     let help = "Read the backup of the PGP-encrypted key shares.";
-    route(pattern, Read, Reads, Now(rekey_backup::read), help)
+    get(pattern, help, rekey_backup::read)
 }
 
-const fn backup_delete(pattern: &'static str) -> CoreRoute {
+fn backup_delete(pattern: &'static str) -> Endpoint {
     let help = "Delete the backup of the PGP-encrypted key shares.";
-    route(pattern, Delete, WritesRows, Now(rekey_backup::delete), help)
+    delete(pattern, help, rekey_backup::delete)
 }
 
-const fn rotation(pattern: &'static str) -> CoreRoute {
+fn rotation(pattern: &'static str) -> Endpoint {
     let help = "Rotate the encryption key.";
-    route(pattern, Write, ActsOnCluster, Waits(rotate::rotate), help).sudo()
+    post(pattern, help, rotate::rotate).cluster_action().sudo()
 }
 
-const fn rotation_config(pattern: &'static str) -> CoreRoute {
+fn rotation_config(pattern: &'static str) -> Endpoint {
     let help = "Read the automatic key rotation settings.";
-    route(pattern, Read, Reads, Now(rotate::read_config), help).sudo()
+    get(pattern, help, rotate::read_config).sudo()
 }
 
-const fn rotation_configure(pattern: &'static str) -> CoreRoute {
+fn rotation_configure(pattern: &'static str) -> Endpoint {
     let help = "Configure automatic key rotation.";
-    route(pattern, Write, WritesRows, Now(rotate::write_config), help)
-        .sudo()
-        .takes(&[rotate::ROTATION])
+    post(pattern, help, rotate::write_config).sudo().takes(&[rotate::ROTATION])
 }

@@ -1,20 +1,20 @@
 //! `sys/quotas/lease-count`: how many leases there may be.
 
+use conclave_kernel::leases::{LeaseQuota, LeaseQuotas};
+use conclave_kernel::mounts::AUTH_PREFIX;
+use conclave_kernel::quotas::{QUOTAS_MAX, TEXT_BYTES_MAX};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Flag, Object, Whole};
+use conclave_mount::path::is_plain;
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::quotas;
-use crate::canonical::is_plain;
-use crate::leases::{LeaseQuota, LeaseQuotas};
-use crate::mounts::AUTH_PREFIX;
-use crate::quotas::{QUOTAS_MAX, TEXT_BYTES_MAX};
-use crate::routes::Ask;
-use crate::{Error, Response};
+use crate::quotas;
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let table = LeaseQuotas::load(ask.tx)?;
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let table = LeaseQuotas::load(cx.tx)?;
     if table.quotas.is_empty() {
         return Err(Error::not_found());
     }
@@ -22,14 +22,14 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Response::json(&json!({"keys": keys}))
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let table = LeaseQuotas::load(ask.tx)?;
-    let quota = table.quotas.iter().find(|quota| quota.name == ask.name());
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let table = LeaseQuotas::load(cx.tx)?;
+    let quota = table.quotas.iter().find(|quota| quota.name == cx.name());
     let quota = quota.ok_or_else(Error::not_found)?;
     let with_slash = [quota.path.as_str(), "/"].concat();
     Response::json(&json!({
-        "counter": quota.count(ask.core, ask.tx, false)?,
-        "inheritable": quota.path.is_empty() || quotas::is_namespace(ask, &with_slash)?,
+        "counter": quota.count(cx.kernel, cx.tx, false)?,
+        "inheritable": quota.path.is_empty() || quotas::is_namespace(cx, &with_slash)?,
         "max_leases": quota.leases_max,
         "name": quota.name,
         "path": quota.path,
@@ -39,9 +39,9 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// Writes a quota whole: what the body does not name is the default.
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    let name = ask.name().to_owned();
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let name = cx.name().to_owned();
     if name.len() > TEXT_BYTES_MAX || !is_plain(&name) {
         return Err(Error::invalid("the name is too long or not printable; choose a shorter one"));
     }
@@ -53,20 +53,20 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
             "'role' is not supported: leases are counted by path, and tokens are not counted",
         ));
     }
-    let path = quotas::path(ask, body.path.as_deref().unwrap_or_default(), "")?;
+    let path = quotas::path(cx, body.path.as_deref().unwrap_or_default(), "")?;
     if path.ends_with('*') {
         return Err(Error::invalid("omit the '*': a lease quota covers everything below its path"));
     }
-    let namespaces = ask.core.namespaces.at(ask.tx)?;
+    let namespaces = cx.kernel.namespaces.at(cx.tx)?;
     if namespaces.split(&path).1.starts_with(AUTH_PREFIX) {
         return Err(Error::invalid(
             "lease quotas do not count tokens; limit logins with 'sys/quotas/rate-limit' and \
              short TTLs",
         ));
     }
-    let is_whole = quotas::inheritable(ask, body.inheritable, &path)?;
+    let is_whole = quotas::inheritable(cx, body.inheritable, &path)?;
     let quota = LeaseQuota { name, path: path.trim_end_matches('/').to_owned(), leases_max };
-    let mut table = LeaseQuotas::load(ask.tx)?;
+    let mut table = LeaseQuotas::load(cx.tx)?;
     table.quotas.retain(|other| other.name != quota.name);
     if let Some(other) = table.quotas.iter().find(|other| other.path == quota.path) {
         return Err(Error::invalid(format!(
@@ -79,24 +79,24 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     }
     let at = table.quotas.partition_point(|other| other.name < quota.name);
     table.quotas.insert(at, quota);
-    table.store(ask.tx)?;
+    table.store(cx.tx)?;
     let warning = "this quota counts the leases of secrets engines; tokens are not counted";
     let warnings = if is_whole { vec![warning.to_owned()] } else { Vec::new() };
     Ok(Response { warnings, ..Response::empty() })
 }
 
 /// No error where it is not there.
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let mut table = LeaseQuotas::load(ask.tx)?;
+pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let mut table = LeaseQuotas::load(cx.tx)?;
     let before = table.quotas.len();
-    table.quotas.retain(|quota| quota.name != ask.name());
+    table.quotas.retain(|quota| quota.name != cx.name());
     if table.quotas.len() < before {
-        table.store(ask.tx)?;
+        table.store(cx.tx)?;
     }
     Ok(Response::empty())
 }
 
-pub(super) const LEASE_QUOTA: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const LEASE_QUOTA: BodyFields = BodyFields::of::<Body>(&[
     word("max_leases", "Maximum number of leases.").required(),
     word("path", "The namespace, mount or path that the quota covers. Empty covers everything."),
     word("role", "Not used: tokens are not counted."),

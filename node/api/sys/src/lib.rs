@@ -1,14 +1,16 @@
-//! `sys/…`: the cluster, its mounts and its policies, one small file each.
+//! The handlers of `sys/`: the cluster, keys, mounts, policies, leases, quotas and namespaces.
 
 mod audit;
 mod audited_headers;
 mod autopilot;
 mod capabilities;
 mod config_routes;
+mod control_groups;
 mod cors;
 mod diagnostics;
 mod explain;
 mod generate_root;
+mod ha_status;
 mod join_token;
 mod key_routes;
 mod key_shares;
@@ -16,10 +18,10 @@ mod lease_quotas;
 mod leases;
 mod limit_routes;
 mod locked_users;
-mod member_views;
 mod members;
 mod metrics;
 mod mounts;
+pub mod name_rotation;
 mod namespaces;
 mod password_policies;
 mod plugins;
@@ -37,41 +39,18 @@ mod user_interface;
 mod version_history;
 mod wrapping;
 
-use conclave_mount::Operation::{Delete, List, Patch, Read, Write};
+use conclave_kernel::authorization::EXPLAIN_PATH;
+use conclave_kernel::router::{Context, Endpoint, delete, get, list, patch, post};
+use conclave_kernel::{Error, Response, errors, help};
 
-use crate::help;
-use crate::routes::Handler::{Anybody, AnybodyNow, Now, Waits};
-use crate::routes::Kind::{ActsHere, ActsOnCluster, Reads, ReadsHere, Streams, WritesRows};
-use crate::routes::Tokenless::Always;
-use crate::routes::{CoreRoute, not_a_stream};
-
-pub(crate) use autopilot::AUTOPILOT_ROUTES;
-pub use autopilot::AutopilotConfig;
-pub(crate) use config_routes::CONFIG_ROUTES;
-pub(crate) use cors::CorsCache;
-pub use cors::CorsRules;
-pub(crate) use diagnostics::DIAGNOSTIC_ROUTES;
-pub(crate) use key_routes::KEY_ROUTES;
-pub(crate) use key_shares::Recipients;
-pub(crate) use leases::LEASE_ROUTES;
-pub(crate) use limit_routes::LIMIT_ROUTES;
-pub(crate) use namespaces::NAMESPACE_ROUTES;
-pub(crate) use rotate::maintain as rotate_where_due;
-pub(crate) use version_history::{begin as begin_versions, note as note_version};
+pub use autopilot::{AutopilotConfig, autopilot_config};
+pub use cors::{CorsCache, CorsRules, ORIGINS_MAX, STANDARD_HEADERS};
+pub use rotate::rotate_if_due;
+pub use version_history::{VERSION, record_first_version, record_version};
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
 /// is the version of the API. Some of their parsers reject a dot after the `+`.
 pub const API_VERSION: &str = "1.17.0+conclave";
-
-const fn route(
-    pattern: &'static str,
-    operation: conclave_mount::Operation,
-    kind: crate::routes::Kind,
-    handler: crate::routes::Handler,
-    help: &'static str,
-) -> CoreRoute {
-    CoreRoute::new(pattern, operation, kind, handler, help)
-}
 
 /// Whether a text can name a header.
 fn is_header_name(text: &str) -> bool {
@@ -79,323 +58,215 @@ fn is_header_name(text: &str) -> bool {
     !text.is_empty() && text.chars().all(token)
 }
 
-/// Whoever may ask here is also told why a request of theirs was denied.
-pub(crate) const EXPLAIN_PATH: &str = "sys/policies/explain";
+/// The routes of `sys/`.
+pub fn routes() -> Vec<Endpoint> {
+    let tables = [
+        cluster_routes(),
+        client_routes(),
+        mount_routes(),
+        policy_routes(),
+        audit_routes(),
+        key_routes::routes(),
+        leases::routes(),
+        limit_routes::routes(),
+        config_routes::routes(),
+        wrapping::routes(),
+        autopilot::routes(),
+        diagnostics::routes(),
+        namespaces::routes(),
+        control_groups::routes(),
+    ];
+    tables.into_iter().flatten().collect()
+}
 
-pub(crate) const ROUTES: &[CoreRoute] = &[
-    route("sys/seal", Write, ActsHere, Waits(seal::seal), "Seal this node.").sudo(),
-    route(
-        "sys/step-down",
-        Write,
-        ActsOnCluster,
-        Waits(step_down::step_down),
-        "Transfer leadership to another voter.",
-    )
-    .sudo(),
-    route(
-        "sys/storage/raft/configuration",
-        Read,
-        Reads,
-        Waits(raft_configuration::read),
-        "List the cluster's members.",
-    ),
-    route(
-        "sys/storage/raft/remove-peer",
-        Write,
-        ActsOnCluster,
-        Waits(members::remove),
-        "Remove a member permanently.",
-    )
-    .takes(&[members::MEMBER]),
-    route(
-        "sys/storage/raft/promote",
-        Write,
-        ActsOnCluster,
-        Waits(members::promote),
-        "Promote a non-voter to voter.",
-    )
-    .takes(&[members::MEMBER]),
-    route(
-        "sys/storage/raft/demote",
-        Write,
-        ActsOnCluster,
-        Waits(members::demote),
-        "Demote a voter to non-voter.",
-    )
-    .takes(&[members::MEMBER]),
-    route(
-        "sys/storage/raft/snapshot",
-        Read,
-        Streams,
-        Now(not_a_stream),
-        "Download a signed backup.",
-    ),
-    route(
-        "sys/storage/raft/snapshot",
-        Write,
-        Streams,
-        Now(not_a_stream),
-        "Restore a backup of this cluster.",
-    ),
-    route(
-        "sys/storage/raft/snapshot-force",
-        Write,
-        Streams,
-        Now(not_a_stream),
-        "Restore a backup without checking that it matches this cluster.",
-    ),
-    route(
-        "sys/storage/raft/join-token",
-        Write,
-        WritesRows,
-        Waits(join_token::create),
-        "Create a single-use join token.",
-    )
-    .takes(&[join_token::JOIN_TOKEN]),
-    route("sys/metrics", Read, ReadsHere, Now(metrics::read), "Read this node's metrics."),
-    route(
-        "sys/sessions/open",
-        Write,
-        WritesRows,
-        Now(sessions::open),
-        "Open a session for idempotent requests.",
-    )
-    .free()
-    .takes(&[sessions::OPEN]),
-    route("sys/sessions/close", Write, WritesRows, Now(sessions::close), "Close a session.")
-        .free()
-        .takes(&[sessions::CLOSE]),
-    route(
-        "sys/internal/specs/openapi",
-        Read,
-        Reads,
-        Anybody(help::openapi),
-        "Read the OpenAPI document.",
-    )
-    .tokenless(Always),
-    route(
-        "sys/internal/specs/openapi",
-        Write,
-        Reads,
-        Anybody(help::openapi),
-        "Read the OpenAPI document.",
-    )
-    .tokenless(Always)
-    .takes(&[help::ASKED]),
-    route(
-        "sys/internal/ui/mounts",
-        Read,
-        Reads,
-        AnybodyNow(mounts::ui_all),
-        "List the mounts that are visible to the caller.",
-    )
-    .tokenless(Always),
-    route(
-        "sys/internal/ui/mounts/*path",
-        Read,
-        Reads,
-        AnybodyNow(mounts::ui_one),
-        "Read the mount that serves a path.",
-    )
-    .tokenless(Always),
-    route("sys/mounts", Read, Reads, Now(mounts::all), "List enabled secrets engines."),
-    route(
-        "sys/mounts/*path/tune",
-        Read,
-        Reads,
-        Now(mounts::read_tuning),
-        "Read a mount's settings.",
-    ),
-    route(
-        "sys/mounts/*path/tune",
-        Write,
-        WritesRows,
-        Now(mounts::tune),
-        "Tune a mount's settings.",
-    )
-    .takes(&[mounts::TUNING]),
-    route("sys/mounts/*path", Read, Reads, Now(mounts::one), "Read a secrets engine mount."),
-    route("sys/mounts/*path", Write, WritesRows, Now(mounts::enable), "Enable a secrets engine.")
-        .takes(&[mounts::ENABLE]),
-    route(
-        "sys/mounts/*path",
-        Delete,
-        WritesRows,
-        Now(mounts::disable),
-        "Disable a secrets engine, revoke its leases and delete its data.",
-    ),
-    route("sys/auth", Read, Reads, Now(mounts::all_auth), "List enabled auth methods."),
-    route(
-        "sys/auth/*path/tune",
-        Read,
-        Reads,
-        Now(mounts::read_tuning),
-        "Read an auth mount's settings.",
-    )
-    .sudo(),
-    route(
-        "sys/auth/*path/tune",
-        Write,
-        WritesRows,
-        Now(mounts::tune),
-        "Tune an auth mount's settings.",
-    )
-    .takes(&[mounts::TUNING])
-    .sudo(),
-    route("sys/auth/*path", Read, Reads, Now(mounts::one), "Read an auth mount.").sudo(),
-    route("sys/auth/*path", Write, WritesRows, Now(mounts::enable), "Enable an auth method.")
-        .takes(&[mounts::ENABLE])
+fn cluster_routes() -> Vec<Endpoint> {
+    vec![
+        post("sys/seal", "Seal this node.", seal::seal).node_action().sudo(),
+        post("sys/step-down", "Transfer leadership to another voter.", step_down::step_down)
+            .cluster_action()
+            .sudo(),
+        get(
+            "sys/storage/raft/configuration",
+            "List the cluster's members.",
+            raft_configuration::read,
+        ),
+        post("sys/storage/raft/remove-peer", "Remove a member permanently.", members::remove)
+            .cluster_action()
+            .takes(&[members::MEMBER]),
+        post("sys/storage/raft/promote", "Promote a non-voter to voter.", members::promote)
+            .cluster_action()
+            .takes(&[members::MEMBER]),
+        post("sys/storage/raft/demote", "Demote a voter to non-voter.", members::demote)
+            .cluster_action()
+            .takes(&[members::MEMBER]),
+        get("sys/storage/raft/snapshot", "Download a signed backup.", not_a_stream).streams(),
+        post("sys/storage/raft/snapshot", "Restore a backup of this cluster.", not_a_stream)
+            .streams(),
+        post(
+            "sys/storage/raft/snapshot-force",
+            "Restore a backup without checking that it matches this cluster.",
+            not_a_stream,
+        )
+        .streams(),
+        post("sys/storage/raft/join-token", "Create a single-use join token.", join_token::create)
+            .takes(&[join_token::JOIN_TOKEN]),
+        get("sys/metrics", "Read this node's metrics.", metrics::read).node_read(),
+    ]
+}
+
+fn client_routes() -> Vec<Endpoint> {
+    vec![
+        post("sys/sessions/open", "Open a session for idempotent requests.", sessions::open)
+            .uncounted()
+            .takes(&[sessions::OPEN]),
+        post("sys/sessions/close", "Close a session.", sessions::close)
+            .uncounted()
+            .takes(&[sessions::CLOSE]),
+        get("sys/internal/specs/openapi", "Read the OpenAPI document.", help::openapi).public(),
+        post("sys/internal/specs/openapi", "Read the OpenAPI document.", help::openapi)
+            .read_only()
+            .public()
+            .takes(&[help::OPENAPI_BODY]),
+    ]
+}
+
+fn mount_routes() -> Vec<Endpoint> {
+    vec![
+        get(
+            "sys/internal/ui/mounts",
+            "List the mounts that are visible to the caller.",
+            mounts::ui_all,
+        )
+        .public(),
+        get("sys/internal/ui/mounts/*path", "Read the mount that serves a path.", mounts::ui_one)
+            .public(),
+        get("sys/mounts", "List enabled secrets engines.", mounts::all),
+        get("sys/mounts/*path/tune", "Read a mount's settings.", mounts::read_tuning),
+        post("sys/mounts/*path/tune", "Tune a mount's settings.", mounts::tune)
+            .takes(&[mounts::TUNING]),
+        get("sys/mounts/*path", "Read a secrets engine mount.", mounts::one),
+        post("sys/mounts/*path", "Enable a secrets engine.", mounts::enable)
+            .takes(&[mounts::ENABLE]),
+        delete(
+            "sys/mounts/*path",
+            "Disable a secrets engine, revoke its leases and delete its data.",
+            mounts::disable,
+        ),
+        get("sys/auth", "List enabled auth methods.", mounts::all_auth),
+        get("sys/auth/*path/tune", "Read an auth mount's settings.", mounts::read_tuning).sudo(),
+        post("sys/auth/*path/tune", "Tune an auth mount's settings.", mounts::tune)
+            .takes(&[mounts::TUNING])
+            .sudo(),
+        get("sys/auth/*path", "Read an auth mount.", mounts::one).sudo(),
+        post("sys/auth/*path", "Enable an auth method.", mounts::enable)
+            .takes(&[mounts::ENABLE])
+            .sudo(),
+        delete("sys/auth/*path", "Disable an auth method and revoke its tokens.", mounts::disable)
+            .sudo(),
+        post("sys/remount", "Move a mount to another path.", mounts::remount)
+            .takes(&[mounts::REMOUNT])
+            .sudo(),
+        get("sys/remount/status/:id", "Read the status of a mount move.", mounts::status),
+    ]
+}
+
+fn policy_routes() -> Vec<Endpoint> {
+    vec![
+        post("sys/capabilities", "Read a token's capabilities on paths.", capabilities::of_token)
+            .read_only()
+            .takes(&[capabilities::CAPABILITIES]),
+        post(
+            "sys/capabilities-accessor",
+            "Read a token's capabilities on paths, by accessor.",
+            capabilities::of_accessor,
+        )
+        .read_only()
+        .takes(&[capabilities::CAPABILITIES]),
+        post(
+            "sys/capabilities-self",
+            "Read the caller's capabilities on paths.",
+            capabilities::own,
+        )
+        .read_only()
+        .takes(&[capabilities::CAPABILITIES]),
+        post(EXPLAIN_PATH, "Explain why policies allow or deny a request.", explain::explain)
+            .read_only()
+            .takes(&[explain::EXPLAIN]),
+        post("sys/policies/lint", "Check a policy for likely mistakes.", policies::lint)
+            .read_only()
+            .takes(&[policies::LINT]),
+        list("sys/policies/acl", "List policies.", policies::list),
+        get("sys/policies/acl/*name", "Read a policy.", policies::read),
+        post("sys/policies/acl/*name", "Create or update a policy.", policies::write)
+            .takes(&[policies::POLICY]),
+        delete("sys/policies/acl/*name", "Delete a policy.", policies::delete),
+        patch("sys/policies/acl/*name", "Update a policy.", policies::patch)
+            .takes(&[policies::POLICY]),
+        list(
+            "sys/policies/detailed/acl",
+            "List policies with their text.",
+            policies::list_detailed,
+        ),
+        get("sys/policy", "List policies.", policies::list_old),
+        list("sys/policy", "List policies.", policies::list_old),
+        get("sys/policy/*name", "Read a policy.", policies::read_old),
+        post("sys/policy/*name", "Create or update a policy.", policies::write)
+            .takes(&[policies::POLICY]),
+        delete("sys/policy/*name", "Delete a policy.", policies::delete),
+    ]
+}
+
+fn audit_routes() -> Vec<Endpoint> {
+    vec![
+        get("sys/audit", "List audit devices.", audit::list).node_read().sudo(),
+        post("sys/audit/*path", "Enable an audit device.", audit::enable)
+            .takes(&[audit::DEVICE])
+            .sudo(),
+        delete(
+            "sys/audit/*path",
+            "Disable an audit device that was enabled through the API.",
+            audit::disable,
+        )
         .sudo(),
-    route(
-        "sys/auth/*path",
-        Delete,
-        WritesRows,
-        Now(mounts::disable),
-        "Disable an auth method and revoke its tokens.",
-    )
-    .sudo(),
-    route("sys/remount", Write, WritesRows, Now(mounts::remount), "Move a mount to another path.")
-        .takes(&[mounts::REMOUNT])
+        post("sys/audit-hash/*path", "Hash a value as an audit device would.", audit::hash)
+            .read_only()
+            .takes(&[audit::INPUT])
+            .sudo(),
+        get(
+            "sys/audit-anchors",
+            "Read the committed anchors of each audit log, for verification.",
+            audit::anchors,
+        )
         .sudo(),
-    route(
-        "sys/remount/status/:id",
-        Read,
-        Reads,
-        Now(mounts::status),
-        "Read the status of a mount move.",
-    ),
-    route(
-        "sys/capabilities",
-        Write,
-        Reads,
-        Now(capabilities::of_token),
-        "Read a token's capabilities on paths.",
-    )
-    .takes(&[capabilities::CAPABILITIES]),
-    route(
-        "sys/capabilities-accessor",
-        Write,
-        Reads,
-        Now(capabilities::of_accessor),
-        "Read a token's capabilities on paths, by accessor.",
-    )
-    .takes(&[capabilities::CAPABILITIES]),
-    route(
-        "sys/capabilities-self",
-        Write,
-        Reads,
-        Now(capabilities::own),
-        "Read the caller's capabilities on paths.",
-    )
-    .takes(&[capabilities::CAPABILITIES]),
-    route(
-        EXPLAIN_PATH,
-        Write,
-        Reads,
-        Now(explain::explain),
-        "Explain why policies allow or deny a request.",
-    )
-    .takes(&[explain::EXPLAIN]),
-    route(
-        "sys/policies/lint",
-        Write,
-        Reads,
-        Now(policies::lint),
-        "Check a policy for likely mistakes.",
-    )
-    .takes(&[policies::LINT]),
-    route("sys/policies/acl", List, Reads, Now(policies::list), "List policies."),
-    route("sys/policies/acl/*name", Read, Reads, Now(policies::read), "Read a policy."),
-    route(
-        "sys/policies/acl/*name",
-        Write,
-        WritesRows,
-        Now(policies::write),
-        "Create or update a policy.",
-    )
-    .takes(&[policies::POLICY]),
-    route("sys/policies/acl/*name", Delete, WritesRows, Now(policies::delete), "Delete a policy."),
-    route("sys/policies/acl/*name", Patch, WritesRows, Now(policies::patch), "Update a policy.")
-        .takes(&[policies::POLICY]),
-    route(
-        "sys/policies/detailed/acl",
-        List,
-        Reads,
-        Now(policies::list_detailed),
-        "List policies with their text.",
-    ),
-    route("sys/policy", Read, Reads, Now(policies::list_old), "List policies."),
-    route("sys/policy", List, Reads, Now(policies::list_old), "List policies."),
-    route("sys/policy/*name", Read, Reads, Now(policies::read_old), "Read a policy."),
-    route(
-        "sys/policy/*name",
-        Write,
-        WritesRows,
-        Now(policies::write),
-        "Create or update a policy.",
-    )
-    .takes(&[policies::POLICY]),
-    route("sys/policy/*name", Delete, WritesRows, Now(policies::delete), "Delete a policy."),
-    route("sys/audit", Read, ReadsHere, Now(audit::list), "List audit devices.").sudo(),
-    route("sys/audit/*path", Write, WritesRows, Waits(audit::enable), "Enable an audit device.")
-        .takes(&[audit::DEVICE])
+        get(
+            "sys/config/auditing/request-headers",
+            "List the audited request headers.",
+            audited_headers::list,
+        )
         .sudo(),
-    route(
-        "sys/audit/*path",
-        Delete,
-        WritesRows,
-        Now(audit::disable),
-        "Disable an audit device that was enabled through the API.",
-    )
-    .sudo(),
-    route(
-        "sys/audit-hash/*path",
-        Write,
-        Reads,
-        Now(audit::hash),
-        "Hash a value as an audit device would.",
-    )
-    .takes(&[audit::INPUT])
-    .sudo(),
-    route(
-        "sys/audit-anchors",
-        Read,
-        Reads,
-        Now(audit::anchors),
-        "Read the committed anchors of each audit log, for verification.",
-    )
-    .sudo(),
-    route(
-        "sys/config/auditing/request-headers",
-        Read,
-        Reads,
-        Now(audited_headers::list),
-        "List the audited request headers.",
-    )
-    .sudo(),
-    route(
-        "sys/config/auditing/request-headers/:name",
-        Read,
-        Reads,
-        Now(audited_headers::read),
-        "Read an audited header's settings.",
-    )
-    .sudo(),
-    route(
-        "sys/config/auditing/request-headers/:name",
-        Write,
-        WritesRows,
-        Now(audited_headers::write),
-        "Add a request header to the audit log.",
-    )
-    .takes(&[audited_headers::HEADER])
-    .sudo(),
-    route(
-        "sys/config/auditing/request-headers/:name",
-        Delete,
-        WritesRows,
-        Now(audited_headers::delete),
-        "Remove a request header from the audit log.",
-    )
-    .sudo(),
-];
+        get(
+            "sys/config/auditing/request-headers/:name",
+            "Read an audited header's settings.",
+            audited_headers::read,
+        )
+        .sudo(),
+        post(
+            "sys/config/auditing/request-headers/:name",
+            "Add a request header to the audit log.",
+            audited_headers::write,
+        )
+        .takes(&[audited_headers::HEADER])
+        .sudo(),
+        delete(
+            "sys/config/auditing/request-headers/:name",
+            "Remove a request header from the audit log.",
+            audited_headers::delete,
+        )
+        .sudo(),
+    ]
+}
+
+/// For what a request cannot carry.
+fn not_a_stream(_: &mut Context<'_>) -> Result<Response, Error> {
+    Err(errors::not_a_stream())
+}

@@ -1,9 +1,9 @@
-//! `sys/metrics`: this node's figures.
+//! `sys/metrics`: this node's metrics.
 
-use crate::routes::Ask;
-use crate::{Error, Response};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 
 /// The text as one JSON string; the door takes it out again, whatever it makes of it.
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    Response::json(&ask.core.operator.metrics())
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    Response::json(&cx.kernel.operator.metrics())
 }

@@ -1,21 +1,17 @@
-//! `sys/rotate/names`: another secret for the names of a mount, of a namespace or of everything, while
-//! everything goes on.
+//! `sys/rotate/names`: re-encrypts the row names of a mount, a namespace or the cluster online.
 //!
-//! The leader moves rows in small entries, one directory after the other. Which are left is seen by
-//! looking, so a crash costs nothing but the look. The old secret goes once a whole look found nothing,
-//! long after the new one came: whatever was planned before that is over by then.
+//! The leader moves rows in small entries. The old key is deleted when a full scan finds no row
+//! left, and every request that could still use it has timed out.
 
 use conclave_barrier::{Beginning, NameScope, NamespaceId, Path, Respelling, Transaction};
+use conclave_kernel::mounts::{self, disabled};
+use conclave_kernel::router::Context;
+use conclave_kernel::transaction::{self, update};
+use conclave_kernel::{Error, ErrorCode, Kernel, Response, errors, routing, rows};
 use conclave_mount::fields::{Object, present};
 use conclave_mount::{BodyFields, format_time, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::json;
-
-use crate::routes::Ask;
-use crate::update::update;
-use crate::{Core, Error, ErrorCode, Response, call, errors, mounts, namespaces, rows, sweep};
 
 /// Rows that one entry moves.
 const PIECE_ROWS: usize = 128;
@@ -43,45 +39,42 @@ struct BeginBody {
 }
 
 /// Begins, unless a turn goes on.
-pub(crate) fn begin<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async {
-        let scope = scope(ask)?;
-        match ask.core.barrier.begin_respelling(scope).await.map_err(errors::from_barrier)? {
-            Beginning::Begun => Ok(Response { goes_on: true, ..Response::empty() }),
-            Beginning::AnotherGoesOn => Err(Error::invalid(
-                "name re-encryption is already in progress; read this path for its status",
-            )),
-            Beginning::TooManySecrets => Err(Error::invalid(
-                "too many mounts and namespaces have their own name keys; first re-encrypt all \
-                 names, by omitting 'mount' and 'namespace'",
-            )),
-        }
+pub(crate) async fn begin(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let scope = scope(cx)?;
+    match cx.kernel.barrier.begin_respelling(scope).await.map_err(errors::from_barrier)? {
+        Beginning::Begun => Ok(Response { goes_on: true, ..Response::empty() }),
+        Beginning::AnotherGoesOn => Err(Error::invalid(
+            "name re-encryption is already in progress; read this path for its status",
+        )),
+        Beginning::TooManySecrets => Err(Error::invalid(
+            "too many mounts and namespaces have their own name keys; first re-encrypt all \
+             names, by omitting 'mount' and 'namespace'",
+        )),
     }
-    .boxed()
 }
 
 /// Whose names a request is about.
-fn scope(ask: &Ask<'_>) -> Result<NameScope, Error> {
-    let Object(body) = ask.request.parse::<Object<BeginBody>>()?;
-    let (core, mut tx) = (ask.core, ask.core.barrier.transaction(ask.tx.view().clone()));
-    let table = core.namespaces.at(&mut tx)?;
+fn scope(cx: &Context<'_>) -> Result<NameScope, Error> {
+    let Object(body) = cx.request.parse::<Object<BeginBody>>()?;
+    let (kernel, mut tx) = (cx.kernel, cx.kernel.barrier.transaction(cx.tx.view().clone()));
+    let table = kernel.namespaces.at(&mut tx)?;
     match (body.namespace, body.mount) {
         (None, None) => Ok(NameScope::Cluster),
         (Some(path), None) => {
-            let found = table.get(&namespaces::check_name(&path)?).ok_or_else(|| {
+            let found = table.get(&routing::check_name(&path)?).ok_or_else(|| {
                 Error::invalid(
                     "'namespace' must be an existing child namespace; see 'sys/namespaces'",
                 )
             })?;
             // The turn of a sealed one would keep all others waiting.
-            core.enter(&mut tx, found.id()?)?;
+            kernel.enter(&mut tx, found.id()?)?;
             Ok(NameScope::Namespace(tx.namespace()))
         }
         (None, Some(path)) => {
             let path = [path.trim_matches('/'), "/"].concat();
             let (namespace, rest) = table.split(&path);
-            core.enter(&mut tx, namespace.map_or(Ok(NamespaceId::ROOT), |found| found.id())?)?;
-            let mounts = core.mounts.at(&mut tx)?;
+            kernel.enter(&mut tx, namespace.map_or(Ok(NamespaceId::ROOT), |found| found.id())?)?;
+            let mounts = kernel.mounts.at(&mut tx)?;
             let mount = mounts.get(rest).filter(|mount| !mount.is_built_in()).ok_or_else(|| {
                 Error::invalid("'mount' must be an enabled mount; see 'sys/mounts' and 'sys/auth'")
             })?;
@@ -95,48 +88,48 @@ fn scope(ask: &Ask<'_>) -> Result<NameScope, Error> {
 }
 
 /// Whether it goes on.
-pub(crate) fn status(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let turn = turn(ask.tx)?;
-    let since = turn.map(|turn| format_time(turn.since_ms.max(1))).unwrap_or_default();
-    let scope = turn.map_or("", |turn| match turn.scope {
+pub(crate) fn status(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let rotation = current(cx.tx)?;
+    let since = rotation.map(|rotation| format_time(rotation.since_ms.max(1))).unwrap_or_default();
+    let scope = rotation.map_or("", |rotation| match rotation.scope {
         NameScope::Cluster => "cluster",
         NameScope::Namespace(_) => "namespace",
         NameScope::Mount(..) => "mount",
     });
-    Response::json(&json!({"in_progress": turn.is_some(), "since": since, "scope": scope}))
+    Response::json(&json!({"in_progress": rotation.is_some(), "since": since, "scope": scope}))
 }
 
-fn turn(tx: &Transaction) -> Result<Option<Respelling>, Error> {
+fn current(tx: &Transaction) -> Result<Option<Respelling>, Error> {
     tx.respelling().map_err(errors::from_barrier)
 }
 
-/// One round, if it goes on.
-pub(crate) async fn step(core: &Core) -> Result<(), Error> {
-    if turn(&core.barrier.transaction(core.barrier.ledger().view()))?.is_none() {
+/// Runs one round of a re-encryption that is in progress.
+pub async fn step(kernel: &Kernel) -> Result<(), Error> {
+    if current(&kernel.transaction())?.is_none() {
         return Ok(());
     }
     for _ in 0..ROUND_ENTRIES {
-        match update(&core.barrier, |tx, _| move_some(core, tx)).await? {
-            Left::Some => {}
-            Left::Waiting => return Ok(()),
-            Left::None(turn) => return end(core, turn).await,
+        match update(&kernel.barrier, |tx, _| move_some(kernel, tx)).await? {
+            Remaining::Some => {}
+            Remaining::Waiting => return Ok(()),
+            Remaining::None(rotation) => return end(kernel, rotation).await,
         }
     }
     Ok(())
 }
 
-async fn end(core: &Core, turn: Respelling) -> Result<(), Error> {
-    let (_, now_ms) = call::look(&core.barrier).await?;
-    if now_ms < turn.since_ms.saturating_add(KEPT_MS) {
+async fn end(kernel: &Kernel, rotation: Respelling) -> Result<(), Error> {
+    let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
+    if now_ms < rotation.since_ms.saturating_add(KEPT_MS) {
         return Ok(());
     }
-    if core.barrier.danger_end_respelling(turn).await.map_err(errors::from_barrier)? {
+    if kernel.barrier.danger_end_respelling(rotation).await.map_err(errors::from_barrier)? {
         tracing::info!("name re-encryption finished");
     }
     Ok(())
 }
 
-enum Left {
+enum Remaining {
     Some,
     None(Respelling),
     /// Nothing but what needs the old secret for a while: the names in a sealed namespace, and those in a
@@ -144,10 +137,10 @@ enum Left {
     Waiting,
 }
 
-fn move_some(core: &Core, tx: &mut Transaction) -> Result<Left, Error> {
-    let Some(turn) = turn(tx)? else { return Ok(Left::Waiting) };
-    let table = core.namespaces.at(tx)?;
-    let (only, mut waits) = match turn.scope {
+fn move_some(kernel: &Kernel, tx: &mut Transaction) -> Result<Remaining, Error> {
+    let Some(rotation) = current(tx)? else { return Ok(Remaining::Waiting) };
+    let table = kernel.namespaces.at(tx)?;
+    let (only, mut waits) = match rotation.scope {
         NameScope::Cluster => (None, table.first_removed().is_some()),
         NameScope::Namespace(id) | NameScope::Mount(id, _) => {
             (Some(id), table.by_id(id).is_some_and(|namespace| namespace.removed))
@@ -159,7 +152,7 @@ fn move_some(core: &Core, tx: &mut Transaction) -> Result<Left, Error> {
         if only.is_some_and(|only| only != namespace) {
             continue;
         }
-        match core.enter(tx, namespace) {
+        match kernel.enter(tx, namespace) {
             Err(error) if error.code == ErrorCode::Sealed => {
                 waits = true;
                 continue;
@@ -167,21 +160,21 @@ fn move_some(core: &Core, tx: &mut Transaction) -> Result<Left, Error> {
             entered => entered?,
         }
         // A mount whose turn it is not has nothing to move.
-        for directory in directories(core, tx)? {
+        for directory in directories(kernel, tx)? {
             if tx.respell(&directory, PIECE_ROWS).map_err(errors::from_barrier)? > 0 {
-                return Ok(Left::Some);
+                return Ok(Remaining::Some);
             }
         }
     }
-    Ok(if waits { Left::Waiting } else { Left::None(turn) })
+    Ok(if waits { Remaining::Waiting } else { Remaining::None(rotation) })
 }
 
 /// Everything that has names in the namespace that the transaction is in, and with the root all that is
 /// the cluster's.
-fn directories(core: &Core, tx: &mut Transaction) -> Result<Vec<Path>, Error> {
-    let table = core.mounts.at(tx)?;
+fn directories(kernel: &Kernel, tx: &mut Transaction) -> Result<Vec<Path>, Error> {
+    let table = kernel.mounts.at(tx)?;
     let mut mounts: Vec<_> = table.mounts().map(|mount| mount.id()).collect();
-    mounts.extend(sweep::removed_ids(tx)?.into_iter().map(conclave_barrier::MountId));
+    mounts.extend(disabled::ids(tx)?.into_iter().map(conclave_barrier::MountId));
     let mut found: Vec<_> = mounts.into_iter().map(rows::of_mount).collect();
     found.push(rows::of_mount(conclave_barrier::MountId::CORE));
     if tx.namespace() == NamespaceId::ROOT {

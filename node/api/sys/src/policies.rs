@@ -2,40 +2,40 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::policy_store::{
+    self, DEFAULT_POLICY, NAME_BYTES_MAX, PolicyRecord, ROOT_POLICY, WRAPPING_POLICY,
+};
+use conclave_kernel::router::Context;
+use conclave_kernel::wall_time::WallTime;
+use conclave_kernel::{Error, ErrorCode, Response};
 use conclave_mount::fields::{DurationMs, Flag, Object, present};
 use conclave_mount::{BodyFields, Kind, word};
+use conclave_policy::{Policy, TEXT_BYTES_MAX};
 use serde::Deserialize;
 use serde_json::{Value, json};
-
-use crate::policies::{self, NAME_BYTES_MAX, PolicyRecord, TEXT_BYTES_MAX};
-use crate::policy::Policy;
-use crate::routes::Ask;
-use crate::token::{DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY};
-use crate::wall_time::WallTime;
-use crate::{Error, ErrorCode, Response};
 
 /// All texts in one answer.
 const DETAILS_BYTES_MAX: usize = 8 << 20;
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let keys = policies::names(ask.tx)?;
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let keys = policy_store::names(cx.tx)?;
     Response::json(&json!({"keys": keys}))
 }
 
 /// Old clients look for `policies`.
-pub(super) fn list_old(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let keys = policies::names(ask.tx)?;
+pub(crate) fn list_old(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let keys = policy_store::names(cx.tx)?;
     Response::json(&json!({"keys": keys, "policies": keys}))
 }
 
 /// Every policy with its text.
-pub(super) fn list_detailed(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let keys = policies::names(ask.tx)?;
+pub(crate) fn list_detailed(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let keys = policy_store::names(cx.tx)?;
     let (mut views, mut bytes) = (BTreeMap::new(), 0);
     for name in &keys {
         let record = match name.as_str() {
             ROOT_POLICY => Some(PolicyRecord::default()),
-            _ => policies::load(ask.tx, name, ask.call.now_ms)?,
+            _ => policy_store::load(cx.tx, name, cx.call.now_ms)?,
         };
         let Some(record) = record else { continue };
         bytes += record.text.len();
@@ -45,29 +45,29 @@ pub(super) fn list_detailed(ask: &mut Ask<'_>) -> Result<Response, Error> {
                  read them individually"
             )));
         }
-        let wall = ask.core.wall_time(ask.call.now_ms);
+        let wall = cx.kernel.wall_time(cx.call.now_ms);
         views.insert(name.as_str(), View::new(name, "policy", &record, wall).0);
     }
     let keys: Vec<_> = views.keys().collect();
     Response::json(&json!({"keys": keys, "key_info": views}))
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    show(ask, "policy")
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    show(cx, "policy")
 }
 
 /// Old clients look for `rules`.
-pub(super) fn read_old(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    show(ask, "rules")
+pub(crate) fn read_old(cx: &mut Context<'_>) -> Result<Response, Error> {
+    show(cx, "rules")
 }
 
-fn show(ask: &mut Ask<'_>, field: &str) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
+fn show(cx: &mut Context<'_>, field: &str) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
     if name == ROOT_POLICY {
         return Response::json(&json!({"name": name, field: ""}));
     }
-    let record = policies::load(ask.tx, &name, ask.call.now_ms)?.ok_or_else(Error::not_found)?;
-    Response::json(&View::new(&name, field, &record, ask.core.wall_time(ask.call.now_ms)).0)
+    let record = policy_store::load(cx.tx, &name, cx.call.now_ms)?.ok_or_else(Error::not_found)?;
+    Response::json(&View::new(&name, field, &record, cx.kernel.wall_time(cx.call.now_ms)).0)
 }
 
 /// A policy as it is shown.
@@ -92,47 +92,47 @@ impl View {
 }
 
 /// Writes a policy whole: what the body does not name is as it is for a new one.
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    change(ask, |_| Ok(PolicyRecord::default()))
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    change(cx, |_| Ok(PolicyRecord::default()))
 }
 
 /// Changes what the body names of a policy that is there.
-pub(super) fn patch(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    change(ask, |known| known.ok_or_else(Error::not_found))
+pub(crate) fn patch(cx: &mut Context<'_>) -> Result<Response, Error> {
+    change(cx, |known| known.ok_or_else(Error::not_found))
 }
 
 fn change(
-    ask: &mut Ask<'_>,
+    cx: &mut Context<'_>,
     base: fn(Option<PolicyRecord>) -> Result<PolicyRecord, Error>,
 ) -> Result<Response, Error> {
-    let name = changeable(ask, "update")?;
-    let Object(mut body) = ask.request.parse::<Object<Body>>()?;
+    let name = changeable(cx, "update")?;
+    let Object(mut body) = cx.request.parse::<Object<Body>>()?;
     // Who writes a rule about `policy` at the new path does not think of it.
-    body.rules = body.rules.filter(|_| ask.route.pattern.starts_with("sys/policy/"));
-    let now_ms = ask.call.now_ms;
-    let known = policies::load(ask.tx, &name, now_ms)?;
+    body.rules = body.rules.filter(|_| cx.route.pattern.starts_with("sys/policy/"));
+    let now_ms = cx.call.now_ms;
+    let known = policy_store::load(cx.tx, &name, now_ms)?;
     body.check_version(known.as_ref())?;
     let base = base(known)?;
     let text = if body.has_text() || base.text.is_empty() { body.text()? } else { base.text };
     let parsed = Policy::parse(&name, &text).map_err(|error| Error::invalid(error.to_string()))?;
     if parsed.has_conditions() {
-        ask.core.require_feature_level(1, "usage conditions")?;
+        cx.kernel.require_feature_level(1, "usage conditions")?;
     }
     let record = PolicyRecord {
         text,
         modified_ms: now_ms,
         version: 0,
         cas_required: body.cas_required.map_or(base.cas_required, |Flag(required)| required),
-        expires_ms: body.expires_ms(ask.core.wall_time(now_ms))?.unwrap_or(base.expires_ms),
+        expires_ms: body.expires_ms(cx.kernel.wall_time(now_ms))?.unwrap_or(base.expires_ms),
         covers_later_namespaces: true,
     };
-    policies::put(ask.tx, &name, record, &parsed)?;
+    policy_store::put(cx.tx, &name, record, &parsed)?;
     Ok(Response::empty())
 }
 
 /// What is legal in a policy's text and yet hardly meant. Stores nothing.
-pub(super) fn lint(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(LintBody { policy, rules }) = ask.request.parse()?;
+pub(crate) fn lint(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(LintBody { policy, rules }) = cx.request.parse()?;
     let text = text(policy.as_ref().or(rules.as_ref()))?;
     let policy =
         Policy::parse("policy", &text).map_err(|error| Error::invalid(error.to_string()))?;
@@ -151,22 +151,22 @@ pub(super) fn lint(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Response::json(&json!({"doubts": doubts}))
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = changeable(ask, "delete")?;
+pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = changeable(cx, "delete")?;
     if name == DEFAULT_POLICY {
         return Err(Error::invalid("cannot delete \"default\" policy"));
     }
-    policies::delete(ask.tx, &name)?;
+    policy_store::delete(cx.tx, &name)?;
     Ok(Response::empty())
 }
 
 /// The name in the path, unless nobody may change it.
-fn changeable(ask: &Ask<'_>, verb: &str) -> Result<String, Error> {
-    let name = ask.name().to_owned();
+fn changeable(cx: &Context<'_>, verb: &str) -> Result<String, Error> {
+    let name = cx.name().to_owned();
     if [ROOT_POLICY, WRAPPING_POLICY].contains(&name.as_str()) {
         return Err(Error::invalid(format!("cannot {verb} {name:?} policy")));
     }
-    if !policies::is_name(&name) {
+    if !policy_store::is_name(&name) {
         return Err(Error::invalid(format!(
             "the policy name is too long (the limit is {NAME_BYTES_MAX} bytes) or has too many \
              slashes"
@@ -189,7 +189,7 @@ fn text(text: Option<&String>) -> Result<String, Error> {
 }
 
 /// Clients may send the text in Base64.
-pub(super) fn decode(text: String) -> String {
+pub(crate) fn decode(text: String) -> String {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
 
@@ -197,7 +197,7 @@ pub(super) fn decode(text: String) -> String {
     decoded.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or(text)
 }
 
-pub(super) const POLICY: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const POLICY: BodyFields = BodyFields::of::<Body>(&[
     word("policy", "The policy in HCL or JSON, optionally base64-encoded."),
     word("rules", "Deprecated alias of `policy`, at `sys/policy/` only."),
     word("expiration", "Expiry time, such as 2030-01-02T15:04:05Z. In a patch, `null` removes it."),
@@ -207,7 +207,7 @@ pub(super) const POLICY: BodyFields = BodyFields::of::<Body>(&[
     word("cas_required", "Require `cas` on this and later writes."),
 ]);
 
-pub(super) const LINT: BodyFields = BodyFields::of::<LintBody>(&[
+pub(crate) const LINT: BodyFields = BodyFields::of::<LintBody>(&[
     word("policy", "The policy in HCL or JSON, optionally base64-encoded."),
     word("rules", "Deprecated alias of `policy`."),
 ]);

@@ -1,19 +1,14 @@
 //! `sys/storage/raft/configuration`: the members, as `raft list-peers` wants them.
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use conclave_kernel::cluster_secrets::{self, BACKUP_PUBLIC_KEY};
+use conclave_kernel::operator::{Member, MemberHealth, MemberList};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use serde::Serialize;
 
-use crate::cluster_secrets::{self, BACKUP_PUBLIC_KEY};
-use crate::routes::Ask;
-use crate::{Error, Member, MemberHealth, MemberList, Response};
-
-pub(super) fn read<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async {
-        let backup_key = cluster_secrets::get(ask.tx, BACKUP_PUBLIC_KEY)?.unwrap_or_default();
-        view(&backup_key, &ask.core.operator.members().await?)
-    }
-    .boxed()
+pub(crate) async fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let backup_key = cluster_secrets::get(cx.tx, BACKUP_PUBLIC_KEY)?.unwrap_or_default();
+    view(&backup_key, &cx.kernel.operator.members().await?)
 }
 
 fn view(backup_key: &[u8], list: &MemberList) -> Result<Response, Error> {

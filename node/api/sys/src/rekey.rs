@@ -3,98 +3,86 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use conclave_kernel::ceremony_state::Encryption;
+use conclave_kernel::key_ceremonies::{RekeyPlan, RekeyProgress, RekeyStep, Share, ShareSet};
+use conclave_kernel::pgp::PgpKey;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, ErrorCode, Operation, Response};
 use conclave_mount::fields::{Flag, Object, Whole};
 use conclave_mount::{BodyFields, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::key_shares::{
-    Encryption, PgpKeys, charge, given, may_know_nonce, nonce_to_cancel, secret_json,
-    share_and_nonce,
+use crate::key_shares::{
+    PgpKeys, charge, given, may_know_nonce, nonce_to_cancel, secret_json, share_and_nonce,
 };
-use super::rekey_backup;
-use crate::key_ceremonies::{RekeyPlan, RekeyProgress, RekeyStep, Share, ShareSet};
-use crate::routes::{Anybody, Ask};
-use crate::{Error, ErrorCode, PgpKey, Response};
+use crate::rekey_backup;
 
 /// How far the attempt is.
-pub(super) fn look<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let progress = step(&ask, RekeyStep::Look).await?;
-        status(&ask, &progress)
-    }
-    .boxed()
+pub(crate) async fn look(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let progress = step(cx, RekeyStep::Look).await?;
+    status(cx, &progress)
 }
 
 /// Begins an attempt.
-pub(super) fn start<'a>(mut ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let Object(body) = ask.request.parse::<Object<StartBody>>()?;
-        let plan = body.numbers()?;
-        charge(&ask)?;
-        let encryption = body.encryption(plan, ask.core.ports.clock.wall_ms())?;
-        if ask.route.pattern == FIRST_SHARES && step(&ask, RekeyStep::Look).await?.required == 0 {
-            // No share holder can approve, and the result unseals the cluster.
-            let granted = ask.acl()?.capabilities(FIRST_SHARES);
-            let has_unchecked_conditions = ask.caller.is_none() && ask.acl()?.denies(FIRST_SHARES);
-            if has_unchecked_conditions
-                || !granted.iter().any(|capability| matches!(*capability, "sudo" | "root"))
-            {
-                let why = "permission denied: the first recovery shares need a token with sudo";
-                return Err(Error::new(ErrorCode::PermissionDenied, why));
-            }
-            let progress = ask.core.operator.create_recovery_shares(plan).await?;
-            return deliver(&ask, &progress.nonce.clone(), progress, &encryption).await;
+pub(crate) async fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body) = cx.request.parse::<Object<StartBody>>()?;
+    let plan = body.numbers()?;
+    charge(cx)?;
+    let encryption = body.encryption(plan, cx.kernel.ports.clock.wall_ms())?;
+    if cx.route.pattern == FIRST_SHARES && step(cx, RekeyStep::Look).await?.required == 0 {
+        // No share holder can approve, and the result unseals the cluster.
+        let granted = cx.sent_token_acl(&cx.call.location.namespace)?.capabilities(FIRST_SHARES);
+        let has_unchecked_conditions = cx.call.permit.caller.is_none()
+            && cx.sent_token_acl(&cx.call.location.namespace)?.denies(FIRST_SHARES);
+        if has_unchecked_conditions
+            || !granted.iter().any(|capability| matches!(*capability, "sudo" | "root"))
+        {
+            let why = "permission denied: the first recovery shares need a token with sudo";
+            return Err(Error::new(ErrorCode::PermissionDenied, why));
         }
-        let progress = step(&ask, RekeyStep::Start(plan)).await?;
-        ask.core.recipients.rekey.set(&progress.nonce, encryption);
-        status(&ask, &progress)
+        let progress = cx.kernel.operator.create_recovery_shares(plan).await?;
+        return deliver(cx, &progress.nonce.clone(), progress, &encryption).await;
     }
-    .boxed()
+    let progress = step(cx, RekeyStep::Start(plan)).await?;
+    cx.kernel.recipients.rekey.set(&progress.nonce, encryption);
+    status(cx, &progress)
 }
 
 /// Ends the attempt.
-pub(super) fn cancel<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let nonce = nonce_to_cancel(&ask)?;
-        // Where a token is asked for, so is the nonce: whoever began another meanwhile is not to be disturbed.
-        // Clients of the second names, below `sys/rotate`, know of none.
-        if nonce.is_none()
-            && ask.route.pattern.starts_with("sys/rekey")
-            && !ask.core.operator.are_open()
-        {
-            return Err(Error::invalid(
-                "'nonce' is required; specify the nonce of the rekey to cancel",
-            ));
-        }
-        charge(&ask)?;
-        step(&ask, RekeyStep::Cancel { nonce }).await?;
-        Ok(Response::empty())
+pub(crate) async fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let nonce = nonce_to_cancel(cx)?;
+    // Where a token is asked for, so is the nonce: whoever began another meanwhile is not to be disturbed.
+    // Clients of the second names, below `sys/rotate`, know of none.
+    if nonce.is_none()
+        && cx.route.pattern.starts_with("sys/rekey")
+        && !cx.kernel.operator.are_open()
+    {
+        return Err(Error::invalid(
+            "'nonce' is required; specify the nonce of the rekey to cancel",
+        ));
     }
-    .boxed()
+    charge(cx)?;
+    step(cx, RekeyStep::Cancel { nonce }).await?;
+    Ok(Response::empty())
 }
 
 /// Takes a share of the set in force; the last one makes the new shares.
-pub(super) fn give<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let (share, nonce) = share_and_nonce(ask.request)?;
-        let current = step(&ask, RekeyStep::Look).await?.nonce;
-        let encryption = ask.core.recipients.rekey.of(&current)?;
-        let taken = step(&ask, RekeyStep::Give { nonce: nonce.clone(), share }).await;
-        let progress = given(&ask, taken)?;
-        if progress.new_shares.is_empty() {
-            return status(&ask, &progress);
-        }
-        deliver(&ask, &nonce, progress, &encryption).await
+pub(crate) async fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (share, nonce) = share_and_nonce(cx.request)?;
+    let current = step(cx, RekeyStep::Look).await?.nonce;
+    let encryption = cx.kernel.recipients.rekey.of(&current)?;
+    let taken = step(cx, RekeyStep::Give { nonce: nonce.clone(), share }).await;
+    let progress = given(cx, taken)?;
+    if progress.new_shares.is_empty() {
+        return status(cx, &progress);
     }
-    .boxed()
+    deliver(cx, &nonce, progress, &encryption).await
 }
 
 /// The response with the new shares.
 async fn deliver(
-    ask: &Anybody<'_>,
+    cx: &Context<'_>,
     nonce: &str,
     mut progress: RekeyProgress,
     encryption: &Encryption,
@@ -103,7 +91,7 @@ async fn deliver(
     progress.new_shares = PgpKey::encrypt_shares(&encryption.keys, progress.new_shares)?;
     // The response must deliver the shares even if the backup cannot be stored.
     let backup = encryption.backup
-        && rekey_backup::store(ask, nonce, &encryption.keys, &progress.new_shares)
+        && rekey_backup::store(cx, nonce, &encryption.keys, &progress.new_shares)
             .await
             .inspect_err(|error| tracing::error!(%error, "cannot back up the new key shares"))
             .is_ok();
@@ -111,66 +99,57 @@ async fn deliver(
 }
 
 /// How far the verification is.
-pub(super) fn look_at_verification<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let progress = step(&ask, RekeyStep::Look).await?;
-        if progress.verification_nonce.is_empty() {
-            return Err(Error::invalid(
-                "no rekey verification in progress; submit the current key shares first",
-            ));
-        }
-        VerificationView::answer(&progress, is_told_nonce(&ask))
+pub(crate) async fn look_at_verification(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let progress = step(cx, RekeyStep::Look).await?;
+    if progress.verification_nonce.is_empty() {
+        return Err(Error::invalid(
+            "no rekey verification in progress; submit the current key shares first",
+        ));
     }
-    .boxed()
+    VerificationView::response(&progress, is_told_nonce(cx))
 }
 
 /// Begins the verification over, under another nonce.
-pub(super) fn restart_verification<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        charge(&ask)?;
-        let progress = step(&ask, RekeyStep::RestartVerification).await?;
-        VerificationView::answer(&progress, is_told_nonce(&ask))
-    }
-    .boxed()
+pub(crate) async fn restart_verification(cx: &mut Context<'_>) -> Result<Response, Error> {
+    charge(cx)?;
+    let progress = step(cx, RekeyStep::RestartVerification).await?;
+    VerificationView::response(&progress, is_told_nonce(cx))
 }
 
 /// Takes one of the new shares; the last one puts them in force.
-pub(super) fn verify<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let (share, nonce) = share_and_nonce(ask.request)?;
-        let taken = step(&ask, RekeyStep::Verify { nonce: nonce.clone(), share }).await;
-        let progress = given(&ask, taken)?;
-        if !progress.replaced {
-            return VerificationView::answer(&progress, is_told_nonce(&ask));
-        }
-        tracing::warn!("the new key shares were verified and are in effect");
-        secret_json(&Verified { nonce: &nonce, complete: true })
+pub(crate) async fn verify(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (share, nonce) = share_and_nonce(cx.request)?;
+    let taken = step(cx, RekeyStep::Verify { nonce: nonce.clone(), share }).await;
+    let progress = given(cx, taken)?;
+    if !progress.replaced {
+        return VerificationView::response(&progress, is_told_nonce(cx));
     }
-    .boxed()
+    tracing::warn!("the new key shares were verified and are in effect");
+    secret_json(&Verified { nonce: &nonce, complete: true })
 }
 
 /// Another root key, where no shares have to open it.
-pub(super) fn rotate_root_key<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async { ask.core.operator.rotate_root_key().await.map(|()| Response::empty()) }.boxed()
+pub(crate) async fn rotate_root_key(cx: &mut Context<'_>) -> Result<Response, Error> {
+    cx.kernel.operator.rotate_root_key().await.map(|()| Response::empty())
 }
 
-fn status(ask: &Anybody<'_>, progress: &RekeyProgress) -> Result<Response, Error> {
-    let encryption = ask.core.recipients.rekey.of(&progress.nonce).unwrap_or_default();
-    StatusView::encrypted(progress, is_told_nonce(ask), &encryption)
+fn status(cx: &Context<'_>, progress: &RekeyProgress) -> Result<Response, Error> {
+    let encryption = cx.kernel.recipients.rekey.of(&progress.nonce).unwrap_or_default();
+    StatusView::encrypted(progress, is_told_nonce(cx), &encryption)
 }
 
-async fn step(ask: &Anybody<'_>, step: RekeyStep) -> Result<RekeyProgress, Error> {
+async fn step(cx: &Context<'_>, step: RekeyStep) -> Result<RekeyProgress, Error> {
     const RECOVERY: [&str; 2] = ["sys/rekey-recovery-key/", "sys/rotate/recovery/"];
-    let path = &ask.request.path;
+    let path = &cx.request.path;
     let recovery = RECOVERY.iter().any(|prefix| path.starts_with(prefix));
     let set = if recovery { ShareSet::Recovery } else { ShareSet::Unseal };
-    ask.core.operator.rekey_step(set, step).await
+    cx.kernel.operator.rekey_step(set, step).await
 }
 
 /// Also creates recovery shares for a cluster that has none, as in OpenBao.
 const FIRST_SHARES: &str = "sys/rotate/recovery/init";
 
-pub(super) const START_REKEY: BodyFields = BodyFields::of::<StartBody>(&[
+pub(crate) const START_REKEY: BodyFields = BodyFields::of::<StartBody>(&[
     word("secret_shares", "Number of new key shares."),
     word("secret_threshold", "Number of new key shares required to unseal."),
     word(
@@ -182,7 +161,7 @@ pub(super) const START_REKEY: BodyFields = BodyFields::of::<StartBody>(&[
 ]);
 
 #[derive(Deserialize)]
-pub(super) struct StartBody {
+pub(crate) struct StartBody {
     secret_shares: Option<Whole>,
     secret_threshold: Option<Whole>,
     require_verification: Option<Flag>,
@@ -193,7 +172,7 @@ pub(super) struct StartBody {
 
 impl StartBody {
     /// The plan for a namespace's seal, whose shares cannot be encrypted.
-    pub(super) fn plan(&self) -> Result<RekeyPlan, Error> {
+    pub(crate) fn plan(&self) -> Result<RekeyPlan, Error> {
         self.pgp_keys.refuse_for_namespace()?;
         self.numbers()
     }
@@ -225,12 +204,12 @@ impl StartBody {
 }
 
 /// Whether the answer may hold a nonce.
-fn is_told_nonce(ask: &Anybody<'_>) -> bool {
-    may_know_nonce(ask) || !ask.is_look()
+fn is_told_nonce(cx: &Context<'_>) -> bool {
+    may_know_nonce(cx) || cx.request.operation != Operation::Read
 }
 
 #[derive(Serialize)]
-pub(super) struct StatusView<'a> {
+pub(crate) struct StatusView<'a> {
     nonce: &'a str,
     started: bool,
     t: u8,
@@ -245,7 +224,7 @@ pub(super) struct StatusView<'a> {
 }
 
 impl StatusView<'_> {
-    pub(super) fn answer(progress: &RekeyProgress, with_nonce: bool) -> Result<Response, Error> {
+    pub(crate) fn response(progress: &RekeyProgress, with_nonce: bool) -> Result<Response, Error> {
         Self::encrypted(progress, with_nonce, &Encryption::default())
     }
 
@@ -271,7 +250,7 @@ impl StatusView<'_> {
 }
 
 #[derive(Serialize)]
-pub(super) struct KeysView<'a> {
+pub(crate) struct KeysView<'a> {
     nonce: &'a str,
     complete: bool,
     keys: Vec<&'a str>,
@@ -284,7 +263,7 @@ pub(super) struct KeysView<'a> {
 }
 
 impl KeysView<'_> {
-    pub(super) fn answer(nonce: &str, progress: &RekeyProgress) -> Result<Response, Error> {
+    pub(crate) fn response(nonce: &str, progress: &RekeyProgress) -> Result<Response, Error> {
         Self::encrypted(nonce, progress, None, false)
     }
 
@@ -315,7 +294,7 @@ fn written(progress: &RekeyProgress, write: fn(&Share) -> String) -> Vec<Zeroizi
 }
 
 #[derive(Serialize)]
-pub(super) struct VerificationView<'a> {
+pub(crate) struct VerificationView<'a> {
     nonce: &'a str,
     started: bool,
     t: u8,
@@ -324,7 +303,7 @@ pub(super) struct VerificationView<'a> {
 }
 
 impl VerificationView<'_> {
-    pub(super) fn answer(progress: &RekeyProgress, with_nonce: bool) -> Result<Response, Error> {
+    pub(crate) fn response(progress: &RekeyProgress, with_nonce: bool) -> Result<Response, Error> {
         secret_json(&VerificationView {
             nonce: if with_nonce { &progress.verification_nonce } else { "" },
             started: !progress.verification_nonce.is_empty(),
@@ -336,7 +315,7 @@ impl VerificationView<'_> {
 }
 
 #[derive(Serialize)]
-pub(super) struct Verified<'a> {
-    pub(super) nonce: &'a str,
-    pub(super) complete: bool,
+pub(crate) struct Verified<'a> {
+    pub(crate) nonce: &'a str,
+    pub(crate) complete: bool,
 }

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use conclave_barrier::Path;
+use conclave_kernel::key_ceremonies::Share;
+use conclave_kernel::pgp::PgpKey;
+use conclave_kernel::router::Context;
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, Response, errors, rows};
 use prost::Message;
 use serde_json::json;
-
-use crate::key_ceremonies::Share;
-use crate::routes::{Anybody, Ask};
-use crate::update::update;
-use crate::{Error, PgpKey, Response, errors, rows};
 
 /// The stored backup. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
@@ -32,8 +32,8 @@ struct EncryptedShare {
 }
 
 /// Stores shares that are **already encrypted** to `keys`.
-pub(super) async fn store(
-    ask: &Anybody<'_>,
+pub(crate) async fn store(
+    cx: &Context<'_>,
     nonce: &str,
     keys: &[PgpKey],
     encrypted: &[Share],
@@ -44,15 +44,15 @@ pub(super) async fn store(
     };
     let shares = keys.iter().zip(encrypted).map(share).collect();
     let record = Backup { nonce: nonce.to_owned(), shares }.encode_to_vec();
-    let row = row(&ask.request.path);
-    update(&ask.core.barrier, |tx, _| {
+    let row = row(&cx.request.path);
+    update(&cx.kernel.barrier, |tx, _| {
         tx.put(&row, record.clone().into()).map_err(errors::from_barrier)
     })
     .await
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let stored = ask.tx.get(&row(&ask.request.path)).map_err(errors::from_barrier)?;
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let stored = cx.tx.get(&row(&cx.request.path)).map_err(errors::from_barrier)?;
     let stored = stored.ok_or_else(|| Error::invalid("no backed-up keys found"))?;
     let backup = Backup::decode(&stored.value[..])
         .map_err(|_| Error::internal("the stored rekey backup is malformed"))?;
@@ -70,8 +70,8 @@ pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
     }))
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    ask.tx.delete(&row(&ask.request.path)).map_err(errors::from_barrier)?;
+pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    cx.tx.delete(&row(&cx.request.path)).map_err(errors::from_barrier)?;
     Ok(Response::empty())
 }
 

@@ -1,17 +1,13 @@
-//! `sys/rotate`, `sys/rotate/config`, `sys/key-status`: the data key that seals, and when the next
-//! one takes its place.
+//! `sys/rotate`, `sys/rotate/config` and `sys/key-status`: rotation of the encryption key.
 
 use conclave_barrier::{KeyStatus, Transaction};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Kernel, Response, errors, rows};
 use conclave_mount::fields::{DurationMs, Flag, Object, Whole};
 use conclave_mount::{BodyFields, format_duration, format_time, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::routes::Ask;
-use crate::{Core, Error, Response, errors, rows};
 
 /// Fewer would rotate all the time: messages are reserved in blocks of about a million.
 const OPERATIONS_MIN: u64 = 1_000_000;
@@ -45,18 +41,15 @@ impl RotationRecord {
 }
 
 /// Another data key seals from now on.
-pub(super) fn rotate<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async {
-        ask.core.barrier.rotate().await.map_err(errors::from_barrier)?;
-        Ok(Response::empty())
-    }
-    .boxed()
+pub(crate) async fn rotate(cx: &mut Context<'_>) -> Result<Response, Error> {
+    cx.kernel.barrier.rotate().await.map_err(errors::from_barrier)?;
+    Ok(Response::empty())
 }
 
 /// The data key that seals.
-pub(super) fn status(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let view = ask.tx.view();
-    let key = ask.core.barrier.key_status(view.as_ref()).map_err(errors::from_barrier)?;
+pub(crate) fn status(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let view = cx.tx.view();
+    let key = cx.kernel.barrier.key_status(view.as_ref()).map_err(errors::from_barrier)?;
     Response::json(&StatusView {
         term: key.term,
         // Always a time, for clients parse it; the first keys of old clusters have none.
@@ -66,8 +59,8 @@ pub(super) fn status(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// When it is replaced by itself.
-pub(super) fn read_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let record = load(ask.tx)?.unwrap_or_default();
+pub(crate) fn read_config(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let record = load(cx.tx)?.unwrap_or_default();
     Response::json(&ConfigView {
         enabled: !record.disabled,
         max_operations: Some(record.operations_max)
@@ -81,9 +74,9 @@ pub(super) fn read_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// Changes that; what is not given stays.
-pub(super) fn write_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body) = ask.request.parse::<Object<ConfigBody>>()?;
-    let mut record = load(ask.tx)?.unwrap_or_default();
+pub(crate) fn write_config(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body) = cx.request.parse::<Object<ConfigBody>>()?;
+    let mut record = load(cx.tx)?.unwrap_or_default();
     if let Some(Flag(enabled)) = body.enabled {
         record.disabled = !enabled;
     }
@@ -102,34 +95,31 @@ pub(super) fn write_config(ask: &mut Ask<'_>) -> Result<Response, Error> {
         record.interval_ms = interval_ms;
     }
     let row = record.encode_to_vec().into();
-    ask.tx.put(&rows::rotation(), row).map_err(errors::from_barrier)?;
+    cx.tx.put(&rows::rotation(), row).map_err(errors::from_barrier)?;
     Ok(Response::empty())
 }
 
-/// Rotates where the configuration says that it is time.
-pub(crate) async fn maintain(core: &Core) -> Result<(), Error> {
-    let ledger = core.barrier.ledger();
-    let mut tx = core.barrier.transaction(ledger.view());
+/// Rotates the encryption key if its configured limit is reached.
+pub async fn rotate_if_due(kernel: &Kernel) -> Result<(), Error> {
+    let ledger = kernel.barrier.ledger();
+    let mut tx = kernel.barrier.transaction(ledger.view());
     let Some(record) = load(&mut tx)? else { return Ok(()) };
     let view = tx.view().clone();
     drop(tx);
-    let key = core.barrier.key_status(view.as_ref()).map_err(errors::from_barrier)?;
+    let key = kernel.barrier.key_status(view.as_ref()).map_err(errors::from_barrier)?;
     // On a cluster that writes nothing no time is stamped, and no key grows old by sealing.
     if !record.is_due(&key, view.stamped_ms()) {
         return Ok(());
     }
     drop(view);
-    core.barrier.rotate().await.map(drop).map_err(errors::from_barrier)
+    kernel.barrier.rotate().await.map(drop).map_err(errors::from_barrier)
 }
 
 fn load(tx: &mut Transaction) -> Result<Option<RotationRecord>, Error> {
-    let row = tx.get(&rows::rotation()).map_err(errors::from_barrier)?;
-    row.map(|row| RotationRecord::decode(row.value))
-        .transpose()
-        .map_err(|error| Error::internal(format!("the rotation's row cannot be read: {error}")))
+    rows::read(tx, &rows::rotation())
 }
 
-pub(super) const ROTATION: BodyFields = BodyFields::of::<ConfigBody>(&[
+pub(crate) const ROTATION: BodyFields = BodyFields::of::<ConfigBody>(&[
     word("enabled", "Whether the encryption key is rotated automatically."),
     word("max_operations", "Rotate after this many encryptions."),
     word("interval", "Rotate after this time."),

@@ -1,15 +1,9 @@
 //! `sys/seal`: seals the node that was asked.
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 
-use crate::routes::Ask;
-use crate::{Error, Response};
-
-pub(super) fn seal<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async {
-        ask.core.operator.seal().await?;
-        Ok(Response::empty())
-    }
-    .boxed()
+pub(crate) async fn seal(cx: &mut Context<'_>) -> Result<Response, Error> {
+    cx.kernel.operator.seal().await?;
+    Ok(Response::empty())
 }

@@ -1,12 +1,11 @@
-//! `sys/sessions/open` and `close`: what request ids are counted in.
+//! `sys/sessions`: sessions for idempotent requests.
 
+use conclave_kernel::idempotency::{session_owner, stored_session};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Object, Whole, present};
 use conclave_mount::{BodyFields, word};
 use serde::{Deserialize, Serialize};
-
-use crate::idempotency::{session_owner, stored_session};
-use crate::routes::Ask;
-use crate::{Error, Response};
 
 /// How long a session lives without a request, where nobody says.
 const TTL_MS_DEFAULT: u64 = 600_000;
@@ -17,9 +16,9 @@ const TTL_MS_MAX: u64 = 3_600_000;
 const SESSION_BYTES: usize = 16;
 
 /// Opens a session for the caller's token.
-pub(super) fn open(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let core = ask.core;
-    let Object(OpenBody { ttl_ms }) = ask.request.parse()?;
+pub(crate) fn open(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let kernel = cx.kernel;
+    let Object(OpenBody { ttl_ms }) = cx.request.parse()?;
     let ttl_ms = match ttl_ms.map_or(0, |Whole(ttl_ms)| ttl_ms) {
         0 => TTL_MS_DEFAULT,
         ttl_ms @ TTL_MS_MIN..=TTL_MS_MAX => ttl_ms,
@@ -29,25 +28,25 @@ pub(super) fn open(ask: &mut Ask<'_>) -> Result<Response, Error> {
             )));
         }
     };
-    let session: [u8; SESSION_BYTES] = core.ports.random();
-    let stored = stored_session(&core.barrier, &session, ask.token);
-    let owner = session_owner(&core.barrier, &stored, ask.token);
-    ask.tx.open_session(stored, owner, ttl_ms);
+    let session: [u8; SESSION_BYTES] = kernel.ports.random();
+    let stored = stored_session(&kernel.barrier, &session, cx.token()?);
+    let owner = session_owner(&kernel.barrier, &stored, cx.token()?);
+    cx.tx.open_session(stored, owner, ttl_ms);
     Response::json(&OpenView { session: hex::encode(session), ttl_ms })
 }
 
 /// Closes a session of the caller's token; no error where it is over already.
-pub(super) fn close(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let core = ask.core;
-    let Object(CloseBody { session }) = ask.request.parse()?;
+pub(crate) fn close(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let kernel = cx.kernel;
+    let Object(CloseBody { session }) = cx.request.parse()?;
     let session: Option<Vec<u8>> = hex::decode(session).ok().filter(|s| s.len() == SESSION_BYTES);
     let session = session
         .ok_or_else(|| Error::invalid("'session' must be an ID returned by 'sys/sessions/open'"))?;
-    ask.tx.close_session(stored_session(&core.barrier, &session, ask.token));
+    cx.tx.close_session(stored_session(&kernel.barrier, &session, cx.token()?));
     Ok(Response::empty())
 }
 
-pub(super) const OPEN: BodyFields = BodyFields::of::<OpenBody>(&[word(
+pub(crate) const OPEN: BodyFields = BodyFields::of::<OpenBody>(&[word(
     "ttl_ms",
     "Idle time after which the session expires, in milliseconds.",
 )]);
@@ -64,7 +63,7 @@ struct OpenView {
     ttl_ms: u64,
 }
 
-pub(super) const CLOSE: BodyFields =
+pub(crate) const CLOSE: BodyFields =
     BodyFields::of::<CloseBody>(&[word("session", "ID of the session.").required()]);
 
 #[derive(Deserialize)]

@@ -1,15 +1,9 @@
 //! `sys/step-down`: the leader hands over to another voter.
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 
-use crate::routes::Ask;
-use crate::{Error, Response};
-
-pub(super) fn step_down<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async {
-        ask.core.operator.step_down().await?;
-        Ok(Response::empty())
-    }
-    .boxed()
+pub(crate) async fn step_down(cx: &mut Context<'_>) -> Result<Response, Error> {
+    cx.kernel.operator.step_down().await?;
+    Ok(Response::empty())
 }

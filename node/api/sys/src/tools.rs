@@ -2,18 +2,16 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Object, Whole};
 use conclave_mount::{BodyFields, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::json;
 use sha2::Digest;
 use zeroize::Zeroizing;
 
-use super::key_shares::secret_json;
-use crate::routes::{Anybody, Ask};
-use crate::{Error, Response};
+use crate::key_shares::secret_json;
 
 /// Random bytes in one answer.
 const RANDOM_BYTES_MAX: u64 = 128 << 10;
@@ -35,10 +33,10 @@ enum Format {
 }
 
 /// Random bytes: of a source, as many as are asked for in path or body.
-pub(super) fn random(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body) = ask.request.parse::<Object<RandomBody>>()?;
+pub(crate) fn random(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body) = cx.request.parse::<Object<RandomBody>>()?;
     let asked = body.bytes.map_or(RANDOM_BYTES, |Whole(bytes)| bytes);
-    let segments: Vec<_> = ask.request.path.split('/').skip(3).collect();
+    let segments: Vec<_> = cx.request.path.split('/').skip(3).collect();
     let (source, bytes) = match segments[..] {
         [source, bytes] => (source, count(bytes)?),
         [source] if SOURCES.contains(&source) => (source, asked),
@@ -57,7 +55,7 @@ pub(super) fn random(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let format = Format::parse(body.format.as_deref(), Format::Base64)?;
     let bytes = usize::try_from(bytes).expect("the most is small");
     let mut random = Zeroizing::new(vec![0; bytes]);
-    ask.core.ports.rng.fill(&mut random);
+    cx.kernel.ports.rng.fill(&mut random);
     let mut response = secret_json(&json!({"random_bytes": format.write(&random)}))?;
     if source != SOURCES[0] {
         let warning = "no seal/entropy augmentation available, using platform entropy source";
@@ -67,14 +65,14 @@ pub(super) fn random(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// The digest of what stands in the body, by the algorithm in path or body.
-pub(super) fn hash(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body) = ask.request.parse::<Object<HashBody>>()?;
+pub(crate) fn hash(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body) = cx.request.parse::<Object<HashBody>>()?;
     let input = body.input.ok_or_else(|| Error::invalid("'input' is required, in base64"))?;
     let input = STANDARD
         .decode(input)
         .map_err(|error| Error::invalid(format!("unable to decode input as base64: {error}")))?;
     let format = Format::parse(body.format.as_deref(), Format::Hex)?;
-    let in_path = ask.request.path.split('/').nth(3).map(str::to_owned);
+    let in_path = cx.request.path.split('/').nth(3).map(str::to_owned);
     let algorithm = in_path.or(body.algorithm).unwrap_or_else(|| "sha2-256".into());
     let sum = sum(&algorithm, &input)
         .ok_or_else(|| Error::invalid(format!("unsupported algorithm {algorithm:?}")))?;
@@ -82,24 +80,21 @@ pub(super) fn hash(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// The root token that holders of shares made, for whoever has its pad.
-pub(super) fn decode_token<'a>(ask: Anybody<'a>) -> BoxFuture<'a, Result<Response, Error>> {
-    let answer = || {
-        let Object(DecodeBody { encoded_token, otp }) = ask.request.parse()?;
-        if encoded_token.len() > ENCODED_BYTES_MAX || otp.len() > ENCODED_BYTES_MAX {
-            return Err(Error::invalid("'encoded_token' and 'otp' must belong to the same token"));
-        }
-        let hidden = STANDARD_NO_PAD.decode(encoded_token.trim_end_matches('='));
-        let hidden =
-            Zeroizing::new(hidden.map_err(|_| Error::invalid("error decoding base64'd token"))?);
-        if hidden.is_empty() || hidden.len() != otp.len() {
-            return Err(Error::invalid("'otp' has the wrong length for this token"));
-        }
-        let token = hidden.iter().zip(otp.as_bytes()).map(|(hidden, pad)| hidden ^ pad);
-        let token = String::from_utf8(token.collect())
-            .map_err(|_| Error::invalid("'otp' does not match this token"))?;
-        secret_json(&json!({"token": token}))
-    };
-    futures::future::ready(answer()).boxed()
+pub(crate) fn decode_token(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(DecodeBody { encoded_token, otp }) = cx.request.parse()?;
+    if encoded_token.len() > ENCODED_BYTES_MAX || otp.len() > ENCODED_BYTES_MAX {
+        return Err(Error::invalid("'encoded_token' and 'otp' must belong to the same token"));
+    }
+    let hidden = STANDARD_NO_PAD.decode(encoded_token.trim_end_matches('='));
+    let hidden =
+        Zeroizing::new(hidden.map_err(|_| Error::invalid("error decoding base64'd token"))?);
+    if hidden.is_empty() || hidden.len() != otp.len() {
+        return Err(Error::invalid("'otp' has the wrong length for this token"));
+    }
+    let token = hidden.iter().zip(otp.as_bytes()).map(|(hidden, pad)| hidden ^ pad);
+    let token = String::from_utf8(token.collect())
+        .map_err(|_| Error::invalid("'otp' does not match this token"))?;
+    secret_json(&json!({"token": token}))
 }
 
 impl Format {
@@ -144,7 +139,7 @@ fn sum(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
     Some(of(input))
 }
 
-pub(super) const RANDOM: BodyFields = BodyFields::of::<RandomBody>(&[
+pub(crate) const RANDOM: BodyFields = BodyFields::of::<RandomBody>(&[
     word("bytes", "Number of bytes. Defaults to 32."),
     word("format", "`base64` or `hex`."),
     word("source", "`platform`, `seal` or `all`. The operating system's source is always used."),
@@ -159,7 +154,7 @@ struct RandomBody {
     source: Option<String>,
 }
 
-pub(super) const HASH: BodyFields = BodyFields::of::<HashBody>(&[
+pub(crate) const HASH: BodyFields = BodyFields::of::<HashBody>(&[
     word("input", "The data to hash, in base64.").required(),
     word("algorithm", "A SHA-2 or SHA-3 algorithm, such as `sha3-256`. Defaults to `sha2-256`."),
     word("format", "`hex` or `base64`."),
@@ -175,7 +170,7 @@ struct HashBody {
     format: Option<String>,
 }
 
-pub(super) const DECODE: BodyFields = BodyFields::of::<DecodeBody>(&[
+pub(crate) const DECODE: BodyFields = BodyFields::of::<DecodeBody>(&[
     word("encoded_token", "The encoded token that root token generation returned.").required(),
     word("otp", "The one-time password of the attempt.").required(),
 ]);
@@ -186,100 +181,4 @@ struct DecodeBody {
     encoded_token: String,
     #[serde(default)]
     otp: String,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::ErrorCode;
-    use crate::testing::{Bench, code};
-
-    #[test]
-    fn random_bytes_come_as_they_are_asked_for() {
-        let bench = Bench::new();
-        let random = |path: &str, body| {
-            let answer = bench.write(&format!("sys/tools/random{path}"), &body).unwrap();
-            answer["random_bytes"].as_str().unwrap().to_owned()
-        };
-        assert_eq!(STANDARD.decode(random("", json!({}))).unwrap().len(), 32);
-        assert_eq!(
-            hex::decode(random("", json!({"format": "hex", "bytes": "7"}))).unwrap().len(),
-            7
-        );
-        assert_eq!(random("/16", json!({"format": "hex"})).len(), 32);
-        assert_eq!(random("/platform", json!({"format": "hex", "bytes": 5})).len(), 10);
-        assert_eq!(random("/all/3", json!({"format": "hex"})).len(), 6);
-        assert_ne!(random("", json!({})), random("", json!({})));
-        for (path, body) in [
-            ("/0", json!({})),
-            ("/131073", json!({})),
-            ("/x", json!({})),
-            ("/-1", json!({})),
-            ("/other/3", json!({})),
-            ("", json!({"source": "other"})),
-            ("", json!({"format": "binary"})),
-            ("", json!({"bytes": 0})),
-        ] {
-            let answer = bench.write(&format!("sys/tools/random{path}"), &body);
-            assert_eq!(code(answer), ErrorCode::InvalidRequest, "{path} {body}");
-        }
-    }
-
-    /// The digests of `hello vault` and of nothing, by other programs (FIPS 180-4, FIPS 202).
-    #[test]
-    fn digests_are_those_of_the_standards() {
-        let bench = Bench::new();
-        let sum = |path: &str, body| bench.write(&format!("sys/tools/hash{path}"), &body).unwrap();
-        let hello = json!({"input": STANDARD.encode("hello vault")});
-        let expected = "55e702c93bd83f5dc1eabdc7e0c268b8a7626b2e8008a7b96023192efd40c2a4";
-        assert_eq!(sum("", hello.clone())["sum"], expected);
-        assert_eq!(
-            sum("/sha2-224", hello.clone())["sum"],
-            "e2a3ef7fdcbf9bb6b862ab2bcddc99b2decebca260ba60ae4c8d58e0"
-        );
-        let nothing = json!({"input": "", "algorithm": "sha3-256", "format": "base64"});
-        let expected = "p//G+L8e12ZRwUdWoGHWYvWA/03kO0n6gtgKS4D4Q0o=";
-        assert_eq!(sum("", nothing)["sum"], expected);
-        for (algorithm, bytes) in [
-            ("sha2-384", 48),
-            ("sha2-512", 64),
-            ("sha3-224", 28),
-            ("sha3-384", 48),
-            ("sha3-512", 64),
-        ] {
-            let sum = sum(&format!("/{algorithm}"), hello.clone());
-            assert_eq!(sum["sum"].as_str().unwrap().len(), 2 * bytes, "{algorithm}");
-        }
-        for body in [
-            json!({}),
-            json!({"input": "%"}),
-            json!({"input": "", "algorithm": "md5"}),
-            json!({"input": "", "format": "x"}),
-        ] {
-            assert_eq!(code(bench.write("sys/tools/hash", &body)), ErrorCode::InvalidRequest);
-        }
-    }
-
-    #[test]
-    fn a_token_comes_out_of_its_pad_without_any_token_being_sent() {
-        let bench = Bench::new();
-        let decode = |body: serde_json::Value| {
-            let bytes = body.to_string();
-            let path = "sys/decode-token";
-            let mut request = bench.request(crate::Operation::Write, path, bytes.as_bytes());
-            request.token = None;
-            bench.send(&request)
-        };
-        let answer = decode(json!({"encoded_token": "CRQQSg", "otp": "abcd"})).unwrap();
-        assert_eq!(answer.data.as_deref(), Some(&br#"{"token":"hvs."}"#[..]));
-        for body in [
-            json!({}),
-            json!({"encoded_token": "CRQQSg", "otp": "abc"}),
-            json!({"encoded_token": "!", "otp": "a"}),
-            json!({"encoded_token": "/////w", "otp": "abcd"}),
-            json!({"encoded_token": "A".repeat(2000), "otp": "abcd"}),
-        ] {
-            assert_eq!(code(decode(body)), ErrorCode::InvalidRequest);
-        }
-    }
 }

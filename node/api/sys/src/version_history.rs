@@ -4,17 +4,16 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::Transaction;
+use conclave_kernel::router::Context;
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, Kernel, Response, rows};
 use conclave_mount::format_time;
 use prost::Message;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::routes::Ask;
-use crate::update::update;
-use crate::{Core, Error, Response, errors, rows};
-
 /// The API version and our own, so that each release has an entry.
-const VERSION: &str = concat!("1.17.0+conclave.", env!("CARGO_PKG_VERSION"));
+pub const VERSION: &str = concat!("1.17.0+conclave.", env!("CARGO_PKG_VERSION"));
 
 /// Versions that are kept; then the oldest goes.
 const VERSIONS_MAX: usize = 256;
@@ -44,8 +43,8 @@ struct View {
     timestamp_installed: String,
 }
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let VersionTable { versions } = load(ask.tx)?;
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let VersionTable { versions } = load(cx.tx)?;
     let mut before = None;
     let mut infos = BTreeMap::new();
     for record in &versions {
@@ -63,21 +62,21 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Response::json(&json!({"keys": keys, "key_info": infos}))
 }
 
-/// Notes the version that makes a cluster.
-pub(crate) fn begin(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
+/// Records the version that initializes a cluster.
+pub fn record_first_version(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
     let mut table = VersionTable::default();
     table.add(VERSION, now_ms);
     store(tx, &table)
 }
 
-/// Notes the version of this program, unless it stands there already. Runs on the leader.
-pub(crate) async fn note(core: &Core) -> Result<(), Error> {
-    let mut tx = core.barrier.transaction(core.barrier.ledger().view());
+/// Records this version if it is new. Runs on the leader.
+pub async fn record_version(kernel: &Kernel) -> Result<(), Error> {
+    let mut tx = kernel.transaction();
     if load(&mut tx)?.has(VERSION) {
         return Ok(());
     }
     drop(tx);
-    update(&core.barrier, |tx, now_ms| {
+    update(&kernel.barrier, |tx, now_ms| {
         let mut table = load(tx)?;
         if table.has(VERSION) {
             return Ok(());
@@ -102,21 +101,16 @@ impl VersionTable {
 }
 
 fn store(tx: &mut Transaction, table: &VersionTable) -> Result<(), Error> {
-    tx.put(&rows::versions(), table.encode_to_vec().into()).map_err(errors::from_barrier)
+    rows::write(tx, &rows::versions(), table)
 }
 
 fn load(tx: &mut Transaction) -> Result<VersionTable, Error> {
-    let row = tx.get(&rows::versions()).map_err(errors::from_barrier)?;
-    let Some(row) = row else { return Ok(VersionTable::default()) };
-    VersionTable::decode(row.value)
-        .map_err(|error| Error::internal(format!("the versions cannot be read: {error}")))
+    Ok(rows::read(tx, &rows::versions())?.unwrap_or_default())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Operation;
-    use crate::testing::{Bench, finish};
 
     /// The layout on disk.
     #[test]
@@ -131,35 +125,5 @@ mod tests {
         let mut table = VersionTable::default();
         (0..=VERSIONS_MAX).for_each(|number| table.add(&number.to_string(), 1));
         assert!(table.versions.len() == VERSIONS_MAX && !table.has("0") && table.has("256"));
-    }
-
-    #[test]
-    fn a_cluster_begins_with_the_version_that_makes_it() {
-        let bench = Bench::new();
-        let settled = bench.ledger.revision();
-        finish(bench.core.maintain()).unwrap();
-        assert_eq!(bench.ledger.revision(), settled, "it stands there already");
-        let history = bench.call(Operation::List, "sys/version-history", &json!({})).unwrap();
-        assert_eq!(history["keys"], json!([VERSION]));
-        let info = &history["key_info"][VERSION];
-        assert_eq!(info["previous_version"], json!(null));
-        assert!(info["timestamp_installed"].as_str().unwrap().starts_with("2018-03-22T"));
-    }
-
-    #[test]
-    fn the_leader_notes_its_version_once_and_names_the_one_before() {
-        let bench = Bench::new();
-        let mut tx = bench.core.barrier.transaction(bench.core.barrier.ledger().view());
-        let mut table = VersionTable::default();
-        table.add("1.0.0", 5);
-        store(&mut tx, &table).unwrap();
-        finish(tx.commit(None)).unwrap();
-        finish(bench.core.maintain()).unwrap();
-        let settled = bench.ledger.revision();
-        finish(bench.rival().maintain()).unwrap();
-        assert_eq!(bench.ledger.revision(), settled, "once");
-        let history = bench.call(Operation::List, "sys/version-history", &json!({})).unwrap();
-        assert_eq!(history["keys"], json!(["1.0.0", VERSION]));
-        assert_eq!(history["key_info"][VERSION]["previous_version"], "1.0.0");
     }
 }

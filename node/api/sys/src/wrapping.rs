@@ -1,69 +1,73 @@
-//! `sys/wrapping/…`: wrapping what a client sends, and opening what was wrapped.
+//! `sys/wrapping`: wrap, look up, unwrap and rewrap.
 
 use bytes::Bytes;
+use conclave_kernel::control_group::HeldRequest;
+use conclave_kernel::router::{Context, Endpoint, get, post};
+use conclave_kernel::wrapping::{self, WrappingToken};
+use conclave_kernel::{Error, Response, Token};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
-use futures::FutureExt;
-use futures::future::{BoxFuture, ready};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::control_group::{self, HeldRequest};
-use crate::routes::{Anybody, Ask};
-use crate::wrapping::{self, Closed};
-use crate::{Error, Response, Token};
+use crate::control_groups;
+
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        post("sys/wrapping/wrap", "Wrap data in a single-use wrapping token.", wrap).read_only(),
+        get("sys/wrapping/lookup", "Look up a wrapping token's creation path and TTL.", lookup)
+            .public(),
+        post("sys/wrapping/lookup", "Look up a wrapping token's creation path and TTL.", lookup)
+            .read_only()
+            .public()
+            .takes(&[TOKEN]),
+        post("sys/wrapping/unwrap", "Unwrap a wrapped response.", unwrap).takes(&[TOKEN]),
+        post("sys/wrapping/rewrap", "Move a wrapped response to a new wrapping token.", rewrap)
+            .takes(&[TOKEN]),
+    ]
+}
 
 /// What was sent, for the pipeline to wrap.
-pub(super) fn wrap(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    if ask.call.request.wrap.is_none() {
+fn wrap(cx: &mut Context<'_>) -> Result<Response, Error> {
+    if cx.call.request.wrap.is_none() {
         return Err(Error::invalid("endpoint requires response wrapping to be used"));
     }
-    let body = &ask.request.body;
+    let body = &cx.request.body;
     let data = if body.is_empty() { Bytes::from_static(b"{}") } else { body.clone() };
     Ok(Response { data: Some(data), ..Response::default() })
 }
 
-/// What a wrapping token opens, without opening it: whoever has the token may know.
-pub(super) fn lookup(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error>> {
-    ready(look(ask)).boxed()
-}
-
-fn look(ask: Anybody<'_>) -> Result<Response, Error> {
-    let text = named(ask.request, ask.call.request.token.as_ref())?;
-    let Closed { record, .. } = Closed::find(ask.core, ask.tx, &text, ask.call.now_ms)?;
+/// Describes a wrapping token without using it.
+fn lookup(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let text = named(cx.request, cx.call.request.token.as_ref())?;
+    let WrappingToken { record, .. } =
+        WrappingToken::find(cx.kernel, cx.tx, &text, cx.call.now_ms)?;
     Response::json(&json!({
         "creation_path": record.path,
-        "creation_time": ask.core.wall_time(ask.call.now_ms).format(record.created_ms),
+        "creation_time": cx.kernel.wall_time(cx.call.now_ms).format(record.created_ms),
         "creation_ttl": record.ttl_ms / 1000,
     }))
 }
 
 /// The answer itself, once.
-pub(super) fn unwrap<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let closed = find(ask)?;
-        control_group::release(ask, &closed.record.accessor)?;
-        closed.open(ask.core, ask.tx).await
-    }
-    .boxed()
+async fn unwrap(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let closed = find(cx)?;
+    control_groups::release(cx, &closed.record.accessor)?;
+    closed.open(cx.kernel, cx.tx).await
 }
 
 /// Another token for the same answer, in place of this one.
-pub(super) fn rewrap<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let closed = find(ask)?;
-        if HeldRequest::load(ask.core, ask.tx, &closed.record.accessor, ask.call.now_ms)?.is_some()
-        {
-            return Err(Error::invalid("a request that needs approval cannot be rewrapped"));
-        }
-        wrapping::rewrap(ask.core, ask.call, closed, ask.tx).await
+async fn rewrap(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let closed = find(cx)?;
+    if HeldRequest::load(cx.kernel, cx.tx, &closed.record.accessor, cx.call.now_ms)?.is_some() {
+        return Err(Error::invalid("a request that needs approval cannot be rewrapped"));
     }
-    .boxed()
+    wrapping::rewrap(cx.kernel, cx.call, closed, cx.tx).await
 }
 
-fn find(ask: &mut Ask<'_>) -> Result<Closed, Error> {
-    let text = named(ask.request, Some(ask.token))?;
-    Closed::find(ask.core, ask.tx, &text, ask.call.now_ms)
+fn find(cx: &mut Context<'_>) -> Result<WrappingToken, Error> {
+    let text = named(cx.request, Some(cx.token()?))?;
+    WrappingToken::find(cx.kernel, cx.tx, &text, cx.call.now_ms)
 }
 
 /// The token in the body, else the caller's own.
@@ -74,7 +78,7 @@ fn named(request: &conclave_mount::Request, own: Option<&Token>) -> Result<Strin
     token.ok_or_else(wrapping::not_valid)
 }
 
-pub(super) const TOKEN: BodyFields = BodyFields::of::<TokenBody>(&[word(
+const TOKEN: BodyFields = BodyFields::of::<TokenBody>(&[word(
     "token",
     "The wrapping token. Defaults to the request's token.",
 )]);

@@ -1,13 +1,12 @@
-//! `auth/token/accessors`: the handles of all tokens that live.
+//! `auth/token/accessors`: lists the accessors of valid tokens.
 
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, tokens};
 use serde::Serialize;
 
-use crate::routes::Ask;
-use crate::{Error, Response, token};
-
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut keys = Vec::new();
-    let warning = token::visit(ask.tx, ask.call.now_ms, |_, record| keys.push(record.accessor))?;
+    let warning = tokens::visit(cx.tx, cx.call.now_ms, |_, record| keys.push(record.accessor))?;
     keys.sort_unstable();
     let mut response = Response::json(&View { keys })?;
     response.warnings.extend(warning);

@@ -1,56 +1,55 @@
-//! Making tokens.
+//! Token creation.
 
 use std::sync::Arc;
 
+use conclave_kernel::identity::Identity;
+use conclave_kernel::mounts::BuiltIn;
+use conclave_kernel::policy_store::{DEFAULT_POLICY, ROOT_POLICY};
+use conclave_kernel::router::Context;
+use conclave_kernel::tokens::{self, Kind, NewToken, RoleRecord, TokenRecord, tighter};
+use conclave_kernel::{Error, ErrorCode, Response, login};
 use conclave_mount::fields::{DurationMs, Flag, Object, Pairs, TextList, Whole};
 use conclave_mount::{BodyFields, Login, Networks, check_policy_name, word};
+use conclave_policy::fold::fold_name;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-use super::{roles, view};
-use crate::built_in::BuiltIn;
-use crate::canonical::fold_name;
-use crate::identity::Holder;
-use crate::routes::Ask;
-use crate::token::{
-    self, DEFAULT_POLICY, Kind, NewToken, ROOT_POLICY, RoleRecord, TokenRecord, tighter,
-};
-use crate::{Error, ErrorCode, Response, identity};
+use crate::roles;
 
 /// A child of the caller's token.
-pub(super) fn child(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    create(ask, false, None)
+pub(crate) fn child(cx: &mut Context<'_>) -> Result<Response, Error> {
+    create(cx, false, None)
 }
 
 /// A token without a parent. The right to this path is the right to that: it needs no `sudo`.
-pub(super) fn orphan(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    create(ask, true, None)
+pub(crate) fn orphan(cx: &mut Context<'_>) -> Result<Response, Error> {
+    create(cx, true, None)
 }
 
 /// A token as a role says.
-pub(super) fn by_role(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    let role = token::load_role(ask.tx, &name)?;
+pub(crate) fn by_role(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    let role = tokens::load_role(cx.tx, &name)?;
     let role = role.ok_or_else(|| Error::invalid(format!("unknown role {name}")))?;
-    create(ask, role.orphan, Some((&name, &role)))
+    create(cx, role.orphan, Some((&name, &role)))
 }
 
 fn create(
-    ask: &mut Ask<'_>,
+    cx: &mut Context<'_>,
     orphan: bool,
     role: Option<(&str, &RoleRecord)>,
 ) -> Result<Response, Error> {
-    let Object(body): Object<Body> = ask.request.parse()?;
-    let parent: &TokenRecord = &ask.caller.record;
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let parent: &TokenRecord = &cx.caller()?.record;
     if parent.uses_left > 0 {
         return Err(Error::invalid("restricted use token cannot generate child tokens"));
     }
     if parent.is_batch() {
         return Err(Error::invalid("batch tokens cannot create more tokens"));
     }
-    body.check(ask.sudo, orphan, role.is_some())?;
-    let is_here = parent.is_of(ask.tx);
-    if !is_here && !ask.sudo {
+    body.check(cx.call.permit.sudo, orphan, role.is_some())?;
+    let is_here = parent.is_of(cx.tx);
+    if !is_here && !cx.call.permit.sudo {
         return Err(Error::invalid(
             "root or sudo privileges required to directly generate a token in a child namespace",
         ));
@@ -58,59 +57,59 @@ fn create(
     // Names of policies mean others here than where the caller's token is from.
     let foreign = [DEFAULT_POLICY.to_owned()];
     let held = if is_here || parent.is_root() { &parent.policies[..] } else { &foreign };
-    let policies = policies(&body, role, held, ask.sudo)?;
+    let policies = policies(&body, role, held, cx.call.permit.sudo)?;
     let is_root = policies.iter().any(|policy| policy == ROOT_POLICY);
-    if is_root && role.is_some() && !ask.core.settings.development {
+    if is_root && role.is_some() && !cx.kernel.settings.development {
         return Err(Error::invalid(
             "a token role cannot create root tokens outside development mode; use 'auth/token/create'",
         ));
     }
     check_root(&policies, parent, &body)?;
     let orphan = orphan || (body.no_parent() && role.is_none());
-    let holder = match (role, body.entity_alias()) {
-        (Some((_, role)), Some(alias)) => by_alias(ask, role, alias)?,
+    let identity = match (role, body.entity_alias()) {
+        (Some((_, role)), Some(alias)) => by_alias(cx, role, alias)?,
         _ if orphan || !is_here => None,
-        _ => ask.call.permit.holder().cloned(),
+        _ => cx.call.permit.identity().cloned(),
     };
     let mut new = NewToken {
-        entity_id: holder.as_ref().map(|holder| holder.id().to_owned()).unwrap_or_default(),
-        parent: if orphan { Vec::new() } else { ask.caller.hash.to_vec() },
-        path: path(ask, role),
+        entity_id: identity.as_ref().map(|identity| identity.id().to_owned()).unwrap_or_default(),
+        parent: if orphan { Vec::new() } else { cx.caller()?.hash.to_vec() },
+        path: path(cx, role),
         policies,
         ..body.into_new(role)?
     };
     if !orphan && role.is_none() {
         new.bound_cidrs.clone_from(&parent.bound_cidrs);
     }
-    let core = ask.core;
-    let new = new.given_at(core.mounts.at(ask.tx)?.of_tokens(), &core.settings);
-    let made = token::make(&core.barrier, &core.ports, ask.tx, new, ask.call.now_ms)?;
+    let kernel = cx.kernel;
+    let new = new.given_at(kernel.mounts.at(cx.tx)?.of_tokens(), &kernel.settings);
+    let made = tokens::create(&kernel.barrier, &kernel.ports, cx.tx, new, cx.call.now_ms)?;
     let mut warnings = made.warnings;
-    warnings.extend(missing_policies(ask, &made.record)?);
-    view::granted(&made.text, &made.record, holder.as_deref(), warnings, ask.call.now_ms)
+    warnings.extend(missing_policies(cx, &made.record)?);
+    login::token_response(&made.text, &made.record, identity.as_deref(), warnings, cx.call.now_ms)
 }
 
 /// The entity that this alias of `auth/token/` belongs to, made now where nobody has it.
 fn by_alias(
-    ask: &mut Ask<'_>,
+    cx: &mut Context<'_>,
     role: &RoleRecord,
     alias: &str,
-) -> Result<Option<Arc<Holder>>, Error> {
+) -> Result<Option<Arc<Identity>>, Error> {
     let alias = fold_name(alias);
     roles::check_entity_alias(role, &alias)?;
     let login = Login { alias, ..Login::default() };
-    let holder =
-        identity::log_in(ask.core, ask.tx, BuiltIn::TOKEN.accessor, &login, ask.call.now_ms)?;
-    Ok(holder.map(Arc::new))
+    let identity =
+        login::resolve_entity(cx.kernel, cx.tx, BuiltIn::TOKEN.accessor, &login, cx.call.now_ms)?;
+    Ok(identity.map(Arc::new))
 }
 
 /// Where it is made, so that it can be told from what other roles made.
-fn path(ask: &Ask<'_>, role: Option<(&str, &RoleRecord)>) -> String {
+fn path(cx: &Context<'_>, role: Option<(&str, &RoleRecord)>) -> String {
     match role {
         Some((_, role)) if !role.path_suffix.is_empty() => {
-            format!("{}/{}", ask.request.path, role.path_suffix)
+            format!("{}/{}", cx.request.path, role.path_suffix)
         }
-        _ => ask.request.path.clone(),
+        _ => cx.request.path.clone(),
     }
 }
 
@@ -158,17 +157,17 @@ fn check_root(policies: &[String], parent: &TokenRecord, body: &Body) -> Result<
     Ok(())
 }
 
-fn missing_policies(ask: &mut Ask<'_>, record: &TokenRecord) -> Result<Vec<String>, Error> {
+fn missing_policies(cx: &mut Context<'_>, record: &TokenRecord) -> Result<Vec<String>, Error> {
     let mut warnings = Vec::new();
     for policy in &record.policies {
-        if !ask.core.policies.exists(ask.tx, policy, ask.call.now_ms)? {
+        if !cx.kernel.policies.exists(cx.tx, policy, cx.call.now_ms)? {
             warnings.push(format!("Policy {policy:?} does not exist"));
         }
     }
     Ok(warnings)
 }
 
-pub(super) const CREATE: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const CREATE: BodyFields = BodyFields::of::<Body>(&[
     word("id", "A custom token value. Requires `sudo`."),
     word("policies", "Policies of the new token. Defaults to the caller's."),
     word("meta", "Metadata that appears with the token in audit logs."),

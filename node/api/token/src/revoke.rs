@@ -1,51 +1,52 @@
-//! Ending tokens.
+//! Token revocation.
 
-use super::lookup;
-use crate::routes::Ask;
-use crate::token::{self, TokenRecord};
-use crate::{Error, Response};
+use conclave_kernel::router::Context;
+use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::{Error, Response};
+
+use crate::lookup;
 
 /// The token in the body, with everything below it.
-pub(super) fn any(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let text = lookup::token_in_body(ask)?;
+pub(crate) fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let text = lookup::token_in_body(cx)?;
     // One that is gone is what the caller asked for.
-    if let Some((hash, record)) = lookup::find(ask, &text)? {
+    if let Some((hash, record)) = lookup::find(cx, &text)? {
         refuse_batch(&record)?;
-        token::delete(&ask.core.barrier, ask.tx, &hash, &record)?;
+        tokens::delete(&cx.kernel.barrier, cx.tx, &hash, &record)?;
     }
     Ok(Response::empty())
 }
 
 /// The caller's own, with everything below it.
-pub(super) fn own(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    refuse_batch(&ask.caller.record)?;
-    token::delete(&ask.core.barrier, ask.tx, &ask.caller.hash, &ask.caller.record)?;
+pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
+    refuse_batch(&cx.caller()?.record)?;
+    tokens::delete(&cx.kernel.barrier, cx.tx, &cx.caller()?.hash, &cx.caller()?.record)?;
     Ok(Response::empty())
 }
 
 /// The token of the accessor in the body, with everything below it.
-pub(super) fn by_accessor(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let accessor = lookup::accessor_in_body(ask)?;
+pub(crate) fn by_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let accessor = lookup::accessor_in_body(cx)?;
     // One that is gone is what the caller asked for; one that lives in another namespace is not.
-    let Some((hash, record)) = lookup::find_accessor_anywhere(ask, &accessor)? else {
+    let Some((hash, record)) = lookup::find_accessor_anywhere(cx, &accessor)? else {
         let warnings = vec!["No token found with this accessor".to_owned()];
         return Ok(Response { warnings, ..Response::empty() });
     };
-    if !record.is_of(ask.tx) {
+    if !record.is_of(cx.tx) {
         return Err(lookup::invalid_accessor());
     }
-    token::delete(&ask.core.barrier, ask.tx, &hash, &record)?;
+    tokens::delete(&cx.kernel.barrier, cx.tx, &hash, &record)?;
     Ok(Response::empty())
 }
 
 /// The token in the body and nothing below it.
-pub(super) fn alone(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let text = lookup::token_in_body(ask)?;
-    let found = lookup::find(ask, &text)?;
+pub(crate) fn alone(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let text = lookup::token_in_body(cx)?;
+    let found = lookup::find(cx, &text)?;
     let (hash, record) =
         found.ok_or_else(|| Error::invalid("token to revoke not found; nothing was changed"))?;
     refuse_batch(&record)?;
-    token::revoke_alone(&ask.core.barrier, ask.tx, &hash, record)?;
+    tokens::revoke_alone(&cx.kernel.barrier, cx.tx, &hash, record)?;
     Ok(Response::empty())
 }
 

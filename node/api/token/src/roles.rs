@@ -1,40 +1,40 @@
-//! `auth/token/roles`: what tokens made by a role are like.
+//! `auth/token/roles`: token roles.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::policy_store::DEFAULT_POLICY;
+use conclave_kernel::router::Context;
+use conclave_kernel::tokens::{self, RoleRecord};
+use conclave_kernel::{Error, ErrorCode, Response, errors, rows};
 use conclave_mount::fields::{DurationMs, Flag, Object, TextList, Whole};
 use conclave_mount::{BodyFields, Networks, check_policy_name, word};
 use serde::{Deserialize, Serialize};
 
-use crate::routes::Ask;
-use crate::token::{self, DEFAULT_POLICY, RoleRecord};
-use crate::{Error, ErrorCode, Response, errors, rows};
-
 /// Roles in one answer.
 const ROLES_MAX: usize = 100_000;
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let page = ask.tx.list(&rows::token_roles(), None, ROLES_MAX).map_err(errors::from_barrier)?;
+pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let page = cx.tx.list(&rows::token_roles(), None, ROLES_MAX).map_err(errors::from_barrier)?;
     if page.names.is_empty() {
         return Err(Error::not_found());
     }
     Response::json(&ListView { keys: page.names })
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    let role = token::load_role(ask.tx, &name)?.ok_or_else(Error::not_found)?;
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    let role = tokens::load_role(cx.tx, &name)?.ok_or_else(Error::not_found)?;
     Response::json(&RoleView::new(&name, &role))
 }
 
-pub(super) fn exists(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
-    Ok(token::load_role(tx, name)?.is_some())
+pub(crate) fn exists(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
+    Ok(tokens::load_role(tx, name)?.is_some())
 }
 
 /// Changes what the body names; makes the role where it is not there yet.
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    let Object(body): Object<Body> = ask.request.parse()?;
-    let mut role = token::load_role(ask.tx, &name)?.unwrap_or_default();
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let mut role = tokens::load_role(cx.tx, &name)?.unwrap_or_default();
     body.apply(&mut role)?;
     if role.kind == "batch" && (role.period_ms > 0 || role.num_uses > 0) {
         return Err(Error::invalid(
@@ -42,18 +42,18 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
              with limited use count",
         ));
     }
-    token::put_role(ask.tx, &name, &role)?;
+    tokens::put_role(cx.tx, &name, &role)?;
     Ok(Response::empty())
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    token::delete_role(ask.tx, &name)?;
+pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    tokens::delete_role(cx.tx, &name)?;
     Ok(Response::empty())
 }
 
 /// Which policies a token gets of a role that names some. `held` are the caller's.
-pub(super) fn policies(
+pub(crate) fn policies(
     name: &str,
     role: &RoleRecord,
     asked: Vec<String>,
@@ -78,7 +78,7 @@ pub(super) fn policies(
 }
 
 /// Refuses an alias, in its one spelling, that the role does not allow its tokens.
-pub(super) fn check_entity_alias(role: &RoleRecord, alias: &str) -> Result<(), Error> {
+pub(crate) fn check_entity_alias(role: &RoleRecord, alias: &str) -> Result<(), Error> {
     match role.allows_alias(alias) {
         true => Ok(()),
         false => Err(denied("invalid 'entity_alias' value: the role does not allow it".to_owned())),
@@ -89,7 +89,7 @@ fn denied(message: String) -> Error {
     Error::new(ErrorCode::InvalidRequest, message)
 }
 
-pub(super) const ROLE: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const ROLE: BodyFields = BodyFields::of::<Body>(&[
     word("allowed_policies", "Policies that the role's tokens may have."),
     word("disallowed_policies", "Policies that the role's tokens may not have."),
     word("allowed_policies_glob", "Like `allowed_policies`, with `*` wildcards."),

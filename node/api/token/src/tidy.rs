@@ -1,11 +1,12 @@
-//! Sweeping what ended tokens have left.
+//! `auth/token/tidy`: requests a sweep of expired and revoked tokens.
 
-use crate::routes::Ask;
-use crate::{Error, Response, token};
+use conclave_kernel::router::Context;
+use conclave_kernel::tokens::tidy;
+use conclave_kernel::{Error, Response};
 
 /// Asks for a sweep. The leader does it after the answer, step by step.
-pub(super) fn tidy(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    token::ask_for_sweep(ask.tx)?;
+pub(crate) fn tidy(cx: &mut Context<'_>) -> Result<Response, Error> {
+    tidy::request(cx.tx)?;
     let warnings = vec![
         "Tidy operation successfully started. Any information from the operation will be printed \
          to Vault's server logs."

@@ -1,19 +1,16 @@
-//! A token as clients see it.
+//! The response to a token lookup.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use conclave_kernel::identity::Identity;
+use conclave_kernel::login::{entity_id, identity_policies, token_type};
+use conclave_kernel::tokens::{CEREMONY_PATH, TokenRecord};
+use conclave_kernel::wall_time::WallTime;
 use serde::Serialize;
-
-use crate::identity::Holder;
-use crate::token::{CEREMONY_PATH, TokenRecord};
-use crate::wall_time::WallTime;
-use crate::{Error, Response};
 
 /// `data` of a lookup.
 #[derive(Serialize)]
-pub(super) struct LookupView<'a> {
+pub(crate) struct LookupView<'a> {
     accessor: &'a str,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     bound_cidrs: &'a [String],
@@ -37,9 +34,9 @@ pub(super) struct LookupView<'a> {
     meta: Option<&'a BTreeMap<String, String>>,
     /// Where it was made, if not in the root.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) namespace_path: Option<String>,
-    pub(super) num_uses: i128,
-    pub(super) orphan: bool,
+    pub(crate) namespace_path: Option<String>,
+    pub(crate) num_uses: i128,
+    pub(crate) orphan: bool,
     path: &'a str,
     #[serde(skip_serializing_if = "is_zero")]
     period: u64,
@@ -54,10 +51,10 @@ pub(super) struct LookupView<'a> {
 }
 
 impl<'a> LookupView<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         id: &'a str,
         record: &'a TokenRecord,
-        holder: Option<&'a Holder>,
+        identity: Option<&'a Identity>,
         wall: WallTime,
     ) -> Self {
         let ends = record.expires_ms > 0;
@@ -70,11 +67,11 @@ impl<'a> LookupView<'a> {
             creation_time: wall.of(record.created_ms) / 1000,
             creation_ttl: record.ttl_ms / 1000,
             display_name: &record.display_name,
-            entity_id: entity_id(record, holder),
+            entity_id: entity_id(record, identity),
             expire_time: ends.then(|| wall.format(record.expires_ms)),
             explicit_max_ttl: record.explicit_max_ttl_ms / 1000,
             id,
-            identity_policies: identity_policies(holder),
+            identity_policies: identity_policies(identity),
             issue_time: is_leased.then(|| wall.format(record.created_ms)),
             last_renewal: renewed.then(|| wall.format(record.renewed_ms)),
             last_renewal_time: renewed.then_some(wall.of(record.renewed_ms) / 1000),
@@ -88,74 +85,12 @@ impl<'a> LookupView<'a> {
             renewable: is_leased.then_some(record.renewable),
             role: &record.role,
             ttl: record.ttl_s(wall.cluster_ms),
-            kind: kind(record),
+            kind: token_type(record),
         }
     }
-}
-
-/// As the token's holder is known now: it may have been merged since.
-fn entity_id<'a>(record: &'a TokenRecord, holder: Option<&'a Holder>) -> &'a str {
-    holder.map_or(&record.entity_id, Holder::id)
-}
-
-fn identity_policies(holder: Option<&Holder>) -> &[String] {
-    holder.map_or(&[], |holder| &holder.policies)
-}
-
-fn kind(record: &TokenRecord) -> &'static str {
-    if record.is_batch() { "batch" } else { "service" }
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands over a reference")]
 fn is_zero(seconds: &u64) -> bool {
     *seconds == 0
-}
-
-/// `auth` of an answer that makes or renews a token.
-#[derive(Serialize)]
-struct AuthView<'a> {
-    client_token: &'a str,
-    accessor: &'a str,
-    policies: &'a [String],
-    token_policies: &'a [String],
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    identity_policies: &'a [String],
-    metadata: Option<&'a BTreeMap<String, String>>,
-    lease_duration: u64,
-    renewable: bool,
-    entity_id: &'a str,
-    token_type: &'a str,
-    orphan: bool,
-    mfa_requirement: Option<()>,
-    num_uses: u64,
-}
-
-/// An answer that hands out a token, or says how long it lives now.
-pub(crate) fn granted(
-    text: &str,
-    record: &TokenRecord,
-    holder: Option<&Holder>,
-    warnings: Vec<String>,
-    now_ms: u64,
-) -> Result<Response, Error> {
-    let own = record.policies.as_slice();
-    let all = holder.map_or(Cow::Borrowed(own), |holder| holder.with(own));
-    let view = AuthView {
-        client_token: text,
-        accessor: &record.accessor,
-        policies: &all,
-        token_policies: own,
-        identity_policies: identity_policies(holder),
-        metadata: (!record.metadata.is_empty()).then_some(&record.metadata),
-        lease_duration: record.ttl_s(now_ms),
-        renewable: record.renewable,
-        entity_id: entity_id(record, holder),
-        token_type: kind(record),
-        orphan: record.is_orphan(),
-        mfa_requirement: None,
-        num_uses: record.uses_left,
-    };
-    let auth = serde_json::to_vec(&view)
-        .map_err(|_| Error::internal("a token's view cannot be written as JSON"))?;
-    Ok(Response { auth: Some(Bytes::from(auth)), warnings, ..Response::default() })
 }

@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use conclave_kernel::Operation;
+use conclave_kernel::system_route::{self, SystemRoute};
 use conclave_mount::testing::Inline;
-use conclave_mount::{Engine, MountOptions, Route};
+use conclave_mount::{Engine, MountOptions, Route, RouteTable};
 
-use crate::{Operation, pattern, routes};
+use super::routes;
 
-const INVENTORY: &str = include_str!("api_inventory.txt");
-const NOT_THERE: &str = include_str!("api_not_there.txt");
+const INVENTORY: &str = include_str!("../api_inventory.txt");
+const NOT_THERE: &str = include_str!("../api_not_there.txt");
 
 /// What the node answers beside the core, in every state.
 const OF_THE_NODE: [(&str, &str); 6] = [
@@ -92,19 +94,18 @@ fn mark_of((letter, pattern): Entry) -> Option<String> {
     }
     let operation = operation(letter)?;
     let path = sample(pattern);
-    if routes::is_own(&path) {
-        let Some(routes::Found::Route(route)) = routes::find(&path, operation) else { return None };
-        return mark(route.serves_anybody(false), route.sudo);
+    if system_route::is_system_path(&path) {
+        static ROUTES: std::sync::LazyLock<Vec<SystemRoute>> =
+            std::sync::LazyLock::new(|| routes::all().collect());
+        let route = ROUTES.find_route(operation, path.trim_end_matches('/'))?;
+        return mark(route.needs_no_token(false, false), route.sudo);
     }
     let (kind, relative) = path.split_once('/').expect("a type and a pattern");
     let slash = if operation.lists() { "/" } else { "" };
     let relative = [relative, slash].concat();
     let engines = engine_routes();
     let routes = engines.get(kind).unwrap_or_else(|| panic!("{kind} is no engine of ours"));
-    let serves = |route: &&Route| {
-        route.operations.contains(&operation) && pattern::matches(route.pattern, &relative)
-    };
-    let route = routes.iter().find(serves)?;
+    let route = routes.find_route(operation, &relative)?;
     mark(route.public, route.sudo)
 }
 

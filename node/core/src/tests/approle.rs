@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conclave_auth::AppRole;
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation, Token};
 use serde_json::{Value, json};
 
 use super::tokens::text;
-use crate::testing::{Bench, code, finish};
-use crate::{Core, Error, ErrorCode, Operation, Token};
+use crate::core::Core;
+use crate::testing::{Bench, code};
 
 struct Machines {
     bench: Bench,

@@ -8,17 +8,19 @@ mod one_key;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use conclave_audit::testing::{Executor, MemorySink};
+use conclave_audit::{Device, DeviceOptions, Expectation, FaultKind, Filter, Head};
 use conclave_barrier::ledger::LedgerError;
+use conclave_kernel::audit_devices::{AuditPlaces, WantedDevice};
+use conclave_kernel::kernel::CoreParts;
+use conclave_kernel::mounts::EngineRegistry;
+use conclave_kernel::request::{Idempotency, IdempotencyKey, Wrap, WrapFormat};
+use conclave_kernel::{Error, ErrorCode, Operation, Request, Response, Token, testing};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
-use super::*;
-use crate::audit::testing::{Executor, MemorySink};
-use crate::audit::{Device, DeviceOptions, Expectation, FaultKind, Filter, Head, verify};
+use crate::core::Core;
 use crate::testing::{Bench, code};
-use crate::{
-    Core, CoreParts, EngineRegistry, Error, ErrorCode, Operation, Request, Response, Token,
-};
 
 /// A node's places: each device has a file in memory.
 struct Places {
@@ -365,7 +367,7 @@ fn a_request_that_runs_again_is_logged_once() {
         if lost < 2 {
             lost += 1;
             // The rival's own commit passes here, too.
-            let _ = crate::testing::finish(rival.handle(&put));
+            let _ = testing::finish(rival.handle(&put));
         }
     };
     *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(race));
@@ -430,7 +432,7 @@ fn an_overwrite_that_is_denied_is_logged_so_whatever_key_it_has() {
     bench.write("sys/policies/acl/weak", &policy).unwrap();
     bench.write("secret/data/a", &json!({"data": {}})).unwrap();
     let mut request = with_token(&bench, &token, Operation::Write, "secret/data/a");
-    request.idempotency = Some(crate::Idempotency::Keyed(crate::IdempotencyKey::new("k").unwrap()));
+    request.idempotency = Some(Idempotency::Keyed(IdempotencyKey::new("k").unwrap()));
     assert_eq!(code(node.send(&request)), ErrorCode::PermissionDenied);
     let logged = node.records("file/").pop().unwrap();
     assert_eq!(logged["auth"]["policy_results"], json!({"allowed": false}));
@@ -489,7 +491,7 @@ fn row_112_a_second_use_of_a_wrapping_token_is_an_alarm() {
     let mut seen = 0;
     node.fresh(&mut seen);
     let mut read = bench.request(Operation::Read, "secret/data/app", b"");
-    read.wrap = Some(crate::Wrap { ttl_ms: 60_000, format: crate::WrapFormat::Token });
+    read.wrap = Some(Wrap { ttl_ms: 60_000, format: WrapFormat::Token });
     let wrapped = node.world.run(node.core.handle(&read)).unwrap();
     let info: Value = serde_json::from_slice(&wrapped.wrap_info.unwrap()).unwrap();
     let records = node.fresh(&mut seen);

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use conclave_kernel::testing::finish;
+use conclave_kernel::{ErrorCode, Operation};
 use conclave_mount::{
-    Engine, EngineError, MountOptions, Request as MountRequest, Response as MountResponse, Route,
-    Storage,
+    Access, Engine, EngineError, MountOptions, Request as MountRequest, Response as MountResponse,
+    Route, Storage,
 };
 use futures::future::BoxFuture;
 use serde_json::json;
 
-use crate::testing::{Bench, code, finish};
-use crate::{Access, ErrorCode, Operation};
+use crate::testing::{Bench, code};
 
 /// Writes a row whatever it is asked for, and then fails where it is asked to write or to sweep.
 struct WritesAndFails;

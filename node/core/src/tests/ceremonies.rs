@@ -2,10 +2,12 @@ use std::sync::atomic::Ordering;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation, Response, Token};
+use conclave_mount::Access;
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, NONCE, code, finish};
-use crate::{Access, Error, ErrorCode, Operation, Response, Token};
+use crate::testing::{Bench, NONCE, code};
 
 const ATTEMPT: &str = "sys/generate-root/attempt";
 

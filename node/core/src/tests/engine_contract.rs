@@ -4,13 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_kernel::{Error, ErrorCode, Operation, testing};
 use conclave_mount::{Context, Json, Router, get, post};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::testing::{Bench, code};
-use crate::{Error, ErrorCode, Operation};
 
 thread_local! {
     /// What the engine did outside its rows. A test and its core share one thread.
@@ -113,10 +113,7 @@ fn an_external_read_is_not_repeated_after_a_lost_race() {
     let mut spend = Some(spend);
     *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
         if let Some(spend) = spend.take() {
-            assert_eq!(
-                code(crate::testing::finish(rival.handle(&spend))),
-                ErrorCode::InvalidRequest
-            );
+            assert_eq!(code(testing::finish(rival.handle(&spend))), ErrorCode::InvalidRequest);
         }
     }));
     bench.write("e/key", &json!({"text": "mine"})).unwrap();

@@ -7,14 +7,15 @@ use std::time::Duration;
 use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::Bytes;
+use conclave_kernel::request::Wrap;
+use conclave_kernel::{Error, ErrorCode, Operation, Request, Token};
 use conclave_mount::{
-    Context, Issued, IssuedLogin, Json, Lease, Login, NewLease, Renewal, Reply, Router,
+    Client, Context, Issued, IssuedLogin, Json, Lease, Login, NewLease, Renewal, Reply, Router,
     TokenFields, get, post,
 };
 use serde_json::{Value, json};
 
 use crate::testing::{Bench, code};
-use crate::{Client, Error, ErrorCode, Operation, Request, Token, Wrap};
 
 thread_local! {
     static REVOKED: RefCell<Vec<Bytes>> = RefCell::default();

@@ -1,11 +1,13 @@
+use std::collections::BTreeSet;
+
 use std::path::Path;
 
-use conclave_mount::Kind;
+use conclave_kernel::help::{NODE_ROUTES, fields};
+use conclave_kernel::{Error, ErrorCode, Operation, Token};
 use conclave_mount::testing::{names_the_field, sample_path};
-use serde_json::Value;
+use conclave_mount::{BodyFields, Kind};
+use serde_json::{Value, json};
 
-use super::*;
-use crate::Token;
 use crate::testing::{Bench, code};
 
 fn help(bench: &Bench, path: &str, token: Option<&str>) -> Result<Value, Error> {
@@ -149,12 +151,12 @@ fn the_routes_tell_of_the_fields_that_are_read() {
     let mut differ = Vec::new();
     bench.write("auth/token/roles/x", &json!({})).unwrap();
     bench.write("sys/mounts/x", &json!({"type": "kv"})).unwrap();
-    for route in routes::all() {
-        let (operation, path) = (route.operation, sample_path(route.pattern));
+    for route in &bench.core.kernel().routes {
+        let (operation, path) = (route.operations[0], sample_path(route.pattern));
         differ.extend(faults(&path, route.bodies));
         let fields = fields(route.bodies);
         assert!(fields.is_empty() || !operation.lists() && operation != Operation::Read, "{path}");
-        let hidden = fields.iter().filter(|field| !crate::audit::names::is_api_field(field.name));
+        let hidden = fields.iter().filter(|field| !conclave_audit::names::is_api_field(field.name));
         differ.extend(hidden.map(|field| format!("audit/names.txt lacks {}", field.name)));
         let refused = |name: &str| {
             let mut body = serde_json::Map::new();
@@ -190,8 +192,12 @@ fn faults(path: &str, bodies: &[BodyFields]) -> Vec<String> {
 /// A type that parses bodies and that no route tells of would go unseen.
 #[test]
 fn every_type_that_parses_a_body_is_told_of() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut files = vec![source.join("sys"), source.join("auth_token"), source.join("help.rs")];
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut files = vec![
+        source.join("api/sys/src"),
+        source.join("api/token/src"),
+        source.join("kernel/src/help/mod.rs"),
+    ];
     let (mut types, mut told) = (BTreeSet::new(), BTreeSet::new());
     while let Some(path) = files.pop() {
         if path.is_dir() {
@@ -213,7 +219,7 @@ fn every_type_that_parses_a_body_is_told_of() {
     }
     assert!(types.len() > 20, "{types:?}");
     // A part of what mounts are tuned with.
-    types.remove("sys/mounts/tune.rs LockOutBody");
+    types.remove("api/sys/src/mounts/tune.rs LockOutBody");
     assert_eq!(types.difference(&told).collect::<Vec<_>>(), [""; 0]);
 }
 

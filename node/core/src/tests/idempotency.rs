@@ -1,10 +1,15 @@
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use conclave_barrier::ledger::LedgerError;
+use conclave_kernel::idempotency::{KEY_NOT_KEPT, SESSION_SHARES, time_limit};
+use conclave_kernel::request::{Idempotency, IdempotencyKey};
+use conclave_kernel::testing::{SESSIONS_MAX, finish};
+use conclave_kernel::{ErrorCode, Operation, Request, Token};
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, SESSIONS_MAX, code, finish};
-use crate::{ErrorCode, Idempotency, IdempotencyKey, Operation, Request, Token};
+use super::tokens;
+use crate::testing::{Bench, code};
 
 fn cas(cas: u64, value: u64) -> serde_json::Value {
     json!({"data": {"value": value}, "options": {"cas": cas}})
@@ -112,7 +117,7 @@ fn a_session_is_worth_nothing_without_its_token_or_after_its_end() {
 fn sessions_are_counted_by_token() {
     let bench = Bench::new();
     let open = |_| bench.write("sys/sessions/open", &json!({})).err();
-    let limit = usize::from(crate::idempotency::SESSION_SHARES) * SESSIONS_MAX;
+    let limit = usize::from(SESSION_SHARES) * SESSIONS_MAX;
     let full = (0..=limit).find_map(open).unwrap();
     assert_eq!(full.code, ErrorCode::Busy);
     assert_eq!(full.data.as_deref(), Some(&br#"{"session_limit":true}"#[..]));
@@ -194,9 +199,8 @@ fn who_may_only_create_is_told_its_first_answer_and_changes_nothing() {
         bench.write("sys/policies/acl/once", &json!({"policy": policy})).unwrap();
     };
     allow("create");
-    let token = super::tokens::text(
-        &bench.make(&bench.root(), &json!({"policies": ["once"], "num_uses": 2})),
-    );
+    let token =
+        tokens::text(&bench.make(&bench.root(), &json!({"policies": ["once"], "num_uses": 2})));
     let send = |key| {
         let token = Some(Token::new(token.clone()));
         bench.send(&Request { token, ..put(&bench, &json!({"data": {"value": 1}}), key) })
@@ -385,7 +389,7 @@ fn a_token_that_nobody_checks_has_no_keys() {
     for token in [None, Some(Token::new("made-up".into()))] {
         let open = keyed(&bench, Operation::Write, "sys/mfa/validate", &json!({}), "k");
         let refusal = bench.send(&Request { token, ..open }).unwrap_err();
-        assert_eq!(refusal.message, crate::KEY_NOT_KEPT);
+        assert_eq!(refusal.message, KEY_NOT_KEPT);
     }
     assert_eq!(bench.ledger.revision(), before);
 }
@@ -394,11 +398,23 @@ fn a_token_that_nobody_checks_has_no_keys() {
 fn a_session_costs_no_use() {
     let bench = Bench::new();
     let once = json!({"policies": ["default"], "num_uses": 1});
-    let token = super::tokens::text(&bench.make(&bench.root(), &once));
+    let token = tokens::text(&bench.make(&bench.root(), &once));
     let write = |path: &str, body: &Value| bench.as_token(&token, Operation::Write, path, body);
     let opened = write("sys/sessions/open", &json!({})).unwrap();
     let opened: Value = serde_json::from_slice(&opened.data.unwrap()).unwrap();
     write("sys/sessions/close", &json!({"session": opened["session"]})).unwrap();
     write("cubbyhole/a", &json!({"n": 1})).unwrap();
     assert_eq!(code(write("sys/sessions/open", &json!({}))), ErrorCode::PermissionDenied);
+}
+
+#[test]
+fn a_key_caps_the_time_limit() {
+    let bench = Bench::new();
+    let mut request = bench.request(Operation::Write, "secret/data/app", b"{}");
+    request.time_limit = Duration::from_secs(90);
+    assert_eq!(time_limit(&request), Duration::from_secs(90));
+    request.idempotency = Some(Idempotency::Keyed(IdempotencyKey::new("k").unwrap()));
+    assert_eq!(time_limit(&request), Duration::from_secs(60));
+    request.time_limit = Duration::from_secs(1);
+    assert_eq!(time_limit(&request), Duration::from_secs(1));
 }

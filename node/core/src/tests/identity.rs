@@ -10,6 +10,8 @@ mod second_factors;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation, Token};
 use conclave_mount::fields::{Object, TextList};
 use conclave_mount::{
     Class, Engine, EngineError, Login, MountOptions, Request, Response, Route, Storage,
@@ -18,8 +20,8 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code, finish};
-use crate::{Core, Error, ErrorCode, Operation, Token};
+use crate::core::Core;
+use crate::testing::{Bench, code};
 
 struct Gate;
 

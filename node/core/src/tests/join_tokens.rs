@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use conclave_kernel::ErrorCode;
+use conclave_kernel::testing::finish;
 use serde_json::{Value, json};
 
-use crate::ErrorCode;
-use crate::testing::{Bench, code, finish};
+use crate::testing::{Bench, code};
 
 fn create(bench: &Bench, body: &Value) -> (Value, Value) {
     let answer = bench.write("sys/storage/raft/join-token", body).unwrap();

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use conclave_auth::{AppRole, Userpass};
+use conclave_kernel::mounts::MountStorage;
+use conclave_kernel::testing::finish;
+use conclave_kernel::transaction::update;
+use conclave_kernel::{ErrorCode, Operation, request};
 use conclave_mount::{Engine, Request};
 use serde_json::{Value, json};
 
 use super::tokens::text;
-use crate::storage::MountStorage;
-use crate::testing::{Bench, code, finish};
-use crate::update::update;
-use crate::{ErrorCode, Operation, call};
+use crate::testing::{Bench, code};
 
 fn bench() -> Bench {
     let bench = Bench::new().with_method(Arc::new(AppRole::new()));
@@ -35,10 +36,10 @@ fn write_old_role(bench: &Bench, name: &str, role_id: &str) {
     let request = Request {
         body: json!({"role_id": role_id}).to_string().into(),
         unique: bench.ports.random(),
-        ..call::unread(Operation::Write, &format!("role/{name}"))
+        ..request::without_body(Operation::Write, &format!("role/{name}"))
     };
     let write = update(&bench.barrier, |tx, _| {
-        let mount = bench.core.mounts.at(tx)?.get("auth/approle/").unwrap().clone();
+        let mount = bench.core.kernel().mounts.at(tx)?.get("auth/approle/").unwrap().clone();
         finish(AppRole::new().handle(&request, &mut MountStorage::new(tx, &mount)))
     });
     finish(write).unwrap();

@@ -4,14 +4,17 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use conclave_kernel::settings::UserLockout;
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation, Settings, Token};
 use conclave_mount::{
     Class, Engine, EngineError, Login, MountOptions, Request, Response, Route, Storage,
 };
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code, finish};
-use crate::{Core, Error, ErrorCode, Operation, Settings, Token, UserLockout};
+use crate::core::Core;
+use crate::testing::{Bench, code};
 
 /// Knows `bob` and `anna`, whose password is `right`.
 #[derive(Default)]

@@ -1,7 +1,8 @@
+use conclave_kernel::testing::finish;
+use conclave_kernel::{ErrorCode, Operation};
 use serde_json::json;
 
-use crate::testing::{Bench, code, finish};
-use crate::{ErrorCode, Operation};
+use crate::testing::{Bench, code};
 
 #[test]
 fn mounts_come_move_and_go() {

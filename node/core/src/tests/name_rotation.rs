@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use conclave_barrier::ledger::Ledger as _;
 use conclave_barrier::{Barrier, SealKey, seal_record, unwrap_root_key};
+use conclave_kernel::testing::finish;
+use conclave_kernel::{ErrorCode, Operation};
 use conclave_memory::SecretKey;
+use conclave_sys_api::name_rotation;
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code, finish};
-use crate::{ErrorCode, Operation, respelling};
+use crate::testing::{Bench, code};
 
 #[test]
 fn names_move_while_everything_goes_on() {
@@ -100,7 +102,7 @@ fn a_turn_moves_all_rows_of_its_scope_and_no_other() {
         bench.write(PATH, &body).unwrap();
         assert_eq!(bench.read(PATH).unwrap()["scope"], scope);
         bench.wait(700_000);
-        finish(respelling::step(&bench.core)).unwrap();
+        finish(name_rotation::step(bench.core.kernel())).unwrap();
         crash(&mut bench);
         assert!(!goes_on(&bench), "{body}");
         let after = bench.ledger.named_rows();
@@ -147,7 +149,7 @@ fn a_crash_after_each_entry_of_a_mounts_turn_loses_nothing() {
         }
         // The leader gets one entry through, and never hears of it.
         bench.ledger.faults.lock().unwrap().lose_reply = true;
-        finish(respelling::step(&bench.core)).unwrap_err();
+        finish(name_rotation::step(bench.core.kernel())).unwrap_err();
     }
     panic!("the turn does not end");
 }

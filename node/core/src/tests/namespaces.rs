@@ -8,13 +8,14 @@ use std::sync::atomic::Ordering;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_barrier::ledger::LedgerError;
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation, Request, Response, Token};
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, Strategy, prop_assert_eq, proptest};
 use proptest::sample::subsequence;
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code, finish};
-use crate::{Error, ErrorCode, Operation, Request, Response, Token};
+use crate::testing::{Bench, code};
 
 const EVERYTHING: &str =
     r#"path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }"#;

@@ -3,15 +3,14 @@
 use std::sync::atomic::Ordering;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use conclave_kernel::testing::finish;
+use conclave_kernel::tokens::{self, NewToken};
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, ErrorCode, Operation, Response, Token, errors, rows};
+use conclave_oidc::testing;
 use serde_json::{Value, json};
 
-use super::jws::Unverified;
-use super::key::KeyRecord;
-use super::store;
-use crate::testing::{Bench, code as code_of, finish};
-use crate::token::{self, NewToken};
-use crate::update::update;
-use crate::{Error, ErrorCode, Operation, Response, Token, errors, rows};
+use crate::testing::{Bench, code as code_of};
 
 const ISSUER: &str = "https://127.0.0.1:8200/v1/identity/oidc";
 
@@ -35,7 +34,7 @@ impl Bench {
                 entity_id: entity_id.clone(),
                 ..NewToken::default()
             };
-            token::make(&self.barrier, &self.ports, tx, new, now_ms)
+            tokens::create(&self.barrier, &self.ports, tx, new, now_ms)
         }));
         Caller { entity_id, token: made.unwrap().text.to_string() }
     }
@@ -96,10 +95,9 @@ fn data(response: Response) -> Value {
 /// The claims of a token that a published key of this name signed.
 fn claims(bench: &Bench, key: &str, token: &str) -> Value {
     let mut tx = bench.barrier.transaction(bench.barrier.ledger().view());
-    let key: KeyRecord = store::load(&mut tx, key).unwrap().unwrap();
+
     let now_ms = bench.ledger.now_ms.load(Ordering::Relaxed);
-    let token = Unverified::parse(token).unwrap();
-    Value::Object(token.verify(key.published(now_ms)).expect("a published key signed it"))
+    Value::Object(testing::verify(&mut tx, key, token, now_ms).expect("a published key signed it"))
 }
 
 /// A bench with a role `r` on a key `k` that rotates each hour.
@@ -591,7 +589,7 @@ fn tokens_carry_wall_time_when_the_cluster_time_is_ahead() {
     };
     let before = lookup();
     bench.world.wall_behind_ms.store(3 * 3_600_000, Ordering::Relaxed);
-    let wall_s = bench.core.wall_ms() / 1000;
+    let wall_s = bench.core.kernel().wall_ms() / 1000;
     let token = bench.identity_token(&caller);
     let issued = claims(&bench, "k", &token);
     assert_eq!([&issued["iat"], &issued["exp"]], [wall_s, wall_s + 7200]);

@@ -2,13 +2,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conclave_barrier::ledger::LedgerError;
+use conclave_kernel::request::ReadLevel;
+use conclave_kernel::testing::{MemoryLedger, finish, new_barrier};
+use conclave_kernel::transaction::ATTEMPTS_MAX;
+use conclave_kernel::{ErrorCode, Operation, Token, ids, rows};
+use conclave_mount::Access;
 use futures::FutureExt;
 use proptest::prelude::*;
 use serde_json::json;
 
-use crate::testing::{Bench, MemoryLedger, code, finish, new_barrier};
-use crate::update::ATTEMPTS_MAX;
-use crate::{Access, Core, ErrorCode, Operation, ReadLevel, Token};
+use crate::core::Core;
+use crate::testing::{Bench, code};
 
 const ALL: [Operation; 5] =
     [Operation::Read, Operation::Write, Operation::List, Operation::Delete, Operation::Patch];
@@ -56,7 +60,7 @@ fn tokens_are_uniform_and_of_the_known_form() {
     let bench = Bench::new();
     let mut counts = std::collections::BTreeMap::new();
     for _ in 0..1000 {
-        let text = crate::token::make_text(&bench.ports);
+        let text = ids::make_token(&bench.ports);
         assert!(text.starts_with("hvs.") && text.len() == 28);
         text[4..].chars().for_each(|c| *counts.entry(c).or_insert(0_u32) += 1);
     }
@@ -393,7 +397,7 @@ fn a_token_that_goes_meanwhile_does_not_win() {
     *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
         let hash = barrier.keyed_hash(conclave_barrier::HashPurpose::Token, text.as_bytes());
         let mut tx = barrier.transaction(barrier.ledger().view());
-        tx.delete(&crate::rows::token(&hash)).unwrap();
+        tx.delete(&rows::token(&hash)).unwrap();
         // The deletion's own commit must not call this again: the hook is taken while it runs.
         finish(tx.commit(None)).unwrap();
     }));
@@ -470,9 +474,9 @@ fn a_follower_routes_by_the_table_of_its_view() {
     let rival = bench.rival();
     let kv = bench.request(Operation::Delete, "sys/mounts/secret", b"");
     finish(rival.handle(&kv)).unwrap();
-    let stale = bench.core.mounts.current();
+    let stale = bench.core.kernel().mounts.current();
     assert_eq!(code(bench.read("secret/metadata/app")), ErrorCode::NotFound);
-    assert!(!Arc::ptr_eq(&stale, &bench.core.mounts.current()));
+    assert!(!Arc::ptr_eq(&stale, &bench.core.kernel().mounts.current()));
 }
 
 #[test]

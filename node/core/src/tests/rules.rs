@@ -1,10 +1,10 @@
 //! Rules of policies where a request is more than its path: lists, copies, questions about other paths.
 
+use conclave_kernel::{ErrorCode, Operation, Token};
 use serde_json::{Value, json};
 
 use super::tokens::text;
 use crate::testing::{Bench, code};
-use crate::{ErrorCode, Operation, Token};
 
 fn token_with(bench: &Bench, policy: &str) -> String {
     bench.write("sys/policies/acl/own", &json!({"policy": policy})).unwrap();

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use conclave_kernel::request::{Wrap, WrapFormat};
+use conclave_kernel::{ErrorCode, Operation, Settings};
 use serde_json::{Value, json};
 
 use super::leases::desk;
 use super::tokens::text;
 use crate::testing::{Bench, code};
-use crate::{ErrorCode, Operation, Settings, Wrap, WrapFormat};
 
 const HOUR_S: u64 = 3600;
 

@@ -1,8 +1,20 @@
+mod cors;
+mod ha_status;
+mod password_policies;
+mod plugins;
+mod quotas;
+mod tools;
+mod user_interface;
+mod version_history;
+
 use conclave_barrier::ledger::LedgerError;
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation, Request, Token};
+use conclave_mount::format_time;
 use serde_json::json;
 
-use crate::testing::{Bench, code, finish};
-use crate::{ErrorCode, Operation, Request, Token};
+use super::tokens;
+use crate::testing::{Bench, code};
 
 #[test]
 fn operators_reach_the_node() {
@@ -118,7 +130,7 @@ fn mounts_are_told_by_what_the_caller_may_see_and_no_policy_has_to_allow_that() 
         let mut request = bench.request(Operation::Read, path, b"");
         request.token = token;
         let data = bench.send(&request)?.data.unwrap();
-        Ok::<serde_json::Value, crate::Error>(serde_json::from_slice(&data).unwrap())
+        Ok::<serde_json::Value, Error>(serde_json::from_slice(&data).unwrap())
     };
     let all = "sys/internal/ui/mounts";
     assert_eq!(ask(all, None).unwrap(), json!({"auth": {}, "secret": {}}));
@@ -155,7 +167,7 @@ fn mounts_are_shown() {
 }
 
 impl Bench {
-    fn list(&self, path: &str) -> Result<serde_json::Value, crate::Error> {
+    fn list(&self, path: &str) -> Result<serde_json::Value, Error> {
         self.call(Operation::List, path, &json!({}))
     }
 
@@ -376,7 +388,7 @@ fn what_asks_for_a_token_is_refused_without_one() {
 fn a_use_is_taken_off_before_anything_is_done_that_is_no_row() {
     let bench = Bench::new();
     let once = |operation, path| {
-        let token = super::tokens::text(&bench.make(&bench.root(), &json!({"num_uses": 1})));
+        let token = tokens::text(&bench.make(&bench.root(), &json!({"num_uses": 1})));
         Request { token: Some(Token::new(token)), ..bench.request(operation, path, b"") }
     };
     let backup = once(Operation::Read, "sys/storage/raft/snapshot");
@@ -409,7 +421,7 @@ fn a_node_that_has_served_nothing_knows_which_headers_are_audited() {
 fn a_policy_expires_at_the_wall_time_that_was_sent() {
     let bench = Bench::new();
     bench.world.wall_behind_ms.store(3_600_000, std::sync::atomic::Ordering::Relaxed);
-    let expiration = crate::format_time(bench.core.wall_ms() + 60_000);
+    let expiration = format_time(bench.core.kernel().wall_ms() + 60_000);
     let policy = "path \"a\" { capabilities = [\"read\"] }";
     let path = "sys/policies/acl/brief";
     bench.write(path, &json!({"policy": policy, "expiration": expiration})).unwrap();

@@ -1,10 +1,12 @@
 //! What ended tokens leave is swept, and nothing else is.
 
+use conclave_kernel::testing::finish;
+use conclave_kernel::{ErrorCode, Operation};
 use serde_json::json;
 
 use super::tokens::text;
-use crate::testing::{Bench, code, finish};
-use crate::{Core, ErrorCode, Operation};
+use crate::core::Core;
+use crate::testing::{Bench, code};
 
 const TIDY: &str = "auth/token/tidy";
 

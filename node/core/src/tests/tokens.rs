@@ -1,12 +1,13 @@
 use std::sync::atomic::Ordering;
 
 use conclave_barrier::ledger::LedgerError;
+use conclave_kernel::testing::finish;
+use conclave_kernel::tokens::{self, NewToken};
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, ErrorCode, Operation, Response, Token};
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code, finish};
-use crate::token::{self, NewToken};
-use crate::update::update;
-use crate::{Error, ErrorCode, Operation, Response, Token};
+use crate::testing::{Bench, code};
 
 impl Bench {
     /// A request with this token in place of the root token.
@@ -45,7 +46,7 @@ impl Bench {
 
     /// The hashes of a token and of so many that it makes below it, each the parent of four.
     fn grow(&self, top: &str, count: usize) -> Vec<[u8; 32]> {
-        let hash = |text: &str| token::hash(&self.barrier, text).unwrap();
+        let hash = |text: &str| tokens::hash(&self.barrier, text).unwrap();
         let mut tree = vec![hash(top)];
         while tree.len() <= count {
             let piece = (count + 1 - tree.len()).min(500);
@@ -53,7 +54,7 @@ impl Bench {
                 for _ in 0..piece {
                     let parent = tree[(tree.len() - 1) / 4].to_vec();
                     let new = NewToken { parent, ..NewToken::default() };
-                    let made = token::make(&self.barrier, &self.ports, tx, new, now_ms)?;
+                    let made = tokens::create(&self.barrier, &self.ports, tx, new, now_ms)?;
                     tree.push(hash(&made.text));
                 }
                 Ok(())
@@ -67,8 +68,8 @@ impl Bench {
         let mut tx = self.barrier.transaction(self.barrier.ledger().view());
         let now_ms = self.ledger.now_ms.load(Ordering::Relaxed);
         let mut lives = |hash: &&[u8; 32]| {
-            let record = token::load(&mut tx, hash).unwrap();
-            record.is_some_and(|record| token::lives(&mut tx, &record, now_ms).unwrap())
+            let record = tokens::load(&mut tx, hash).unwrap();
+            record.is_some_and(|record| tokens::is_valid(&mut tx, &record, now_ms).unwrap())
         };
         tokens.iter().filter(|hash| lives(hash)).count()
     }

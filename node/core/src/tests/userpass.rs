@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conclave_auth::Userpass;
+use conclave_kernel::testing::finish;
+use conclave_kernel::transaction::ATTEMPTS_MAX;
+use conclave_kernel::{Error, ErrorCode, Operation, Token};
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code, finish};
-use crate::update::ATTEMPTS_MAX;
-use crate::{Core, Error, ErrorCode, Operation, Token};
+use crate::core::Core;
+use crate::testing::{Bench, code};
 
 const ANNA: &str = "auth/userpass/users/anna";
 

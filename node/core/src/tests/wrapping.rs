@@ -1,12 +1,13 @@
+use conclave_kernel::request::{Wrap, WrapFormat};
+use conclave_kernel::testing::finish;
+use conclave_kernel::tokens::{self, NewToken, SECOND_USE};
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, ErrorCode, Operation, Request, Response, Token};
 use futures::future::join_all;
 use serde_json::{Value, json};
 
 use super::tokens::text;
-use crate::testing::{Bench, code, finish};
-use crate::token::NewToken;
-use crate::update::update;
-use crate::wrapping::SECOND_USE;
-use crate::{Error, ErrorCode, Operation, Request, Response, Token, Wrap, WrapFormat};
+use crate::testing::{Bench, code};
 
 const NOT_VALID: &str = "wrapping token is not valid or does not exist";
 
@@ -266,10 +267,10 @@ fn a_mark_is_swept_once_the_tokens_time_is_over() {
     let bench = Bench::with_secret();
     let info = bench.wrap_read("secret/data/app");
     bench.unwrap(token(&info)).unwrap();
-    let hash = crate::token::hash(&bench.barrier, token(&info)).unwrap();
+    let hash = tokens::hash(&bench.barrier, token(&info)).unwrap();
     let is_kept = || {
         let mut tx = bench.barrier.transaction(bench.barrier.ledger().view());
-        crate::token::load(&mut tx, &hash).unwrap().is_some()
+        tokens::load(&mut tx, &hash).unwrap().is_some()
     };
     let sweep = || {
         bench.write("auth/token/tidy", &json!({})).unwrap();
@@ -297,7 +298,7 @@ fn a_jwt_says_where_to_open_it_and_is_opened_like_any() {
         (&claims["type"], &claims["addr"]),
         (&json!("wrapping"), &json!("https://127.0.0.1:8200"))
     );
-    assert_eq!(claims["iat"], bench.core.wall_ms() / 1000);
+    assert_eq!(claims["iat"], bench.core.kernel().wall_ms() / 1000);
     assert_eq!(claims["exp"].as_u64().unwrap() - claims["iat"].as_u64().unwrap(), 60);
     let path = "sys/wrapping/unwrap";
     let answer = bench.as_token(token(&told), Operation::Write, path, &json!({})).unwrap();
@@ -372,7 +373,7 @@ fn a_wrapping_token_has_no_session_for_free() {
 
     let made = finish(update(&bench.barrier, |tx, now_ms| {
         let new = NewToken { num_uses: 1, wraps: true, ..NewToken::default() };
-        crate::token::make(&bench.barrier, &bench.ports, tx, new, now_ms)
+        tokens::create(&bench.barrier, &bench.ports, tx, new, now_ms)
     }));
     let by_hand = made.unwrap().text;
     open(by_hand.as_str()).unwrap();

@@ -1,19 +1,18 @@
-//! Anchors: where the chain of each device of each node was, as the cluster committed it.
+//! Anchors: the committed heads of each node's audit logs.
 //!
-//! A row for each node, named by the node's name, so that a node that joined again goes on with its
-//! own. Numbers only rise in it: a log that was cut or written anew cannot take its anchor along. Older
-//! anchors become rarer, and none of them is ever changed.
+//! Rows are keyed by node name, so a node that rejoins keeps its anchors. Sequence numbers only
+//! rise, so a truncated or rewritten log is detected. Old anchors are thinned out, never changed.
 
 use std::sync::Arc;
 
+use conclave_audit::Head;
 use conclave_barrier::Transaction;
 use conclave_barrier::ledger::LedgerView;
 use prost::Message;
 
-use super::Audits;
-use crate::audit::Head;
-use crate::update::update;
-use crate::{Core, Error, errors, rows};
+use super::AuditDevices;
+use crate::transaction::update;
+use crate::{Error, errors, rows};
 
 /// The most anchors that are kept of one device.
 const ANCHORS_MAX: usize = 16;
@@ -39,47 +38,50 @@ pub struct AuditHead {
     pub head: Head,
 }
 
-/// What is committed of one node. Tags are never reused.
+/// The anchors of one node. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct NodeAnchors {
+pub struct NodeAnchors {
+    /// Its name.
     #[prost(string, tag = "1")]
-    pub(crate) node: String,
+    pub node: String,
+    /// One entry for each device.
     #[prost(message, repeated, tag = "2")]
-    pub(crate) devices: Vec<DeviceAnchors>,
+    pub devices: Vec<DeviceAnchors>,
 }
 
-/// What is committed of one device of one node.
+/// The anchors of one device on one node.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct DeviceAnchors {
+pub struct DeviceAnchors {
     /// 16 bytes.
     #[prost(bytes = "vec", tag = "1")]
-    pub(crate) id: Vec<u8>,
+    pub id: Vec<u8>,
     /// With a slash at its end.
     #[prost(string, tag = "2")]
-    pub(crate) path: String,
+    pub path: String,
     /// Ascending.
     #[prost(message, repeated, tag = "3")]
-    pub(crate) anchors: Vec<Anchor>,
+    pub anchors: Vec<Anchor>,
 }
 
 /// A head, and when it was committed.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct Anchor {
+pub struct Anchor {
     #[prost(uint64, tag = "1")]
     pub(crate) seq: u64,
     /// 32 bytes.
     #[prost(bytes = "vec", tag = "2")]
-    pub(crate) hash: Vec<u8>,
+    pub hash: Vec<u8>,
     /// The cluster's time, milliseconds since the Unix epoch.
     #[prost(uint64, tag = "3")]
-    pub(crate) time_ms: u64,
+    pub time_ms: u64,
     /// Of the cluster's history: a restore begins another one.
     #[prost(uint64, tag = "4")]
-    pub(crate) epoch: u64,
+    pub epoch: u64,
 }
 
 impl Anchor {
-    pub(crate) fn head(&self) -> Result<Head, Error> {
+    /// The position and hash that were committed.
+    pub fn head(&self) -> Result<Head, Error> {
         let hash = self.hash.as_slice().try_into().map_err(|_| damaged())?;
         Ok(Head { seq: self.seq, hash })
     }
@@ -151,7 +153,7 @@ impl NodeAnchors {
     }
 
     /// The newest head that the cluster has of a device.
-    pub(super) fn newest(&self, id: &[u8; 16]) -> Result<Option<Head>, Error> {
+    pub fn newest(&self, id: &[u8; 16]) -> Result<Option<Head>, Error> {
         let device = self.devices.iter().find(|device| device.id == id);
         let newest = device.and_then(|device| device.anchors.last());
         newest.map(Anchor::head).transpose()
@@ -167,27 +169,24 @@ impl NodeAnchors {
     }
 }
 
-impl Core {
-    /// Where the chains of this node's open devices are: what may be committed.
+impl super::AuditDevices {
+    /// The durable heads of this node's open devices.
     #[must_use]
-    pub fn audit_heads(&self) -> Vec<AuditHead> {
-        let Some(enabled) = self.audits.newest() else { return Vec::new() };
+    pub fn heads(&self) -> Vec<AuditHead> {
+        let Some(enabled) = self.newest() else { return Vec::new() };
         let heads = enabled.ids.iter().zip(enabled.audit.durable_heads());
         let heads = heads.map(|(id, (path, head))| AuditHead { device: *id, path, head });
         heads.filter(|head| head.head.seq > 0).collect()
     }
 
-    /// Commits what a node says of its devices. Runs on the leader.
-    ///
-    /// # Errors
-    /// As a write; `InvalidRequest` where a log is behind its own anchor, so that it was cut or
-    /// replaced. What is not is committed all the same.
-    pub async fn anchor_audit(&self, node: &str, heads: &[AuditHead]) -> Result<(), Error> {
+    /// Commits a node's heads. A log that is behind its anchor is an error; the others are still
+    /// committed.
+    pub async fn anchor(&self, node: &str, heads: &[AuditHead]) -> Result<(), Error> {
         if heads.len() > DEVICES_MAX || heads.iter().any(|head| head.path.len() > PATH_BYTES_MAX) {
             return Err(Error::invalid("too many audit log heads for one node"));
         }
         let view = self.barrier.ledger().view();
-        let mut record = read(self, &view, node)?;
+        let mut record = read_row(&mut self.barrier.transaction(view.clone()), node)?;
         let (changed, mut refused) = record.take(heads, 0, view.epoch());
         if changed {
             refused = update(&self.barrier, |tx, now_ms| {
@@ -208,26 +207,21 @@ impl Core {
     }
 }
 
-impl Audits {
+impl AuditDevices {
     /// What the cluster has of this node's devices, in this view.
-    pub(super) fn known(&self, view: &Arc<dyn LedgerView>) -> Result<NodeAnchors, Error> {
+    pub(crate) fn known(&self, view: &Arc<dyn LedgerView>) -> Result<NodeAnchors, Error> {
         let Some(node) = self.places.node() else { return Ok(NodeAnchors::default()) };
         read_row(&mut self.barrier.transaction(view.clone()), node)
     }
 }
 
-/// Of every node, by name.
-pub(crate) fn read_anchors(tx: &mut Transaction) -> Result<Vec<NodeAnchors>, Error> {
+/// The anchors of all nodes, sorted by node name.
+pub fn read_anchors(tx: &mut Transaction) -> Result<Vec<NodeAnchors>, Error> {
     let found = tx.survey(&rows::audit_anchor_nodes(), NODES_MAX).map_err(errors::from_barrier)?;
     let nodes = found.names.iter().map(|name| read_path(tx, &rows::audit_anchors_at(name)));
     let mut nodes = nodes.collect::<Result<Vec<_>, Error>>()?;
     nodes.sort_by(|one, other| one.node.cmp(&other.node));
     Ok(nodes)
-}
-
-fn read(core: &Core, view: &Arc<dyn LedgerView>, node: &str) -> Result<NodeAnchors, Error> {
-    let mut tx = core.barrier.transaction(view.clone());
-    read_row(&mut tx, node)
 }
 
 fn read_row(tx: &mut Transaction, node: &str) -> Result<NodeAnchors, Error> {
@@ -237,9 +231,7 @@ fn read_row(tx: &mut Transaction, node: &str) -> Result<NodeAnchors, Error> {
 }
 
 fn read_path(tx: &mut Transaction, path: &conclave_barrier::Path) -> Result<NodeAnchors, Error> {
-    let row = tx.get(path).map_err(errors::from_barrier)?;
-    let record = row.map(|row| NodeAnchors::decode(row.value)).transpose();
-    Ok(record.map_err(|_| damaged())?.unwrap_or_default())
+    Ok(rows::read(tx, path)?.unwrap_or_default())
 }
 
 fn behind(node: &str, devices: &[String]) -> Error {

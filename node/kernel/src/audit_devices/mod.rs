@@ -1,73 +1,61 @@
-//! The audit log as requests meet it: which devices the cluster has, with which keys, and the two
-//! records of each request.
+//! The enabled audit devices and their keys.
 //!
-//! One row says which devices were enabled by API and which headers may be logged; a node's own
-//! configuration may name further devices. A request looks at that row in its own view, so that on
-//! every node whatever runs after a device was enabled is in that device's log, and the row is a
-//! condition of what the request commits. Which places a device may write to only the node knows:
-//! it stands behind [`AuditPlaces`].
+//! One row lists the devices that were enabled through the API, and the audited headers; a node's
+//! configuration can add devices. Each request reads that row in its own view, so a device records
+//! every request that runs after it was enabled, on every node.
 
 mod anchors;
-mod places;
-mod rate_limited;
+mod sinks;
 mod table;
-
-mod ceremony;
-mod trail;
-
-mod parts;
-
-#[cfg(test)]
-mod tests;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
+use conclave_audit::{Audit, HashKey, HeaderRules};
 use conclave_barrier::ledger::LedgerView;
 use conclave_barrier::{Barrier, HashPurpose, Transaction};
 use conclave_ports::Ports;
 
-pub use anchors::AuditHead;
-pub(crate) use anchors::{DeviceAnchors, read_anchors};
-pub use ceremony::{Ceremony, CeremonyTrail};
-pub use places::{AuditPlaces, NoAuditPlaces, WantedDevice};
-pub(crate) use rate_limited::log_rate_limited;
-pub(crate) use table::{AuditTable, DeviceRecord, HeaderRecord, read_table, write_table};
-pub(crate) use trail::{OpenTrail, Trail};
-
-use crate::audit::{Audit, HashKey, HeaderRules};
 use crate::{Error, errors, rows};
+use table::AuditTable;
 
-/// What of the audit log is in force on this node.
-pub(crate) struct Audits {
+pub use anchors::{AuditHead, DeviceAnchors, read_anchors};
+pub use sinks::{AuditPlaces, NoAuditPlaces, WantedDevice};
+pub use table::{DeviceRecord, HeaderRecord, read_table, write_table};
+
+/// Keeps this node's open devices in step with the stored table.
+pub struct AuditDevices {
     barrier: Arc<Barrier>,
     ports: Ports,
-    pub(crate) places: Arc<dyn AuditPlaces>,
-    newest: RwLock<Option<Arc<Enabled>>>,
+    /// Opens devices.
+    pub places: Arc<dyn AuditPlaces>,
+    newest: RwLock<Option<Arc<OpenDevices>>>,
     /// The core's revision when [`Self::applied`] looked last.
     looked_at: AtomicU64,
 }
 
-/// The audit log at one revision of its row.
-pub(crate) struct Enabled {
-    at: At,
+/// The devices at one revision of the table.
+pub struct OpenDevices {
+    at: Version,
     /// Of its devices, in their order.
     ids: Vec<[u8; 16]>,
-    pub(crate) audit: Audit,
-    pub(crate) headers: HeaderRules,
+    /// Writes records to all devices.
+    pub audit: Audit,
+    /// The audited request headers.
+    pub headers: HeaderRules,
 }
 
 /// Epoch and revision: a restore makes every row newer.
-type At = (u64, u64);
+type Version = (u64, u64);
 
-impl Audits {
+impl AuditDevices {
     pub(crate) fn new(barrier: Arc<Barrier>, ports: Ports, places: Arc<dyn AuditPlaces>) -> Self {
         Self { barrier, ports, places, newest: RwLock::default(), looked_at: u64::MAX.into() }
     }
 
-    /// What is in force in this transaction's view, or newer; the row becomes a condition of the
-    /// commit. Devices that are not open yet open by themselves.
-    pub(crate) fn at(&self, tx: &mut Transaction) -> Result<Arc<Enabled>, Error> {
+    /// The devices in this transaction's view, or newer. The table becomes a condition of the
+    /// commit.
+    pub fn at(&self, tx: &mut Transaction) -> Result<Arc<OpenDevices>, Error> {
         let revision = tx.revision_of(&rows::audit()).map_err(errors::from_barrier)?;
         let at = (tx.view().epoch(), revision);
         match self.newest().filter(|newest| newest.at >= at) {
@@ -78,10 +66,10 @@ impl Audits {
 
     fn renew(
         &self,
-        at: At,
+        at: Version,
         table: &AuditTable,
         view: &Arc<dyn LedgerView>,
-    ) -> Result<Arc<Enabled>, Error> {
+    ) -> Result<Arc<OpenDevices>, Error> {
         let mut newest = self.newest.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(newest) = newest.as_ref().filter(|newest| newest.at >= at) {
             return Ok(newest.clone());
@@ -91,8 +79,8 @@ impl Audits {
         Ok(enabled)
     }
 
-    /// What is in force by the entries that this node has applied, also where it has only handed requests on.
-    pub(crate) fn applied(&self) -> Option<Arc<Enabled>> {
+    /// The devices in this node's newest state, even if it has only forwarded requests.
+    pub fn applied(&self) -> Option<Arc<OpenDevices>> {
         let ledger = self.barrier.ledger();
         if self.looked_at.load(Ordering::Acquire) != ledger.core_revision() {
             let mut tx = self.barrier.transaction(ledger.view());
@@ -105,17 +93,17 @@ impl Audits {
     }
 
     /// The newest that any request has seen.
-    pub(crate) fn newest(&self) -> Option<Arc<Enabled>> {
+    pub fn newest(&self) -> Option<Arc<OpenDevices>> {
         self.newest.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Goes on with the devices that are open, begins the others, ends those that are no more.
     fn open(
         &self,
-        at: At,
+        at: Version,
         table: &AuditTable,
         view: &Arc<dyn LedgerView>,
-    ) -> Result<Enabled, Error> {
+    ) -> Result<OpenDevices, Error> {
         let known = self.known(view)?;
         let mut devices = Vec::new();
         let mut ids = Vec::new();
@@ -131,7 +119,7 @@ impl Audits {
             ids.push(wanted.id);
         }
         self.places.retain(&ids);
-        Ok(Enabled {
+        Ok(OpenDevices {
             at,
             ids,
             audit: Audit::new(devices, self.ports.clone()),

@@ -1,13 +1,13 @@
-//! The port to where devices really write.
+//! The port through which the node opens audit devices.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use conclave_audit::{Device, Head};
 use futures::future::BoxFuture;
 use ring::digest::{Context, SHA256, digest};
 
 use crate::Error;
-use crate::audit::{Device, Head};
 
 /// A device that is to be open, as whoever enabled it wrote it down.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl WantedDevice {
     /// The salt of such a device, equal on every node that names it, so that values look the same in
     /// all their logs: `SHA-256("conclave v1 configured audit salt" ‖ path)` (FIPS 180-4). It is no
     /// secret; the barrier's key is.
-    pub(super) fn derive_salt(path: &str) -> [u8; 32] {
+    pub(crate) fn derive_salt(path: &str) -> [u8; 32] {
         let mut context = Context::new(&SHA256);
         context.update(b"conclave v1 configured audit salt");
         context.update(path.as_bytes());

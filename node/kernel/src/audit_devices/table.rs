@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use conclave_audit::HeaderRules;
 use conclave_barrier::Transaction;
 use prost::Message;
 
-use super::WantedDevice;
-use crate::audit::HeaderRules;
-use crate::{Error, errors, rows};
+use super::sinks::WantedDevice;
+use crate::{Error, rows};
 
 /// The most devices that can be enabled by API.
 const DEVICES_MAX: usize = 16;
@@ -18,55 +18,57 @@ const FIELD_BYTES_MAX: usize = 8192;
 /// The most headers that can be named.
 const HEADERS_MAX: usize = 128;
 
-/// All of it. Tags are never reused.
+/// The stored audit configuration. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct AuditTable {
+pub struct AuditTable {
+    /// The devices that were enabled through the API.
     #[prost(message, repeated, tag = "1")]
-    pub(crate) devices: Vec<DeviceRecord>,
+    pub devices: Vec<DeviceRecord>,
+    /// The audited request headers.
     #[prost(message, repeated, tag = "2")]
-    pub(crate) headers: Vec<HeaderRecord>,
+    pub headers: Vec<HeaderRecord>,
 }
 
 /// A device that was enabled by API.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct DeviceRecord {
+pub struct DeviceRecord {
     /// With a slash at its end.
     #[prost(string, tag = "1")]
-    pub(crate) path: String,
+    pub path: String,
     /// `file`, `syslog` or `socket`.
     #[prost(string, tag = "2")]
-    pub(crate) kind: String,
+    pub kind: String,
     /// For people.
     #[prost(string, tag = "3")]
-    pub(crate) description: String,
+    pub description: String,
     /// As they were given.
     #[prost(btree_map = "string, string", tag = "4")]
-    pub(crate) options: BTreeMap<String, String>,
+    pub options: BTreeMap<String, String>,
     /// 16 bytes, never reused.
     #[prost(bytes = "vec", tag = "5")]
-    pub(crate) id: Vec<u8>,
+    pub id: Vec<u8>,
     /// 32 bytes, new with every enabling: what is logged later looks different from what was.
     #[prost(bytes = "vec", tag = "6")]
-    pub(crate) salt: Vec<u8>,
+    pub salt: Vec<u8>,
     /// Kept for clients that ask for it back; every device is the whole cluster's.
     #[prost(bool, tag = "7")]
-    pub(crate) local: bool,
+    pub local: bool,
 }
 
 /// A header that may be logged.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct HeaderRecord {
+pub struct HeaderRecord {
     /// In lower case.
     #[prost(string, tag = "1")]
-    pub(crate) name: String,
+    pub name: String,
     /// Whether its values are hidden.
     #[prost(bool, tag = "2")]
-    pub(crate) hmac: bool,
+    pub hmac: bool,
 }
 
 impl DeviceRecord {
-    /// Refuses texts that would take the others' place in the row of all devices.
-    pub(crate) fn check_sizes(&self) -> Result<(), Error> {
+    /// Limits the size of fields, because all devices share one row.
+    pub fn check_sizes(&self) -> Result<(), Error> {
         let options: usize =
             self.options.iter().map(|(name, value)| name.len() + value.len()).sum();
         let fields = [("description", self.description.len()), ("options", options)];
@@ -79,7 +81,7 @@ impl DeviceRecord {
     }
 
     /// As the node opens it.
-    pub(crate) fn wanted(&self) -> Result<WantedDevice, Error> {
+    pub fn wanted(&self) -> Result<WantedDevice, Error> {
         Ok(WantedDevice {
             id: self.id.as_slice().try_into().map_err(|_| damaged())?,
             path: self.path.clone(),
@@ -106,16 +108,13 @@ impl AuditTable {
     }
 }
 
-/// What is in this transaction's view.
-pub(crate) fn read_table(tx: &mut Transaction) -> Result<AuditTable, Error> {
-    match tx.get(&rows::audit()).map_err(errors::from_barrier)? {
-        Some(row) => AuditTable::decode(row.value).map_err(|_| damaged()),
-        None => Ok(AuditTable::default()),
-    }
+/// Reads the table.
+pub fn read_table(tx: &mut Transaction) -> Result<AuditTable, Error> {
+    Ok(rows::read(tx, &rows::audit())?.unwrap_or_default())
 }
 
-/// Puts the whole table.
-pub(crate) fn write_table(tx: &mut Transaction, table: &AuditTable) -> Result<(), Error> {
+/// Replaces the table.
+pub fn write_table(tx: &mut Transaction, table: &AuditTable) -> Result<(), Error> {
     if table.devices.len() > DEVICES_MAX {
         let text = format!("a cluster has at most {DEVICES_MAX} audit devices; disable some");
         return Err(Error::invalid(text));
@@ -124,7 +123,7 @@ pub(crate) fn write_table(tx: &mut Transaction, table: &AuditTable) -> Result<()
         let text = format!("at most {HEADERS_MAX} headers can be audited; remove some");
         return Err(Error::invalid(text));
     }
-    tx.put(&rows::audit(), table.encode_to_vec().into()).map_err(errors::from_barrier)
+    rows::write(tx, &rows::audit(), table)
 }
 
 fn damaged() -> Error {

@@ -1,57 +1,56 @@
-//! What a token's policies give in the namespaces below, for those who show that of many at once.
+//! A token's access to many child namespaces at once.
 //!
-//! Which policies give anything in a namespace is said by [`Written::reaches`]. A request is decided by policies
-//! that were compiled for its namespace; doing so for thousands, to tell their names, would take seconds and
-//! push all else out of the cache. So what was compiled for the request is narrowed by the age of its sources.
+//! Compiling its policies for each of thousands of namespaces would take seconds and flush the
+//! cache. Instead, the request's ACL is narrowed by the revisions of its policies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_policy::{Acl, Capabilities, MergedRule};
 
-use super::record::NamespaceTable;
-use crate::policies::Written;
-use crate::policy::{Acl, Capabilities, MergedRule};
-use crate::{Core, Error, ErrorCode};
+use crate::namespaces::NamespaceTable;
+use crate::policy_store::PolicyRevision;
+use crate::{Error, ErrorCode, Kernel};
 
 /// Any token may ask, and nothing else runs on its thread meanwhile.
 const RULES_NARROWED_MAX: usize = 50_000;
 
-/// A token's rights where it is used, and how old the policies are that they come from.
-pub(crate) struct Reach {
+/// A token's ACL with the revisions of its policies.
+pub struct ChildAccess {
     acl: Arc<Acl>,
     table: Arc<NamespaceTable>,
     /// The path of the token's own namespace, where those of its rules begin.
     home: String,
     /// Of each policy that has a rule.
-    written: BTreeMap<Arc<str>, Written>,
+    written: BTreeMap<Arc<str>, PolicyRevision>,
 }
 
-impl Reach {
-    /// Of a token of the namespace `home` that may do `acl` in the transaction's.
-    pub(crate) fn new(
-        core: &Core,
+impl ChildAccess {
+    /// For a token of the namespace `home`, whose ACL in the transaction's namespace is `acl`.
+    pub fn new(
+        kernel: &Kernel,
         home: NamespaceId,
         acl: Arc<Acl>,
         tx: &mut Transaction,
     ) -> Result<Self, Error> {
         let sources = acl.rules().iter().flat_map(|rule| &rule.sources);
-        let mut written: BTreeMap<Arc<str>, Written> =
-            sources.map(|source| (source.policy.clone(), Written::default())).collect();
-        core.at_home(tx, home, |tx| {
+        let mut written: BTreeMap<Arc<str>, PolicyRevision> =
+            sources.map(|source| (source.policy.clone(), PolicyRevision::default())).collect();
+        kernel.in_namespace(tx, home, |tx| {
             for (name, revision) in &mut written {
-                *revision = Written::of(tx, name)?;
+                *revision = PolicyRevision::of(tx, name)?;
             }
             Ok(())
         })?;
-        let table = core.namespaces.at(tx)?;
+        let table = kernel.namespaces.at(tx)?;
         let home = table.path_of(home).unwrap_or_default().to_owned();
         Ok(Self { acl, table, home, written })
     }
 
-    /// What a rule gives in the namespace that its path names. One that has a wildcard before it names any is
-    /// about older and newer ones alike, and is told as it stands.
-    pub(crate) fn capabilities(&self, rule: &MergedRule) -> Capabilities {
+    /// A rule's capabilities in the namespace that its path names. A rule with a wildcard before
+    /// any namespace is reported as written.
+    pub fn capabilities(&self, rule: &MergedRule) -> Capabilities {
         let whole = [self.home.as_str(), rule.pattern.literal()].concat();
         let (named, _) = self.table.split(&whole);
         match named.filter(|named| named.below(&self.home).is_some()) {
@@ -60,12 +59,9 @@ impl Reach {
         }
     }
 
-    /// The namespaces in which anything might be allowed, sorted, by their paths from `here`, where the token is
-    /// used. Those in which the same policies count are asked about together.
-    ///
-    /// # Errors
-    /// `TooLarge` where that would go through more than [`RULES_NARROWED_MAX`] rules beyond the first such group.
-    pub(crate) fn namespaces(&self, here: &str) -> Result<Vec<&str>, Error> {
+    /// The sorted paths, relative to `here`, of the namespaces in which the token has any access.
+    /// Fails with `TooLarge` if that needs too many rules to be examined.
+    pub fn namespaces(&self, here: &str) -> Result<Vec<&str>, Error> {
         // Policies drop out in the order of their age, so how many are too old says which.
         let mut by_too_old: BTreeMap<usize, (u64, Vec<&str>)> = BTreeMap::new();
         for namespace in self.table.listed_below(here) {

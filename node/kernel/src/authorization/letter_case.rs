@@ -7,25 +7,24 @@ use std::borrow::Cow;
 
 use conclave_barrier::Transaction;
 use conclave_mount::Engine;
+use conclave_policy::{Acl, Capability};
 
 use crate::canonical::CanonicalPath;
-use crate::mounts::{MountRecord, Target};
-use crate::namespaces::Place;
-use crate::policy::{Acl, Capability};
-use crate::storage::MountStorage;
+use crate::mounts::{MountRecord, MountStorage};
+use crate::routing::{Location, Target};
 use crate::{Error, Operation};
 
 /// Rewrites the request's path to the spelling that its engine stores.
-pub(crate) fn fold(
-    place: &mut Place<'_>,
+pub(super) fn fold(
+    location: &mut Location<'_>,
     target: &mut Target,
     operation: Operation,
     tx: &mut Transaction,
 ) -> Result<(), Error> {
     let Target::Mount { engine, mount, path, .. } = target else { return Ok(()) };
-    let stored = stored_path(&**engine, mount, place.path.as_str(), tx)?;
-    if let Some(stored) = stored.filter(|stored| stored != place.path.as_str()) {
-        place.path = Cow::Owned(CanonicalPath::new(&stored, operation)?);
+    let stored = stored_path(&**engine, mount, location.path.as_str(), tx)?;
+    if let Some(stored) = stored.filter(|stored| stored != location.path.as_str()) {
+        location.path = Cow::Owned(CanonicalPath::new(&stored, operation)?);
         stored[mount.path.len()..].clone_into(path);
     }
     Ok(())
@@ -33,7 +32,7 @@ pub(crate) fn fold(
 
 /// The spelling of `path`, which leads to `target`, that the policy check uses: rules may write a name
 /// in any case.
-pub(crate) fn for_policy<'p>(
+pub fn for_policy<'p>(
     acl: &Acl,
     path: &'p str,
     target: Option<&Target>,

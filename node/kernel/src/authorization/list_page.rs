@@ -1,24 +1,22 @@
-//! LIST and SCAN: which names the caller is shown, and how many at once.
-//!
-//! The page that is asked for, and what policies say of lists, hold here for every route.
+//! Applies pagination and the policy's list filter to every LIST and SCAN.
 
 use std::collections::BTreeSet;
 
 use conclave_mount::Page;
+use conclave_policy::fold::fold_path;
+use conclave_policy::{AccessRequest, Acl, Capability, Decision, ListFilter};
 use serde_json::{Map, Value};
 
-use crate::canonical::fold_path;
-use crate::policy::{AccessRequest, Acl, Capability, Decision, ListFilter};
 use crate::{Error, ErrorCode, Request, Response};
 
-/// What is wanted and allowed of a list. The default changes nothing.
+/// The requested page and the policy's filter. The default changes nothing.
 #[derive(Default)]
-pub(crate) struct Shown {
+pub struct ListPage {
     page: Page,
     filter: Option<ListFilter>,
 }
 
-impl Shown {
+impl ListPage {
     /// # Errors
     /// `InvalidRequest` where `limit` is no number.
     pub(crate) fn new(request: &Request, decision: &Decision<'_>) -> Result<Self, Error> {
@@ -42,23 +40,23 @@ impl Shown {
     /// # Errors
     /// `NotFound` where none is left, as where none is there. `TooLarge` where names are to be hidden of more
     /// than the handler tells at once.
-    pub(crate) fn cut(&self, acl: &Acl, path: &str, answer: Response) -> Result<Response, Error> {
-        if self.filter.is_some() && answer.has_more {
+    pub(crate) fn cut(&self, acl: &Acl, path: &str, response: Response) -> Result<Response, Error> {
+        if self.filter.is_some() && response.has_more {
             return Err(too_many_to_filter());
         }
-        let mut answer = self.cut_data(acl, path, answer)?;
-        if std::mem::take(&mut answer.has_more) {
-            answer.warnings.push("more names follow; pass the last one as 'after'".into());
+        let mut response = self.cut_data(acl, path, response)?;
+        if std::mem::take(&mut response.has_more) {
+            response.warnings.push("more names follow; pass the last one as 'after'".into());
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    fn cut_data(&self, acl: &Acl, path: &str, mut answer: Response) -> Result<Response, Error> {
+    fn cut_data(&self, acl: &Acl, path: &str, mut response: Response) -> Result<Response, Error> {
         let cuts = self.page != Page::default() || self.filter.is_some();
-        let Some(data) = answer.data.as_ref().filter(|_| cuts) else { return Ok(answer) };
+        let Some(data) = response.data.as_ref().filter(|_| cuts) else { return Ok(response) };
         let mut data: Map<String, Value> = serde_json::from_slice(data)
             .map_err(|_| Error::internal("a LIST response is not a JSON object"))?;
-        let Some(Value::Array(all)) = data.get("keys").cloned() else { return Ok(answer) };
+        let Some(Value::Array(all)) = data.get("keys").cloned() else { return Ok(response) };
         let all: BTreeSet<_> = all.iter().filter_map(Value::as_str).collect();
         let mut names = all.clone();
         names.retain(|name| self.shows(acl, path, name));
@@ -67,13 +65,13 @@ impl Shown {
         }
         if let Some(&next) = self.page.limit.and_then(|limit| names.iter().nth(limit)) {
             names.retain(|name| *name < next);
-            answer.has_more = true;
+            response.has_more = true;
         }
         if names.len() < all.len() {
             keep(&mut data, &names, &all);
-            answer.data = Response::json(&data)?.data;
+            response.data = Response::json(&data)?.data;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     fn shows(&self, acl: &Acl, path: &str, name: &str) -> bool {

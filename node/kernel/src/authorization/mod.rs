@@ -1,27 +1,62 @@
-//! Whether a caller may do what it asks for.
+//! Authenticates a request's token and checks its policies.
+
+mod child_namespaces;
+pub mod letter_case;
+mod list_page;
+mod mount_rights;
+mod permit;
+pub mod token_issuer;
 
 use std::sync::Arc;
 
 use conclave_barrier::{NamespaceId, Transaction};
-use conclave_mount::{Page, Rights};
+use conclave_mount::{Client, Page};
+use conclave_policy::{AccessRequest, Acl, Capability, Decision, Denial, Factor, PageLimit, Usage};
 use serde_json::{Map, Value};
 
-use crate::audit::GrantingPolicy;
-use crate::call::Call;
+use crate::acl_cache::{ChildNamespace, TokenRights};
 use crate::canonical::CanonicalPath;
-use crate::identity::Holder;
-use crate::mounts::Target;
-use crate::namespaces::{self, NamespaceRecord, Place, Reach};
-use crate::policies::{Below, Standing};
-use crate::policy::{
-    AccessRequest, Acl, Capability, Decision, Denial, Factor, PageLimit, RuleId, Usage,
-};
-use crate::shown::Shown;
-use crate::sys::EXPLAIN_PATH;
-use crate::token::{self, Caller, TokenRecord};
-use crate::{
-    Core, Error, ErrorCode, Operation, Request, Response, call, errors, letter_case, storage,
-};
+use crate::namespaces::NamespaceRecord;
+use crate::request::{self, ReadLevel};
+use crate::routing::{self, Location, Target};
+use crate::tokens::{self, Caller, TokenRecord};
+use crate::{Error, ErrorCode, Kernel, Operation, Request, errors, mounts};
+use list_page::ListPage;
+use permit::Basis;
+
+pub use child_namespaces::ChildAccess;
+pub(crate) use mount_rights::MountRights;
+pub(crate) use permit::Permit;
+
+/// Routes and authorizes a request. Everything it reads becomes a condition of the commit.
+pub(crate) fn decide<'a>(
+    kernel: &Kernel,
+    request: &Request,
+    path: &'a CanonicalPath,
+    approved: &[Factor],
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<(Location<'a>, Target, Permit), Error> {
+    check_read_level(request.read_level, tx)?;
+    let mut location = routing::locate(kernel, request, path, tx)?;
+    let mut target = routing::target_of(kernel, &location, request.operation, tx);
+    if Client::sent_head(&request.headers) && !target.as_ref().is_ok_and(serves_head) {
+        return Err(errors::unsupported_operation());
+    }
+    if let Ok(target) = &mut target {
+        letter_case::fold(&mut location, target, request.operation, tx)?;
+    }
+    let permit = authorize(kernel, request, &location, target.as_ref(), approved, now_ms, tx)?;
+    let target = target?;
+    if !location.namespace.is_root() && target.is_root_only() {
+        return Err(errors::only_in_root());
+    }
+    Ok((location, target, permit))
+}
+
+fn serves_head(target: &Target) -> bool {
+    matches!(target, Target::Mount { engine, path, .. } if engine.serves_head(path))
+}
 
 /// Paths that concern only the calling token.
 const SELF_PATHS: [&str; 7] = [
@@ -34,363 +69,203 @@ const SELF_PATHS: [&str; 7] = [
     "sys/sessions/close",
 ];
 
-/// Proof that a request was authorised: its token lives and its policies allow the request, or its
-/// route asks for no token. One for a replay runs no handler: see `may_run`. Nothing outside this
-/// module can make one.
-pub(crate) struct Permit {
-    /// Absent where the route asks for no token.
-    pub(crate) caller: Option<Caller>,
-    /// Whether the caller has `sudo` here.
-    pub(crate) sudo: bool,
-    /// How many and which names of a list the caller is shown.
-    pub(crate) shown: Shown,
-    /// Present if the caller's policies have usage conditions.
-    pub(crate) usage: Option<Arc<Usage>>,
-    /// Fields of the body that nothing reads.
-    ignored: Vec<String>,
-    /// Whether the request takes none of its token's uses.
-    is_free: bool,
-    rights: Standing,
-    ground: Ground,
-}
-
-/// What let a request through.
-enum Ground {
-    /// Its route asks for no token.
-    Open,
-    /// The rule of `acl` that decided; none for the policy `root`.
-    Policy { capability: Capability, acl: Arc<Acl>, rule: Option<RuleId> },
-    /// It may have run before, and may have that answer alone. Where there is none it is told `refusal`.
-    Replay { refusal: String },
-    /// It lacks only these approvals, so it is stored instead of run.
-    Held(Vec<Factor>),
-}
-
-impl Permit {
-    fn bare(rights: Standing, ground: Ground) -> Self {
-        let (shown, ignored) = (Shown::default(), Vec::new());
-        Self {
-            caller: None,
-            sudo: false,
-            shown,
-            usage: None,
-            ignored,
-            is_free: false,
-            rights,
-            ground,
-        }
+/// Checks the token and its policies. A routing error in `target` is revealed only to an authorized
+/// caller.
+fn authorize(
+    kernel: &Kernel,
+    request: &Request,
+    location: &Location<'_>,
+    target: Result<&Target, &Error>,
+    approved: &[Factor],
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<Permit, Error> {
+    let open = kernel.operator.are_open();
+    if target.is_ok_and(|target| target.needs_no_token(request, open)) {
+        let acl = Arc::new(Acl::compile(&[], None, now_ms));
+        return Ok(Permit::bare(TokenRights { acl, identity: None }, Basis::Open));
     }
-
-    /// Whether a handler may run. Where none may, apply has the answer of an earlier run stand in place of
-    /// this refusal, if there was one.
-    pub(crate) fn may_run(&self) -> Result<(), Error> {
-        match &self.ground {
-            Ground::Open | Ground::Policy { .. } => Ok(()),
-            Ground::Held(_) => Err(errors::permission_denied()),
-            Ground::Replay { refusal } => {
-                Err(Error::new(ErrorCode::PermissionDenied, refusal.clone()))
-            }
-        }
+    let (caller, rights) = authenticate(kernel, request, &location.namespace, now_ms, tx)?;
+    let capability = capability(request, target, &caller, tx)?;
+    let asked = AccessRequest::new(location.path.as_str(), capability);
+    let acl = deciding_acl(kernel, &asked, &caller.record, &rights, now_ms, tx)?;
+    let parameters = acl.reads_parameters().then(|| parameters(request)).transpose()?;
+    let path = letter_case::for_policy(&acl, location.path.as_str(), target.ok(), capability, tx)?;
+    let usage = acl.has_conditions.then(|| usage(kernel, request, &caller.record, tx));
+    let usage = usage.transpose()?.map(Arc::new);
+    let question = |capability| AccessRequest {
+        usage: usage.as_deref(),
+        approved,
+        needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
+        parameters: parameters.as_ref(),
+        wrap_ttl_ms: request.wrap.map(|wrap| wrap.ttl_ms),
+        limit: limit(request),
+        ..AccessRequest::new(&path, capability)
+    };
+    let decision = acl.decide(&question(capability));
+    if let (Some(Denial::Approval(_)), Some(rule)) = (decision.denied_because, decision.rule)
+        && target.is_ok_and(|target| can_be_held(request, target))
+    {
+        let basis = Basis::Held(acl.rule(rule).grant.factors(capability).cloned().collect());
+        return Ok(Permit { caller: Some(caller), ..Permit::bare(rights, basis) });
     }
-
-    /// The approvals that the request must wait for.
-    pub(crate) fn awaited(&self) -> Option<&[Factor]> {
-        let Ground::Held(factors) = &self.ground else { return None };
-        Some(factors)
-    }
-
-    /// What the caller may do, for routes and engines that ask about other paths.
-    pub(crate) fn acl(&self) -> &Arc<Acl> {
-        &self.rights.acl
-    }
-
-    /// Who holds the caller's token; none where it stands for nobody.
-    pub(crate) fn holder(&self) -> Option<&Arc<Holder>> {
-        self.rights.holder.as_ref()
-    }
-
-    /// The answer to a list with the names alone that the caller may know; any other as it is.
-    pub(crate) fn filter(&self, path: &CanonicalPath, answer: Response) -> Result<Response, Error> {
-        self.shown.cut(self.acl(), path.as_str(), answer)
-    }
-
-    /// The answer with a word about what the caller may take for a setting.
-    pub(crate) fn remark(&self, mut answer: Response) -> Response {
-        if !self.ignored.is_empty() {
-            let names = self.ignored.join(" ");
-            let said = format!("Endpoint ignored these unrecognized parameters: [{names}]");
-            answer.warnings.push(said);
-        }
-        answer
-    }
-
-    /// Whether the answer may be wrapped for so long: what comes of a wish may be less than it.
-    pub(crate) fn may_wrap(&self, ttl_ms: u64) -> bool {
-        let Ground::Policy { acl, rule: Some(rule), .. } = &self.ground else { return true };
-        acl.rule(*rule).grant.may_wrap(ttl_ms)
-    }
-
-    /// The caller, where the request uses up one of the times that its token may be used.
-    pub(crate) fn charged(&self) -> Option<&Caller> {
-        let Ground::Policy { .. } = self.ground else { return None };
-        self.caller.as_ref().filter(|caller| caller.record.uses_left > 0 && !self.is_free)
-    }
-
-    /// The policies that let the request through.
-    pub(crate) fn granting(&self) -> Vec<GrantingPolicy> {
-        let Ground::Policy { capability, acl, rule } = &self.ground else { return Vec::new() };
-        let namespace_id = self
-            .caller
-            .as_ref()
-            .map_or_else(String::new, |caller| namespaces::shown_id(&caller.record.namespace));
-        let granting = |name: &str| GrantingPolicy {
-            name: name.into(),
-            namespace_id: namespace_id.clone(),
-            kind: "acl",
-        };
-        let Some(rule) = rule else { return vec![granting(token::ROOT_POLICY)] };
-        let sources = acl.rule(*rule).sources.iter();
-        let sources = sources.filter(|source| source.capabilities.contains(*capability));
-        sources.map(|source| granting(&source.policy)).collect()
-    }
-
-    /// What is asked for, in the words of the audit log.
-    pub(crate) fn operation_name(&self, operation: Operation) -> &'static str {
-        match &self.ground {
-            Ground::Policy { capability: Capability::Create, .. } => Capability::Create.name(),
-            _ => operation.name(),
-        }
-    }
-}
-
-impl Core {
-    /// Decides about a request in its own view; all that was read becomes a condition of the commit.
-    /// `target` says where the path leads, if anywhere: who may not know that is told nothing.
-    pub(crate) fn authorise(
-        &self,
-        request: &Request,
-        place: &Place<'_>,
-        target: Result<&Target, &Error>,
-        approved: &[Factor],
-        now_ms: u64,
-        tx: &mut Transaction,
-    ) -> Result<Permit, Error> {
-        let open = self.operator.are_open();
-        if target.is_ok_and(|target| target.needs_no_token(request, open)) {
-            let acl = Arc::new(Acl::compile(&[], None, now_ms));
-            return Ok(Permit::bare(Standing { acl, holder: None }, Ground::Open));
-        }
-        let (caller, rights) = self.caller(request, &place.namespace, now_ms, tx)?;
-        let capability = self.capability(request, target, &caller, tx)?;
-        let asked = AccessRequest::new(place.path.as_str(), capability);
-        let acl = self.deciding_acl(&asked, &caller.record, &rights, now_ms, tx)?;
-        let parameters = acl.reads_parameters().then(|| parameters(request)).transpose()?;
-        let path = letter_case::for_policy(&acl, place.path.as_str(), target.ok(), capability, tx)?;
-        let usage = acl.has_conditions.then(|| self.usage(request, &caller.record, tx));
-        let usage = usage.transpose()?.map(Arc::new);
-        let question = |capability| AccessRequest {
-            usage: usage.as_deref(),
-            approved,
-            needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
-            parameters: parameters.as_ref(),
-            wrap_ttl_ms: request.wrap.map(|wrap| wrap.ttl_ms),
-            limit: limit(request),
-            ..AccessRequest::new(&path, capability)
-        };
-        let decision = acl.decide(&question(capability));
-        if let (Some(Denial::Approval(_)), Some(rule)) = (decision.denied_because, decision.rule)
-            && target.is_ok_and(|target| can_be_held(request, target))
+    if !decision.allowed {
+        let refusal = denied(&acl, &decision);
+        if !may_have_created(request, target, capability)
+            || !acl.decide(&question(Capability::Create)).allowed
         {
-            let ground = Ground::Held(acl.rule(rule).grant.factors(capability).cloned().collect());
-            return Ok(Permit { caller: Some(caller), ..Permit::bare(rights, ground) });
+            return Err(refusal);
         }
-        if !decision.allowed {
-            let refusal = denied(&acl, &decision);
-            if !may_have_created(request, target, capability)
-                || !acl.decide(&question(Capability::Create)).allowed
-            {
-                return Err(refusal);
-            }
-            let ground = Ground::Replay { refusal: refusal.message };
-            return Ok(Permit { caller: Some(caller), ..Permit::bare(rights, ground) });
-        }
-        let (sudo, shown) = (decision.sudo, Shown::new(request, &decision)?);
-        let ground = Ground::Policy { capability, acl: acl.clone(), rule: decision.rule };
-        let ignored = match target {
-            Ok(target) => target.ignored(&request.body),
-            Err(_) => Vec::new(),
-        };
-        let is_free = caller.record.uses_left > 0 && is_free(request, target, &caller);
-        Ok(Permit { caller: Some(caller), sudo, shown, usage, ignored, is_free, rights, ground })
+        let basis = Basis::Replay { refusal: refusal.message };
+        return Ok(Permit { caller: Some(caller), ..Permit::bare(rights, basis) });
     }
+    let (sudo, shown) = (decision.sudo, ListPage::new(request, &decision)?);
+    let basis = Basis::Policy { capability, acl: acl.clone(), rule: decision.rule };
+    let ignored = match target {
+        Ok(target) => target.ignored(&request.body),
+        Err(_) => Vec::new(),
+    };
+    let is_free = caller.record.uses_left > 0 && is_free(request, target, &caller);
+    Ok(Permit { caller: Some(caller), sudo, shown, usage, ignored, is_free, rights, basis })
+}
 
-    /// What usage conditions test, for this request with this token.
-    pub(crate) fn usage(
-        &self,
-        request: &Request,
-        token: &TokenRecord,
-        tx: &mut Transaction,
-    ) -> Result<Usage, Error> {
-        let mounts = self.at_home(tx, token.namespace()?, |tx| self.mounts.at(tx))?;
-        let auth_method = token::method_of(&mounts, token).map_or(["token", "token/"], |mount| {
+/// What usage conditions test, for this request with this token.
+pub fn usage(
+    kernel: &Kernel,
+    request: &Request,
+    token: &TokenRecord,
+    tx: &mut Transaction,
+) -> Result<Usage, Error> {
+    let mounts = kernel.in_namespace(tx, token.namespace()?, |tx| kernel.mounts.at(tx))?;
+    let auth_method = token_issuer::auth_mount_of(&mounts, token)
+        .map_or(["token", "token/"], |mount| {
             [&*mount.kind, mount.path.strip_prefix("auth/").unwrap_or_default()]
         });
-        let auth_method = auth_method.map(String::from);
-        Ok(Usage { address: request.client, wall_ms: self.wall_ms(), auth_method })
-    }
+    let auth_method = auth_method.map(String::from);
+    Ok(Usage { address: request.client, wall_ms: kernel.wall_ms(), auth_method })
+}
 
-    /// The policies that decide a request. A token manages itself from a child namespace with the
-    /// rights that it has in its own, unless a rule allows or denies that path in the child.
-    fn deciding_acl(
-        &self,
-        asked: &AccessRequest<'_>,
-        token: &TokenRecord,
-        rights: &Standing,
-        now_ms: u64,
-        tx: &mut Transaction,
-    ) -> Result<Arc<Acl>, Error> {
-        if token.is_of(tx)
-            || !SELF_PATHS.contains(&asked.path)
-            || rights.acl.denies(asked.path)
-            || rights.acl.decide(asked).allowed
-        {
-            return Ok(rights.acl.clone());
+/// The policies that decide a request. A token manages itself from a child namespace with the
+/// rights that it has in its own, unless a rule allows or denies that path in the child.
+fn deciding_acl(
+    kernel: &Kernel,
+    asked: &AccessRequest<'_>,
+    token: &TokenRecord,
+    rights: &TokenRights,
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<Arc<Acl>, Error> {
+    if token.is_of(tx)
+        || !SELF_PATHS.contains(&asked.path)
+        || rights.acl.denies(asked.path)
+        || rights.acl.decide(asked).allowed
+    {
+        return Ok(rights.acl.clone());
+    }
+    let in_namespace = kernel.in_namespace(tx, token.namespace()?, |tx| {
+        kernel.policies.rights(tx, &token.policies, &token.entity_id, now_ms)
+    })?;
+    Ok(in_namespace.acl)
+}
+
+/// The ACL of the request's token, for routes that are served without a policy check.
+pub(crate) fn request_acl(
+    kernel: &Kernel,
+    request: &Request,
+    namespace: &NamespaceRecord,
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<Arc<Acl>, Error> {
+    Ok(authenticate(kernel, request, namespace, now_ms, tx)?.1.acl)
+}
+
+/// Validates the request's token, and returns its rights in `namespace`.
+pub(crate) fn authenticate(
+    kernel: &Kernel,
+    request: &Request,
+    namespace: &NamespaceRecord,
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<(Caller, TokenRights), Error> {
+    let token = request.token.as_ref().ok_or_else(errors::permission_denied)?;
+    let caller = kernel.tokens.authenticate(&kernel.barrier, tx, token, now_ms, request.client)?;
+    let rights = rights_of(kernel, &caller.record, namespace, now_ms, tx)?;
+    token_issuer::check_networks(kernel, tx, &caller.record, request.client)?;
+    Ok((caller, rights))
+}
+
+/// Any token's ACL in this namespace or a child. A disabled entity is reported as an invalid
+/// request.
+pub fn token_acl(
+    kernel: &Kernel,
+    token: &TokenRecord,
+    namespace: &NamespaceRecord,
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<Arc<Acl>, Error> {
+    match rights_of(kernel, token, namespace, now_ms, tx) {
+        Ok(rights) => Ok(rights.acl),
+        Err(error) if error.code == ErrorCode::PermissionDenied => {
+            Err(Error::invalid("permission denied: the token's entity is disabled or deleted"))
         }
-        let at_home = self.at_home(tx, token.namespace()?, |tx| {
-            self.policies.rights(tx, &token.policies, &token.entity_id, now_ms)
-        })?;
-        Ok(at_home.acl)
+        Err(error) => Err(error),
     }
+}
 
-    /// What the request's token may do in a namespace, for what is asked without a permit.
-    pub(crate) fn acl_of(
-        &self,
-        request: &Request,
-        namespace: &NamespaceRecord,
-        now_ms: u64,
-        tx: &mut Transaction,
-    ) -> Result<Arc<Acl>, Error> {
-        Ok(self.caller(request, namespace, now_ms, tx)?.1.acl)
+/// A token's rights in `namespace`, which must be its own or a descendant.
+fn rights_of(
+    kernel: &Kernel,
+    token: &TokenRecord,
+    namespace: &NamespaceRecord,
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<TokenRights, Error> {
+    let TokenRecord { policies, entity_id, .. } = token;
+    let (own, id) = (token.namespace()?, namespace.id()?);
+    if own == id {
+        return kernel
+            .in_namespace(tx, own, |tx| kernel.policies.rights(tx, policies, entity_id, now_ms));
     }
+    let table = kernel.namespaces.at(tx)?;
+    let above = if own == NamespaceId::ROOT { Some("") } else { table.path_of(own) };
+    let path = above.and_then(|above| namespace.below(above));
+    let path = path.ok_or_else(errors::permission_denied)?;
+    let below = ChildNamespace { id, path, made_after: namespace.made_after };
+    kernel.in_namespace(tx, own, |tx| {
+        kernel.policies.rights_below(tx, Some(&below), policies, entity_id, now_ms)
+    })
+}
 
-    /// The same for the namespaces below.
-    pub(crate) fn reach_of(&self, call: &Call<'_>, tx: &mut Transaction) -> Result<Reach, Error> {
-        let (caller, rights) = self.caller(call.request, &call.place.namespace, call.now_ms, tx)?;
-        Reach::new(self, caller.record.namespace()?, rights.acl, tx)
+/// What a denied request asked for, in the words of the audit log.
+pub(crate) fn denied_operation_name(
+    kernel: &Kernel,
+    request: &Request,
+    location: &Location<'_>,
+    target: &Target,
+    caller: &Caller,
+    tx: &mut Transaction,
+) -> &'static str {
+    let needs = location.namespace.id().and_then(|namespace| {
+        kernel.in_namespace(tx, namespace, |tx| capability(request, Ok(target), caller, tx))
+    });
+    match needs {
+        Ok(Capability::Create) => Capability::Create.name(),
+        _ => request.operation.name(),
     }
+}
 
-    /// Whether the request has a good token that may be used again and again: none that wraps or counts its uses.
-    pub(crate) fn knows_caller(&self, call: &Call<'_>, tx: &mut Transaction) -> bool {
-        let caller = self.caller(call.request, &call.place.namespace, call.now_ms, tx);
-        caller.is_ok_and(|(caller, _)| caller.record.uses_left == 0 && !caller.record.wraps())
-    }
-
-    /// Whose token the request has, and what that may do there.
-    fn caller(
-        &self,
-        request: &Request,
-        namespace: &NamespaceRecord,
-        now_ms: u64,
-        tx: &mut Transaction,
-    ) -> Result<(Caller, Standing), Error> {
-        let token = request.token.as_ref().ok_or_else(errors::permission_denied)?;
-        let caller = self.tokens.authenticate(&self.barrier, tx, token, now_ms, request.client)?;
-        let rights = self.rights_of(&caller.record, namespace, now_ms, tx)?;
-        token::check_networks(self, tx, &caller.record, request.client)?;
-        Ok((caller, rights))
-    }
-
-    /// What a token may do in the transaction's namespace or in one below, for who asks about another request
-    /// than the one at hand, and is told why the token is refused.
-    pub(crate) fn acl_in(
-        &self,
-        token: &TokenRecord,
-        namespace: &NamespaceRecord,
-        now_ms: u64,
-        tx: &mut Transaction,
-    ) -> Result<Arc<Acl>, Error> {
-        match self.rights_of(token, namespace, now_ms, tx) {
-            Ok(rights) => Ok(rights.acl),
-            Err(error) if error.code == ErrorCode::PermissionDenied => {
-                Err(Error::invalid("permission denied: the token's entity is disabled or deleted"))
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// What a token may do in a namespace: nothing where that is not the token's own or below it.
-    fn rights_of(
-        &self,
-        token: &TokenRecord,
-        namespace: &NamespaceRecord,
-        now_ms: u64,
-        tx: &mut Transaction,
-    ) -> Result<Standing, Error> {
-        let TokenRecord { policies, entity_id, .. } = token;
-        let (own, id) = (token.namespace()?, namespace.id()?);
-        if own == id {
-            return self
-                .at_home(tx, own, |tx| self.policies.rights(tx, policies, entity_id, now_ms));
-        }
-        let table = self.namespaces.at(tx)?;
-        let above = if own == NamespaceId::ROOT { Some("") } else { table.path_of(own) };
-        let path = above.and_then(|above| namespace.below(above));
-        let path = path.ok_or_else(errors::permission_denied)?;
-        let below = Below { id, path, made_after: namespace.made_after };
-        self.at_home(tx, own, |tx| {
-            self.policies.rights_below(tx, Some(&below), policies, entity_id, now_ms)
-        })
-    }
-
-    /// Looks at the namespace that a token is of, and comes back to where it is used.
-    pub(crate) fn at_home<T>(
-        &self,
-        tx: &mut Transaction,
-        home: NamespaceId,
-        look: impl FnOnce(&mut Transaction) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        let here = tx.namespace();
-        if here == home {
-            return look(tx);
-        }
-        self.enter(tx, home)?;
-        let seen = look(tx);
-        self.enter(tx, here)?;
-        seen
-    }
-
-    /// What a denied request asked for, in the words of the audit log.
-    pub(crate) fn denied_operation_name(
-        &self,
-        request: &Request,
-        place: &Place<'_>,
-        target: &Target,
-        caller: &Caller,
-        tx: &mut Transaction,
-    ) -> &'static str {
-        let needs = place.namespace.id().and_then(|namespace| {
-            self.at_home(tx, namespace, |tx| self.capability(request, Ok(target), caller, tx))
-        });
-        match needs {
-            Ok(Capability::Create) => Capability::Create.name(),
-            _ => request.operation.name(),
-        }
-    }
-
-    /// What the operation needs. A write to what is not there yet needs `create`.
-    fn capability(
-        &self,
-        request: &Request,
-        target: Result<&Target, &Error>,
-        caller: &Caller,
-        tx: &mut Transaction,
-    ) -> Result<Capability, Error> {
-        let exists = match (request.operation, target) {
-            (Operation::Write, Ok(target)) => exists(request, target, caller, tx)?,
-            _ => true,
-        };
-        Ok(Capability::of(request.operation, exists))
-    }
+/// What the operation needs. A write to what is not there yet needs `create`.
+fn capability(
+    request: &Request,
+    target: Result<&Target, &Error>,
+    caller: &Caller,
+    tx: &mut Transaction,
+) -> Result<Capability, Error> {
+    let exists = match (request.operation, target) {
+        (Operation::Write, Ok(target)) => exists(request, target, caller, tx)?,
+        _ => true,
+    };
+    Ok(Capability::of(request.operation, exists))
 }
 
 /// An approved request runs on the leader, and its response is that of an unwrap. The typed gRPC
@@ -430,13 +305,13 @@ fn exists(
         Target::System { route, path, .. } => return route.exists(path, tx),
         Target::Mount { engine, mount, view, path, .. } => (engine, mount, view, path),
     };
-    let token_id = call::token_id(caller);
+    let token_id = tokens::token_id(caller);
     let asked = conclave_mount::Request {
         caller: conclave_mount::Caller { token_id, ..conclave_mount::Caller::default() },
         mount: view.clone(),
-        ..call::unauthorised(request, path)
+        ..request::without_caller(request, path)
     };
-    engine.exists(&asked, &mut storage::MountStorage::new(tx, mount))
+    engine.exists(&asked, &mut mounts::MountStorage::new(tx, mount))
 }
 
 /// Who may ask for explanations of policies is told right away what was missing; nobody else learns
@@ -455,7 +330,7 @@ fn denied(acl: &Acl, decision: &Decision<'_>) -> Error {
 /// has wrapped, and a wrapping token is good for one request of any kind.
 fn is_free(request: &Request, target: Result<&Target, &Error>, caller: &Caller) -> bool {
     let Ok(Target::System { route, .. }) = target else { return false };
-    route.is_free() && request.wrap.is_none() && !caller.record.wraps()
+    route.is_uncounted && request.wrap.is_none() && !caller.record.wraps()
 }
 
 /// How many names a LIST asks for.
@@ -477,51 +352,18 @@ fn parameters(request: &Request) -> Result<Map<String, Value>, Error> {
     Ok(query.into_iter().map(|(name, value)| (name, Value::String(value))).collect())
 }
 
-/// What a caller may do below one mount.
-pub(crate) struct MountRights {
-    pub(crate) acl: Arc<Acl>,
-    pub(crate) usage: Option<Arc<Usage>>,
-    /// With its slash.
-    pub(crate) mount: String,
-}
+/// Callers with access to this path also get the reason for each denial.
+pub const EXPLAIN_PATH: &str = "sys/policies/explain";
 
-impl Rights for MountRights {
-    fn may(&self, operation: Operation, path: &str) -> bool {
-        self.allows(Capability::of(operation, true), path)
-    }
-
-    fn may_create(&self, path: &str) -> bool {
-        self.allows(Capability::Create, path)
-    }
-
-    fn may_send(&self, path: &str, fields: &[(&str, &str)]) -> bool {
-        let path = [self.mount.as_str(), path].concat();
-        let sent = fields.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-        let question = AccessRequest::new(&path, Capability::Update);
-        self.acl
-            .decide(&AccessRequest {
-                parameters: Some(&sent),
-                usage: self.usage.as_deref(),
-                ..question
-            })
-            .allowed
-    }
-
-    fn is_denied(&self, path: &str) -> bool {
-        self.acl.denies(&[self.mount.as_str(), path].concat())
-    }
-
-    fn are_parameters_ruled(&self, path: &str) -> bool {
-        let path = [self.mount.as_str(), path].concat();
-        let rule = self.acl.decide(&AccessRequest::new(&path, Capability::Read)).rule;
-        rule.is_some_and(|rule| self.acl.rule(rule).grant.reads_parameters())
-    }
-}
-
-impl MountRights {
-    fn allows(&self, capability: Capability, path: &str) -> bool {
-        let path = [self.mount.as_str(), path].concat();
-        let usage = self.usage.as_deref();
-        self.acl.decide(&AccessRequest { usage, ..AccessRequest::new(&path, capability) }).allowed
+/// The view stands behind a read barrier: no acknowledged revision is above it.
+fn check_read_level(level: ReadLevel, tx: &Transaction) -> Result<(), Error> {
+    match level {
+        ReadLevel::AtRevision(revision) if revision > tx.view().revision() => {
+            Err(Error::invalid(format!(
+                "this cluster has not reached revision {revision}; the revision may be from \
+                 another cluster"
+            )))
+        }
+        _ => Ok(()),
     }
 }

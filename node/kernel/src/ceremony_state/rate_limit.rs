@@ -1,4 +1,4 @@
-//! How often a caller without a token may begin, cancel or get wrong a key ceremony.
+//! Limits how often an unauthenticated client can start, cancel or fail a key ceremony.
 
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
@@ -15,7 +15,7 @@ const STEPS_MAX: u32 = 60;
 const REFILL: Duration = Duration::from_secs(1);
 
 /// Counts the steps of each address.
-pub(crate) struct CeremonyBudget(Mutex<[Bucket; BUCKETS]>);
+pub struct CeremonyLimiter(Mutex<[Bucket; BUCKETS]>);
 
 #[derive(Clone, Copy, Default)]
 struct Bucket {
@@ -24,20 +24,20 @@ struct Bucket {
     at: Duration,
 }
 
-impl Default for CeremonyBudget {
+impl Default for CeremonyLimiter {
     fn default() -> Self {
         Self(Mutex::new([Bucket::default(); BUCKETS]))
     }
 }
 
-impl CeremonyBudget {
+impl CeremonyLimiter {
     /// Takes one step of this address, at this time.
     ///
     /// # Errors
     /// `Busy` where it has none left.
-    pub(crate) fn charge(&self, client: Option<IpAddr>, now: Duration) -> Result<(), Error> {
+    pub fn charge(&self, client: Option<IpAddr>, now: Duration) -> Result<(), Error> {
         let mut buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let bucket = &mut buckets[place(client)];
+        let bucket = &mut buckets[bucket_index(client)];
         bucket.refill(now);
         if bucket.used >= STEPS_MAX {
             return Err(Error::new(
@@ -64,7 +64,7 @@ impl Bucket {
 }
 
 /// FNV-1a over the address (draft-eastlake-fnv): it spreads, and hides nothing.
-fn place(client: Option<IpAddr>) -> usize {
+fn bucket_index(client: Option<IpAddr>) -> usize {
     let octets = match client.map(|client| client.to_canonical()) {
         None => Vec::new(),
         Some(IpAddr::V4(address)) => address.octets().to_vec(),
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn an_address_has_so_many_steps_and_then_one_a_second() {
-        let budget = CeremonyBudget::default();
+        let budget = CeremonyLimiter::default();
         let (one, other) = (Some([10, 0, 0, 1].into()), Some([10, 0, 0, 2].into()));
         for _ in 0..STEPS_MAX {
             budget.charge(one, at(5)).unwrap();
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_network_is_one_caller() {
-        let of = |text: &str| place(Some(text.parse().unwrap()));
+        let of = |text: &str| bucket_index(Some(text.parse().unwrap()));
         assert_eq!(of("2001:db8::1"), of("2001:db8::ffff"));
         assert_eq!(of("::ffff:10.0.0.1"), of("10.0.0.1"));
         assert_ne!(of("10.0.0.1"), of("10.0.0.2"));

@@ -6,22 +6,19 @@
 //! is authorized and audited again, with the requester's token.
 
 mod record;
-mod routes;
 
 use conclave_barrier::Transaction;
-
-pub(crate) use record::HeldRequest;
-pub(crate) use routes::ROUTES;
+use conclave_policy::Factor;
 
 use crate::call::Call;
-use crate::policy::Factor;
-use crate::routes::Ask;
-use crate::wrapping::{self, WrapInfo};
-use crate::{Core, Error, ErrorCode, Response, errors, rows};
+use crate::request::WrapInfo;
+use crate::{Error, ErrorCode, Kernel, Response, errors, rows, wrapping};
+
+pub use record::{HeldRequest, accessors};
 
 /// Stores the request, and responds with the token that will run it.
 pub(crate) async fn hold(
-    core: &Core,
+    kernel: &Kernel,
     call: &Call<'_>,
     factors: &[Factor],
     tx: &mut Transaction,
@@ -32,7 +29,7 @@ pub(crate) async fn hold(
     }
     let (mut all, mut own) = (0, 0);
     for accessor in record::accessors(tx)? {
-        match HeldRequest::load(core, tx, &accessor, call.now_ms)? {
+        match HeldRequest::load(kernel, tx, &accessor, call.now_ms)? {
             Some(other) => {
                 all += 1;
                 own += usize::from(other.entity_id == held.entity_id);
@@ -47,26 +44,15 @@ pub(crate) async fn hold(
         )));
     }
     let ttl_ms = factors.iter().map(|factor| factor.ttl_ms).min().unwrap_or_default();
-    let mut response = wrapping::placeholder(core, call, ttl_ms, tx).await?;
+    let mut response = wrapping::placeholder(kernel, call, ttl_ms, tx).await?;
     // The SDK and the console look for the last two words.
     response.warnings.push("the request has not run, because it needs approval".into());
     held.store(tx, &WrapInfo::read(&response.wrap_info.clone().unwrap_or_default()).accessor)?;
     Ok(response)
 }
 
-/// If this wrapping token belongs to a held request, removes the request for the pipeline to run.
-pub(crate) fn release(ask: &mut Ask<'_>, accessor: &str) -> Result<(), Error> {
-    let Some(held) = HeldRequest::load(ask.core, ask.tx, accessor, ask.call.now_ms)? else {
-        return Ok(());
-    };
-    if !held.review(ask.core, ask.tx)?.approved {
-        return Err(Error::invalid("request needs further authorization"));
-    }
-    ask.released = Some(Box::new(held));
-    ask.tx.delete(&rows::held_request(accessor)).map_err(errors::from_barrier)
-}
-
-fn denied(reason: &str) -> Error {
+/// A denial with its reason.
+pub fn denied(reason: &str) -> Error {
     Error::new(ErrorCode::PermissionDenied, format!("permission denied: {reason}"))
 }
 

@@ -4,28 +4,31 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use conclave_barrier::Transaction;
+use conclave_policy::fold::fold_name;
+use conclave_policy::{Factor, IdentityView};
 use prost::Message;
 
 use super::{PENDING_MAX, denied};
 use crate::call::Call;
-use crate::canonical::fold_name;
-use crate::policy::{Factor, IdentityView};
-use crate::token::{self, TokenRecord};
-use crate::{Core, Error, ErrorCode, Operation, Request, Token, Wrap, WrapFormat};
-use crate::{errors, identity, rows};
+use crate::request::{Wrap, WrapFormat};
+use crate::tokens::{self, TokenRecord};
+use crate::{Error, ErrorCode, Kernel, Operation, Request, Token, errors, identity, rows};
 
+/// A request that awaits approval. Tags are never reused.
 #[derive(Message)]
 #[prost(skip_debug)]
-pub(crate) struct HeldRequest {
+pub struct HeldRequest {
     #[prost(uint32, tag = "1")]
     operation: u32,
     /// Relative to the namespace that stores it.
     #[prost(string, tag = "2")]
-    pub(super) path: String,
+    pub path: String,
+    /// The JSON body.
     #[prost(bytes = "bytes", tag = "3")]
-    pub(super) body: Bytes,
+    pub body: Bytes,
+    /// The query parameters.
     #[prost(btree_map = "string, string", tag = "4")]
-    pub(super) query: BTreeMap<String, String>,
+    pub query: BTreeMap<String, String>,
     #[prost(uint64, optional, tag = "5")]
     wrap_ttl_ms: Option<u64>,
     /// The requester's token.
@@ -33,39 +36,41 @@ pub(crate) struct HeldRequest {
     token: String,
     /// That token's namespace, which has the entities and groups.
     #[prost(bytes = "vec", tag = "7")]
-    pub(super) home: Vec<u8>,
+    pub home: Vec<u8>,
+    /// The requester.
     #[prost(string, tag = "8")]
-    pub(super) entity_id: String,
+    pub entity_id: String,
     #[prost(message, repeated, tag = "9")]
     pub(crate) factors: Vec<Factor>,
+    /// The entities that have approved it.
     #[prost(string, repeated, tag = "10")]
-    pub(super) approver_ids: Vec<String>,
+    pub approver_ids: Vec<String>,
     /// The path of the namespace that stores it.
     #[prost(string, tag = "11")]
     namespace: String,
 }
 
 /// A request's approvals, by the current entities and groups.
-pub(super) struct Review {
+pub struct Review {
     /// Empty if the entity is disabled or deleted.
-    pub(super) requester: IdentityView,
-    pub(super) approvers: Vec<IdentityView>,
-    pub(super) approved: bool,
+    pub requester: IdentityView,
+    pub approvers: Vec<IdentityView>,
+    pub approved: bool,
 }
 
 impl HeldRequest {
-    pub(super) fn new(call: &Call<'_>, factors: &[Factor]) -> Result<Self, Error> {
+    pub(crate) fn new(call: &Call<'_>, factors: &[Factor]) -> Result<Self, Error> {
         // Without an entity, nothing would show that an approver is someone else.
         let (Some(entity), Some(caller), Some(token)) =
-            (call.permit.holder(), &call.permit.caller, &call.request.token)
+            (call.permit.identity(), &call.permit.caller, &call.request.token)
         else {
             return Err(denied("this request needs approval, so its token needs an entity"));
         };
         let (body, query) = call.request.parameters();
         Ok(Self {
             operation: call.request.operation as u32,
-            namespace: call.place.namespace.path.clone(),
-            path: call.place.path.as_str().into(),
+            namespace: call.location.namespace.path.clone(),
+            path: call.location.path.as_str().into(),
             body,
             query,
             wrap_ttl_ms: call.request.wrap.map(|wrap| wrap.ttl_ms),
@@ -78,31 +83,31 @@ impl HeldRequest {
     }
 
     /// Returns `None` once the wrapping token is expired, revoked or used.
-    pub(crate) fn load(
-        core: &Core,
+    pub fn load(
+        kernel: &Kernel,
         tx: &mut Transaction,
         accessor: &str,
         now_ms: u64,
     ) -> Result<Option<Self>, Error> {
-        let wrapping = token::find_by_accessor(&core.barrier, tx, accessor)?;
+        let wrapping = tokens::find_by_accessor(&kernel.barrier, tx, accessor)?;
         if !wrapping.is_some_and(|(_, token)| token.lives(now_ms)) {
             return Ok(None);
         }
-        let row = tx.get(&rows::held_request(accessor)).map_err(errors::from_barrier)?;
-        row.map(|row| Self::decode(row.value).map_err(|_| corrupt())).transpose()
+        rows::read(tx, &rows::held_request(accessor))
     }
 
-    pub(super) fn store(&self, tx: &mut Transaction, accessor: &str) -> Result<(), Error> {
-        let row = self.encode_to_vec().into();
-        tx.put(&rows::held_request(accessor), row).map_err(errors::from_barrier)
+    /// Stores it under its wrapping token's accessor.
+    pub fn store(&self, tx: &mut Transaction, accessor: &str) -> Result<(), Error> {
+        rows::write(tx, &rows::held_request(accessor), self)
     }
 
-    pub(super) fn operation(&self) -> Result<Operation, Error> {
+    /// The requested operation.
+    pub fn operation(&self) -> Result<Operation, Error> {
         Operation::from_wire(self.operation).ok_or_else(corrupt)
     }
 
     /// The request to run. It comes from where `unwrap` came from, and shares its ID.
-    pub(crate) fn request(&self, unwrap: &Request) -> Result<Request, Error> {
+    pub fn request(&self, unwrap: &Request) -> Result<Request, Error> {
         let wrap = self.wrap_ttl_ms.map(|ttl_ms| Wrap { ttl_ms, format: WrapFormat::Token });
         Ok(Request {
             id: unwrap.id.clone(),
@@ -125,9 +130,9 @@ impl HeldRequest {
     }
 
     /// Entities that have been merged count as one. An approver who has left the group does not count.
-    pub(super) fn review(&self, core: &Core, tx: &mut Transaction) -> Result<Review, Error> {
+    pub fn review(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Review, Error> {
         let home = TokenRecord { namespace: self.home.clone(), ..TokenRecord::default() };
-        core.at_home(tx, home.namespace()?, |tx| {
+        kernel.in_namespace(tx, home.namespace()?, |tx| {
             let requester = entity(tx, &self.entity_id)?;
             let mut approvers = Vec::new();
             for id in &self.approver_ids {
@@ -145,18 +150,18 @@ impl HeldRequest {
     }
 
     /// Whether an entity of the requester's namespace is in one of the approving groups.
-    pub(super) fn accepts(&self, entity: &IdentityView) -> bool {
+    pub fn accepts(&self, entity: &IdentityView) -> bool {
         self.factors.iter().any(|factor| is_member(entity, factor))
     }
 }
 
 /// The accessors of the namespace's stored requests, including expired ones.
-pub(super) fn accessors(tx: &mut Transaction) -> Result<Vec<String>, Error> {
+pub fn accessors(tx: &mut Transaction) -> Result<Vec<String>, Error> {
     Ok(tx.list(&rows::held_requests(), None, PENDING_MAX).map_err(errors::from_barrier)?.names)
 }
 
 fn entity(tx: &mut Transaction, id: &str) -> Result<IdentityView, Error> {
-    match identity::holder(tx, id) {
+    match identity::resolve(tx, id) {
         Err(error) if error.code == ErrorCode::PermissionDenied => Ok(IdentityView::default()),
         found => Ok(found?.map(|entity| entity.view).unwrap_or_default()),
     }

@@ -4,8 +4,7 @@
 //! [`CLAIM_MS`] ahead, so a crash at any point leaves it due again. The commit that holds a job's
 //! writes also deletes or reschedules it. On one node, a job never runs twice at once.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::{CommitOutcome, NamespaceId, Transaction};
@@ -13,10 +12,11 @@ use conclave_mount::{JOB_TIME_MAX, MountKey, Plan, Request};
 use prost::Message;
 use ring::digest;
 
-use crate::host::MountHost;
-use crate::leases::wheel::{self, Entry};
-use crate::update::{ATTEMPTS_MAX, update};
-use crate::{Core, Error, ErrorCode, call, errors, rows};
+use super::MountHost;
+use crate::expiration::index::{self, Entry, JobId};
+use crate::locks::shared;
+use crate::transaction::{self, ATTEMPTS_MAX, update};
+use crate::{Error, ErrorCode, Kernel, errors, rows};
 
 /// When a started job is due again. It exceeds [`JOB_TIME_MAX`], so a deposed leader has stopped.
 const CLAIM_MS: u64 = 20_000;
@@ -26,9 +26,6 @@ const RETRY_MS_MAX: u64 = 60_000;
 
 /// Jobs of one mount that run in the background at once. Others are retried when their claim ends.
 const RUNNING_MAX: usize = 256;
-
-/// SHA-256 of the mount's id and the job's name.
-pub(crate) type JobId = [u8; 32];
 
 /// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -49,16 +46,8 @@ struct JobRecord {
     failures: u32,
 }
 
-/// The jobs that this node is running.
-#[derive(Default)]
-pub(crate) struct Jobs {
-    locks: Mutex<BTreeMap<JobId, Weak<tokio::sync::Mutex<()>>>>,
-    /// Each background task holds a clone of its mount's counter.
-    tasks: Mutex<BTreeMap<Vec<u8>, Weak<()>>>,
-}
-
 /// Schedules or cancels a job in `tx`.
-pub(crate) fn plan(
+pub(super) fn plan(
     tx: &mut Transaction,
     mount: MountKey,
     name: &str,
@@ -85,8 +74,8 @@ pub(crate) fn plan(
 }
 
 /// Claims jobs that are due and runs them in the background.
-pub(crate) async fn start(core: &Arc<Core>, due: &[JobId]) -> Result<(), Error> {
-    let claimed = update(&core.barrier, |tx, now_ms| {
+pub(crate) async fn start(kernel: &Arc<Kernel>, due: &[JobId]) -> Result<(), Error> {
+    let claimed = update(&kernel.barrier, |tx, now_ms| {
         let mut claimed = Vec::new();
         for id in due {
             let Some(job) = load(tx, id)?.filter(|job| job.due_ms <= now_ms) else { continue };
@@ -98,34 +87,34 @@ pub(crate) async fn start(core: &Arc<Core>, due: &[JobId]) -> Result<(), Error> 
     })
     .await?;
     for (id, mount) in claimed {
-        let counter = shared(&core.jobs.tasks, mount);
+        let counter = shared(&kernel.jobs.tasks, mount);
         if Arc::strong_count(&counter) > RUNNING_MAX {
             continue;
         }
-        let task_core = core.clone();
+        let task_core = kernel.clone();
         let task = async move {
             if let Err(error) = run(&task_core, id).await {
                 tracing::warn!(%error, detail = error.internal, "a scheduled engine job failed");
             }
             drop(counter);
         };
-        core.ports.spawn.spawn("engine-job", Box::pin(task));
+        kernel.ports.spawn.spawn("engine-job", Box::pin(task));
     }
     Ok(())
 }
 
 /// Runs a claimed job, then the effects that it asks for. Returns the last reply that they set.
-pub(crate) async fn run(core: &Core, first: JobId) -> Result<Option<Bytes>, Error> {
+pub(crate) async fn run(kernel: &Kernel, first: JobId) -> Result<Option<Bytes>, Error> {
     let (mut next, mut reply) = (Some(first), None);
     while let Some(id) = next {
-        let lock = shared(&core.jobs.locks, id);
+        let lock = shared(&kernel.jobs.locks, id);
         let _running = lock.lock().await;
-        next = match run_one(core, &id, &mut reply).await {
+        next = match run_one(kernel, &id, &mut reply).await {
             Ok(next) => next,
             Err(error) => {
                 metrics::counter!("conclave_engine_job_failures_total").increment(1);
                 // If this fails too, the claim expires.
-                drop(update(&core.barrier, |tx, now_ms| postpone(tx, &id, now_ms)).await);
+                drop(update(&kernel.barrier, |tx, now_ms| postpone(tx, &id, now_ms)).await);
                 return Err(error);
             }
         };
@@ -134,18 +123,18 @@ pub(crate) async fn run(core: &Core, first: JobId) -> Result<Option<Bytes>, Erro
 }
 
 async fn run_one(
-    core: &Core,
+    kernel: &Kernel,
     id: &JobId,
     reply: &mut Option<Bytes>,
 ) -> Result<Option<JobId>, Error> {
     for _ in 0..ATTEMPTS_MAX {
-        let (mut tx, now_ms) = call::look(&core.barrier).await?;
+        let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
         // Another run may have finished it meanwhile.
         let is_pending = |job: &JobRecord| job.started || job.due_ms <= now_ms;
         let Some(job) = load(&mut tx, id)?.filter(is_pending) else { return Ok(None) };
         remove(&mut tx, id)?;
         let mut new_reply = None;
-        let outcome = execute(core, &mut tx, &job, now_ms, &mut new_reply).await?;
+        let outcome = execute(kernel, &mut tx, &job, now_ms, &mut new_reply).await?;
         if let CommitOutcome::Applied { .. } =
             tx.commit(None).await.map_err(errors::from_barrier)?
         {
@@ -158,7 +147,7 @@ async fn run_one(
 
 /// Calls the engine. An outer error discards the transaction; an inner one is reported after the commit.
 async fn execute(
-    core: &Core,
+    kernel: &Kernel,
     tx: &mut Transaction,
     job: &JobRecord,
     now_ms: u64,
@@ -167,17 +156,17 @@ async fn execute(
     let namespace = job.namespace.as_slice().try_into();
     let namespace = namespace.map_err(|_| Error::internal("a job has an invalid namespace id"))?;
     // The jobs of a deleted namespace or a disabled mount are dropped.
-    match core.enter(tx, NamespaceId(namespace)) {
+    match kernel.enter(tx, NamespaceId(namespace)) {
         Err(error) if error.code == ErrorCode::NotFound => return Ok(Ok(None)),
         entered => entered?,
     }
-    let table = core.mounts.at(tx)?;
+    let table = kernel.mounts.at(tx)?;
     let Some(mount) = table.by_id(&job.mount) else { return Ok(Ok(None)) };
-    let request = Request::internal(&job.name, now_ms, Arc::new(mount.view(&core.settings)));
-    let mut host = MountHost::new(core, tx, mount, now_ms);
-    let work = core.engines.of(mount)?.run_job(host.context(&request));
+    let request = Request::internal(&job.name, now_ms, Arc::new(mount.view(&kernel.settings)));
+    let mut host = MountHost::new(kernel, tx, mount, now_ms);
+    let work = kernel.engines.of(mount)?.run_job(host.context(&request));
     let timed_out = |_| Error::new(ErrorCode::Unavailable, "the job timed out and will be retried");
-    match core.ports.within(JOB_TIME_MAX, work).await.map_err(timed_out)? {
+    match kernel.ports.within(JOB_TIME_MAX, work).await.map_err(timed_out)? {
         Ok(()) => {
             *reply = host.reply;
             Ok(Ok(host.effect))
@@ -195,31 +184,18 @@ fn postpone(tx: &mut Transaction, id: &JobId, now_ms: u64) -> Result<(), Error> 
 }
 
 fn load(tx: &mut Transaction, id: &JobId) -> Result<Option<JobRecord>, Error> {
-    let row = tx.get(&rows::job(id)).map_err(errors::from_barrier)?;
-    let job = row.map(|row| JobRecord::decode(row.value)).transpose();
-    job.map_err(|error| Error::internal(format!("cannot decode a job: {error}")))
+    rows::read(tx, &rows::job(id))
 }
 
 fn put(tx: &mut Transaction, id: &JobId, job: &JobRecord) -> Result<(), Error> {
-    wheel::put(tx, wheel::second_of(job.due_ms), &Entry::Job(*id))?;
-    tx.put(&rows::job(id), job.encode_to_vec().into()).map_err(errors::from_barrier)
+    index::put(tx, index::second_of(job.due_ms), &Entry::Job(*id))?;
+    rows::write(tx, &rows::job(id), job)
 }
 
 fn remove(tx: &mut Transaction, id: &JobId) -> Result<(), Error> {
     let Some(job) = load(tx, id)? else { return Ok(()) };
-    wheel::remove(tx, wheel::second_of(job.due_ms), &Entry::Job(*id))?;
+    index::remove(tx, index::second_of(job.due_ms), &Entry::Job(*id))?;
     tx.delete(&rows::job(id)).map_err(errors::from_barrier)
-}
-
-/// The value for `key`, which lives as long as any caller holds it.
-fn shared<K: Ord, T: Default>(map: &Mutex<BTreeMap<K, Weak<T>>>, key: K) -> Arc<T> {
-    let mut map: MutexGuard<'_, _> = map.lock().unwrap_or_else(PoisonError::into_inner);
-    map.retain(|_, value| value.strong_count() > 0);
-    map.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-        let value = Arc::default();
-        map.insert(key, Arc::downgrade(&value));
-        value
-    })
 }
 
 #[cfg(test)]

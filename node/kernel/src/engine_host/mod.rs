@@ -1,5 +1,7 @@
 //! An engine's view of one transaction: its rows, jobs, password policies and identities.
 
+pub(crate) mod jobs;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,18 +13,18 @@ use conclave_mount::{
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
-use crate::mounts::MountRecord;
-use crate::storage::MountStorage;
-use crate::{Core, Error, identity, jobs, password_policies};
+use crate::expiration::index;
+use crate::mounts::{MountRecord, MountStorage};
+use crate::{Error, Kernel, events, identity, password_policy};
 
 /// Confines an engine to one mount of the namespace that the transaction is in.
 pub(crate) struct MountHost<'a> {
-    core: &'a Core,
+    kernel: &'a Kernel,
     tx: &'a mut Transaction,
     mount: &'a MountRecord,
     now_ms: u64,
     /// The job to run directly after the commit.
-    pub(crate) effect: Option<jobs::JobId>,
+    pub(crate) effect: Option<index::JobId>,
     /// Whether the engine's writes are committed even if it fails.
     pub(crate) commits_on_error: bool,
     /// What the engine has set for the login that it returns.
@@ -39,13 +41,13 @@ pub(crate) struct MountHost<'a> {
 
 impl<'a> MountHost<'a> {
     pub(crate) fn new(
-        core: &'a Core,
+        kernel: &'a Kernel,
         tx: &'a mut Transaction,
         mount: &'a MountRecord,
         now_ms: u64,
     ) -> Self {
         Self {
-            core,
+            kernel,
             tx,
             mount,
             now_ms,
@@ -60,7 +62,7 @@ impl<'a> MountHost<'a> {
     }
 
     pub(crate) fn context<'c>(&'c mut self, request: &'c Request) -> Context<'c> {
-        Context::new(request, &self.core.services, self)
+        Context::new(request, &self.kernel.services, self)
     }
 
     fn rows(&mut self) -> MountStorage<'_> {
@@ -86,7 +88,7 @@ impl Storage for MountHost<'_> {
     }
 
     fn emit(&mut self, event: conclave_mount::Event<'_>) -> Result<(), StorageError> {
-        crate::watch::emit(self.core, self.tx, &self.mount.path, event)
+        events::emit(self.kernel, self.tx, &self.mount.path, event)
     }
 
     fn list(
@@ -110,8 +112,8 @@ impl Host for MountHost<'_> {
 
     fn password(&mut self, policy: &str) -> Result<Zeroizing<String>, Error> {
         let missing = || Error::invalid(format!("password policy {policy:?} does not exist"));
-        let policy = password_policies::load(self.tx, policy)?.ok_or_else(missing)?;
-        policy.generate(self.core.ports.rng.as_ref())
+        let policy = password_policy::load(self.tx, policy)?.ok_or_else(missing)?;
+        policy.generate(self.kernel.ports.rng.as_ref())
     }
 
     fn plan(&mut self, job: &str, plan: Plan) -> Result<(), Error> {
@@ -128,7 +130,7 @@ impl Host for MountHost<'_> {
     }
 
     fn identity_value(&mut self, entity_id: &str, selector: &str) -> Result<Option<String>, Error> {
-        let entity = identity::holder(self.tx, entity_id)?;
+        let entity = identity::resolve(self.tx, entity_id)?;
         Ok(entity.and_then(|entity| entity.view.value(selector).map(str::to_owned)))
     }
 
@@ -138,7 +140,7 @@ impl Host for MountHost<'_> {
         ttl: Duration,
     ) -> BoxFuture<'a, Result<Zeroizing<String>, Error>> {
         let namespace = self.tx.namespace();
-        Box::pin(identity::oidc::workload_token(self.core, namespace, self.mount, audience, ttl))
+        (self.kernel.workload_token)(self.kernel, namespace, self.mount, audience, ttl)
     }
 
     fn is_root_namespace(&self) -> bool {
@@ -160,18 +162,5 @@ impl Host for MountHost<'_> {
 
     fn expect_issue(&mut self, pending: PendingIssue) {
         self.issue = Some(pending);
-    }
-}
-
-impl Core {
-    /// Drops cached engine values that are idle, or whose mount is disabled or sealed. Every node
-    /// calls it periodically.
-    pub fn trim_engine_cache(&self) {
-        let view = self.barrier.ledger().view();
-        self.services.cache.trim(self.ports.clock.monotonic(), |key| {
-            let mut tx = self.barrier.transaction(view.clone());
-            self.enter(&mut tx, NamespaceId(key.namespace)).is_ok()
-                && self.mounts.at(&mut tx).is_ok_and(|table| table.by_id(&key.mount).is_some())
-        });
     }
 }

@@ -1,27 +1,21 @@
-//! Which leases end when: a wheel of three rings that lists its seconds in order.
+//! The expiry index of leases, tokens with leases, and jobs: a timing wheel with three levels.
 //!
 //! ```text
 //! lease-wheel / second ÷ 65,536 / second ÷ 256 mod 256 / second mod 256 / entry
 //! ```
 //!
-//! A directory is there only while something is in it, so the first entry of all is found by three
-//! short lists, whenever that was due: nothing has to remember how far somebody came, and no entry
-//! can land behind such a mark. Names are in hexadecimal with leading zeros, so their order is that of
-//! time.
-//!
-//! An entry is a lease, whose id is the value, or a token that holds some, whose own end has to be
-//! looked at then.
+//! Names are zero-padded hexadecimal and empty directories do not exist, so three short listings
+//! find the earliest entry without a cursor.
 
 use conclave_barrier::{Path, Transaction};
 
-use super::LeaseId;
-use crate::jobs::JobId;
+use super::lease_id::LeaseId;
 use crate::{Error, errors, rows};
 
 /// Parts of a ring that are looked at in one round.
 const PARTS_MAX: usize = 256;
 
-/// What has its turn.
+/// An item that expires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Entry {
     Lease(LeaseId),
@@ -144,13 +138,16 @@ const JOB_PREFIX: &str = "job.";
 /// The last name of the inner rings.
 const LAST: &str = "ff";
 
+/// SHA-256 of the mount's id and the job's name.
+pub(crate) type JobId = [u8; 32];
+
 #[cfg(test)]
 mod tests {
     use conclave_barrier::CommitOutcome;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::testing::{Bench, finish};
+    use crate::testing::{Fixture, finish};
 
     #[test]
     fn names_are_in_the_order_of_time() {
@@ -170,13 +167,13 @@ mod tests {
             ends in prop::collection::vec(0_u64..200_000_000, 0..40),
             now_ms in 0_u64..220_000_000,
         ) {
-            let bench = Bench::new();
-            let mut tx = bench.barrier.transaction(bench.barrier.ledger().view());
+            let fixture = Fixture::default();
+            let mut tx = fixture.barrier.transaction(fixture.barrier.ledger().view());
             let mut expected = Vec::new();
             for (at, ms) in ends.into_iter().enumerate() {
                 let entry = match at % 3 {
                     0 => Entry::Token([u8::try_from(at).unwrap(); 32]),
-                    _ => Entry::Lease(LeaseId::make(&bench.ports, conclave_barrier::NamespaceId::ROOT, "a/b")),
+                    _ => Entry::Lease(LeaseId::make(&fixture.ports, conclave_barrier::NamespaceId::ROOT, "a/b")),
                 };
                 put(&mut tx, second_of(ms), &entry).unwrap();
                 if ms <= now_ms / 1000 * 1000 {
@@ -189,7 +186,7 @@ mod tests {
                 prop_assert!(is_applied);
             }
             expected.sort_unstable();
-            let mut tx = bench.barrier.transaction(bench.barrier.ledger().view());
+            let mut tx = fixture.barrier.transaction(fixture.barrier.ledger().view());
             let found = due(&mut tx, now_ms, 1000).unwrap();
             let seconds: Vec<_> = found.iter().map(|due| due.second).collect();
             prop_assert_eq!(&seconds, &expected);
@@ -199,7 +196,7 @@ mod tests {
             if let Some(Due { second, entry }) = found.first() {
                 remove(&mut tx, *second, entry).unwrap();
                 finish(tx.commit(None)).unwrap();
-                let mut tx = bench.barrier.transaction(bench.barrier.ledger().view());
+                let mut tx = fixture.barrier.transaction(fixture.barrier.ledger().view());
                 prop_assert_eq!(due(&mut tx, now_ms, 1000).unwrap(), &found[1..]);
             }
         }

@@ -1,26 +1,24 @@
-//! What a lease is called.
+//! Lease IDs.
 
 use conclave_barrier::NamespaceId;
 use conclave_mount::path;
 use conclave_ports::Ports;
 
-use crate::token;
+use crate::ids;
 
 /// Characters of the last segment.
 const NAME_CHARACTERS: usize = 24;
 
-/// The path that it was lent at and a name that no other lease has: `database/creds/app/<name>`.
-///
-/// Leases are the cluster's, so that one of a namespace below the root has that namespace before its
-/// path. Clients are never shown that, and what they send is always taken as one of their namespace.
+/// The request path and a unique name: `database/creds/app/<name>`. Outside the root namespace, the
+/// stored form has a namespace prefix that clients never see or send.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct LeaseId(String);
+pub struct LeaseId(String);
 
 /// What stands before the id of a namespace. No canonical path has it.
 const OF_NAMESPACE: char = '\u{1}';
 
-/// A path of a namespace as leases know it; without a path, where all of that namespace are.
-pub(crate) fn place_in(namespace: NamespaceId, path: &str) -> String {
+/// The stored form of a path in a namespace. An empty path covers the whole namespace.
+pub fn lease_prefix(namespace: NamespaceId, path: &str) -> String {
     match (namespace, path) {
         (NamespaceId::ROOT, _) => path.to_owned(),
         (_, "") => format!("{OF_NAMESPACE}{}", hex::encode(namespace.0)),
@@ -38,53 +36,58 @@ fn split(text: &str) -> Option<(NamespaceId, &str)> {
 }
 
 impl LeaseId {
-    /// A new one for what is lent at `path`.
+    /// A new ID for a lease that is issued at `path`.
     pub(crate) fn make(ports: &Ports, namespace: NamespaceId, path: &str) -> Self {
-        let name = token::make_base62(ports);
-        Self([&place_in(namespace, path.trim_end_matches('/')), "/", &*name].concat())
+        let name = ids::make_base62(ports);
+        Self([&lease_prefix(namespace, path.trim_end_matches('/')), "/", &*name].concat())
     }
 
-    /// What a client of this namespace calls a lease. `None` for what none can be called.
-    pub(crate) fn named(namespace: NamespaceId, text: &str) -> Option<Self> {
-        if text.starts_with(OF_NAMESPACE) { None } else { Self::parse(&place_in(namespace, text)) }
+    /// Parses an ID that a client of this namespace sent.
+    pub fn named(namespace: NamespaceId, text: &str) -> Option<Self> {
+        if text.starts_with(OF_NAMESPACE) {
+            None
+        } else {
+            Self::parse(&lease_prefix(namespace, text))
+        }
     }
 
-    /// As it is stored. `None` for what no lease can be called.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    /// Parses the stored form.
+    pub fn parse(text: &str) -> Option<Self> {
         let (path, name) = split(text)?.1.rsplit_once('/')?;
         let is_name =
             name.len() == NAME_CHARACTERS && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
         (is_name && path::check(path).is_ok()).then(|| Self(text.to_owned()))
     }
 
-    pub(crate) fn as_str(&self) -> &str {
+    /// The stored form.
+    pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Where it was lent.
-    pub(crate) fn namespace(&self) -> NamespaceId {
+    /// The namespace that issued it.
+    pub fn namespace(&self) -> NamespaceId {
         split(&self.0).map_or(NamespaceId::ROOT, |(namespace, _)| namespace)
     }
 
-    /// As clients of its namespace know it.
-    pub(crate) fn shown(&self) -> &str {
+    /// The ID as clients see it.
+    pub fn shown(&self) -> &str {
         split(&self.0).map_or("", |(_, shown)| shown)
     }
 
-    /// The part that stands for this lease alone.
-    pub(crate) fn name(&self) -> &str {
+    /// The unique last segment.
+    pub fn name(&self) -> &str {
         &self.0[self.0.len() - NAME_CHARACTERS..]
     }
 
-    /// The path that it was lent at.
-    pub(crate) fn path(&self) -> &str {
+    /// The path at which it was issued.
+    pub fn path(&self) -> &str {
         let shown = self.shown();
         &shown[..shown.len() - NAME_CHARACTERS - 1]
     }
 }
 
 /// Whether a path or an id is `directory` or below it; everything is below the empty one.
-pub(crate) fn is_below(path: &str, directory: &str) -> bool {
+pub fn is_below(path: &str, directory: &str) -> bool {
     let rest = path.strip_prefix(directory);
     rest.is_some_and(|rest| directory.is_empty() || rest.is_empty() || rest.starts_with('/'))
 }
@@ -92,11 +95,11 @@ pub(crate) fn is_below(path: &str, directory: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Bench;
+    use crate::testing::Fixture;
 
     #[test]
     fn an_id_is_a_path_and_a_name() {
-        let ports = Bench::new().ports;
+        let ports = Fixture::default().ports;
         let id = LeaseId::make(&ports, NamespaceId::ROOT, "db/creds/app/");
         assert_eq!(id.path(), "db/creds/app");
         assert_eq!((id.name().len(), LeaseId::parse(id.as_str())), (24, Some(id.clone())));
@@ -106,7 +109,7 @@ mod tests {
     /// THREATS row 37: no text of a client's leads to a lease of another namespace.
     #[test]
     fn row_037_a_client_names_leases_of_its_own_namespace_alone() {
-        let ports = Bench::new().ports;
+        let ports = Fixture::default().ports;
         let (a, b) = (NamespaceId([1; 16]), NamespaceId([2; 16]));
         let id = LeaseId::make(&ports, a, "db/creds/app");
         assert_eq!((id.namespace(), id.path()), (a, "db/creds/app"));
@@ -117,7 +120,8 @@ mod tests {
             assert_eq!(LeaseId::named(other, id.as_str()), None);
         }
         assert!(
-            is_below(id.as_str(), &place_in(a, "")) && !is_below(id.as_str(), &place_in(b, ""))
+            is_below(id.as_str(), &lease_prefix(a, ""))
+                && !is_below(id.as_str(), &lease_prefix(b, ""))
         );
     }
 

@@ -1,127 +1,114 @@
-//! `?help=1` on any path, and the document about all of them.
-//!
-//! Both tell what this program can do to whoever asks, and which mounts are there to those alone who
-//! may see them: to anybody else a path in a mount is a path that is not there.
+//! `?help=1` and the OpenAPI document. Both describe only the mounts that the caller can see.
+
+mod node_routes;
+mod openapi;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::future::ready;
 
 use conclave_mount::fields::{Flag, Object};
-use conclave_mount::{BodyFields, Field, word};
-use futures::future::BoxFuture;
+use conclave_mount::{BodyFields, Field, Route, pattern, word};
+use conclave_policy::Acl;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::canonical::CanonicalPath;
 use crate::mounts::{MountRecord, MountTable};
-use crate::node_routes::NODE_ROUTES;
-use crate::openapi::{self, Described, MOUNT_PATH};
-use crate::policy::Acl;
-use crate::routes::{self, Anybody, CoreRoute};
-use crate::{Core, Error, ErrorCode, Operation, Request, Response, call, errors, pattern};
+use crate::router::Context;
+use crate::{
+    Error, ErrorCode, Kernel, Operation, Request, Response, authorization, errors, routing,
+    system_route, transaction,
+};
+use openapi::{Described, MOUNT_PATH};
+
+pub use node_routes::NODE_ROUTES;
 
 /// Whether a request asks what its path is for.
-pub(crate) fn is_asked(request: &Request) -> bool {
+pub(crate) fn is_requested(request: &Request) -> bool {
     let value = request.query.get("help");
     request.operation == Operation::Read && value.is_some_and(|value| !value.is_empty())
 }
 
-impl Core {
-    /// What a path is for. Every token that lives may ask.
-    pub(crate) async fn help(
-        &self,
-        request: &Request,
-        path: &CanonicalPath,
-    ) -> Result<Response, Error> {
-        let ledger = self.barrier.ledger();
-        let point = ledger.read_barrier().await.map_err(errors::from_ledger)?;
-        let mut tx = self.barrier.transaction(ledger.view());
-        let now_ms = call::now_ms(&point, &tx);
-        let place = self.locate(request, path, &mut tx)?;
-        let path = &*place.path;
-        let acl = self.acl_of(request, &place.namespace, now_ms, &mut tx)?;
-        let found = self.about(&*self.mounts.at(&mut tx)?, &acl, path.as_str());
-        if found.is_empty() {
-            return Err(errors::no_handler(path.as_str()));
-        }
-        let help = text(path.as_str(), &found);
-        let help = json!({"help": help, "see_also": null, "openapi": openapi::document(found)});
-        Ok(Response::json(&help)?.at(tx.view().revision()))
+/// What a path is for. Every token that lives may ask.
+pub(crate) async fn respond(
+    kernel: &Kernel,
+    request: &Request,
+    path: &CanonicalPath,
+) -> Result<Response, Error> {
+    let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    let location = routing::locate(kernel, request, path, &mut tx)?;
+    let path = &*location.path;
+    let acl = authorization::request_acl(kernel, request, &location.namespace, now_ms, &mut tx)?;
+    let found = matching_routes(kernel, &*kernel.mounts.at(&mut tx)?, &acl, path.as_str());
+    if found.is_empty() {
+        return Err(errors::no_handler(path.as_str()));
     }
-
-    /// The operations of the route that a path has; every route's where the path is the mount
-    /// itself, or leads to several routes.
-    fn about(&self, table: &MountTable, acl: &Acl, path: &str) -> Vec<Described> {
-        let path = path.trim_end_matches('/');
-        let below = [path, "/"].concat();
-        if routes::is_own(path) || routes::is_own(&below) {
-            let found = of_first_route(self.own(), "", path);
-            if found.is_empty() {
-                return self.own().filter(|one| one.pattern.starts_with(&below)).collect();
-            }
-            return found;
-        }
-        let mount = table.find(&below).filter(|mount| is_shown(mount, Some(acl)));
-        let Some(mount) = mount else { return Vec::new() };
-        let relative = path.get(mount.path.len()..).unwrap_or_default();
-        let all = self.of_mount(mount, &mount.path);
-        if relative.is_empty() { all.collect() } else { of_first_route(all, &mount.path, relative) }
-    }
-
-    /// What is there whatever is mounted.
-    fn own(&self) -> impl Iterator<Item = Described> {
-        let open = self.operator.are_open();
-        let of_node = NODE_ROUTES.iter().map(|route| Described {
-            pattern: route.pattern.to_owned(),
-            operation: route.operation,
-            help: route.help,
-            sudo: false,
-            public: true,
-            creates: false,
-            fields: fields(route.bodies),
-            response: None,
-            tag: "system",
-            mounted_at: None,
-        });
-        routes::all().map(move |route| of_core(route, open)).chain(of_node)
-    }
-
-    fn of_mount(&self, mount: &MountRecord, prefix: &str) -> impl Iterator<Item = Described> {
-        let engine = self.engines.of(mount).ok().cloned();
-        let routes = engine.as_ref().map(|engine| engine.routes(&mount.options));
-        let (prefix, is_auth) = (prefix.to_owned(), mount.is_auth());
-        routes.unwrap_or_default().iter().flat_map(move |route| {
-            let (prefix, engine) = (prefix.clone(), engine.clone());
-            route.operations.iter().map(move |operation| Described {
-                pattern: [prefix.as_str(), route.pattern.trim_end_matches('/')].concat(),
-                operation: *operation,
-                help: route.help,
-                sudo: route.sudo,
-                public: route.public,
-                creates: route.creates,
-                fields: if takes_body(*operation) { fields(route.bodies) } else { Vec::new() },
-                response: engine
-                    .as_ref()
-                    .and_then(|engine| engine.response_schema(route.pattern, *operation)),
-                tag: if is_auth { "auth" } else { "secrets" },
-                mounted_at: None,
-            })
-        })
-    }
+    let help = text(path.as_str(), &found);
+    let help = json!({"help": help, "see_also": null, "openapi": openapi::document(found)});
+    Ok(Response::json(&help)?.at(tx.view().revision()))
 }
 
-fn of_core(route: &CoreRoute, open: bool) -> Described {
+/// The operations of the route that a path has; every route's where the path is the mount
+/// itself, or leads to several routes.
+fn matching_routes(kernel: &Kernel, table: &MountTable, acl: &Acl, path: &str) -> Vec<Described> {
+    let path = path.trim_end_matches('/');
+    let below = [path, "/"].concat();
+    if system_route::is_system_path(path) || system_route::is_system_path(&below) {
+        let found = of_first_route(system_routes(kernel), "", path);
+        if found.is_empty() {
+            return system_routes(kernel).filter(|one| one.pattern.starts_with(&below)).collect();
+        }
+        return found;
+    }
+    let mount = table.find(&below).filter(|mount| is_visible(mount, Some(acl)));
+    let Some(mount) = mount else { return Vec::new() };
+    let relative = path.get(mount.path.len()..).unwrap_or_default();
+    let all = of_mount(kernel, mount, &mount.path);
+    if relative.is_empty() { all.collect() } else { of_first_route(all, &mount.path, relative) }
+}
+
+/// What is there whatever is mounted.
+fn system_routes(kernel: &Kernel) -> impl Iterator<Item = Described> {
+    let open = kernel.operator.are_open();
+    let system = kernel
+        .routes
+        .iter()
+        .map(move |route| Route { public: route.needs_no_token(false, open), ..**route });
+    system.chain(NODE_ROUTES.iter().copied()).map(|route| {
+        let tag = if route.pattern.starts_with("auth/") { "auth" } else { "system" };
+        describe(&route, route.operations[0], tag)
+    })
+}
+
+fn of_mount(kernel: &Kernel, mount: &MountRecord, prefix: &str) -> impl Iterator<Item = Described> {
+    let engine = kernel.engines.of(mount).ok().cloned();
+    let routes = engine.as_ref().map(|engine| engine.routes(&mount.options));
+    let (prefix, is_auth) = (prefix.to_owned(), mount.is_auth());
+    routes.unwrap_or_default().iter().flat_map(move |route| {
+        let (prefix, engine) = (prefix.clone(), engine.clone());
+        route.operations.iter().map(move |operation| Described {
+            pattern: [prefix.as_str(), route.pattern.trim_end_matches('/')].concat(),
+
+            fields: if takes_body(*operation) { fields(route.bodies) } else { Vec::new() },
+            response: engine
+                .as_ref()
+                .and_then(|engine| engine.response_schema(route.pattern, *operation)),
+            ..describe(route, *operation, if is_auth { "auth" } else { "secrets" })
+        })
+    })
+}
+
+fn describe(route: &Route, operation: Operation, tag: &'static str) -> Described {
     Described {
         pattern: route.pattern.to_owned(),
-        operation: route.operation,
+        operation,
         help: route.help,
         sudo: route.sudo,
-        public: route.serves_anybody(open),
-        creates: route.may_create(),
+        public: route.public,
+        creates: route.creates,
         fields: fields(route.bodies),
         response: None,
-        tag: if route.pattern.starts_with("auth/") { "auth" } else { "system" },
+        tag,
         mounted_at: None,
     }
 }
@@ -143,8 +130,8 @@ fn of_first_route(
     found
 }
 
-/// What several bodies hold together; where two say something of one field, the first does.
-fn fields(bodies: &[BodyFields]) -> Vec<Field> {
+/// The fields of several bodies. The first description of a field wins.
+pub fn fields(bodies: &[BodyFields]) -> Vec<Field> {
     let mut names = BTreeSet::new();
     let fields = bodies.iter().flat_map(BodyFields::fields);
     fields.filter(|field| names.insert(field.name)).collect()
@@ -154,8 +141,8 @@ fn takes_body(operation: Operation) -> bool {
     matches!(operation, Operation::Write | Operation::Patch)
 }
 
-/// Whether somebody may know of a mount; without rights, whoever asks.
-pub(crate) fn is_shown(mount: &MountRecord, acl: Option<&Acl>) -> bool {
+/// Whether a caller with this ACL, or an anonymous one, can see the mount.
+pub fn is_visible(mount: &MountRecord, acl: Option<&Acl>) -> bool {
     mount.listing_visibility == "unauth" || acl.is_some_and(|acl| acl.shows_mount(&mount.path))
 }
 
@@ -185,32 +172,33 @@ fn text(path: &str, found: &[Described]) -> String {
     out
 }
 
-/// Every path that this cluster has, in mounts that the caller may see. Whoever has no token, or
-/// none that lives, is told of the mounts that anybody may see.
-pub(crate) fn openapi(ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error>> {
-    Box::pin(ready(document(&ask)))
-}
-
-fn document(ask: &Anybody<'_>) -> Result<Response, Error> {
-    let generic = match ask.request.query.get("generic_mount_paths") {
+/// The OpenAPI document of the system API and of the mounts that the caller can see.
+pub fn openapi(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let generic = match cx.request.query.get("generic_mount_paths") {
         Some(text) => matches!(text.as_str(), "1" | "true"),
         None => {
-            let Object(Asked { generic_mount_paths }) = ask.request.parse()?;
+            let Object(OpenApiBody { generic_mount_paths }) = cx.request.parse()?;
             matches!(generic_mount_paths, Some(Flag(true)))
         }
     };
-    let (core, namespace) = (ask.core, &ask.call.place.namespace);
-    let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-    core.enter(&mut tx, namespace.id()?)?;
-    let acl = match core.acl_of(ask.call.request, namespace, ask.call.now_ms, &mut tx) {
+    let (kernel, namespace) = (cx.kernel, &cx.call.location.namespace);
+    let mut tx = kernel.transaction();
+    kernel.enter(&mut tx, namespace.id()?)?;
+    let acl = match authorization::request_acl(
+        kernel,
+        cx.call.request,
+        namespace,
+        cx.call.now_ms,
+        &mut tx,
+    ) {
         Ok(acl) => Some(acl),
         Err(error) if error.code == ErrorCode::PermissionDenied => None,
         Err(error) => return Err(error),
     };
-    let table = core.mounts.at(&mut tx)?;
-    let mut described: Vec<Described> = core.own().collect();
-    for mount in table.mounts().filter(|mount| is_shown(mount, acl.as_deref())) {
-        let name = generic.then(|| generic_name(mount)).flatten();
+    let table = kernel.mounts.at(&mut tx)?;
+    let mut described: Vec<Described> = system_routes(kernel).collect();
+    for mount in table.mounts().filter(|mount| is_visible(mount, acl.as_deref())) {
+        let name = generic.then(|| generic_name(kernel, mount)).flatten();
         let prefix = match &name {
             None => mount.path.clone(),
             Some(name) if mount.is_auth() => format!("auth/:{name}{MOUNT_PATH}/"),
@@ -218,7 +206,7 @@ fn document(ask: &Anybody<'_>) -> Result<Response, Error> {
         };
         let path = mount.path.strip_prefix("auth/").unwrap_or(&mount.path).trim_end_matches('/');
         let mounted_at = name.map(|_| path.to_owned());
-        let routes = core.of_mount(mount, &prefix);
+        let routes = of_mount(kernel, mount, &prefix);
         described.extend(routes.map(|one| Described { mounted_at: mounted_at.clone(), ..one }));
     }
     Response::json(&openapi::document(described))
@@ -226,25 +214,22 @@ fn document(ask: &Anybody<'_>) -> Result<Response, Error> {
 
 /// What stands for any mount of its type in clients that are made of the document; none for one
 /// that there is only once.
-fn generic_name(mount: &MountRecord) -> Option<String> {
-    let version = mount.options.get("version").map_or("1", String::as_str);
-    match mount.kind.as_str() {
-        "cubbyhole" => None,
-        "kv" => Some(format!("kv_v{version}")),
-        kind => Some(kind.replace('-', "_")),
+fn generic_name(kernel: &Kernel, mount: &MountRecord) -> Option<String> {
+    let kind = mount.kind.replace('-', "_");
+    match kernel.engines.of(mount).ok().and_then(|engine| mount.version(&**engine)) {
+        _ if mount.is_built_in() => None,
+        Some(version) => Some(format!("{kind}_v{version}")),
+        None => Some(kind),
     }
 }
 
 #[derive(Deserialize)]
-struct Asked {
+struct OpenApiBody {
     generic_mount_paths: Option<Flag>,
 }
 
-/// What the document is asked for with.
-pub(crate) const ASKED: BodyFields = BodyFields::of::<Asked>(&[word(
+/// The options of the OpenAPI document.
+pub const OPENAPI_BODY: BodyFields = BodyFields::of::<OpenApiBody>(&[word(
     "generic_mount_paths",
     "Describe each mount type once, with its mount path as a parameter.",
 )]);
-
-#[cfg(test)]
-mod tests;

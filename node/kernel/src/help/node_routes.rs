@@ -1,42 +1,32 @@
-//! What the node answers by itself in every state, before or beside any core: told of here, served
-//! by its doors.
+//! Describes the routes that the gateway serves without a core.
 
-use conclave_mount::{BodyFields, Kind, word};
+use conclave_mount::{BodyFields, Kind, Route, word};
 
-use crate::Operation;
-use crate::Operation::{Read, Write};
+use crate::Operation::{self, Read, Write};
 
-/// One operation that needs no core, and no token.
-pub(crate) struct NodeRoute {
-    pub(crate) pattern: &'static str,
-    pub(crate) operation: Operation,
-    /// One sentence for a reader.
-    pub(crate) help: &'static str,
-    pub(crate) bodies: &'static [BodyFields],
-}
-
-pub(crate) const NODE_ROUTES: &[NodeRoute] = &[
-    route("sys/health", Read, "Report this node's health in the status code.", &[]),
-    route("sys/leader", Read, "Read the cluster's leader.", &[]),
-    route("sys/seal-status", Read, "Read this node's seal status.", &[]),
-    route("sys/init", Read, "Read whether the cluster is initialised.", &[]),
+/// These are served in every state of the node, without a token.
+pub const NODE_ROUTES: &[Route] = &[
+    route("sys/health", &[Read], "Report this node's health in the status code.", &[]),
+    route("sys/leader", &[Read], "Read the cluster's leader.", &[]),
+    route("sys/seal-status", &[Read], "Read this node's seal status.", &[]),
+    route("sys/init", &[Read], "Read whether the cluster is initialised.", &[]),
     route(
         "sys/init",
-        Write,
+        &[Write],
         "Initialise the cluster and return its key shares and root token.",
         &[INIT],
     ),
-    route("sys/unseal", Write, "Submit an unseal key share.", &[UNSEAL]),
-    route("sys/storage/raft/join", Write, "Join this node to a cluster.", &[JOIN]),
+    route("sys/unseal", &[Write], "Submit an unseal key share.", &[UNSEAL]),
+    route("sys/storage/raft/join", &[Write], "Join this node to a cluster.", &[JOIN]),
 ];
 
 const fn route(
     pattern: &'static str,
-    operation: Operation,
+    operations: &'static [Operation],
     help: &'static str,
     bodies: &'static [BodyFields],
-) -> NodeRoute {
-    NodeRoute { pattern, operation, help, bodies }
+) -> Route {
+    Route::new(pattern, operations, help).public().takes(bodies)
 }
 
 const INIT: BodyFields = BodyFields::elsewhere(&[

@@ -1,13 +1,11 @@
-//! The API as a document (OpenAPI 3.0.2), made of the same tables that requests are routed by and of
-//! the types that parse bodies.
+//! Builds the OpenAPI 3.0.2 document from route descriptions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_mount::{Field, Kind};
+use conclave_mount::{Field, Kind, Page};
 use serde_json::{Map, Value, json};
 
 use crate::Operation;
-use conclave_mount::Page;
 
 /// One operation on one path.
 #[derive(Clone)]
@@ -32,7 +30,7 @@ pub(crate) struct Described {
 }
 
 /// The document about these. What is said twice, because two mounts share it, stands there once.
-pub(crate) fn document(described: impl IntoIterator<Item = Described>) -> Value {
+pub(super) fn document(described: impl IntoIterator<Item = Described>) -> Value {
     let mut document = Document::default();
     for one in described {
         document.add(&one);
@@ -264,7 +262,7 @@ fn parameters(pattern: &str) -> impl Iterator<Item = &str> {
 }
 
 /// How the parameter ends that stands for a mount.
-pub(crate) const MOUNT_PATH: &str = "_mount_path";
+pub(super) const MOUNT_PATH: &str = "_mount_path";
 
 #[cfg(test)]
 mod tests {

@@ -21,17 +21,19 @@
 //! token are counted by shares, as the state machine bounds the sessions of one owner. Sessions
 //! are spread in the same way over [`SESSION_SHARES`] owners.
 
+mod stored_response;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_barrier::{Barrier, CommitOutcome, HashPurpose, RequestTag};
 
-use crate::authority::Permit;
+use crate::authorization::Permit;
 use crate::call::Call;
-use crate::mounts::Target;
-use crate::request::RequestNumber;
-use crate::{Error, ErrorCode, Idempotency, Request, Response, Token, errors, reply};
+use crate::request::{Idempotency, IdempotencyKey, RequestNumber};
+use crate::routing::Target;
+use crate::{Error, ErrorCode, Request, Response, Token, errors};
 
 type Answer = Result<Response, Error>;
 
@@ -48,36 +50,7 @@ const KEY_SHARES: u8 = 32;
 
 /// How many owners the sessions of one token are counted under. Each may have 64, so a token has up
 /// to 8,192 sessions. An SDK client holds up to three, because it replaces its session early.
-pub(crate) const SESSION_SHARES: u8 = 128;
-
-/// The longest key.
-const KEY_BYTES_MAX: usize = 255;
-
-/// A client's own key for one request: visible ASCII.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IdempotencyKey(String);
-
-impl IdempotencyKey {
-    /// Takes what a client sent.
-    ///
-    /// # Errors
-    /// `InvalidRequest` for what is empty, too long or no visible ASCII.
-    pub fn new(text: &str) -> Result<Self, Error> {
-        let fits = (1..=KEY_BYTES_MAX).contains(&text.len());
-        if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Ok(Self(text.to_owned()));
-        }
-        Err(Error::invalid(format!(
-            "an Idempotency-Key must have 1 to {KEY_BYTES_MAX} visible ASCII characters, such as \
-             a UUID"
-        )))
-    }
-
-    /// The text.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
+pub const SESSION_SHARES: u8 = 128;
 
 /// Checks what a request's id says without any state.
 pub(crate) fn check(request: &Request) -> Result<(), Error> {
@@ -120,7 +93,7 @@ const NUMBER_NOT_KEPT: &[u8] = br#"{"request_id_kept":false}"#;
 pub const KEY_NOT_KEPT: &str = "this path does not support Idempotency-Key; omit the header";
 
 /// How long the request may take.
-pub(crate) fn time_limit(request: &Request) -> Duration {
+pub fn time_limit(request: &Request) -> Duration {
     match &request.idempotency {
         Some(Idempotency::Keyed(_)) => request.time_limit.min(KEYED_TIME_MAX),
         _ => request.time_limit,
@@ -129,10 +102,10 @@ pub(crate) fn time_limit(request: &Request) -> Duration {
 
 /// What goes into the log with the request. `None` where the client named no id, or where the
 /// answer is a fault or a refusal that says nothing about the state: that one may be tried again.
-pub(crate) fn tag(barrier: &Barrier, call: &Call<'_>, answer: &Answer) -> Option<RequestTag> {
+pub(crate) fn tag(barrier: &Barrier, call: &Call<'_>, response: &Answer) -> Option<RequestTag> {
     let request = call.request;
     let (id, token) = (request.idempotency.as_ref()?, request.token.as_ref()?);
-    if answer.as_ref().is_err_and(|error| !is_settled(error.code)) {
+    if response.as_ref().is_err_and(|error| !is_settled(error.code)) {
         return None;
     }
     let (session, sequence, low_water) = match id {
@@ -146,7 +119,7 @@ pub(crate) fn tag(barrier: &Barrier, call: &Call<'_>, answer: &Answer) -> Option
         sequence,
         low_water,
         fingerprint: fingerprint(barrier, call),
-        reply: reply::encode(answer),
+        reply: stored_response::encode(response),
     })
 }
 
@@ -188,17 +161,17 @@ pub(crate) async fn open_key(barrier: &Arc<Barrier>, request: &Request) -> Resul
 pub(crate) fn conclude(
     outcome: CommitOutcome,
     request: &Request,
-    answer: Answer,
+    response: Answer,
 ) -> Result<Option<Response>, Error> {
     let keyed = matches!(request.idempotency, Some(Idempotency::Keyed(_)));
     match outcome {
-        CommitOutcome::Applied { revision } => answer.map(|answer| Some(answer.at(revision))),
+        CommitOutcome::Applied { revision } => response.map(|response| Some(response.at(revision))),
         CommitOutcome::ConditionFailed => {
             metrics::counter!("conclave_core_lost_races_total").increment(1);
             Ok(None)
         }
         CommitOutcome::Replayed { revision, reply } => {
-            reply::decode(reply)?.map(|answer| Some(answer.at(revision)))
+            stored_response::decode(reply)?.map(|response| Some(response.at(revision)))
         }
         CommitOutcome::RequestConflict => Err(Error::new(
             ErrorCode::Conflict,
@@ -240,13 +213,13 @@ fn session_limit(keyed: bool) -> Error {
 const SESSION_LIMIT: &[u8] = br#"{"session_limit":true}"#;
 
 /// The id under which a client's session is remembered.
-pub(crate) fn stored_session(barrier: &Barrier, session: &[u8], token: &Token) -> Bytes {
+pub fn stored_session(barrier: &Barrier, session: &[u8], token: &Token) -> Bytes {
     derive_session(barrier, 1, session, token)
 }
 
 /// The id of a key's own session.
 fn key_session(barrier: &Barrier, key: &IdempotencyKey, token: &Token) -> Bytes {
-    derive_session(barrier, 3, key.0.as_bytes(), token)
+    derive_session(barrier, 3, key.as_str().as_bytes(), token)
 }
 
 fn derive_session(barrier: &Barrier, purpose: u8, name: &[u8], token: &Token) -> Bytes {
@@ -263,7 +236,7 @@ fn key_owner(barrier: &Barrier, session: &[u8], token: &Token) -> [u8; 32] {
 }
 
 /// Whom sessions are counted for.
-pub(crate) fn session_owner(barrier: &Barrier, session: &[u8], token: &Token) -> [u8; 32] {
+pub fn session_owner(barrier: &Barrier, session: &[u8], token: &Token) -> [u8; 32] {
     let share = [session.first().copied().unwrap_or_default() % SESSION_SHARES];
     let parts = [&share[..], token.expose().as_bytes()];
     barrier.keyed_hash(HashPurpose::Session, &frame(2, &parts))
@@ -271,7 +244,7 @@ pub(crate) fn session_owner(barrier: &Barrier, session: &[u8], token: &Token) ->
 
 fn fingerprint(barrier: &Barrier, call: &Call<'_>) -> [u8; 32] {
     let request = call.request;
-    let path = call.place.whole(call.place.path.as_str());
+    let path = call.location.full_path(call.location.path.as_str());
     let query: Vec<&[u8]> = request
         .query
         .iter()
@@ -323,20 +296,11 @@ fn is_settled(code: ErrorCode) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Operation;
 
     /// A first run that is given up late could otherwise meet a second one after its key has ended.
     #[test]
     fn a_request_with_a_key_ends_long_before_its_key() {
         assert!(KEYED_TIME_MAX.as_millis() * 2 <= u128::from(KEY_TTL_MS));
-        let bench = crate::testing::Bench::new();
-        let mut request = bench.request(Operation::Write, "secret/data/app", b"{}");
-        request.time_limit = Duration::from_secs(90);
-        assert_eq!(time_limit(&request), Duration::from_secs(90));
-        request.idempotency = Some(Idempotency::Keyed(IdempotencyKey::new("k").unwrap()));
-        assert_eq!(time_limit(&request), KEYED_TIME_MAX);
-        request.time_limit = Duration::from_secs(1);
-        assert_eq!(time_limit(&request), Duration::from_secs(1));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The answer that is kept with a request id, sealed, for whoever sends the request again.
+//! The response that is stored, encrypted, for a retry of its request.
 
 use bytes::Bytes;
 use prost::Message;
@@ -40,7 +40,7 @@ struct ReplyRecord {
 }
 
 /// A response that is too large is kept as an error: a retry never succeeds without its data.
-pub(crate) fn encode(answer: &Result<Response, Error>) -> Bytes {
+pub(super) fn encode(answer: &Result<Response, Error>) -> Bytes {
     let mut record = match answer {
         Ok(response) => ReplyRecord {
             data: response.data.clone(),
@@ -76,7 +76,7 @@ pub(crate) fn encode(answer: &Result<Response, Error>) -> Bytes {
 }
 
 /// The first answer; the outer error is a fault of ours.
-pub(crate) fn decode(bytes: Bytes) -> Result<Result<Response, Error>, Error> {
+pub(super) fn decode(bytes: Bytes) -> Result<Result<Response, Error>, Error> {
     let record = ReplyRecord::decode(bytes)
         .map_err(|error| Error::internal(format!("a kept reply cannot be read: {error}")))?;
     if record.error_code == 0 {

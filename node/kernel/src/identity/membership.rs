@@ -17,13 +17,15 @@ use conclave_barrier::{Path, Transaction};
 use prost::Message;
 
 use super::record::{GroupRecord, Membership, MembershipsRecord};
-use super::shelf::{GROUPS, read};
+use super::table::GROUPS;
 use crate::{Error, errors, rows};
 
 /// What may be in a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Member {
+pub enum Member {
+    /// An entity.
     Entity,
+    /// A subgroup.
     Group,
 }
 
@@ -35,15 +37,15 @@ const CHANGES_MAX: usize = 1000;
 
 /// The groups above somebody, each once.
 #[derive(Default)]
-pub(super) struct Above {
+pub struct Above {
     /// That it is in itself.
-    pub(super) direct: Vec<GroupRecord>,
+    pub direct: Vec<GroupRecord>,
     /// That those are in, and so on.
-    pub(super) inherited: Vec<GroupRecord>,
+    pub inherited: Vec<GroupRecord>,
 }
 
 /// The groups above a member.
-pub(super) fn above(tx: &mut Transaction, member_id: &str) -> Result<Above, Error> {
+pub fn above(tx: &mut Transaction, member_id: &str) -> Result<Above, Error> {
     let direct = direct(tx, member_id)?;
     let mut seen: BTreeSet<String> = direct.iter().map(|group| group.id.clone()).collect();
     let mut open: Vec<String> = seen.iter().cloned().collect();
@@ -60,7 +62,7 @@ pub(super) fn above(tx: &mut Transaction, member_id: &str) -> Result<Above, Erro
 }
 
 /// The groups that a member is in itself.
-pub(super) fn direct(tx: &mut Transaction, member_id: &str) -> Result<Vec<GroupRecord>, Error> {
+pub fn direct(tx: &mut Transaction, member_id: &str) -> Result<Vec<GroupRecord>, Error> {
     let mut groups = Vec::new();
     for place in places(tx, member_id)? {
         let group = GROUPS.load(tx, &place.group_id)?;
@@ -70,7 +72,7 @@ pub(super) fn direct(tx: &mut Transaction, member_id: &str) -> Result<Vec<GroupR
 }
 
 /// The ids of a group's members, sorted.
-pub(super) fn members(
+pub fn members(
     tx: &mut Transaction,
     group: &GroupRecord,
     kind: Member,
@@ -81,7 +83,7 @@ pub(super) fn members(
 
 /// Makes `wanted` a group's members of this kind. That they are there is for the caller to know.
 /// Tells whether anything changed.
-pub(super) fn set_members(
+pub fn set_members(
     tx: &mut Transaction,
     group: &GroupRecord,
     kind: Member,
@@ -124,7 +126,7 @@ fn refuse_cycle(
 }
 
 /// Puts a member into a group.
-pub(super) fn join(
+pub fn join(
     tx: &mut Transaction,
     group: &GroupRecord,
     kind: Member,
@@ -140,7 +142,7 @@ pub(super) fn join(
 }
 
 /// Takes a member out of a group.
-pub(super) fn leave(
+pub(crate) fn leave(
     tx: &mut Transaction,
     group: &GroupRecord,
     kind: Member,
@@ -154,7 +156,7 @@ pub(super) fn leave(
 }
 
 /// Takes a member off every list.
-pub(super) fn leave_all(tx: &mut Transaction, kind: Member, id: &str) -> Result<(), Error> {
+pub fn leave_all(tx: &mut Transaction, kind: Member, id: &str) -> Result<(), Error> {
     for place in places(tx, id)? {
         let row = member(&place.group_id, place.roster, kind, id);
         tx.delete(&row).map_err(errors::from_barrier)?;
@@ -163,13 +165,13 @@ pub(super) fn leave_all(tx: &mut Transaction, kind: Member, id: &str) -> Result<
 }
 
 /// Notes that a list is out of force, so that it is swept.
-pub(super) fn abandon(tx: &mut Transaction, group: &GroupRecord) -> Result<(), Error> {
+pub fn abandon(tx: &mut Transaction, group: &GroupRecord) -> Result<(), Error> {
     let name = format!("{}.{}", group.id, group.roster);
     tx.put(&rows::identity(&[OLD_ROSTERS, &name]), Bytes::new()).map_err(errors::from_barrier)
 }
 
 /// Takes up to `count` members off a list out of force. Tells whether there was one.
-pub(super) fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
+pub fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     let Some(name) = first_abandoned(tx)? else { return Ok(false) };
     let (group_id, roster) = name
         .split_once('.')
@@ -195,13 +197,13 @@ pub(super) fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
 }
 
 /// The name of a list out of force that may still have rows.
-pub(super) fn first_abandoned(tx: &mut Transaction) -> Result<Option<String>, Error> {
+pub fn first_abandoned(tx: &mut Transaction) -> Result<Option<String>, Error> {
     let page = tx.list(&rows::identity(&[OLD_ROSTERS]), None, 1).map_err(errors::from_barrier)?;
     Ok(page.names.into_iter().next())
 }
 
 fn places(tx: &mut Transaction, id: &str) -> Result<Vec<Membership>, Error> {
-    let record: Option<MembershipsRecord> = read(tx, &rows::identity(&[MEMBERSHIPS, id]))?;
+    let record: Option<MembershipsRecord> = rows::read(tx, &rows::identity(&[MEMBERSHIPS, id]))?;
     Ok(record.map(|record| record.groups).unwrap_or_default())
 }
 

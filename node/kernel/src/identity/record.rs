@@ -4,107 +4,117 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
-/// Somebody or something behind tokens, whichever way it logs in.
+/// A user or machine, across all auth methods.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct EntityRecord {
+pub struct EntityRecord {
+    /// A UUID.
     #[prost(string, tag = "1")]
-    pub(crate) id: String,
+    pub id: String,
     /// Unique whatever the case of its letters.
     #[prost(string, tag = "2")]
-    pub(crate) name: String,
+    pub name: String,
     /// By an operator; templates of policies may name it.
     #[prost(btree_map = "string, string", tag = "3")]
-    pub(crate) metadata: BTreeMap<String, String>,
+    pub metadata: BTreeMap<String, String>,
     /// Sorted, each once, never `root`.
     #[prost(string, repeated, tag = "4")]
-    pub(crate) policies: Vec<String>,
+    pub policies: Vec<String>,
     /// Its tokens are refused as long as this is set.
     #[prost(bool, tag = "5")]
-    pub(crate) disabled: bool,
+    pub disabled: bool,
+    /// When it was created, in cluster time.
     #[prost(uint64, tag = "6")]
-    pub(crate) created_ms: u64,
+    pub created_ms: u64,
+    /// When it was last changed, in cluster time.
     #[prost(uint64, tag = "7")]
-    pub(crate) updated_ms: u64,
+    pub updated_ms: u64,
     /// At most one for each mount.
     #[prost(string, repeated, tag = "8")]
-    pub(crate) alias_ids: Vec<String>,
+    pub alias_ids: Vec<String>,
     /// Entities that became part of this one; their tokens are its own.
     #[prost(string, repeated, tag = "9")]
-    pub(crate) merged_ids: Vec<String>,
+    pub merged_ids: Vec<String>,
 }
 
-/// What an auth method calls an entity, or a group.
+/// The name of an entity or a group in an auth method.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct AliasRecord {
+pub struct AliasRecord {
+    /// A UUID.
     #[prost(string, tag = "1")]
-    pub(crate) id: String,
+    pub id: String,
     /// As the method has it; unique on the mount whatever the case of its letters.
     #[prost(string, tag = "2")]
-    pub(crate) name: String,
+    pub name: String,
     /// The accessor of the mount.
     #[prost(string, tag = "3")]
-    pub(crate) accessor: String,
+    pub accessor: String,
     /// The entity or group.
     #[prost(string, tag = "4")]
-    pub(crate) owner_id: String,
-    /// By an operator. What the method says stands in a row of its own: see `told.rs`.
+    pub owner_id: String,
+    /// By an operator. What the method says stands in a row of its own: see `alias_metadata.rs`.
     #[prost(btree_map = "string, string", tag = "6")]
-    pub(crate) custom_metadata: BTreeMap<String, String>,
+    pub custom_metadata: BTreeMap<String, String>,
+    /// When it was created, in cluster time.
     #[prost(uint64, tag = "7")]
-    pub(crate) created_ms: u64,
+    pub created_ms: u64,
+    /// When it was last changed, in cluster time.
     #[prost(uint64, tag = "8")]
-    pub(crate) updated_ms: u64,
+    pub updated_ms: u64,
     /// Entities that it was taken over from.
     #[prost(string, repeated, tag = "9")]
-    pub(crate) merged_from_ids: Vec<String>,
+    pub merged_from_ids: Vec<String>,
 }
 
 /// Entities and groups that share policies.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct GroupRecord {
+pub struct GroupRecord {
+    /// A UUID.
     #[prost(string, tag = "1")]
-    pub(crate) id: String,
+    pub id: String,
     /// Unique whatever the case of its letters.
     #[prost(string, tag = "2")]
-    pub(crate) name: String,
+    pub name: String,
+    /// Available to policy templates.
     #[prost(btree_map = "string, string", tag = "3")]
-    pub(crate) metadata: BTreeMap<String, String>,
+    pub metadata: BTreeMap<String, String>,
     /// Sorted, each once, never `root`.
     #[prost(string, repeated, tag = "4")]
-    pub(crate) policies: Vec<String>,
+    pub policies: Vec<String>,
     /// Who is in it is for logins to say, by its alias, and for nobody else.
     #[prost(bool, tag = "5")]
-    pub(crate) external: bool,
+    pub external: bool,
+    /// When it was created, in cluster time.
     #[prost(uint64, tag = "6")]
-    pub(crate) created_ms: u64,
+    pub created_ms: u64,
+    /// When it was last changed, in cluster time.
     #[prost(uint64, tag = "7")]
-    pub(crate) updated_ms: u64,
+    pub updated_ms: u64,
     /// Of an external group; empty: none.
     #[prost(string, tag = "8")]
-    pub(crate) alias_id: String,
+    pub alias_id: String,
     /// Counts its writes.
     #[prost(uint64, tag = "9")]
-    pub(crate) version: u64,
+    pub version: u64,
     /// Which of its lists of members is in force. Another one begins when an external group comes to
     /// stand for something else: whoever was in it before is out at once.
     #[prost(uint64, tag = "10")]
-    pub(crate) roster: u64,
+    pub roster: u64,
 }
 
 /// The groups that somebody is in directly.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct MembershipsRecord {
+pub(crate) struct MembershipsRecord {
     #[prost(message, repeated, tag = "1")]
-    pub(super) groups: Vec<Membership>,
+    pub(crate) groups: Vec<Membership>,
 }
 
 /// A place in one list of members. It counts while the group is there and has that list in force.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct Membership {
+pub(crate) struct Membership {
     #[prost(string, tag = "1")]
-    pub(super) group_id: String,
+    pub(crate) group_id: String,
     #[prost(uint64, tag = "2")]
-    pub(super) roster: u64,
+    pub(crate) roster: u64,
 }
 
 #[cfg(test)]

@@ -1,32 +1,31 @@
-//! Who holds a token, and what that gives.
+//! Resolves an entity's aliases, groups and policies.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_barrier::Transaction;
+use conclave_policy::{AliasView, GroupView, IdentityView, weight};
 
+use super::alias_metadata;
 use super::membership::{self, Above};
 use super::record::{AliasRecord, EntityRecord, GroupRecord};
-use super::shelf::{ENTITIES, ENTITY_ALIASES};
-use super::told;
-use crate::policy::{AliasView, GroupView, IdentityView, weight};
-use crate::token::ROOT_POLICY;
-use crate::uuid::is_uuid;
+use super::table::{ENTITIES, ENTITY_ALIASES};
+use crate::ids::is_uuid;
+use crate::policy_store::ROOT_POLICY;
 use crate::{Error, errors, rows};
 
-/// An entity as its tokens know it: with its aliases, and the groups that it is in, directly or
-/// through others.
+/// An entity with its aliases, and its direct and inherited groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Holder {
+pub struct Identity {
     /// What templates may name.
-    pub(crate) view: IdentityView,
+    pub view: IdentityView,
     /// Of the entity and of all its groups: sorted, each once, never `root`.
-    pub(crate) policies: Vec<String>,
+    pub policies: Vec<String>,
 }
 
-impl Holder {
-    /// The entity's id: of the one that is there now, where it was merged.
-    pub(crate) fn id(&self) -> &str {
+impl Identity {
+    /// The entity's ID, after any merges.
+    pub fn id(&self) -> &str {
         &self.view.id
     }
 
@@ -35,8 +34,8 @@ impl Holder {
         self.view.weight() + weight::of_strings(&self.policies)
     }
 
-    /// The policies of a token of this holder with those that it has by itself.
-    pub(crate) fn with<'a>(&self, own: &'a [String]) -> Cow<'a, [String]> {
+    /// The union of its policies and a token's own.
+    pub fn with<'a>(&self, own: &'a [String]) -> Cow<'a, [String]> {
         if self.policies.is_empty() || own.iter().any(|policy| policy == ROOT_POLICY) {
             return Cow::Borrowed(own);
         }
@@ -45,28 +44,26 @@ impl Holder {
     }
 }
 
-/// Who stands behind this entity id; `None` where the entity is gone or disabled, whose tokens are
-/// refused.
-pub(crate) fn holder(tx: &mut Transaction, entity_id: &str) -> Result<Option<Holder>, Error> {
-    let Some(mut holder) = untold_holder(tx, entity_id)? else { return Ok(None) };
-    for alias in holder.view.aliases.values_mut() {
-        alias.metadata = told::load(tx, &alias.id)?.metadata;
+/// Resolves an entity. `None` if it is deleted or disabled.
+pub fn resolve(tx: &mut Transaction, entity_id: &str) -> Result<Option<Identity>, Error> {
+    let Some(mut identity) = resolve_without_metadata(tx, entity_id)? else { return Ok(None) };
+    for alias in identity.view.aliases.values_mut() {
+        alias.metadata = alias_metadata::load(tx, &alias.id)?.metadata;
     }
-    Ok(Some(holder))
+    Ok(Some(identity))
 }
 
-/// The same without what auth methods tell of it. Each login may change that, and whoever relied on it
-/// would lose to them.
-pub(crate) fn untold_holder(
+/// Omits alias metadata, so that the transaction does not conflict with logins.
+pub fn resolve_without_metadata(
     tx: &mut Transaction,
     entity_id: &str,
-) -> Result<Option<Holder>, Error> {
+) -> Result<Option<Identity>, Error> {
     let entity = entity(tx, entity_id)?.filter(|entity| !entity.disabled);
     entity.map(|entity| of_entity(tx, entity)).transpose()
 }
 
 /// The entity with this id, or the one that it became part of.
-pub(crate) fn entity(tx: &mut Transaction, id: &str) -> Result<Option<EntityRecord>, Error> {
+pub fn entity(tx: &mut Transaction, id: &str) -> Result<Option<EntityRecord>, Error> {
     if !is_uuid(id) {
         return Ok(None);
     }
@@ -79,7 +76,7 @@ pub(crate) fn entity(tx: &mut Transaction, id: &str) -> Result<Option<EntityReco
     ENTITIES.load(tx, std::str::from_utf8(&row.value).unwrap_or_default())
 }
 
-fn of_entity(tx: &mut Transaction, entity: EntityRecord) -> Result<Holder, Error> {
+fn of_entity(tx: &mut Transaction, entity: EntityRecord) -> Result<Identity, Error> {
     let Above { mut direct, inherited } = membership::above(tx, &entity.id)?;
     direct.extend(inherited);
     let mut aliases = Vec::with_capacity(entity.alias_ids.len());
@@ -96,7 +93,7 @@ fn of_entity(tx: &mut Transaction, entity: EntityRecord) -> Result<Holder, Error
         aliases: aliases.into_iter().map(alias_view).collect(),
         groups: direct.into_iter().map(group_view).collect(),
     };
-    Ok(Holder { view, policies })
+    Ok(Identity { view, policies })
 }
 
 fn alias_view(alias: AliasRecord) -> (String, AliasView) {
@@ -109,4 +106,4 @@ fn group_view(group: GroupRecord) -> GroupView {
 }
 
 /// Leads from an entity that was merged to the one that it is part of.
-pub(super) const MERGED: &str = "merged";
+pub const MERGED: &str = "merged";

@@ -1,39 +1,38 @@
-//! Rows by id, with an index by what is unique among them.
+//! Records by ID, with a unique index by name.
 
 use std::iter;
 use std::marker::PhantomData;
 
 use conclave_barrier::{Path, Transaction};
+use conclave_policy::fold::fold_name;
 use prost::Message;
 use ring::digest;
 
-use super::checks;
 use super::record::{AliasRecord, EntityRecord, GroupRecord};
-use crate::canonical::fold_name;
-use crate::routes::Ask;
-use crate::uuid::is_uuid;
+use super::validate;
+use crate::ids::is_uuid;
 use crate::{Error, errors, rows};
 
-/// What stands on a shelf.
-pub(super) trait Kept: Message + Default {
+/// A record that a table can store.
+pub trait Indexed: Message + Default {
+    /// Its primary key.
     fn id(&self) -> &str;
 
-    /// What no two on a shelf have in common.
+    /// Its unique index key.
     fn key(&self) -> Key;
 }
 
-/// A name, or a name below that of its mount, as it stands in an index: of one length, and the same in
-/// every spelling of the name.
+/// An index key: the hash of a case-folded name, below that of its mount for an alias.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Key(Vec<String>);
+pub struct Key(Vec<String>);
 
 /// The key of an entity or a group.
-pub(super) fn name_key(name: &str) -> Key {
+pub fn name_key(name: &str) -> Key {
     Key(vec![digest(&fold_name(name))])
 }
 
 /// The key of an alias.
-pub(super) fn alias_key(accessor: &str, name: &str) -> Key {
+pub fn alias_key(accessor: &str, name: &str) -> Key {
     Key(vec![digest(accessor), digest(&fold_name(name))])
 }
 
@@ -42,8 +41,8 @@ fn digest(text: &str) -> String {
     rows::encode(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
 }
 
-/// One kind of row.
-pub(super) struct Shelf<T> {
+/// The records of one type.
+pub struct Table<T> {
     /// What one is called in answers.
     what: &'static str,
     /// The directory of the rows, each under its id.
@@ -53,26 +52,29 @@ pub(super) struct Shelf<T> {
     kind: PhantomData<fn() -> T>,
 }
 
-pub(super) const ENTITIES: Shelf<EntityRecord> = Shelf::new("entity", "entities", "entity-names");
-pub(super) const ENTITY_ALIASES: Shelf<AliasRecord> =
-    Shelf::new("entity alias", "entity-aliases", "entity-alias-names");
-pub(super) const GROUPS: Shelf<GroupRecord> = Shelf::new("group", "groups", "group-names");
-pub(super) const GROUP_ALIASES: Shelf<AliasRecord> =
-    Shelf::new("group alias", "group-aliases", "group-alias-names");
+/// Entities, by name.
+pub const ENTITIES: Table<EntityRecord> = Table::new("entity", "entities", "entity-names");
+/// Entity aliases, by mount and name.
+pub const ENTITY_ALIASES: Table<AliasRecord> =
+    Table::new("entity alias", "entity-aliases", "entity-alias-names");
+/// Groups, by name.
+pub const GROUPS: Table<GroupRecord> = Table::new("group", "groups", "group-names");
+/// Group aliases, by mount and name.
+pub const GROUP_ALIASES: Table<AliasRecord> =
+    Table::new("group alias", "group-aliases", "group-alias-names");
 
-impl<T: Kept> Shelf<T> {
+impl<T: Indexed> Table<T> {
     const fn new(what: &'static str, rows: &'static str, index: &'static str) -> Self {
         Self { what, rows, index, kind: PhantomData }
     }
 
-    /// What one is called in answers.
-    pub(super) fn what(&self) -> &'static str {
+    /// The name of the record type in messages.
+    pub fn what(&self) -> &'static str {
         self.what
     }
 
-    /// What a write means by an id, a name, or both: something that is there, or, where only a name
-    /// is given that nobody has, something new.
-    pub(super) fn meant(
+    /// The record that a write selects by ID, name or both. `None` if the write creates one.
+    pub fn meant(
         &self,
         tx: &mut Transaction,
         id: Option<&str>,
@@ -92,13 +94,13 @@ impl<T: Kept> Shelf<T> {
         Ok(Some(by_id))
     }
 
-    /// What has this id. A text that can be none finds nothing.
-    pub(super) fn load(&self, tx: &mut Transaction, id: &str) -> Result<Option<T>, Error> {
-        if is_uuid(id) { read(tx, &self.row(id)) } else { Ok(None) }
+    /// Finds a record by ID.
+    pub fn load(&self, tx: &mut Transaction, id: &str) -> Result<Option<T>, Error> {
+        if is_uuid(id) { rows::read(tx, &self.row(id)) } else { Ok(None) }
     }
 
-    /// What has this key.
-    pub(super) fn find(&self, tx: &mut Transaction, key: &Key) -> Result<Option<T>, Error> {
+    /// Finds a record by key.
+    pub fn find(&self, tx: &mut Transaction, key: &Key) -> Result<Option<T>, Error> {
         let row = tx.get(&self.place(key)).map_err(errors::from_barrier)?;
         let Some(row) = row else { return Ok(None) };
         let id = std::str::from_utf8(&row.value).unwrap_or_default();
@@ -108,30 +110,23 @@ impl<T: Kept> Shelf<T> {
             .ok_or_else(|| Error::internal("an identity index refers to a missing record"))
     }
 
-    /// What the path of a request names by its id.
-    pub(super) fn by_id(&self, ask: &mut Ask<'_>) -> Result<Option<T>, Error> {
-        let id = ask.name().to_owned();
-        self.load(ask.tx, &id)
-    }
-
-    /// What the path of a request names by its name.
-    pub(super) fn by_name(&self, ask: &mut Ask<'_>) -> Result<Option<T>, Error> {
+    /// Finds a record by the name in a request path.
+    pub fn by_name(&self, tx: &mut Transaction, name: &str) -> Result<Option<T>, Error> {
         // Keys have no blanks around them, and policies have judged the name with its own.
-        checks::name(ask.name())?;
-        let key = name_key(ask.name());
-        self.find(ask.tx, &key)
+        validate::name(name)?;
+        let key = name_key(name);
+        self.find(tx, &key)
     }
 
-    /// Puts what is new.
-    pub(super) fn add(&self, tx: &mut Transaction, new: &T) -> Result<(), Error> {
+    /// Inserts a record.
+    pub fn add(&self, tx: &mut Transaction, new: &T) -> Result<(), Error> {
         let id = new.id().as_bytes().to_vec();
         tx.put(&self.place(&new.key()), id.into()).map_err(errors::from_barrier)?;
         self.put(tx, new)
     }
 
-    /// Puts what has changed. The key may have changed, too; that it is free is for the caller to
-    /// know.
-    pub(super) fn replace(&self, tx: &mut Transaction, before: &T, now: &T) -> Result<(), Error> {
+    /// Updates a record. The caller must check that a changed key is free.
+    pub fn replace(&self, tx: &mut Transaction, before: &T, now: &T) -> Result<(), Error> {
         if before.key() == now.key() {
             return self.put(tx, now);
         }
@@ -139,15 +134,15 @@ impl<T: Kept> Shelf<T> {
         self.add(tx, now)
     }
 
-    /// Takes something away.
-    pub(super) fn remove(&self, tx: &mut Transaction, old: &T) -> Result<(), Error> {
+    /// Deletes a record.
+    pub fn remove(&self, tx: &mut Transaction, old: &T) -> Result<(), Error> {
         tx.delete(&self.place(&old.key()))
             .and_then(|()| tx.delete(&self.row(old.id())))
             .map_err(errors::from_barrier)
     }
 
     /// Ids behind `after`, sorted.
-    pub(super) fn ids(
+    pub fn ids(
         &self,
         tx: &mut Transaction,
         after: Option<&str>,
@@ -158,7 +153,7 @@ impl<T: Kept> Shelf<T> {
     }
 
     fn put(&self, tx: &mut Transaction, record: &T) -> Result<(), Error> {
-        tx.put(&self.row(record.id()), record.encode_to_vec().into()).map_err(errors::from_barrier)
+        rows::write(tx, &self.row(record.id()), record)
     }
 
     fn row(&self, id: &str) -> Path {
@@ -171,9 +166,9 @@ impl<T: Kept> Shelf<T> {
     }
 }
 
-impl Shelf<AliasRecord> {
-    /// Some of what an auth method says, whichever names they are; none where it says nothing.
-    pub(super) fn of_mount(
+impl Table<AliasRecord> {
+    /// Up to `limit` aliases of an auth mount.
+    pub fn of_mount(
         &self,
         tx: &mut Transaction,
         accessor: &str,
@@ -190,19 +185,7 @@ impl Shelf<AliasRecord> {
     }
 }
 
-/// The record in a row.
-pub(super) fn read<T: Message + Default>(
-    tx: &mut Transaction,
-    path: &Path,
-) -> Result<Option<T>, Error> {
-    let Some(row) = tx.get(path).map_err(errors::from_barrier)? else { return Ok(None) };
-    let record = T::decode(row.value).map_err(|error| {
-        Error::internal(format!("a record of identity cannot be read: {error}"))
-    })?;
-    Ok(Some(record))
-}
-
-impl Kept for EntityRecord {
+impl Indexed for EntityRecord {
     fn id(&self) -> &str {
         &self.id
     }
@@ -212,7 +195,7 @@ impl Kept for EntityRecord {
     }
 }
 
-impl Kept for GroupRecord {
+impl Indexed for GroupRecord {
     fn id(&self) -> &str {
         &self.id
     }
@@ -222,7 +205,7 @@ impl Kept for GroupRecord {
     }
 }
 
-impl Kept for AliasRecord {
+impl Indexed for AliasRecord {
     fn id(&self) -> &str {
         &self.id
     }

@@ -1,11 +1,11 @@
-//! What names, policies and metadata may look like, for whoever writes them.
+//! Validates the names, policies and metadata of entities, groups and aliases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_mount::check_policy_name;
 
 use crate::Error;
-use crate::token::ROOT_POLICY;
+use crate::policy_store::ROOT_POLICY;
 
 const NAME_BYTES_MAX: usize = 512;
 const ALIAS_NAME_BYTES_MAX: usize = 1024;
@@ -13,8 +13,8 @@ const POLICIES_MAX: usize = 256;
 const METADATA_KEYS_MAX: usize = 64;
 const METADATA_BYTES_MAX: usize = 16 << 10;
 
-/// Of an entity or a group: it may stand in a path, and looks like no other.
-pub(super) fn name(name: &str) -> Result<(), Error> {
+/// Checks the name of an entity or group.
+pub fn name(name: &str) -> Result<(), Error> {
     let is_one = name.len() <= NAME_BYTES_MAX
         && name.trim() == name
         && conclave_mount::path::check(name).is_ok();
@@ -27,8 +27,8 @@ pub(super) fn name(name: &str) -> Result<(), Error> {
     }
 }
 
-/// Of an alias: whatever an auth method may call somebody.
-pub(super) fn alias_name(name: &str) -> Result<(), Error> {
+/// Checks the name of an alias.
+pub fn alias_name(name: &str) -> Result<(), Error> {
     match name.len() {
         1..=ALIAS_NAME_BYTES_MAX => Ok(()),
         _ => Err(Error::invalid(format!(
@@ -37,8 +37,8 @@ pub(super) fn alias_name(name: &str) -> Result<(), Error> {
     }
 }
 
-/// In the one spelling that all later checks see, sorted, each once. `root` is for tokens alone.
-pub(super) fn policies(asked: &[String]) -> Result<Vec<String>, Error> {
+/// Normalizes, sorts and deduplicates policy names, and refuses `root`.
+pub fn policies(asked: &[String]) -> Result<Vec<String>, Error> {
     if asked.len() > POLICIES_MAX {
         return Err(Error::invalid(format!(
             "an entity or group may have at most {POLICIES_MAX} policies"
@@ -53,8 +53,8 @@ pub(super) fn policies(asked: &[String]) -> Result<Vec<String>, Error> {
     Ok(policies.into_iter().collect())
 }
 
-/// Of an entity, a group or an alias.
-pub(super) fn metadata(metadata: &BTreeMap<String, String>) -> Result<(), Error> {
+/// Checks the size of metadata.
+pub fn metadata(metadata: &BTreeMap<String, String>) -> Result<(), Error> {
     let bytes: usize = metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
     if metadata.len() > METADATA_KEYS_MAX || bytes > METADATA_BYTES_MAX {
         return Err(Error::invalid(format!(

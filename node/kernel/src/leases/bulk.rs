@@ -1,22 +1,19 @@
-//! Many leases that are to end at once: of a path, a mount, or a token and all below it.
+//! Revokes all leases of a prefix, a mount or a token tree.
 //!
-//! What orders that writes one row, however many there are. The leader then ends them in small
-//! entries; a crash leaves the rest and the row for the next one.
+//! The request writes one row. The leader then ends the leases in small entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_barrier::{NamespaceId, Path, SurveyMark, Transaction};
 use futures::FutureExt;
-use prost::Message;
 
-use super::id::place_in;
-use super::record::{EndingRecord, LeaseRecord};
-use super::take_back::{self, Lender};
-use super::{LeaseId, holders, store};
-use crate::mounts::MountRecord;
-use crate::storage::MountStorage;
-use crate::update::update;
-use crate::{Core, Error, errors, rows};
+use super::record::LeaseRecord;
+use super::revoke::{self, Issuer};
+use super::{store, token_index};
+use crate::expiration::{LeaseId, RevocationRecord, enqueue, lease_prefix};
+use crate::mounts::{MountRecord, MountStorage};
+use crate::transaction::update;
+use crate::{Error, Kernel, errors, rows};
 
 /// Leases that one entry ends: with long paths they still fit into one.
 pub(super) const PIECE_LEASES: usize = 512;
@@ -24,58 +21,55 @@ pub(super) const PIECE_LEASES: usize = 512;
 /// Bytes of the ids that one entry ends.
 const PIECE_ID_BYTES: usize = 64 << 10;
 
-/// What is to end.
-pub(crate) struct Ending {
+/// A set of leases to revoke.
+pub struct BulkRevocation {
     name: String,
-    record: EndingRecord,
+    record: RevocationRecord,
 }
 
-impl Ending {
-    /// All whose ids begin with the segments of `path` in a namespace, lent until now.
-    pub(crate) fn below(
+impl BulkRevocation {
+    /// All leases below `path` in a namespace that were issued until now.
+    pub fn below(
         name: &[u8; 16],
         (namespace, path): (NamespaceId, &str),
         now_ms: u64,
         forced: bool,
     ) -> Self {
-        let path = place_in(namespace, path);
-        let record = EndingRecord { path, ordered_ms: now_ms, forced, ..EndingRecord::default() };
+        let path = lease_prefix(namespace, path);
+        let record =
+            RevocationRecord { path, ordered_ms: now_ms, forced, ..RevocationRecord::default() };
         Self { name: hex::encode(name), record }
     }
 }
 
-/// Writes that these leases are to end.
-pub(crate) fn order(tx: &mut Transaction, ending: &Ending) -> Result<(), Error> {
-    put(tx, &ending.name, &ending.record)
+/// Queues the revocation.
+pub fn schedule(tx: &mut Transaction, ending: &BulkRevocation) -> Result<(), Error> {
+    enqueue(tx, &ending.name, &ending.record)
 }
 
-pub(super) fn put(tx: &mut Transaction, name: &str, record: &EndingRecord) -> Result<(), Error> {
-    tx.put(&rows::lease_ending(name), record.encode_to_vec().into()).map_err(errors::from_barrier)
-}
-
-/// Ends with the commit whatever a mount has lent at its path, which it now loses.
-pub(crate) fn end_below_mount(
+/// Queues the revocation of a mount's leases.
+pub fn revoke_mount(
     tx: &mut Transaction,
     mount: &MountRecord,
     unique: &[u8; 16],
     now_ms: u64,
 ) -> Result<(), Error> {
-    let path = place_in(tx.namespace(), mount.path.trim_end_matches('/'));
+    let path = lease_prefix(tx.namespace(), mount.path.trim_end_matches('/'));
     if !any_below(tx, &path)? {
         return Ok(());
     }
-    let record = EndingRecord {
+    let record = RevocationRecord {
         path,
         mount: mount.id.clone(),
         ordered_ms: now_ms,
-        ..EndingRecord::default()
+        ..RevocationRecord::default()
     };
-    put(tx, &[of_mount(&mount.id).as_str(), &hex::encode(unique)].concat(), &record)
+    enqueue(tx, &[of_mount(&mount.id).as_str(), &hex::encode(unique)].concat(), &record)
 }
 
-/// Whether anything is lent in a namespace below the root.
-pub(crate) fn any_in(tx: &mut Transaction, namespace: NamespaceId) -> Result<bool, Error> {
-    any_below(tx, &place_in(namespace, ""))
+/// Whether a child namespace has leases.
+pub fn any_in(tx: &mut Transaction, namespace: NamespaceId) -> Result<bool, Error> {
+    any_below(tx, &lease_prefix(namespace, ""))
 }
 
 fn any_below(tx: &mut Transaction, place: &str) -> Result<bool, Error> {
@@ -84,7 +78,7 @@ fn any_below(tx: &mut Transaction, place: &str) -> Result<bool, Error> {
 }
 
 /// Whether leases of this mount are still to end.
-pub(crate) fn has_endings(tx: &mut Transaction, mount: &[u8; 16]) -> Result<bool, Error> {
+pub(crate) fn has_bulk_revocations(tx: &mut Transaction, mount: &[u8; 16]) -> Result<bool, Error> {
     let prefix = of_mount(mount);
     let page = tx.list(&rows::lease_endings(), Some(&prefix), 1).map_err(errors::from_barrier)?;
     Ok(page.names.first().is_some_and(|name| name.starts_with(&prefix)))
@@ -96,44 +90,44 @@ fn of_mount(mount: &[u8]) -> String {
 }
 
 /// Goes on with one of the endings. False where there is none.
-pub(super) async fn step(core: &Core) -> Result<bool, Error> {
-    let mut tx = core.barrier.transaction(core.barrier.ledger().view());
+pub(super) async fn step(kernel: &Kernel) -> Result<bool, Error> {
+    let mut tx = kernel.transaction();
     let page = tx.list(&rows::lease_endings(), None, 1).map_err(errors::from_barrier)?;
     let Some(name) = page.names.into_iter().next() else { return Ok(false) };
-    let record = store::read::<EndingRecord>(&mut tx, &rows::lease_ending(&name))?;
+    let record = rows::read::<RevocationRecord>(&mut tx, &rows::lease_ending(&name))?;
     drop(tx);
     if let Some(record) = record {
-        carry_on(core, &Ending { name, record }).await?;
+        advance(kernel, &BulkRevocation { name, record }).await?;
     }
     Ok(true)
 }
 
-/// Ends all of the leases before it returns.
-pub(crate) async fn finish(core: &Core, ending: &Ending) -> Result<(), Error> {
-    while carry_on(core, ending).await? {}
+/// Ends all of its leases before returning.
+pub async fn finish(kernel: &Kernel, ending: &BulkRevocation) -> Result<(), Error> {
+    while advance(kernel, ending).await? {}
     Ok(())
 }
 
 /// Ends some of the leases. False once none is left, and the row gone.
-async fn carry_on(core: &Core, ending: &Ending) -> Result<bool, Error> {
+async fn advance(kernel: &Kernel, ending: &BulkRevocation) -> Result<bool, Error> {
     match <[u8; 32]>::try_from(ending.record.token.as_slice()) {
-        Ok(token) => end_of_token(core, &ending.name, &token).await,
-        Err(_) => end_below(core, ending).await,
+        Ok(token) => end_of_token(kernel, &ending.name, &token).await,
+        Err(_) => end_below(kernel, ending).await,
     }
 }
 
-async fn end_of_token(core: &Core, name: &str, token: &[u8; 32]) -> Result<bool, Error> {
-    let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-    let held = holders::held(&mut tx, token, PIECE_LEASES)?;
+async fn end_of_token(kernel: &Kernel, name: &str, token: &[u8; 32]) -> Result<bool, Error> {
+    let mut tx = kernel.transaction();
+    let held = token_index::held(&mut tx, token, PIECE_LEASES)?;
     drop(tx);
     if !held.leases.is_empty() {
-        end_all(core, &held.leases, false, |_, _| true).await?;
+        end_all(kernel, &held.leases, false, |_, _| true).await?;
     }
-    update(&core.barrier, |tx, now_ms| {
+    update(&kernel.barrier, |tx, now_ms| {
         for below in &held.tokens {
-            holders::let_go(tx, token, below, now_ms)?;
+            token_index::release_child(tx, token, below, now_ms)?;
         }
-        let goes_on = !held.is_empty() || !holders::forget(tx, token)?;
+        let goes_on = !held.is_empty() || !token_index::forget(tx, token)?;
         if !goes_on {
             tx.delete(&rows::lease_ending(name)).map_err(errors::from_barrier)?;
         }
@@ -142,13 +136,13 @@ async fn end_of_token(core: &Core, name: &str, token: &[u8; 32]) -> Result<bool,
     .await
 }
 
-async fn end_below(core: &Core, ending: &Ending) -> Result<bool, Error> {
+async fn end_below(kernel: &Kernel, ending: &BulkRevocation) -> Result<bool, Error> {
     let record = &ending.record;
     let is_meant = |lease: &LeaseRecord| {
         lease.issued_ms <= record.ordered_ms
             && (record.mount.is_empty() || lease.mount == record.mount)
     };
-    let mut tx = core.barrier.transaction(core.barrier.ledger().view());
+    let mut tx = kernel.transaction();
     let mut found = Vec::new();
     if let Some(id) = LeaseId::parse(&record.path)
         && store::load(&mut tx, &id)?.is_some_and(|lease| is_meant(&lease))
@@ -158,13 +152,13 @@ async fn end_below(core: &Core, ending: &Ending) -> Result<bool, Error> {
     collect(&mut tx, &record.path, &is_meant, &mut found)?;
     drop(tx);
     if found.is_empty() {
-        update(&core.barrier, |tx, _| {
+        update(&kernel.barrier, |tx, _| {
             tx.delete(&rows::lease_ending(&ending.name)).map_err(errors::from_barrier)
         })
         .await?;
         return Ok(false);
     }
-    end_all(core, &found, record.forced, |lease, _| is_meant(lease)).await?;
+    end_all(kernel, &found, record.forced, |lease, _| is_meant(lease)).await?;
     Ok(true)
 }
 
@@ -216,7 +210,7 @@ fn piece(
 /// Where an engine lends nothing outside, it takes back what it lent in the same entry. Everything
 /// else goes to the outbox, and so do those of a mount whose engine fails at that.
 pub(super) async fn end_all(
-    core: &Core,
+    kernel: &Kernel,
     ids: &[LeaseId],
     forced: bool,
     is_due: impl Fn(&LeaseRecord, u64) -> bool,
@@ -229,14 +223,14 @@ pub(super) async fn end_all(
             bytes <= PIECE_ID_BYTES
         });
         let (piece, later) = rest.split_at(fits.count().max(1));
-        end_piece(core, piece, forced, &is_due).await?;
+        end_piece(kernel, piece, forced, &is_due).await?;
         rest = later;
     }
     Ok(())
 }
 
 async fn end_piece(
-    core: &Core,
+    kernel: &Kernel,
     ids: &[LeaseId],
     forced: bool,
     is_due: &impl Fn(&LeaseRecord, u64) -> bool,
@@ -245,27 +239,29 @@ async fn end_piece(
     let mut failed = BTreeSet::<Vec<u8>>::new();
     loop {
         let known = failed.len();
-        let outcome = update(&core.barrier, |tx, now_ms| {
-            let mut lenders = BTreeMap::new();
+        let outcome = update(&kernel.barrier, |tx, now_ms| {
+            let mut issuers = BTreeMap::new();
             for id in ids {
                 let Some(lease) = store::load(tx, id)? else { continue };
                 if !is_due(&lease, now_ms) {
                     continue;
                 }
-                if !lenders.contains_key(&lease.mount) {
-                    lenders.insert(lease.mount.clone(), take_back::lender(core, tx, id, &lease)?);
+                if !issuers.contains_key(&lease.mount) {
+                    issuers.insert(lease.mount.clone(), revoke::issuer(kernel, tx, id, &lease)?);
                 }
-                let lender = lenders.get(&lease.mount).and_then(Option::as_ref);
-                if lender.is_some() {
-                    core.enter(tx, id.namespace())?;
+                let issuer = issuers.get(&lease.mount).and_then(Option::as_ref);
+                if issuer.is_some() {
+                    kernel.enter(tx, id.namespace())?;
                 }
-                match lender {
-                    Some(lender)
-                        if !lender.engine.lends_outside() && !failed.contains(&lease.mount) =>
+                match issuer {
+                    Some(issuer)
+                        if !issuer.engine.lends_outside() && !failed.contains(&lease.mount) =>
                     {
-                        revoke_inside(core, lender, tx, id, &lease, now_ms).inspect_err(|_| {
-                            failed.insert(lease.mount.clone());
-                        })?;
+                        revoke_inside(kernel, issuer, tx, id, &lease, now_ms).inspect_err(
+                            |_| {
+                                failed.insert(lease.mount.clone());
+                            },
+                        )?;
                     }
                     _ => store::end(tx, id, lease, forced)?,
                 }
@@ -279,40 +275,39 @@ async fn end_piece(
     }
 }
 
-/// Ends one lease and has its engine take back what it lent before this returns: where that is rows
-/// alone, in the caller's own entry.
-pub(crate) async fn end_now(
-    core: &Core,
+/// Revokes one lease before returning. A storage-only engine revokes it in `tx`.
+pub async fn revoke_now(
+    kernel: &Kernel,
     tx: &mut Transaction,
     id: &LeaseId,
     lease: &LeaseRecord,
     now_ms: u64,
 ) -> Result<(), Error> {
-    let lender = take_back::lender(core, tx, id, lease)?;
-    if let Some(lender) = lender.filter(|lender| !lender.engine.lends_outside()) {
-        return revoke_inside(core, &lender, tx, id, lease, now_ms);
+    let issuer = revoke::issuer(kernel, tx, id, lease)?;
+    if let Some(issuer) = issuer.filter(|issuer| !issuer.engine.lends_outside()) {
+        return revoke_inside(kernel, &issuer, tx, id, lease, now_ms);
     }
     // The lease goes first: whatever happens between, none is left on what is there no more.
-    update(&core.barrier, |tx, _| match store::load(tx, id)? {
+    update(&kernel.barrier, |tx, _| match store::load(tx, id)? {
         Some(lease) => store::end(tx, id, lease, false),
         None => Ok(()),
     })
     .await?;
-    take_back::try_now(core, id, lease).await
+    revoke::try_now(kernel, id, lease).await
 }
 
 /// Takes back at once what an engine has lent of its own rows, and the lease with it.
 fn revoke_inside(
-    core: &Core,
-    lender: &Lender,
+    kernel: &Kernel,
+    issuer: &Issuer,
     tx: &mut Transaction,
     id: &LeaseId,
     lease: &LeaseRecord,
     now_ms: u64,
 ) -> Result<(), Error> {
-    let view = store::view_for(core, id, lease, &lender.mount, now_ms);
-    let mut storage = MountStorage::new(tx, &lender.mount);
-    let outcome = lender.engine.revoke(&view, &mut storage).now_or_never();
+    let view = store::view_for(kernel, id, lease, &issuer.mount, now_ms);
+    let mut storage = MountStorage::new(tx, &issuer.mount);
+    let outcome = issuer.engine.revoke(&view, &mut storage).now_or_never();
     outcome.unwrap_or_else(|| {
         Err(Error::internal("an engine blocked while revoking a storage-only lease"))
     })?;

@@ -1,39 +1,38 @@
-//! What the leader does about leases, round by round.
+//! One round of the leader's work on the expiry index.
 
 use std::sync::Arc;
 
-use super::wheel::{self, Entry};
-use super::{LeaseId, endings, holders, rounds};
-use crate::update::update;
-use crate::{Core, Error, call, errors, jobs};
+use super::{bulk, retry, token_index};
+use crate::engine_host::jobs;
+use crate::expiration::LeaseId;
+use crate::expiration::index::{self, Entry};
+use crate::transaction::{self, update};
+use crate::{Error, Kernel, errors};
 
 /// Entries of the wheel that one round takes.
-const PIECE_ENTRIES: usize = endings::PIECE_LEASES;
+const PIECE_ENTRIES: usize = bulk::PIECE_LEASES;
 
-impl Core {
-    /// One round of the leader's work on leases: ends some of those whose time has come, or whose
-    /// path, mount or token is gone, and sees to it that engines take back what they lent. Costs next
-    /// to nothing where there is nothing to do. True: there is more of it at once.
-    ///
-    /// # Errors
-    /// As a write.
-    pub async fn tend_leases(self: &Arc<Self>) -> Result<bool, Error> {
-        let (ended, ordered) = (end_due(self).await?, endings::step(self).await?);
-        rounds::begin(self)?;
-        Ok(ended || ordered)
-    }
+/// Ends a batch of expired or revoked leases, and starts their revocation and due jobs. Returns
+/// whether more work is due.
+pub async fn expire(
+    kernel: &Arc<Kernel>,
+    retries: &Arc<retry::RevocationRetries>,
+) -> Result<bool, Error> {
+    let (ended, ordered) = (end_due(kernel).await?, bulk::step(kernel).await?);
+    retry::begin(kernel, retries)?;
+    Ok(ended || ordered)
 }
 
 /// Ends leases whose time has come. False where none is left.
-async fn end_due(core: &Arc<Core>) -> Result<bool, Error> {
-    let ledger = core.barrier.ledger();
+async fn end_due(kernel: &Arc<Kernel>) -> Result<bool, Error> {
+    let ledger = kernel.barrier.ledger();
     let point = match ledger.write_point() {
         Some(point) => point,
         None => ledger.read_barrier().await.map_err(errors::from_ledger)?,
     };
-    let mut tx = core.barrier.transaction(ledger.view());
-    let now_ms = call::now_ms(&point, &tx);
-    let due = wheel::due(&mut tx, now_ms, PIECE_ENTRIES)?;
+    let mut tx = kernel.barrier.transaction(ledger.view());
+    let now_ms = transaction::now_ms(&point, &tx);
+    let due = index::due(&mut tx, now_ms, PIECE_ENTRIES)?;
     drop(tx);
     let mut leases: Vec<LeaseId> = Vec::new();
     let (mut tokens, mut due_jobs) = (Vec::new(), Vec::new());
@@ -45,16 +44,17 @@ async fn end_due(core: &Arc<Core>) -> Result<bool, Error> {
         }
     }
     if !tokens.is_empty() {
-        update(&core.barrier, |tx, now_ms| {
-            let look =
-                |(token, second): &([u8; 32], u64)| holders::look_again(tx, token, *second, now_ms);
+        update(&kernel.barrier, |tx, now_ms| {
+            let look = |(token, second): &([u8; 32], u64)| {
+                token_index::check_expiry(tx, token, *second, now_ms)
+            };
             tokens.iter().try_for_each(look)
         })
         .await?;
     }
-    endings::end_all(core, &leases, false, |lease, now_ms| lease.expires_ms <= now_ms).await?;
+    bulk::end_all(kernel, &leases, false, |lease, now_ms| lease.expires_ms <= now_ms).await?;
     if !due_jobs.is_empty() {
-        jobs::start(core, &due_jobs).await?;
+        jobs::start(kernel, &due_jobs).await?;
     }
     Ok(leases.len() + tokens.len() + due_jobs.len() == PIECE_ENTRIES)
 }

@@ -1,18 +1,13 @@
-//! From what an engine lends to a lease.
+//! Creates the lease that an engine returns.
 //!
 //! ```text
-//! rows alone:   entry { request's rows, lease } ──▶ answer
-//! outside too:  entry { request's rows, lease, intended, ends soon } ──▶ the effect
-//!                  ──▶ entry { lease, with its own time } ──▶ answer
+//! storage only:  commit { writes, lease } ─▶ response
+//! external:      commit { writes, short provisional lease } ─▶ effect ─▶ commit { lease } ─▶ response
 //! ```
 //!
-//! Whatever crashes or fails on the second way leaves a lease that ends, and its end has the engine
-//! take back what the effect came to. The caller is answered only behind the second entry, so nobody
-//! holds what is about to be taken back.
-//!
-//! A node can stop between any two instructions, and go on much later, when its cluster has long ended
-//! the lease. So it does not begin an effect late, and an engine is asked twice to take back what was
-//! only intended; see [`take_back`](super::take_back).
+//! After a crash or failure, the provisional lease expires and the engine revokes whatever the
+//! effect created. A paused node can resume after that, so an effect never starts late, and a
+//! provisional lease is revoked twice.
 
 use std::time::Duration;
 
@@ -21,18 +16,19 @@ use conclave_mount::{Effect, LEASE_PRIVATE_BYTES_MAX, NewLease, PendingIssue};
 use conclave_ports::Elapsed;
 
 use super::record::{LeaseRecord, OutgoingRecord};
-use super::{LeaseId, holders, outbox, quota, store};
+use super::{outbox, quota, store, token_index};
 use crate::call::{Call, Progress};
+use crate::expiration::LeaseId;
 use crate::mounts::MountRecord;
-use crate::token::{Bounds, Caller};
-use crate::update::update;
-use crate::{Core, Error, ErrorCode, Response, call};
+use crate::tokens::{Caller, TtlLimits};
+use crate::transaction::{self, update};
+use crate::{Error, ErrorCode, Kernel, Response};
 
 /// How long the entries around an effect may take, beside what the effect may.
 const ENTRIES_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// A lease that the request's entry makes.
-pub(crate) struct Lent {
+/// A lease whose effect, if it has one, runs after the commit.
+pub(crate) struct PendingLease {
     id: LeaseId,
     lease: LeaseRecord,
     effect: Option<Effect>,
@@ -42,16 +38,16 @@ pub(crate) struct Lent {
     planned: Duration,
 }
 
-/// Makes a lease in the request's own entry, and tells the caller of it. `path` is relative to the
-/// mount.
-pub(crate) fn lend(
-    core: &Core,
+/// Stores a lease in the request's transaction and adds it to the response. `path` is relative to
+/// the mount.
+pub(crate) fn issue(
+    kernel: &Kernel,
     mut new: NewLease,
     (mount, path): (&MountRecord, &str),
     call: &Call<'_>,
     tx: &mut Transaction,
-    answer: &mut Response,
-) -> Result<Lent, Error> {
+    response: &mut Response,
+) -> Result<PendingLease, Error> {
     if new.private.len() > LEASE_PRIVATE_BYTES_MAX {
         return Err(Error::internal("an engine's private lease data is too large"));
     }
@@ -62,13 +58,13 @@ pub(crate) fn lend(
              immediately revoked.",
         ));
     }
-    let id = LeaseId::make(&core.ports, tx.namespace(), &[mount.path.as_str(), path].concat());
-    quota::check(core, tx, &call.place.whole(id.path()))?;
+    let id = LeaseId::make(&kernel.ports, tx.namespace(), &[mount.path.as_str(), path].concat());
+    quota::check(kernel, tx, &call.location.full_path(id.path()))?;
     let effect = new.effect.take();
     let (ttl_ms, latest_ms) =
-        times(&new, &mount.view(&core.settings), caller, call.now_ms, &mut answer.warnings);
+        times(&new, &mount.view(&kernel.settings), caller, call.now_ms, &mut response.warnings);
     let lives_ms = effect.as_ref().map_or(ttl_ms, |effect| intent_ms(effect.limit));
-    let holder = caller.and_then(holders::holder_of);
+    let holder = caller.and_then(token_index::holder_of);
     let lease = LeaseRecord {
         mount: mount.id.clone(),
         mount_path_bytes: u32::try_from(mount.path.len()).unwrap_or(u32::MAX),
@@ -84,12 +80,12 @@ pub(crate) fn lend(
     };
     store::put(tx, &id, &lease)?;
     if let Some(holder) = &holder {
-        holders::hold(tx, &id, holder)?;
+        token_index::hold(tx, &id, holder)?;
     }
-    answer.lease_id = id.shown().to_owned();
-    answer.renewable = new.renewable;
-    answer.lease_duration_s = ttl_ms / 1000;
-    Ok(Lent { id, lease, effect, issue: None, planned: core.ports.clock.monotonic() })
+    response.lease_id = id.shown().to_owned();
+    response.renewable = new.renewable;
+    response.lease_duration_s = ttl_ms / 1000;
+    Ok(PendingLease { id, lease, effect, issue: None, planned: kernel.ports.clock.monotonic() })
 }
 
 /// How long a lease lives that is only intended.
@@ -111,24 +107,24 @@ fn times(
     };
     let batch = caller.filter(|caller| caller.record.is_batch() && caller.record.expires_ms > 0);
     let explicit_end_ms = batch.map(|caller| caller.record.expires_ms);
-    let bounds = Bounds { max_ttl_ms, explicit_end_ms, end_ms: None };
+    let bounds = TtlLimits { max_ttl_ms, explicit_end_ms, end_ms: None };
     let asked_ms = if new.ttl_ms == 0 { view.default_lease_ttl_ms } else { new.ttl_ms };
     let ttl_ms = bounds.cap(asked_ms, 0, now_ms, warnings);
     let latest_ms = now_ms.saturating_add(max_ttl_ms);
     (ttl_ms, explicit_end_ms.map_or(latest_ms, |end_ms| end_ms.min(latest_ms)))
 }
 
-impl Lent {
+impl PendingLease {
     /// Makes real what the request's entry intended, if it did more than write rows.
     pub(crate) async fn fulfil(
         self,
-        core: &Core,
+        kernel: &Kernel,
         progress: &Progress,
-        answer: &mut Response,
+        response: &mut Response,
     ) -> Result<(), Error> {
         let Self { id, mut lease, effect, issue, planned } = self;
         let Some(Effect { limit, run }) = effect else { return Ok(()) };
-        let waited = core.ports.clock.monotonic().saturating_sub(planned);
+        let waited = kernel.ports.clock.monotonic().saturating_sub(planned);
         if waited > ENTRIES_TIME_MAX {
             return Err(Error::new(
                 ErrorCode::Unavailable,
@@ -136,7 +132,7 @@ impl Lent {
             ));
         }
         progress.begin();
-        let done = match core.ports.within(limit, run).await {
+        let done = match kernel.ports.within(limit, run).await {
             Ok(outcome) => outcome,
             Err(Elapsed) => Err(Error::new(
                 ErrorCode::Unavailable,
@@ -147,15 +143,15 @@ impl Lent {
         if let Some(issued) = issue.and_then(|mut issue| issue.try_recv().ok()?) {
             lease.private = issued.private.unwrap_or(lease.private);
             lease.ttl_ms = lease.ttl_ms.min(issued.ttl_ms.unwrap_or(u64::MAX));
-            answer.data = Some(issued.data);
-            answer.lease_duration_s = lease.ttl_ms / 1000;
+            response.data = Some(issued.data);
+            response.lease_duration_s = lease.ttl_ms / 1000;
         }
         let real = match done {
-            Ok(()) => confirm(core, &id, &lease).await,
+            Ok(()) => confirm(kernel, &id, &lease).await,
             Err(error) => Err(error),
         };
         if real.is_err() {
-            withdraw(core, &id, &lease).await;
+            withdraw(kernel, &id, &lease).await;
         }
         progress.end();
         real
@@ -163,8 +159,8 @@ impl Lent {
 }
 
 /// Gives the lease its own time.
-async fn confirm(core: &Core, id: &LeaseId, issued: &LeaseRecord) -> Result<(), Error> {
-    update(&core.barrier, |tx, now_ms| {
+async fn confirm(kernel: &Kernel, id: &LeaseId, issued: &LeaseRecord) -> Result<(), Error> {
+    update(&kernel.barrier, |tx, now_ms| {
         let lease = store::load(tx, id)?.filter(|lease| lease.intended);
         let lease = lease.ok_or_else(|| {
             Error::new(
@@ -185,8 +181,8 @@ async fn confirm(core: &Core, id: &LeaseId, issued: &LeaseRecord) -> Result<(), 
 }
 
 /// Has the engine take back what may be there. Where this fails, the lease ends by itself.
-async fn withdraw(core: &Core, id: &LeaseId, lease: &LeaseRecord) {
-    let outcome = update(&core.barrier, |tx, _| match store::load(tx, id)? {
+async fn withdraw(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) {
+    let outcome = update(&kernel.barrier, |tx, _| match store::load(tx, id)? {
         Some(stored) => {
             store::end(tx, id, LeaseRecord { private: lease.private.clone(), ..stored }, false)
         }
@@ -204,12 +200,12 @@ async fn withdraw(core: &Core, id: &LeaseId, lease: &LeaseRecord) {
 
 /// Whether the first answer to a request still holds what it lent, for whoever is told it again.
 pub(crate) async fn check_replay(
-    core: &Core,
+    kernel: &Kernel,
     namespace: NamespaceId,
-    answer: &Response,
+    response: &Response,
 ) -> Result<(), Error> {
-    let Some(id) = LeaseId::named(namespace, &answer.lease_id) else { return Ok(()) };
-    let (mut tx, now_ms) = call::look(&core.barrier).await?;
+    let Some(id) = LeaseId::named(namespace, &response.lease_id) else { return Ok(()) };
+    let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
     if store::find(&mut tx, &id, now_ms)?.is_some() {
         return Ok(());
     }

@@ -1,20 +1,13 @@
-//! The rows of ended leases whose engines have yet to take back what they lent.
-//!
-//! Each mount has its own: one whose database is down keeps nothing else waiting. [`rounds`] says who is
-//! asked when, [`take_back`] asks.
-//!
-//! [`rounds`]: super::rounds
-//! [`take_back`]: super::take_back
+//! Ended leases that await revocation by their engine. Each mount has its own queue, so an
+//! unreachable database delays no other mount.
 
 use std::collections::BTreeMap;
 
 use conclave_barrier::{SurveyMark, Transaction};
-use prost::Message;
 
-use super::LeaseId;
 use super::record::{LeaseRecord, OutgoingRecord};
-use super::store::read;
-use crate::{Core, Error, errors, rows};
+use crate::expiration::LeaseId;
+use crate::{Error, Kernel, errors, rows};
 
 /// Names that are looked at in one view, and go in one entry.
 pub(super) const PIECE_NAMES: usize = 512;
@@ -25,20 +18,20 @@ const FAILURES_TO_SHOW: u32 = 6;
 pub(super) fn put(tx: &mut Transaction, outgoing: &OutgoingRecord) -> Result<(), Error> {
     let id = parse_id(outgoing)?;
     let row = rows::lease_outgoing(&mount_of(&outgoing.lease)?, id.name());
-    tx.put(&row, outgoing.encode_to_vec().into()).map_err(errors::from_barrier)
+    rows::write(tx, &row, outgoing)
 }
 
-/// An ended lease that has not come back yet.
-pub(crate) fn load(
-    core: &Core,
+/// An ended lease that its engine has not revoked yet.
+pub fn load(
+    kernel: &Kernel,
     tx: &mut Transaction,
     id: &LeaseId,
 ) -> Result<Option<OutgoingRecord>, Error> {
-    core.enter(tx, id.namespace())?;
-    let table = core.mounts.at(tx)?;
+    kernel.enter(tx, id.namespace())?;
+    let table = kernel.mounts.at(tx)?;
     let Some(mount) = table.find(id.path()) else { return Ok(None) };
     let outgoing: Option<OutgoingRecord> =
-        read(tx, &rows::lease_outgoing(&mount.id().0, id.name()))?;
+        rows::read(tx, &rows::lease_outgoing(&mount.id().0, id.name()))?;
     Ok(outgoing.filter(|outgoing| outgoing.id == id.as_str()))
 }
 
@@ -74,7 +67,7 @@ pub(super) fn piece(
     let (names, end) = piece.map_err(errors::from_barrier)?;
     let mut found = Vec::with_capacity(names.len());
     for name in names {
-        if let Some(outgoing) = read(tx, &rows::lease_outgoing(mount, &name))? {
+        if let Some(outgoing) = rows::read(tx, &rows::lease_outgoing(mount, &name))? {
             found.push((name, outgoing));
         }
     }
@@ -83,7 +76,7 @@ pub(super) fn piece(
 
 /// Ended leases of the transaction's namespace that fail again and again, at most `limit`, and how many
 /// there are of each mount.
-pub(crate) fn irrevocable(
+pub fn irrevocable(
     tx: &mut Transaction,
     limit: usize,
 ) -> Result<(Vec<OutgoingRecord>, Counts), Error> {
@@ -110,8 +103,8 @@ pub(crate) fn irrevocable(
     Ok((shown, counts))
 }
 
-/// Notes that every ended lease that has failed is to be tried at once.
-pub(crate) fn tidy(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
+/// Requests an immediate retry of all failed revocations.
+pub fn tidy(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
     let at = now_ms.to_be_bytes().to_vec();
     tx.put(&rows::lease_tidy(), at.into()).map_err(errors::from_barrier)
 }

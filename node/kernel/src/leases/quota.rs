@@ -7,41 +7,43 @@
 use conclave_barrier::{NamespaceId, Path, Transaction};
 use prost::Message;
 
-use super::id::{is_below, place_in};
-use super::store::read;
-use crate::{Core, Error, ErrorCode, errors, rows};
+use crate::expiration::{is_below, lease_prefix};
+use crate::{Error, ErrorCode, Kernel, errors, rows};
 
 /// Requests that may be under way together: with more room than this, none has to wait for another.
 const TOGETHER_MAX: u64 = 4096;
 
-/// Every bound. Tags are never reused.
+/// All lease count quotas. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct LeaseQuotas {
+pub struct LeaseQuotas {
     /// Sorted by name.
     #[prost(message, repeated, tag = "1")]
-    pub(crate) quotas: Vec<LeaseQuota>,
+    pub quotas: Vec<LeaseQuota>,
 }
 
-/// One of them. Tags are never reused.
+/// A lease count quota. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct LeaseQuota {
+pub struct LeaseQuota {
+    /// Unique among lease count quotas.
     #[prost(string, tag = "1")]
-    pub(crate) name: String,
+    pub name: String,
     /// Whole segments from the root namespace on, without a slash at the end; empty: everywhere.
     #[prost(string, tag = "2")]
-    pub(crate) path: String,
+    pub path: String,
+    /// The limit.
     #[prost(uint64, tag = "3")]
-    pub(crate) leases_max: u64,
+    pub leases_max: u64,
 }
 
 impl LeaseQuotas {
-    /// In this transaction's view.
-    pub(crate) fn load(tx: &mut Transaction) -> Result<Self, Error> {
-        Ok(read(tx, &rows::lease_quotas())?.unwrap_or_default())
+    /// Reads all quotas.
+    pub fn load(tx: &mut Transaction) -> Result<Self, Error> {
+        Ok(rows::read(tx, &rows::lease_quotas())?.unwrap_or_default())
     }
 
-    pub(crate) fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
-        tx.put(&rows::lease_quotas(), self.encode_to_vec().into()).map_err(errors::from_barrier)
+    /// Replaces all quotas.
+    pub fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
+        rows::write(tx, &rows::lease_quotas(), self)
     }
 
     /// The most specific one about `path`.
@@ -53,41 +55,41 @@ impl LeaseQuotas {
 
 impl LeaseQuota {
     /// How many leases it is about.
-    pub(crate) fn count(
+    pub fn count(
         &self,
-        core: &Core,
+        kernel: &Kernel,
         tx: &mut Transaction,
         exactly: bool,
     ) -> Result<u64, Error> {
         let mut count = 0;
-        for directory in self.directories(core, tx)? {
+        for directory in self.directories(kernel, tx)? {
             count += tx.count(&directory, exactly).map_err(errors::from_barrier)?;
         }
         Ok(count)
     }
 
     /// Where they stand: with those of a namespace also those of all below it.
-    fn directories(&self, core: &Core, tx: &mut Transaction) -> Result<Vec<Path>, Error> {
+    fn directories(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Vec<Path>, Error> {
         if self.path.is_empty() {
             return Ok(vec![rows::leases()]);
         }
-        let (table, path) = (core.namespaces.at(tx)?, [self.path.as_str(), "/"].concat());
+        let (table, path) = (kernel.namespaces.at(tx)?, [self.path.as_str(), "/"].concat());
         let (namespace, rest) = table.split(&path);
         let id = namespace.map_or(Ok(NamespaceId::ROOT), |namespace| namespace.id())?;
-        let mut found = vec![rows::lease(&place_in(id, rest.trim_end_matches('/')))];
+        let mut found = vec![rows::lease(&lease_prefix(id, rest.trim_end_matches('/')))];
         for below in table.below(&path).filter(|_| rest.is_empty()) {
-            found.push(rows::lease(&place_in(below.id()?, "")));
+            found.push(rows::lease(&lease_prefix(below.id()?, "")));
         }
         Ok(found)
     }
 }
 
 /// Refuses a lease at `path`, from the root namespace on, that would be one too many.
-pub(super) fn check(core: &Core, tx: &mut Transaction, path: &str) -> Result<(), Error> {
+pub(super) fn check(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result<(), Error> {
     let quotas = LeaseQuotas::load(tx)?;
     let Some(quota) = quotas.about(path) else { return Ok(()) };
-    if quota.count(core, tx, false)?.saturating_add(TOGETHER_MAX) < quota.leases_max
-        || quota.count(core, tx, true)? < quota.leases_max
+    if quota.count(kernel, tx, false)?.saturating_add(TOGETHER_MAX) < quota.leases_max
+        || quota.count(kernel, tx, true)? < quota.leases_max
     {
         return Ok(());
     }

@@ -3,40 +3,40 @@
 use conclave_barrier::NamespaceId;
 use prost::Message;
 
-use super::LeaseId;
+use crate::expiration::LeaseId;
 
 /// A lease that lives, under its id. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct LeaseRecord {
+pub struct LeaseRecord {
     /// Which mount lent it.
     #[prost(bytes = "vec", tag = "1")]
-    pub(crate) mount: Vec<u8>,
+    pub mount: Vec<u8>,
     /// How many bytes of the id were the mount's path.
     #[prost(uint32, tag = "2")]
-    pub(crate) mount_path_bytes: u32,
+    pub mount_path_bytes: u32,
     /// The engine's own.
     #[prost(bytes = "bytes", tag = "3")]
-    pub(crate) private: bytes::Bytes,
+    pub private: bytes::Bytes,
     /// The keyed hash of the token that it ends with; empty: none.
     #[prost(bytes = "vec", tag = "4")]
     pub(crate) holder: Vec<u8>,
     /// When it was made.
     #[prost(uint64, tag = "5")]
-    pub(crate) issued_ms: u64,
+    pub issued_ms: u64,
     /// When it ends.
     #[prost(uint64, tag = "6")]
-    pub(crate) expires_ms: u64,
+    pub expires_ms: u64,
     /// When it was last renewed; 0: never.
     #[prost(uint64, tag = "7")]
-    pub(crate) renewed_ms: u64,
+    pub renewed_ms: u64,
     /// How long it was given.
     #[prost(uint64, tag = "8")]
-    pub(crate) ttl_ms: u64,
+    pub ttl_ms: u64,
     /// When it ends at the latest, whatever is renewed.
     #[prost(uint64, tag = "9")]
     pub(crate) latest_ms: u64,
     #[prost(bool, tag = "10")]
-    pub(crate) renewable: bool,
+    pub renewable: bool,
     /// What it stands for may not be there yet, and nobody was told of it.
     #[prost(bool, tag = "11")]
     pub(crate) intended: bool,
@@ -44,24 +44,24 @@ pub(crate) struct LeaseRecord {
 
 /// An ended lease, until its engine has taken back what it lent. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct OutgoingRecord {
+pub struct OutgoingRecord {
     #[prost(string, tag = "1")]
-    pub(crate) id: String,
+    pub id: String,
     /// As it was when it ended.
     #[prost(message, required, tag = "2")]
-    pub(crate) lease: LeaseRecord,
+    pub lease: LeaseRecord,
     /// How often the engine failed.
     #[prost(uint32, tag = "3")]
-    pub(crate) failures: u32,
+    pub failures: u32,
     /// When it failed last.
     #[prost(uint64, tag = "4")]
-    pub(crate) failed_ms: u64,
+    pub failed_ms: u64,
     /// When it is tried again; 0: now.
     #[prost(uint64, tag = "5")]
-    pub(crate) next_ms: u64,
+    pub next_ms: u64,
     /// What the engine said last, for an operator.
     #[prost(string, tag = "6")]
-    pub(crate) error: String,
+    pub error: String,
     /// It is tried once, and given up whatever comes of that.
     #[prost(bool, tag = "7")]
     pub(crate) forced: bool,
@@ -72,45 +72,15 @@ pub(crate) struct OutgoingRecord {
 
 impl OutgoingRecord {
     /// The id, where it is that of a lease of this namespace.
-    pub(crate) fn id_in(&self, namespace: NamespaceId) -> Option<LeaseId> {
+    pub fn id_in(&self, namespace: NamespaceId) -> Option<LeaseId> {
         LeaseId::parse(&self.id).filter(|id| id.namespace() == namespace)
     }
-}
-
-/// A token that holds leases or is above one that does. Tags are never reused.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct HolderRecord {
-    /// The next one above it; empty: none.
-    #[prost(bytes = "vec", tag = "1")]
-    pub(crate) above: Vec<u8>,
-    /// Where it stands in the wheel; 0: nowhere, or an earlier version did not note it.
-    #[prost(uint64, tag = "2")]
-    pub(crate) second: u64,
-}
-
-/// Leases that are to end. Tags are never reused.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct EndingRecord {
-    /// Those of a token and of all below it.
-    #[prost(bytes = "vec", tag = "1")]
-    pub(crate) token: Vec<u8>,
-    /// Those whose ids begin with these segments, where no token is named.
-    #[prost(string, tag = "2")]
-    pub(crate) path: String,
-    /// Of them, those of this mount alone; empty: all.
-    #[prost(bytes = "vec", tag = "3")]
-    pub(crate) mount: Vec<u8>,
-    /// When that was ordered: what was lent later stays.
-    #[prost(uint64, tag = "4")]
-    pub(crate) ordered_ms: u64,
-    /// As [`OutgoingRecord::forced`].
-    #[prost(bool, tag = "5")]
-    pub(crate) forced: bool,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::expiration::{RevocationRecord, TokenIndexRecord};
 
     /// The layouts on disk: a change here forgets what was lent.
     #[test]
@@ -143,9 +113,9 @@ mod tests {
         };
         let text = format!("0a01691219{body}180120022803320165 38014001").replace(' ', "");
         assert_eq!(hex(outgoing.encode_to_vec()), text);
-        let holder = HolderRecord { above: vec![1], second: 2 };
+        let holder = TokenIndexRecord { above: vec![1], second: 2 };
         assert_eq!(hex(holder.encode_to_vec()), "0a01011002");
-        let ending = EndingRecord {
+        let ending = RevocationRecord {
             token: vec![1],
             path: "p".into(),
             mount: vec![2],

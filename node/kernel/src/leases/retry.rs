@@ -1,16 +1,15 @@
-//! When a mount's ended leases are tried again.
+//! Retries failed revocations with backoff, in one task for each mount.
 //!
-//! The leader works on a mount in a task apart. A lease that fails is tried again later and later; where
-//! nothing of a mount succeeds, the mount as a whole rests for a while. What fails often counts as
-//! irrevocable: it is shown to operators, and still tried.
+//! If all revocations of a mount fail, the whole mount backs off. A lease that fails repeatedly is
+//! reported as irrevocable and is still retried.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::outbox;
-use super::take_back::{RETRY_MS_MAX, TOGETHER_MAX, retry_ms, take_back};
-use crate::{Core, Error, call, errors, rows};
+use super::revoke::{CONCURRENT_MAX, RETRY_MS_MAX, retry_ms, revoke_batch};
+use crate::{Error, Kernel, errors, rows, transaction};
 
 /// The longest rest of a mount of which nothing succeeds.
 const REST_MAX: Duration = Duration::from_secs(60);
@@ -18,21 +17,21 @@ const REST_MAX: Duration = Duration::from_secs(60);
 /// Before the next try where there was no leader, quorum or space.
 const UNWRITTEN_REST: Duration = Duration::from_secs(5);
 
-/// What the leader knows of the mounts that have ended leases. It begins with nothing.
+/// The leader's backoff state for each mount with pending revocations.
 #[derive(Default)]
-pub(crate) struct Rounds {
-    targets: Mutex<BTreeMap<[u8; 16], Target>>,
+pub struct RevocationRetries {
+    targets: Mutex<BTreeMap<[u8; 16], MountState>>,
 }
 
-impl Rounds {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 16], Target>> {
+impl RevocationRetries {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 16], MountState>> {
         self.targets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// One of these mounts.
 #[derive(Default)]
-struct Target {
+struct MountState {
     /// A task works on it.
     busy: bool,
     /// When it is looked at again, whatever else happens.
@@ -45,7 +44,7 @@ struct Target {
     tidied: u64,
 }
 
-impl Target {
+impl MountState {
     /// Whether there is something to do: something new, unless the mount rests, or something old.
     fn is_due(&self, now: Duration, changed: u64, tidied: u64) -> bool {
         let is_new = changed > self.seen && self.failures == 0;
@@ -71,15 +70,15 @@ impl Target {
 }
 
 /// Begins to work on every mount that has something to do. The work goes on behind this.
-pub(super) fn begin(core: &Arc<Core>) -> Result<(), Error> {
-    let mut tx = core.barrier.transaction(core.barrier.ledger().view());
+pub(super) fn begin(kernel: &Arc<Kernel>, rounds: &Arc<RevocationRetries>) -> Result<(), Error> {
+    let mut tx = kernel.transaction();
     let mounts = outbox::mounts(&mut tx)?;
     let tidied = tx.get(&rows::lease_tidy()).map_err(errors::from_barrier)?;
     let tidied = tidied.map_or(0, |row| row.revision);
-    let now = core.ports.clock.monotonic();
+    let now = kernel.ports.clock.monotonic();
     let mut due = Vec::new();
     {
-        let mut targets = core.lease_rounds.lock();
+        let mut targets = rounds.lock();
         targets.retain(|mount, target| target.busy || mounts.contains(mount));
         for mount in mounts {
             let changed = tx.changed_at(&rows::lease_outbox_of(&mount));
@@ -92,27 +91,28 @@ pub(super) fn begin(core: &Arc<Core>) -> Result<(), Error> {
         }
     }
     for mount in due {
-        let work = Work { core: core.clone(), mount };
-        core.ports.spawn.spawn("lease-outbox", Box::pin(work.run()));
+        let work = Work { kernel: kernel.clone(), rounds: rounds.clone(), mount };
+        kernel.ports.spawn.spawn("lease-outbox", Box::pin(work.run()));
     }
     Ok(())
 }
 
 /// A task that works on one mount. However it ends, another may begin then.
 struct Work {
-    core: Arc<Core>,
+    kernel: Arc<Kernel>,
+    rounds: Arc<RevocationRetries>,
     mount: [u8; 16],
 }
 
 impl Work {
     async fn run(self) {
-        let outcome = round(&self.core, &self.mount).await;
+        let outcome = round(&self.kernel, &self.mount).await;
         if let Err(error) = &outcome {
             // Another node leads now, or there is no quorum or no space: nobody can do more here.
             tracing::info!(%error, "lease revocation is postponed");
         }
-        let now = self.core.ports.clock.monotonic();
-        if let Some(target) = self.core.lease_rounds.lock().get_mut(&self.mount) {
+        let now = self.kernel.ports.clock.monotonic();
+        if let Some(target) = self.rounds.lock().get_mut(&self.mount) {
             target.settle(outcome.as_ref().ok(), now);
         }
     }
@@ -120,7 +120,7 @@ impl Work {
 
 impl Drop for Work {
     fn drop(&mut self) {
-        if let Some(target) = self.core.lease_rounds.lock().get_mut(&self.mount) {
+        if let Some(target) = self.rounds.lock().get_mut(&self.mount) {
             target.busy = false;
         }
     }
@@ -135,11 +135,11 @@ struct Round {
 }
 
 /// Tries every ended lease of a mount that is due, unless nothing succeeds.
-async fn round(core: &Core, mount: &[u8; 16]) -> Result<Round, Error> {
+async fn round(kernel: &Kernel, mount: &[u8; 16]) -> Result<Round, Error> {
     let mut round = Round { tried: 0, failed: 0, wait_ms: RETRY_MS_MAX };
-    let (mut after, mut together) = (None, TOGETHER_MAX);
+    let (mut after, mut together) = (None, CONCURRENT_MAX);
     loop {
-        let (mut tx, now_ms) = call::look(&core.barrier).await?;
+        let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
         let tidied_ms = outbox::tidied_ms(&mut tx)?;
         let (found, end) = outbox::piece(&mut tx, mount, after.as_ref())?;
         drop(tx);
@@ -155,7 +155,7 @@ async fn round(core: &Core, mount: &[u8; 16]) -> Result<Round, Error> {
         let mut rest = &due[..];
         while !rest.is_empty() {
             let (names, others) = rest.split_at(together.min(rest.len()));
-            let failed = take_back(core, mount, names).await?.len();
+            let failed = revoke_batch(kernel, mount, names).await?.len();
             round.tried += names.len();
             round.failed += failed;
             if failed > 0 {
@@ -165,7 +165,7 @@ async fn round(core: &Core, mount: &[u8; 16]) -> Result<Round, Error> {
                 return Ok(round);
             }
             // Few, until the engine has shown that it answers.
-            together = if failed == 0 { usize::MAX } else { TOGETHER_MAX };
+            together = if failed == 0 { usize::MAX } else { CONCURRENT_MAX };
             rest = others;
         }
         match end {
@@ -182,7 +182,7 @@ mod tests {
     /// A full disk: engines would be asked again and again for what cannot be noted.
     #[test]
     fn a_mount_rests_where_nothing_can_be_written() {
-        let (mut target, now) = (Target::default(), Duration::from_secs(1));
+        let (mut target, now) = (MountState::default(), Duration::from_secs(1));
         assert!(target.is_due(now, 0, 0));
         target.settle(None, now);
         assert!(!target.is_due(now + Duration::from_secs(4), 0, 0));

@@ -1,11 +1,7 @@
-//! Asking engines to take back what ended leases stand for.
+//! Calls engines to revoke the credentials of ended leases.
 //!
-//! An engine takes back first and the row goes then, in the entry that holds what the engine wrote. So
-//! a crash between costs another try and never forgets anything. Where engines write nothing, many rows
-//! go in one entry.
-//!
-//! What was only intended is taken back twice, the second time much later: a node that stood still in
-//! the midst of it may have done it after all.
+//! The outbox row is deleted after the engine succeeds, so a crash causes a retry. A provisional
+//! lease is revoked again much later, because a paused node may still have created its credential.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,22 +12,20 @@ use conclave_ports::Elapsed;
 use futures::channel::mpsc;
 use futures::future::try_join;
 use futures::{StreamExt, stream};
-use prost::Message;
 
-use super::id::is_below;
 use super::record::{LeaseRecord, OutgoingRecord};
-use super::store::{self, read};
-use super::{LeaseId, outbox};
-use crate::host::MountHost;
-use crate::mounts::MountRecord;
-use crate::update::{ATTEMPTS_MAX, update};
-use crate::{Core, Error, ErrorCode, call, errors, rows, sweep};
+use super::{outbox, store};
+use crate::engine_host::MountHost;
+use crate::expiration::{LeaseId, is_below};
+use crate::mounts::{MountRecord, disabled};
+use crate::transaction::{self, ATTEMPTS_MAX, update};
+use crate::{Error, ErrorCode, Kernel, errors, rows};
 
 /// How long an engine may take for one lease.
 const REVOKE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Leases of one mount that its engine is asked about at a time.
-pub(super) const TOGETHER_MAX: usize = 32;
+pub(super) const CONCURRENT_MAX: usize = 32;
 
 /// The longest wait between two tries of one lease.
 pub(super) const RETRY_MS_MAX: u64 = 3_600_000;
@@ -42,52 +36,54 @@ const AGAIN_MS: u64 = 600_000;
 /// What of an engine's words is kept.
 const ERROR_CHARACTERS_MAX: usize = 256;
 
-/// The engine and the mount that lent something.
-pub(crate) struct Lender {
+/// The engine and mount that issued a lease.
+pub(crate) struct Issuer {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) mount: Arc<MountRecord>,
 }
 
 /// Who has lent this: a mount that is there or is being removed. The transaction is in the lease's
 /// namespace then. `None` where this version has no such engine, or the namespace is sealed.
-pub(crate) fn lender(
-    core: &Core,
+pub(super) fn issuer(
+    kernel: &Kernel,
     tx: &mut Transaction,
     id: &LeaseId,
     lease: &LeaseRecord,
-) -> Result<Option<Lender>, Error> {
-    match core.enter(tx, id.namespace()) {
+) -> Result<Option<Issuer>, Error> {
+    match kernel.enter(tx, id.namespace()) {
         Err(error) if error.code == ErrorCode::Sealed => return Ok(None),
         entered => entered?,
     }
-    let table = core.mounts.at(tx)?;
+    let table = kernel.mounts.at(tx)?;
     let mount = match table.by_id(&lease.mount) {
         Some(mount) => mount.clone(),
-        None => match sweep::removed(tx, &lease.mount)? {
+        None => match disabled::load(tx, &lease.mount)? {
             Some(mount) => Arc::new(mount),
             None => return Ok(None),
         },
     };
-    let engine = core.engines.of(&mount).ok().cloned();
-    Ok(engine.map(|engine| Lender { engine, mount }))
+    let engine = kernel.engines.of(&mount).ok().cloned();
+    Ok(engine.map(|engine| Issuer { engine, mount }))
 }
 
 /// Asks a mount's engine to take these ended leases back, some at a time. Those that failed, with what
 /// it said; they have another time then.
-pub(super) async fn take_back(
-    core: &Core,
+pub(super) async fn revoke_batch(
+    kernel: &Kernel,
     mount: &[u8; 16],
     names: &[String],
 ) -> Result<Vec<Error>, Error> {
-    let (_, now_ms) = call::look(&core.barrier).await?;
-    let asks = names.iter().map(|name| async move { (name, ask(core, mount, name, now_ms).await) });
+    let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
+    let asks = names
+        .iter()
+        .map(|name| async move { (name, revoke_one(kernel, mount, name, now_ms).await) });
     let asks: Vec<_> = asks.collect();
     let (tell, told) = mpsc::unbounded();
     let asking = async move {
-        let mut answers = stream::iter(asks).buffer_unordered(TOGETHER_MAX);
-        while let Some(answer) = answers.next().await {
+        let mut answers = stream::iter(asks).buffer_unordered(CONCURRENT_MAX);
+        while let Some(response) = answers.next().await {
             // Who is told is there until all is asked, or nothing can be written and this ends as well.
-            drop(tell.unbounded_send(answer));
+            drop(tell.unbounded_send(response));
         }
         Ok(())
     };
@@ -96,7 +92,7 @@ pub(super) async fn take_back(
         // What comes back while an entry is written goes into the next one together.
         let mut told = told.ready_chunks(outbox::PIECE_NAMES);
         while let Some(answers) = told.next().await {
-            failures.extend(note(core, mount, answers).await?);
+            failures.extend(note(kernel, mount, answers).await?);
         }
         Ok(failures)
     };
@@ -105,20 +101,20 @@ pub(super) async fn take_back(
 
 /// Writes down what engines have answered; what those said that failed.
 async fn note(
-    core: &Core,
+    kernel: &Kernel,
     mount: &[u8; 16],
-    answers: Vec<(&String, Result<Asked, Error>)>,
+    answers: Vec<(&String, Result<Revocation, Error>)>,
 ) -> Result<Vec<Error>, Error> {
     let (mut back, mut failed) = (Vec::new(), Vec::new());
     for (name, asked) in answers {
         match asked? {
-            Asked::Gone => {}
-            Asked::Back => back.push(name),
-            Asked::Failed(error) => failed.push((name, error)),
+            Revocation::Gone => {}
+            Revocation::Back => back.push(name),
+            Revocation::Failed(error) => failed.push((name, error)),
         }
     }
     if !back.is_empty() || !failed.is_empty() {
-        update(&core.barrier, |tx, now_ms| {
+        update(&kernel.barrier, |tx, now_ms| {
             back.iter().try_for_each(|name| conclude(tx, mount, name, now_ms))?;
             failed.iter().try_for_each(|(name, error)| postpone(tx, mount, name, error, now_ms))
         })
@@ -128,7 +124,7 @@ async fn note(
 }
 
 /// What came of asking about one lease.
-enum Asked {
+enum Revocation {
     /// It is no more in the outbox.
     Gone,
     /// The engine has taken back what it stood for.
@@ -138,47 +134,53 @@ enum Asked {
 
 /// A hook that writes can lose a race against another lease's, or against the background task. That
 /// is not a failed revocation, so it runs again at once.
-async fn ask(core: &Core, mount: &[u8; 16], name: &str, now_ms: u64) -> Result<Asked, Error> {
+async fn revoke_one(
+    kernel: &Kernel,
+    mount: &[u8; 16],
+    name: &str,
+    now_ms: u64,
+) -> Result<Revocation, Error> {
     for _ in 0..ATTEMPTS_MAX {
-        let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-        let Some(outgoing) = read::<OutgoingRecord>(&mut tx, &rows::lease_outgoing(mount, name))?
+        let mut tx = kernel.transaction();
+        let Some(outgoing) =
+            rows::read::<OutgoingRecord>(&mut tx, &rows::lease_outgoing(mount, name))?
         else {
-            return Ok(Asked::Gone);
+            return Ok(Revocation::Gone);
         };
         let id = outbox::parse_id(&outgoing)?;
-        if let Err(error) = revoke(core, &mut tx, &id, &outgoing.lease, now_ms).await {
-            return Ok(Asked::Failed(error));
+        if let Err(error) = revoke(kernel, &mut tx, &id, &outgoing.lease, now_ms).await {
+            return Ok(Revocation::Failed(error));
         }
         if tx.is_empty() {
-            return Ok(Asked::Back);
+            return Ok(Revocation::Back);
         }
         conclude(&mut tx, mount, name, now_ms)?;
         if let CommitOutcome::Applied { .. } =
             tx.commit(None).await.map_err(errors::from_barrier)?
         {
-            return Ok(Asked::Gone);
+            return Ok(Revocation::Gone);
         }
     }
-    Ok(Asked::Failed(errors::lost_too_many_races()))
+    Ok(Revocation::Failed(errors::lost_too_many_races()))
 }
 
 /// Has the engine take back what a lease stands for, in bounded time.
 async fn revoke(
-    core: &Core,
+    kernel: &Kernel,
     tx: &mut Transaction,
     id: &LeaseId,
     lease: &LeaseRecord,
     now_ms: u64,
 ) -> Result<(), Error> {
-    let lender = lender(core, tx, id, lease)?;
-    let lender = lender.ok_or_else(|| {
+    let issuer = issuer(kernel, tx, id, lease)?;
+    let issuer = issuer.ok_or_else(|| {
         Error::invalid("the lease's engine is unknown to this version, or its namespace is sealed")
     })?;
-    let view = store::view_for(core, id, lease, &lender.mount, now_ms);
+    let view = store::view_for(kernel, id, lease, &issuer.mount, now_ms);
     let request = Request::internal(&view.path, now_ms, view.mount.clone());
-    let mut host = MountHost::new(core, tx, &lender.mount, now_ms);
-    let revocation = lender.engine.revoke_lease(host.context(&request), &view);
-    match core.ports.within(REVOKE_TIME_MAX, revocation).await {
+    let mut host = MountHost::new(kernel, tx, &issuer.mount, now_ms);
+    let revocation = issuer.engine.revoke_lease(host.context(&request), &view);
+    match kernel.ports.within(REVOKE_TIME_MAX, revocation).await {
         Ok(outcome) => outcome,
         Err(Elapsed) => Err(Error::new(ErrorCode::DeadlineExceeded, "the revocation timed out")),
     }
@@ -187,7 +189,7 @@ async fn revoke(
 /// Forgets a lease that is back, unless it was only intended and the engine must be asked again.
 fn conclude(tx: &mut Transaction, mount: &[u8; 16], name: &str, now_ms: u64) -> Result<(), Error> {
     let row = rows::lease_outgoing(mount, name);
-    let Some(outgoing) = read::<OutgoingRecord>(tx, &row)? else { return Ok(()) };
+    let Some(outgoing) = rows::read::<OutgoingRecord>(tx, &row)? else { return Ok(()) };
     if !outgoing.lease.intended || outgoing.again {
         return tx.delete(&row).map_err(errors::from_barrier);
     }
@@ -204,7 +206,7 @@ fn postpone(
     now_ms: u64,
 ) -> Result<(), Error> {
     let row = rows::lease_outgoing(mount, name);
-    let Some(outgoing) = read::<OutgoingRecord>(tx, &row)? else { return Ok(()) };
+    let Some(outgoing) = rows::read::<OutgoingRecord>(tx, &row)? else { return Ok(()) };
     if outgoing.forced {
         tracing::warn!(%error, "a lease was force-revoked; its credential may still exist");
         return tx.delete(&row).map_err(errors::from_barrier);
@@ -217,7 +219,7 @@ fn postpone(
         error: error.message.chars().take(ERROR_CHARACTERS_MAX).collect(),
         ..outgoing
     };
-    tx.put(&row, outgoing.encode_to_vec().into()).map_err(errors::from_barrier)
+    rows::write(tx, &row, &outgoing)
 }
 
 /// How long after a failure the next try is.
@@ -226,29 +228,29 @@ pub(super) fn retry_ms(failures: u32) -> u64 {
 }
 
 /// Tries one ended lease at once, whenever its next time is.
-pub(crate) async fn try_now(core: &Core, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
+pub async fn try_now(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
     let name = id.name().to_owned();
-    let failed = take_back(core, &outbox::mount_of(lease)?, &[name]).await?;
+    let failed = revoke_batch(kernel, &outbox::mount_of(lease)?, &[name]).await?;
     failed.into_iter().next().map_or(Ok(()), Err)
 }
 
 /// Tries every ended lease whose id begins with the segments of `path` at once; with `forced`, none
 /// is left then. How many have failed.
-pub(crate) async fn try_below(core: &Core, path: &str, forced: bool) -> Result<usize, Error> {
+pub async fn try_below(kernel: &Kernel, path: &str, forced: bool) -> Result<usize, Error> {
     let mut failed = 0;
-    let (mut tx, _) = call::look(&core.barrier).await?;
+    let (mut tx, _) = transaction::begin(&kernel.barrier).await?;
     for mount in outbox::mounts(&mut tx)? {
         let mut after = None;
         loop {
-            let (mut tx, _) = call::look(&core.barrier).await?;
+            let (mut tx, _) = transaction::begin(&kernel.barrier).await?;
             let (found, end) = outbox::piece(&mut tx, &mount, after.as_ref())?;
             drop(tx);
             let meant = found.into_iter().filter(|(_, outgoing)| is_below(&outgoing.id, path));
             let names: Vec<_> = meant.map(|(name, _)| name).collect();
             if forced {
-                force(core, &mount, &names).await?;
+                force(kernel, &mount, &names).await?;
             }
-            failed += take_back(core, &mount, &names).await?.len();
+            failed += revoke_batch(kernel, &mount, &names).await?.len();
             match end {
                 Some(end) => after = Some(end),
                 None => break,
@@ -259,11 +261,11 @@ pub(crate) async fn try_below(core: &Core, path: &str, forced: bool) -> Result<u
 }
 
 /// Notes that these are to be given up after their next try.
-async fn force(core: &Core, mount: &[u8; 16], names: &[String]) -> Result<(), Error> {
-    update(&core.barrier, |tx, _| {
+async fn force(kernel: &Kernel, mount: &[u8; 16], names: &[String]) -> Result<(), Error> {
+    update(&kernel.barrier, |tx, _| {
         for name in names {
             let row = rows::lease_outgoing(mount, name);
-            let Some(outgoing) = read::<OutgoingRecord>(tx, &row)? else { continue };
+            let Some(outgoing) = rows::read::<OutgoingRecord>(tx, &row)? else { continue };
             outbox::put(tx, &OutgoingRecord { forced: true, ..outgoing })?;
         }
         Ok(())

@@ -4,25 +4,21 @@ use std::sync::Arc;
 
 use conclave_barrier::Transaction;
 use conclave_mount::Lease;
-use prost::Message;
 
 use super::record::{LeaseRecord, OutgoingRecord};
-use super::wheel::{self, Entry};
-use super::{LeaseId, holders, outbox};
+use super::{outbox, token_index};
+use crate::expiration::LeaseId;
+use crate::expiration::index::{self, Entry};
 use crate::mounts::MountRecord;
-use crate::{Error, errors, rows, token};
+use crate::{Error, Kernel, errors, rows, tokens};
 
-/// The lease with this id, whether its time has come or not.
-pub(crate) fn load(tx: &mut Transaction, id: &LeaseId) -> Result<Option<LeaseRecord>, Error> {
-    read(tx, &rows::lease(id.as_str()))
+/// Reads a lease, even an expired one.
+pub fn load(tx: &mut Transaction, id: &LeaseId) -> Result<Option<LeaseRecord>, Error> {
+    rows::read(tx, &rows::lease(id.as_str()))
 }
 
-/// The lease with this id, if it is worth anything at this time.
-pub(crate) fn find(
-    tx: &mut Transaction,
-    id: &LeaseId,
-    now_ms: u64,
-) -> Result<Option<LeaseRecord>, Error> {
+/// Reads a lease if it and its token are valid.
+pub fn find(tx: &mut Transaction, id: &LeaseId, now_ms: u64) -> Result<Option<LeaseRecord>, Error> {
     let Some(lease) = load(tx, id)? else { return Ok(None) };
     let lives = !lease.intended && now_ms < lease.expires_ms && holder_lives(tx, &lease, now_ms)?;
     Ok(lives.then_some(lease))
@@ -30,38 +26,38 @@ pub(crate) fn find(
 
 fn holder_lives(tx: &mut Transaction, lease: &LeaseRecord, now_ms: u64) -> Result<bool, Error> {
     let Ok(holder) = <[u8; 32]>::try_from(lease.holder.as_slice()) else { return Ok(true) };
-    match token::load(tx, &holder)? {
-        Some(holder) => token::lives(tx, &holder, now_ms),
+    match tokens::load(tx, &holder)? {
+        Some(holder) => tokens::is_valid(tx, &holder, now_ms),
         None => Ok(false),
     }
 }
 
 /// Writes a new lease and its place in the wheel.
 pub(super) fn put(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
-    wheel::put(tx, wheel::second_of(lease.expires_ms), &Entry::Lease(id.clone()))?;
-    tx.put(&rows::lease(id.as_str()), lease.encode_to_vec().into()).map_err(errors::from_barrier)
+    index::put(tx, index::second_of(lease.expires_ms), &Entry::Lease(id.clone()))?;
+    rows::write(tx, &rows::lease(id.as_str()), lease)
 }
 
 /// Gives a lease another end.
-pub(crate) fn prolong(
+pub(super) fn prolong(
     tx: &mut Transaction,
     id: &LeaseId,
     lease: LeaseRecord,
     expires_ms: u64,
 ) -> Result<(), Error> {
-    wheel::remove(tx, wheel::second_of(lease.expires_ms), &Entry::Lease(id.clone()))?;
+    index::remove(tx, index::second_of(lease.expires_ms), &Entry::Lease(id.clone()))?;
     put(tx, id, &LeaseRecord { expires_ms, ..lease })
 }
 
 /// Takes away a lease whose engine has taken back what it lent.
-pub(crate) fn remove(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
-    wheel::remove(tx, wheel::second_of(lease.expires_ms), &Entry::Lease(id.clone()))?;
-    holders::release(tx, id, lease)?;
+pub(super) fn remove(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
+    index::remove(tx, index::second_of(lease.expires_ms), &Entry::Lease(id.clone()))?;
+    token_index::release(tx, id, lease)?;
     tx.delete(&rows::lease(id.as_str())).map_err(errors::from_barrier)
 }
 
-/// Ends a lease. Its engine is asked to take back what it lent until it has done so; `forced`: once.
-pub(crate) fn end(
+/// Moves a lease to the outbox. If `forced`, its revocation is tried only once.
+pub fn end(
     tx: &mut Transaction,
     id: &LeaseId,
     lease: LeaseRecord,
@@ -75,8 +71,8 @@ pub(crate) fn end(
 }
 
 /// The lease as its engine is shown it.
-pub(crate) fn view_for(
-    core: &crate::Core,
+pub(super) fn view_for(
+    kernel: &Kernel,
     id: &LeaseId,
     lease: &LeaseRecord,
     mount: &MountRecord,
@@ -88,18 +84,6 @@ pub(crate) fn view_for(
         issued_ms: lease.issued_ms,
         expires_ms: lease.expires_ms,
         now_ms,
-        mount: Arc::new(mount.view(&core.settings)),
+        mount: Arc::new(mount.view(&kernel.settings)),
     }
-}
-
-/// A record of this part of the core.
-pub(super) fn read<T: Message + Default>(
-    tx: &mut Transaction,
-    path: &conclave_barrier::Path,
-) -> Result<Option<T>, Error> {
-    let Some(row) = tx.get(path).map_err(errors::from_barrier)? else { return Ok(None) };
-    let record = T::decode(row.value).map_err(|error| {
-        Error::internal(format!("a record of the leases cannot be read: {error}"))
-    })?;
-    Ok(Some(record))
 }

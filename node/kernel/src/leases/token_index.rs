@@ -1,25 +1,19 @@
-//! Whose leases they are.
-//!
-//! A lease ends with the token that it was lent to, and so with every token above that. From the
-//! first lease on, a token is known as a holder, with all that are above it, each with those below:
+//! Indexes leases by token, so that revoking a token tree finds its leases without a scan.
 //!
 //! ```text
-//! lease-holders/<above>                    lease-holders/<token>
-//! lease-holders/<above>/<token>            lease-holders/<token>/<lease>
+//! lease-holders/<token>             a token with leases, or an ancestor of one
+//! lease-holders/<token>/<child>     an indexed child
+//! lease-holders/<token>/<lease>     a lease
 //! ```
 //!
-//! So the end of a tree of tokens finds its leases by itself, at the cost of what it finds. Where a
-//! holder ends by time, its own place in the wheel tells; it may have been renewed by then, and gets
-//! another place.
+//! Each indexed token also has an entry in the expiry index, which moves if the token was renewed.
 
 use conclave_barrier::Transaction;
-use prost::Message;
 
-use super::record::{EndingRecord, HolderRecord, LeaseRecord};
-use super::store::read;
-use super::wheel::{self, Entry};
-use super::{LeaseId, endings};
-use crate::token::{self, Caller, TokenRecord};
+use super::record::LeaseRecord;
+use crate::expiration::index::{self, Entry};
+use crate::expiration::{LeaseId, TokenIndexRecord, has_leases, revoke_leases_of};
+use crate::tokens::{self, Caller, TokenRecord};
 use crate::{Error, errors, rows};
 
 /// The token whose end is the end of what the caller is lent. A batch token has no row: its leases
@@ -41,10 +35,11 @@ pub(super) fn hold(tx: &mut Transaction, id: &LeaseId, holder: &[u8; 32]) -> Res
 /// Makes a token known as a holder, and those above it. Where one is known, all above it are.
 fn enter(tx: &mut Transaction, holder: &[u8; 32]) -> Result<(), Error> {
     let mut below = *holder;
-    while !is_known(tx, &below)? {
-        let Some(token) = token::load(tx, &below)? else { return Ok(()) };
+    while !has_leases(tx, &below)? {
+        let Some(token) = tokens::load(tx, &below)? else { return Ok(()) };
         let above = above(tx, &token)?;
-        let record = HolderRecord { above: above.map(Vec::from).unwrap_or_default(), second: 0 };
+        let record =
+            TokenIndexRecord { above: above.map(Vec::from).unwrap_or_default(), second: 0 };
         put(tx, &below, record, token.expires_ms)?;
         let Some(above) = above else { return Ok(()) };
         tx.put(&rows::lease_held(&above, &rows::encode(&below)), bytes::Bytes::new())
@@ -58,27 +53,31 @@ fn enter(tx: &mut Transaction, holder: &[u8; 32]) -> Result<(), Error> {
 fn put(
     tx: &mut Transaction,
     token: &[u8; 32],
-    mut record: HolderRecord,
+    mut record: TokenIndexRecord,
     ends_ms: u64,
 ) -> Result<(), Error> {
     leave_wheel(tx, token, &record)?;
-    record.second = wheel::second_of(ends_ms);
+    record.second = index::second_of(ends_ms);
     if record.second > 0 {
-        wheel::put(tx, record.second, &Entry::Token(*token))?;
+        index::put(tx, record.second, &Entry::Token(*token))?;
     }
-    tx.put(&rows::lease_holder(token), record.encode_to_vec().into()).map_err(errors::from_barrier)
+    rows::write(tx, &rows::lease_holder(token), &record)
 }
 
 /// Gives a token another place in the wheel, if it is a holder.
 fn move_to(tx: &mut Transaction, token: &[u8; 32], ends_ms: u64) -> Result<(), Error> {
-    let Some(record) = read(tx, &rows::lease_holder(token))? else { return Ok(()) };
+    let Some(record) = rows::read(tx, &rows::lease_holder(token))? else { return Ok(()) };
     put(tx, token, record, ends_ms)
 }
 
-fn leave_wheel(tx: &mut Transaction, token: &[u8; 32], record: &HolderRecord) -> Result<(), Error> {
+fn leave_wheel(
+    tx: &mut Transaction,
+    token: &[u8; 32],
+    record: &TokenIndexRecord,
+) -> Result<(), Error> {
     match record.second {
         0 => Ok(()),
-        second => wheel::remove(tx, second, &Entry::Token(*token)),
+        second => index::remove(tx, second, &Entry::Token(*token)),
     }
 }
 
@@ -86,7 +85,7 @@ fn leave_wheel(tx: &mut Transaction, token: &[u8; 32], record: &HolderRecord) ->
 fn above(tx: &mut Transaction, token: &TokenRecord) -> Result<Option<[u8; 32]>, Error> {
     let Ok(above) = <[u8; 32]>::try_from(token.parent.as_slice()) else { return Ok(None) };
     // One that was revoked alone ends nothing any more.
-    let stands = token::load(tx, &above)?.is_some_and(|record| !record.revoked_alone);
+    let stands = tokens::load(tx, &above)?.is_some_and(|record| !record.revoked_alone);
     Ok(stands.then_some(above))
 }
 
@@ -100,18 +99,9 @@ pub(super) fn release(
     tx.delete(&rows::lease_held(&holder, id.name())).map_err(errors::from_barrier)
 }
 
-/// Notes with the commit that a token ends: so do its leases.
-pub(crate) fn note_end(tx: &mut Transaction, token: &[u8; 32]) -> Result<(), Error> {
-    if !is_known(tx, token)? {
-        return Ok(());
-    }
-    let ending = EndingRecord { token: token.to_vec(), ..EndingRecord::default() };
-    endings::put(tx, &rows::encode(token), &ending)
-}
-
-/// Notes with the commit that a token has another end now. A later one is found when the old one has
-/// come; an earlier one has to stand in the wheel itself.
-pub(crate) fn note_new_end(
+/// Moves a token in the expiry index if it now expires earlier. A later expiry is found at the old
+/// time.
+pub fn update_token_expiry(
     tx: &mut Transaction,
     token: &[u8; 32],
     (old_ms, new_ms): (u64, u64),
@@ -122,22 +112,17 @@ pub(crate) fn note_new_end(
     move_to(tx, token, new_ms)
 }
 
-/// Whether anything was lent to this token, or to one below it, and may have yet to come back.
-pub(crate) fn is_known(tx: &mut Transaction, token: &[u8; 32]) -> Result<bool, Error> {
-    Ok(read::<HolderRecord>(tx, &rows::lease_holder(token))?.is_some())
-}
-
 /// Looks at a holder whose time may have come, and finds it another if not.
-pub(super) fn look_again(
+pub(super) fn check_expiry(
     tx: &mut Transaction,
     token: &[u8; 32],
     second: u64,
     now_ms: u64,
 ) -> Result<(), Error> {
-    wheel::remove(tx, second, &Entry::Token(*token))?;
-    match token::load(tx, token)? {
+    index::remove(tx, second, &Entry::Token(*token))?;
+    match tokens::load(tx, token)? {
         Some(record) if record.lives(now_ms) => move_to(tx, token, record.expires_ms),
-        _ => note_end(tx, token),
+        _ => revoke_leases_of(tx, token),
     }
 }
 
@@ -175,18 +160,18 @@ pub(super) fn held(tx: &mut Transaction, token: &[u8; 32], limit: usize) -> Resu
 }
 
 /// Lets go of a holder below one that has ended: it ends, too, unless it lives on as an orphan.
-pub(super) fn let_go(
+pub(super) fn release_child(
     tx: &mut Transaction,
     token: &[u8; 32],
     below: &[u8; 32],
     now_ms: u64,
 ) -> Result<(), Error> {
-    let lives = match token::load(tx, below)? {
-        Some(record) => token::lives(tx, &record, now_ms)?,
+    let lives = match tokens::load(tx, below)? {
+        Some(record) => tokens::is_valid(tx, &record, now_ms)?,
         None => false,
     };
     if !lives {
-        note_end(tx, below)?;
+        revoke_leases_of(tx, below)?;
     }
     tx.delete(&rows::lease_held(token, &rows::encode(below))).map_err(errors::from_barrier)
 }
@@ -197,7 +182,7 @@ pub(super) fn forget(tx: &mut Transaction, token: &[u8; 32]) -> Result<bool, Err
     if !left.names.is_empty() {
         return Ok(false);
     }
-    let Some(record) = read::<HolderRecord>(tx, &rows::lease_holder(token))? else {
+    let Some(record) = rows::read::<TokenIndexRecord>(tx, &rows::lease_holder(token))? else {
         return Ok(true);
     };
     if let Ok(above) = <[u8; 32]>::try_from(record.above.as_slice()) {

@@ -34,13 +34,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use conclave_barrier::{Barrier, HashPurpose, Transaction};
+use conclave_policy::fold::fold_name;
 use prost::Message;
 
-use crate::canonical::fold_name;
-use crate::mounts::MountRecord;
-use crate::settings::milliseconds;
-use crate::update::update;
-use crate::{Core, Error, Settings, errors, rows};
+use crate::mounts::{LockoutSettings, MountRecord};
+use crate::transaction::update;
+use crate::{Error, Kernel, Settings, errors, rows};
 
 /// Rows. A power of two, for ever: it is part of where a name is counted.
 const BUCKETS: u16 = 1024;
@@ -51,67 +50,11 @@ const NAMES_PER_BUCKET_MAX: usize = 8;
 /// What is shown of a longer name.
 const NAME_BYTES_MAX: usize = 256;
 
-const THRESHOLD_DEFAULT: u64 = 5;
-const DURATION_MS_DEFAULT: u64 = 15 * 60 * 1000;
-
 /// Failures before which a mount may lock out.
-pub(crate) const THRESHOLD_MAX: u64 = 10_000;
+pub const THRESHOLD_MAX: u64 = 10_000;
 
 /// The longest that a lock or a count may last: 30 days.
-pub(crate) const DURATION_MS_MAX: u64 = 30 * 24 * 3600 * 1000;
-
-/// What a mount was tuned to; 0 stands for the default. Tags are never reused.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub(crate) struct LockOutRecord {
-    /// This many failures lock out.
-    #[prost(uint64, tag = "1")]
-    pub(crate) threshold: u64,
-    /// For so long from the last one.
-    #[prost(uint64, tag = "2")]
-    pub(crate) duration_ms: u64,
-    /// Fewer are forgotten so long after the last one.
-    #[prost(uint64, tag = "3")]
-    pub(crate) counter_reset_ms: u64,
-    /// Nobody is locked out.
-    #[prost(bool, tag = "4")]
-    pub(crate) disabled: bool,
-    /// The mount was tuned to lock out, whatever the server's configuration says.
-    #[prost(bool, tag = "5")]
-    pub(crate) enabled: bool,
-}
-
-impl LockOutRecord {
-    /// The settings in force at a mount: its own, and the server's where it has none.
-    pub(crate) fn of(mount: &MountRecord, settings: &Settings) -> Self {
-        let (own, system) = (mount.lock_out.unwrap_or_default(), settings.lockout_of(&mount.kind));
-        Self {
-            threshold: or(own.threshold, system.threshold.unwrap_or(0)),
-            duration_ms: or(own.duration_ms, system.duration.map_or(0, milliseconds)),
-            counter_reset_ms: or(
-                own.counter_reset_ms,
-                system.counter_reset.map_or(0, milliseconds),
-            ),
-            disabled: own.disabled || (!own.enabled && system.disabled == Some(true)),
-            enabled: own.enabled,
-        }
-    }
-
-    pub(crate) fn threshold(&self) -> u64 {
-        or(self.threshold, THRESHOLD_DEFAULT)
-    }
-
-    pub(crate) fn duration_ms(&self) -> u64 {
-        or(self.duration_ms, DURATION_MS_DEFAULT)
-    }
-
-    pub(crate) fn counter_reset_ms(&self) -> u64 {
-        or(self.counter_reset_ms, DURATION_MS_DEFAULT)
-    }
-}
-
-fn or(own: u64, default: u64) -> u64 {
-    if own == 0 { default } else { own }
-}
+pub const DURATION_MS_MAX: u64 = 30 * 24 * 3600 * 1000;
 
 /// One row. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -142,19 +85,19 @@ struct NameRecord {
     until_ms: u64,
 }
 
-/// A name at a mount that locks out.
-pub(crate) struct Suspect {
+/// A user name at a mount with lockout enabled.
+pub struct LoginName {
     bucket: u16,
     key: [u8; 16],
     accessor: String,
     name: String,
-    settings: LockOutRecord,
+    settings: LockoutSettings,
 }
 
-impl Suspect {
+impl LoginName {
     /// The one with this name; none where the mount does not lock out.
-    pub(crate) fn new(core: &Core, mount: &MountRecord, name: &str) -> Option<Self> {
-        let (barrier, settings) = (&core.barrier, LockOutRecord::of(mount, &core.settings));
+    pub fn new(kernel: &Kernel, mount: &MountRecord, name: &str) -> Option<Self> {
+        let (barrier, settings) = (&kernel.barrier, LockoutSettings::of(mount, &kernel.settings));
         if settings.disabled {
             return None;
         }
@@ -172,7 +115,7 @@ impl Suspect {
 
     /// Notes a failed login in an entry of its own: the login itself leaves none. Nothing is written
     /// where the name is locked out already.
-    pub(crate) async fn count(&self, barrier: &Arc<Barrier>) -> Result<(), Error> {
+    pub async fn count(&self, barrier: &Arc<Barrier>) -> Result<(), Error> {
         update(barrier, |tx, now_ms| {
             let mut bucket = load(tx, self.bucket)?;
             if bucket.count(self, now_ms) { store(tx, self.bucket, &bucket) } else { Ok(()) }
@@ -181,41 +124,41 @@ impl Suspect {
     }
 
     /// Forgets its failures: it has logged in, or somebody vouches for it.
-    pub(crate) fn forget(&self, tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
+    pub fn forget(&self, tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
         let mut bucket = load(tx, self.bucket)?;
         if bucket.forget(self, now_ms) { store(tx, self.bucket, &bucket) } else { Ok(()) }
     }
 }
 
 impl BucketRecord {
-    fn find(&self, suspect: &Suspect, now_ms: u64) -> Option<usize> {
-        let is = |name: &NameRecord| name.key == suspect.key && now_ms < name.until_ms;
+    fn find(&self, login_name: &LoginName, now_ms: u64) -> Option<usize> {
+        let is = |name: &NameRecord| name.key == login_name.key && now_ms < name.until_ms;
         self.names.iter().position(is)
     }
 
-    fn is_locked_out(&self, suspect: &Suspect, now_ms: u64) -> bool {
-        let found = self.find(suspect, now_ms);
-        found.is_some_and(|at| self.names[at].failures >= suspect.settings.threshold())
+    fn is_locked_out(&self, login_name: &LoginName, now_ms: u64) -> bool {
+        let found = self.find(login_name, now_ms);
+        found.is_some_and(|at| self.names[at].failures >= login_name.settings.threshold())
     }
 
     /// Counts one failure, unless the name is locked out. Whether anything changed.
-    fn count(&mut self, suspect: &Suspect, now_ms: u64) -> bool {
-        if self.is_locked_out(suspect, now_ms) {
+    fn count(&mut self, login_name: &LoginName, now_ms: u64) -> bool {
+        if self.is_locked_out(login_name, now_ms) {
             return false;
         }
-        let before = self.find(suspect, now_ms).map_or(0, |at| self.names[at].failures);
-        self.remove(suspect, now_ms);
+        let before = self.find(login_name, now_ms).map_or(0, |at| self.names[at].failures);
+        self.remove(login_name, now_ms);
         if self.names.len() >= NAMES_PER_BUCKET_MAX {
             self.give_way();
         }
-        let settings = &suspect.settings;
+        let settings = &login_name.settings;
         let failures = before + 1;
         let locks = failures >= settings.threshold();
         let lasts_ms = if locks { settings.duration_ms() } else { settings.counter_reset_ms() };
         self.names.push(NameRecord {
-            key: suspect.key.to_vec(),
-            accessor: suspect.accessor.clone(),
-            name: suspect.name.clone(),
+            key: login_name.key.to_vec(),
+            accessor: login_name.accessor.clone(),
+            name: login_name.name.clone(),
             failures,
             failed_ms: now_ms,
             until_ms: now_ms.saturating_add(lasts_ms),
@@ -224,17 +167,17 @@ impl BucketRecord {
     }
 
     /// Whether there was anything to forget.
-    fn forget(&mut self, suspect: &Suspect, now_ms: u64) -> bool {
-        let known = self.find(suspect, now_ms).is_some();
+    fn forget(&mut self, login_name: &LoginName, now_ms: u64) -> bool {
+        let known = self.find(login_name, now_ms).is_some();
         if known {
-            self.remove(suspect, now_ms);
+            self.remove(login_name, now_ms);
         }
         known
     }
 
     /// Takes out this name, and every one that is over.
-    fn remove(&mut self, suspect: &Suspect, now_ms: u64) {
-        self.names.retain(|name| name.key != suspect.key && now_ms < name.until_ms);
+    fn remove(&mut self, login_name: &LoginName, now_ms: u64) {
+        self.names.retain(|name| name.key != login_name.key && now_ms < name.until_ms);
     }
 
     /// Takes out the name that says least.
@@ -245,14 +188,14 @@ impl BucketRecord {
 }
 
 /// The names that may not log in now, by the accessor of their mount.
-pub(crate) fn locked_out<'a>(
+pub fn locked_out<'a>(
     tx: &mut Transaction,
     mounts: impl Iterator<Item = &'a MountRecord>,
     system: &Settings,
     now_ms: u64,
 ) -> Result<BTreeMap<String, Vec<String>>, Error> {
-    let settings: BTreeMap<&str, LockOutRecord> = mounts
-        .map(|mount| (mount.accessor.as_str(), LockOutRecord::of(mount, system)))
+    let settings: BTreeMap<&str, LockoutSettings> = mounts
+        .map(|mount| (mount.accessor.as_str(), LockoutSettings::of(mount, system)))
         .filter(|(_, settings)| !settings.disabled)
         .collect();
     let locks = |name: &NameRecord| {
@@ -280,10 +223,7 @@ fn known_buckets(tx: &Transaction) -> Result<Vec<u16>, Error> {
 }
 
 fn load(tx: &mut Transaction, bucket: u16) -> Result<BucketRecord, Error> {
-    let row = tx.get(&rows::lock_out(bucket)).map_err(errors::from_barrier)?;
-    let Some(row) = row else { return Ok(BucketRecord::default()) };
-    BucketRecord::decode(row.value)
-        .map_err(|error| Error::internal(format!("failed logins cannot be read: {error}")))
+    Ok(rows::read(tx, &rows::lock_out(bucket))?.unwrap_or_default())
 }
 
 fn store(tx: &mut Transaction, bucket: u16, record: &BucketRecord) -> Result<(), Error> {

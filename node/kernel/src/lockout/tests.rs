@@ -1,9 +1,10 @@
 use super::*;
+use crate::mounts::DURATION_MS_DEFAULT;
 
-fn suspect(name: u8) -> Suspect {
-    let settings = LockOutRecord::default();
+fn suspect(name: u8) -> LoginName {
+    let settings = LockoutSettings::default();
     let (accessor, name_text) = ("auth_a".to_owned(), format!("n{name}"));
-    Suspect { bucket: 0, key: [name; 16], accessor, name: name_text, settings }
+    LoginName { bucket: 0, key: [name; 16], accessor, name: name_text, settings }
 }
 
 fn failures(bucket: &BucketRecord, name: u8) -> u64 {
@@ -21,7 +22,7 @@ fn golden_layout() {
         "0a270a10070707070707070707070707070707071206617574685f611a02\
          6e37200128e8073088ff36"
     );
-    let settings = LockOutRecord {
+    let settings = LockoutSettings {
         threshold: 1,
         duration_ms: 2,
         counter_reset_ms: 3,

@@ -1,33 +1,32 @@
-//! From a login to the entity behind it.
+//! Finds or creates the entity of a login, and updates its external groups.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_barrier::Transaction;
 use conclave_mount::Login;
 
-use super::holder::{Holder, entity, untold_holder};
-use super::membership::{self, Member};
-use super::record::{AliasRecord, EntityRecord, GroupRecord};
-use super::shelf::{ENTITIES, ENTITY_ALIASES, GROUP_ALIASES, GROUPS, alias_key};
-use super::{checks, make_id, told};
-use crate::{Core, Error, errors, policies};
+use crate::identity::alias_metadata::{AliasMetadata, load, row};
+use crate::identity::membership::{self, Member};
+use crate::identity::{
+    AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, GROUP_ALIASES, GROUPS, GroupRecord,
+    Identity, alias_key, entity, resolve_without_metadata, validate,
+};
+use crate::ids::make_id;
+use crate::{Error, Kernel, errors, policy_store, rows};
 
-/// Who logs in: whom the mount's alias of that name belongs to, made now where nobody has it. Part of
-/// the login's own entry, and no write where nothing changed.
-///
-/// An entity that is made here had no rights before, so nobody's have changed. The groups of one that was
-/// there may change the rights of its other tokens; what is told of it does so where a policy asks for it.
-pub(crate) fn log_in(
-    core: &Core,
+/// Finds or creates the entity of a login's alias. It writes only what changed, and invalidates
+/// cached ACLs only if existing tokens are affected.
+pub fn resolve_entity(
+    kernel: &Kernel,
     tx: &mut Transaction,
     accessor: &str,
     login: &Login,
     now_ms: u64,
-) -> Result<Option<Holder>, Error> {
+) -> Result<Option<Identity>, Error> {
     if login.alias.is_empty() {
         return Ok(None);
     }
-    checks::alias_name(&login.alias)?;
+    validate::alias_name(&login.alias)?;
     let (id, changed) = match ENTITY_ALIASES.find(tx, &alias_key(accessor, &login.alias))? {
         Some(alias) => {
             let known = entity(tx, &alias.owner_id)?;
@@ -36,24 +35,24 @@ pub(crate) fn log_in(
             if known.disabled {
                 return Err(errors::permission_denied());
             }
-            let told = told::tell(core, tx, &alias.id, &login.metadata, now_ms)?;
-            let changed = told && policies::depend_on_logins(tx)?;
+            let told = store_metadata(kernel, tx, &alias.id, &login.metadata, now_ms)?;
+            let changed = told && policy_store::depend_on_logins(tx)?;
             (known.id.clone(), changed | refresh_groups(tx, &known.id, accessor, &login.groups)?)
         }
         None => {
-            let id = meet(core, tx, accessor, login, now_ms)?;
+            let id = create_entity(kernel, tx, accessor, login, now_ms)?;
             refresh_groups(tx, &id, accessor, &login.groups)?;
             (id, false)
         }
     };
     if changed {
-        policies::touch(tx)?;
+        policy_store::invalidate_acls(tx)?;
     }
-    untold_holder(tx, &id)
+    resolve_without_metadata(tx, &id)
 }
 
 /// Updates an entity's external groups when one of its tokens is renewed.
-pub(crate) fn renew_groups(
+pub(super) fn renew_groups(
     tx: &mut Transaction,
     entity_id: &str,
     accessor: &str,
@@ -62,21 +61,21 @@ pub(crate) fn renew_groups(
     if let Some(entity) = entity(tx, entity_id)?
         && refresh_groups(tx, &entity.id, accessor, groups)?
     {
-        policies::touch(tx)?;
+        policy_store::invalidate_acls(tx)?;
     }
     Ok(())
 }
 
 /// Makes an entity for a name that was never seen.
-fn meet(
-    core: &Core,
+fn create_entity(
+    kernel: &Kernel,
     tx: &mut Transaction,
     accessor: &str,
     login: &Login,
     now_ms: u64,
 ) -> Result<String, Error> {
-    let (id, alias_id) = (make_id(&core.ports), make_id(&core.ports));
-    told::tell(core, tx, &alias_id, &login.metadata, now_ms)?;
+    let (id, alias_id) = (make_id(&kernel.ports), make_id(&kernel.ports));
+    store_metadata(kernel, tx, &alias_id, &login.metadata, now_ms)?;
     let alias = AliasRecord {
         id: alias_id.clone(),
         name: login.alias.clone(),
@@ -99,9 +98,8 @@ fn meet(
     Ok(entity.id)
 }
 
-/// Puts an entity into the external groups that the method names, and takes it out of those of the
-/// same mount that it does not name any more. Tells whether anything changed.
-pub(super) fn refresh_groups(
+/// Sets an entity's external groups for one mount. Returns whether they changed.
+pub fn refresh_groups(
     tx: &mut Transaction,
     entity_id: &str,
     accessor: &str,
@@ -131,4 +129,23 @@ pub(super) fn refresh_groups(
 fn is_of_mount(tx: &mut Transaction, group: &GroupRecord, accessor: &str) -> Result<bool, Error> {
     let alias = GROUP_ALIASES.load(tx, &group.alias_id)?;
     Ok(alias.is_none_or(|alias| alias.accessor == accessor))
+}
+
+/// Keeps what is told now. Tells whether that is new.
+fn store_metadata(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    alias_id: &str,
+    metadata: &BTreeMap<String, String>,
+    now_ms: u64,
+) -> Result<bool, Error> {
+    // What a transaction reads it relies on, so another one looks.
+    let mut aside = kernel.barrier.transaction(tx.view().clone());
+    kernel.enter(&mut aside, tx.namespace())?;
+    if load(&mut aside, alias_id)?.metadata == *metadata {
+        return Ok(false);
+    }
+    let told = AliasMetadata { metadata: metadata.clone(), updated_ms: now_ms };
+    rows::write(tx, &row(alias_id), &told)?;
+    Ok(true)
 }

@@ -1,33 +1,62 @@
-//! From what an auth method says of a login to a token, or to a failure that counts.
+//! Turns an auth method's verdict into a token or a counted failure.
+
+mod entity;
+mod renewal;
+mod response;
+
+use std::ops::ControlFlow;
 
 use conclave_barrier::Transaction;
 use conclave_mount::{LOGIN_PRIVATE_BYTES_MAX, Login, LoginDetails, TokenKind};
+use futures::future::BoxFuture;
 
 use crate::call::Call;
-use crate::identity::mfa::{self, Demand};
-use crate::lock_out::Suspect;
+use crate::identity::Identity;
+use crate::lockout::LoginName;
 use crate::mounts::MountRecord;
-use crate::token::{self, Kind, NewToken};
-use crate::{Core, Error, ErrorCode, Response, auth_token, errors, identity};
+use crate::tokens::{self, Kind, NewToken};
+use crate::{Error, ErrorCode, Kernel, Response, errors, policy_store};
 
-/// The answer to a request that an engine has served. `name` is whom it claimed to be, where it is a
-/// login.
+pub use entity::{refresh_groups, resolve_entity};
+pub use renewal::refresh_token;
+pub use response::{entity_id, identity_policies, token_response, token_type};
+
+/// A request to an auth method.
+#[derive(Clone, Copy)]
+pub struct LoginAttempt<'a> {
+    /// The node's shared state.
+    pub kernel: &'a Kernel,
+    /// The request.
+    pub call: &'a Call<'a>,
+    /// The auth method's mount.
+    pub mount: &'a MountRecord,
+}
+
+/// Enforces MFA: continues with the token to issue, or ends the login with a challenge.
+pub type SecondFactor = for<'a> fn(
+    LoginAttempt<'a>,
+    Option<&'a Identity>,
+    NewToken,
+    &'a mut Transaction,
+)
+    -> BoxFuture<'a, Result<ControlFlow<Response, NewToken>, Error>>;
+
+/// Completes an engine's response. `name` is the claimed user, if the request is a login.
 ///
-/// A name that is locked out is refused after the method did all its work, in the words of a wrong
-/// secret. What a login that goes through forgets is part of its entry, and what it read is a
-/// condition: of many guesses at once, none is granted that the count had locked out before.
+/// A locked user is refused like a wrong password, after the method has done all its work. The
+/// failure count is a condition of the commit, so concurrent guesses cannot bypass a lockout.
 pub(crate) async fn conclude(
-    core: &Core,
+    attempt: LoginAttempt<'_>,
     answer: Result<conclave_mount::Response, Error>,
     details: LoginDetails,
     name: Option<&str>,
-    mount: &MountRecord,
-    call: &Call<'_>,
+    second_factor: SecondFactor,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let suspect = name.and_then(|name| Suspect::new(core, mount, name));
-    let locked_out = match &suspect {
-        Some(suspect) => is_locked_out(core, suspect, call.now_ms, tx)?,
+    let LoginAttempt { kernel, call, mount } = attempt;
+    let login_name = name.and_then(|name| LoginName::new(kernel, mount, name));
+    let locked_out = match &login_name {
+        Some(login_name) => is_locked_out(kernel, login_name, call.now_ms, tx)?,
         None => false,
     };
     match answer {
@@ -35,16 +64,16 @@ pub(crate) async fn conclude(
             None => Ok(answer.into()),
             Some(_) if locked_out => Err(errors::invalid_credentials()),
             Some(login) => {
-                if let Some(suspect) = &suspect {
-                    suspect.forget(tx, call.now_ms)?;
+                if let Some(login_name) = &login_name {
+                    login_name.forget(tx, call.now_ms)?;
                 }
                 // Boxed, so that requests that are no logins need no room for it.
-                Box::pin(grant(core, *login, details, answer, mount, call, tx)).await
+                Box::pin(grant(attempt, *login, details, answer, second_factor, tx)).await
             }
         },
         Err(error) if name.is_some() && error.code == ErrorCode::PermissionDenied => {
-            if let Some(suspect) = suspect.filter(|_| !locked_out) {
-                Box::pin(suspect.count(&core.barrier)).await?;
+            if let Some(login_name) = login_name.filter(|_| !locked_out) {
+                Box::pin(login_name.count(&kernel.barrier)).await?;
             }
             Err(errors::invalid_credentials())
         }
@@ -56,40 +85,39 @@ pub(crate) async fn conclude(
 /// a login to a token without a row may commit nothing whose conditions anybody checks, and checking
 /// the secret took a while.
 fn is_locked_out(
-    core: &Core,
-    suspect: &Suspect,
+    kernel: &Kernel,
+    login_name: &LoginName,
     now_ms: u64,
     tx: &mut Transaction,
 ) -> Result<bool, Error> {
-    let mut newest = core.barrier.transaction(core.barrier.ledger().view());
-    Ok(suspect.is_locked_out(tx, now_ms)? || suspect.is_locked_out(&mut newest, now_ms)?)
+    let mut newest = kernel.transaction();
+    Ok(login_name.is_locked_out(tx, now_ms)? || login_name.is_locked_out(&mut newest, now_ms)?)
 }
 
-/// Makes the token that a login yields, and the entity behind it where it is the first. Where a second
-/// factor is due and was not sent, the answer says so and there is no token yet.
+/// Creates the entity if needed, enforces MFA, and issues the token.
 async fn grant(
-    core: &Core,
+    attempt: LoginAttempt<'_>,
     mut login: Login,
     details: LoginDetails,
     answer: conclave_mount::Response,
-    mount: &MountRecord,
-    call: &Call<'_>,
+    second_factor: SecondFactor,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
+    let LoginAttempt { kernel, call, mount } = attempt;
     if details.private.len() > LOGIN_PRIVATE_BYTES_MAX {
         return Err(Error::internal("an auth method's private token data is too large"));
     }
     // The alias gets `login.metadata`.
     let token_metadata =
         details.alias_metadata.map(|of_alias| std::mem::replace(&mut login.metadata, of_alias));
-    let holder = identity::log_in(core, tx, &mount.accessor, &login, call.now_ms)?;
+    let identity = entity::resolve_entity(kernel, tx, &mount.accessor, &login, call.now_ms)?;
     let new = NewToken {
-        entity_id: holder.as_ref().map(|holder| holder.id().to_owned()).unwrap_or_default(),
+        entity_id: identity.as_ref().map(|identity| identity.id().to_owned()).unwrap_or_default(),
         display_name: display_name(mount, &login.display_name),
         policies: login.policies,
         no_default_policy: login.no_default_policy,
         parent: mount.token_parent.clone(),
-        path: call.place.path.as_str().to_owned(),
+        path: call.location.path.as_str().to_owned(),
         mount_path_bytes: u32::try_from(mount.path.len()).unwrap_or(u32::MAX),
         metadata: token_metadata.unwrap_or(login.metadata),
         login_private: details.private,
@@ -103,22 +131,18 @@ async fn grant(
         kind: kind(login.kind, &mount.token_type),
         ..NewToken::default()
     }
-    .given_at(mount, &core.settings);
-    if new.policies.iter().any(|policy| policy == token::ROOT_POLICY) {
+    .given_at(mount, &kernel.settings);
+    if new.policies.iter().any(|policy| policy == policy_store::ROOT_POLICY) {
         return Err(Error::invalid("auth methods cannot create root tokens"));
     }
-    let place = (mount.accessor.as_str(), mount.kind.as_str());
-    if let Some(demand) = Demand::of(core, tx, place, holder.as_ref())? {
-        let codes = &call.request.codes;
-        if codes.is_empty() {
-            return mfa::ask_for_more(core, call, tx, mount, &demand, new);
-        }
-        demand.satisfy(core, tx, codes, call.now_ms).await?;
-    }
-    let made = token::make(&core.barrier, &core.ports, tx, new, call.now_ms)?;
+    let new = match second_factor(attempt, identity.as_ref(), new, tx).await? {
+        ControlFlow::Continue(new) => new,
+        ControlFlow::Break(challenge) => return Ok(challenge),
+    };
+    let made = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
     let mut warnings = answer.warnings;
     warnings.extend(made.warnings);
-    auth_token::granted(&made.text, &made.record, holder.as_ref(), warnings, call.now_ms)
+    response::token_response(&made.text, &made.record, identity.as_ref(), warnings, call.now_ms)
 }
 
 /// The user's own, unless the mount leaves no choice or the user has none.

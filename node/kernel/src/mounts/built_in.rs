@@ -1,20 +1,23 @@
-//! What looks like a mount and is the core itself.
+//! The system API's entries in the mount list.
 
-use crate::mounts::MountRecord;
+use super::record::MountRecord;
 
-/// One of the three.
-pub(crate) struct BuiltIn {
+/// A part of the system API that is listed as a mount.
+pub struct BuiltIn {
     /// With a slash at its end.
-    pub(crate) path: &'static str,
-    pub(crate) kind: &'static str,
-    pub(crate) accessor: &'static str,
+    pub path: &'static str,
+    /// The mount type.
+    pub kind: &'static str,
+    /// The same in every cluster.
+    pub accessor: &'static str,
     /// `secret` or `auth`.
     pub(crate) class: &'static str,
     pub(crate) description: &'static str,
 }
 
 impl BuiltIn {
-    pub(crate) const SYSTEM: Self = Self {
+    /// `sys/`.
+    pub const SYSTEM: Self = Self {
         path: "sys/",
         kind: "system",
         accessor: "system_00000001",
@@ -28,7 +31,8 @@ impl BuiltIn {
         class: "secret",
         description: "identity store",
     };
-    pub(crate) const TOKEN: Self = Self {
+    /// `auth/token/`.
+    pub const TOKEN: Self = Self {
         path: "auth/token/",
         kind: "token",
         accessor: "auth_token_00000001",
@@ -37,7 +41,7 @@ impl BuiltIn {
     };
 
     /// As a mount that nobody has tuned.
-    pub(crate) fn record(&self) -> MountRecord {
+    pub fn record(&self) -> MountRecord {
         MountRecord {
             path: self.path.into(),
             kind: self.kind.into(),
@@ -49,7 +53,7 @@ impl BuiltIn {
     }
 
     /// The one that serves a route of the core.
-    pub(crate) fn at(path: &str) -> &'static Self {
+    pub fn at(path: &str) -> &'static Self {
         let mut others = [&Self::TOKEN, &Self::IDENTITY].into_iter();
         others.find(|other| path.starts_with(other.path)).unwrap_or(&Self::SYSTEM)
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use conclave_mount::{Class, Engine, Network, Offline, Workers};
 
+use super::record::MountRecord;
 use crate::Error;
-use crate::mounts::MountRecord;
 
 /// Engines by class and type name, and the services that they get from the node. The program fills
 /// it; one name may be both an auth method and a secrets engine.
@@ -41,16 +41,31 @@ impl EngineRegistry {
     }
 
     /// Sorted by class and name.
-    pub(crate) fn all(&self) -> impl Iterator<Item = &dyn Engine> {
+    pub fn all(&self) -> impl Iterator<Item = &dyn Engine> {
         self.engines.values().flat_map(BTreeMap::values).map(|engine| &**engine)
     }
 
-    pub(crate) fn get(&self, class: Class, kind: &str) -> Option<&Arc<dyn Engine>> {
+    /// The engine with this class and type.
+    pub fn get(&self, class: Class, kind: &str) -> Option<&Arc<dyn Engine>> {
         self.engines.get(&class)?.get(kind)
     }
 
+    /// The engine type that a client means by `name`, and the version that the name selects.
+    pub fn resolve<'a>(&self, name: &'a str) -> (&'a str, Option<&'a str>) {
+        let versioned = name.rsplit_once("-v");
+        let alias = self.all().find_map(|engine| match versioned {
+            Some((kind, version))
+                if kind == engine.kind() && engine.versions().contains(&version) =>
+            {
+                Some((kind, Some(version)))
+            }
+            _ => (engine.former_kind() == Some(name)).then(|| (engine.kind(), None)),
+        });
+        alias.unwrap_or((name, None))
+    }
+
     /// The engine that serves a mount.
-    pub(crate) fn of(&self, mount: &MountRecord) -> Result<&Arc<dyn Engine>, Error> {
+    pub fn of(&self, mount: &MountRecord) -> Result<&Arc<dyn Engine>, Error> {
         let class = if mount.is_auth() { Class::Auth } else { Class::Secret };
         let missing = || Error::internal(format!("this node has no engine of type {}", mount.kind));
         self.get(class, &mount.kind).ok_or_else(missing)

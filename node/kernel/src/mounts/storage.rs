@@ -4,26 +4,27 @@ use bytes::Bytes;
 use conclave_barrier::{MountId, Owner, Path, Transaction};
 use conclave_mount::{Entry, ListPage, Storage, StorageError};
 
+use super::record::MountRecord;
 use crate::errors::into_storage_error;
-use crate::mounts::MountRecord;
 
 /// The rows of one mount of the namespace that the transaction is in. There is no way from here to
 /// another mount's.
-pub(crate) struct MountStorage<'a> {
+pub struct MountStorage<'a> {
     tx: &'a mut Transaction,
     mount: MountId,
     owner: Owner,
 }
 
 impl<'a> MountStorage<'a> {
-    pub(crate) fn new(tx: &'a mut Transaction, mount: &MountRecord) -> Self {
+    /// Confines `tx` to `mount`.
+    pub fn new(tx: &'a mut Transaction, mount: &MountRecord) -> Self {
         // Cubbyholes are the tokens', which are the cluster's.
         let owner = if mount.is_built_in() { Owner::Cluster } else { Owner::Namespace };
         Self { tx, mount: mount.id(), owner }
     }
 
     /// See [`conclave_mount::Host::revision`].
-    pub(crate) fn revision(&mut self, path: &str) -> Result<u64, StorageError> {
+    pub fn revision(&mut self, path: &str) -> Result<u64, StorageError> {
         self.tx.revision_of(&self.path(path)).map_err(into_storage_error)
     }
 

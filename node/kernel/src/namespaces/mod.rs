@@ -1,27 +1,17 @@
-//! Namespaces: tenants of one cluster, each with mounts, policies and identities of its own.
+//! Namespaces: tenants with their own mounts, policies and identities.
 //!
 //! ```text
-//! namespaces                  all of them, in one row of the cluster's
-//! namespace-secrets/<id>      in the parent: what the keys of a namespace derive from
+//! namespaces                  the table of all namespaces but the root
+//! namespace-secrets/<id>      in the parent: the secret from which a namespace's keys derive
 //! ```
 //!
-//! What is kept:
-//!
-//! - A transaction is in one namespace, and a row that is not the cluster's is one of that namespace
-//!   ([`rows`]). No route and no engine asks whose it is, so none can forget to.
-//! - Whoever enters a namespace reads its secret, which becomes a condition of the commit. Nothing is
-//!   written into a namespace that was sealed or deleted meanwhile.
-//! - A token counts in the namespace that it was made in and in those below, never above or beside it.
-//!   What it may do below is decided by its own namespace's policies. One that version 0.1.0 stored
-//!   grants nothing in namespaces that were created after it, until it is written again.
-//! - An id is never used again, so a new namespace finds nothing of an old one with the same path.
-//!
-//! The root namespace has no record: its rows stood there before any other did.
+//! - A transaction is in one namespace, and reaches only its rows and those of the cluster.
+//! - Entering a namespace reads its secret, so nothing commits to one that was sealed or deleted.
+//! - A token is valid in its namespace and below, with the policies of its own namespace. A policy
+//!   that version 0.1.0 stored grants nothing in later namespaces until it is written again.
+//! - IDs are never reused.
 
-mod locate;
-mod reach;
 mod record;
-mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -30,14 +20,9 @@ use conclave_barrier::{Barrier, NamespaceId, NamespaceKeys, Plain, Transaction};
 use subtle::ConstantTimeEq;
 
 use crate::key_ceremonies::{RekeyPlan, Share};
-use crate::{Core, Error, ErrorCode, errors, rows};
+use crate::{Error, ErrorCode, errors, rows};
 
-pub(crate) use locate::Place;
-pub use locate::check_name;
-pub(crate) use locate::{UNLOCK_PATH, check_unlocked};
-pub(crate) use reach::Reach;
-pub(crate) use record::{NamespaceRecord, NamespaceTable, ShareRecord};
-pub(crate) use sweep::step as sweep_step;
+pub use record::{NamespaceRecord, NamespaceTable, ShareRecord};
 
 /// Namespaces whose keys are kept.
 const KEYS_MAX: usize = 512;
@@ -47,7 +32,7 @@ const ROUND_NAMESPACES: usize = 16;
 
 /// What a node knows of the namespaces.
 #[derive(Default)]
-pub(crate) struct Namespaces {
+pub struct Namespaces {
     /// The newest table that any request has seen.
     newest: RwLock<Arc<NamespaceTable>>,
     /// By the revision of the row that their secret stands in. Bounded by [`KEYS_MAX`].
@@ -70,20 +55,22 @@ struct Attempt {
 
 /// New shares of a namespace on their way.
 #[derive(Clone)]
-pub(crate) struct NewShares {
-    pub(crate) nonce: String,
-    pub(crate) plan: RekeyPlan,
+pub struct NewShares {
+    /// Identifies the attempt.
+    pub nonce: String,
+    /// The requested shares and threshold.
+    pub plan: RekeyPlan,
     /// The set that they are to replace.
-    pub(crate) old: ShareRecord,
+    pub old: ShareRecord,
     /// Where they were handed out and are to come back: the nonce of that, and what takes force then.
-    pub(crate) handed_out: Option<(String, ShareRecord)>,
+    pub handed_out: Option<(String, ShareRecord)>,
     /// Whether enough of them did: all that is left is the entry, which may have to be tried again.
-    pub(crate) came_back: bool,
+    pub came_back: bool,
 }
 
 impl Namespaces {
     /// All namespaces in this transaction's view; that becomes a condition of the commit.
-    pub(crate) fn at(&self, tx: &mut Transaction) -> Result<Arc<NamespaceTable>, Error> {
+    pub fn at(&self, tx: &mut Transaction) -> Result<Arc<NamespaceTable>, Error> {
         let revision = tx.revision_of(&rows::namespaces()).map_err(errors::from_barrier)?;
         let newest = self.current();
         // What this transaction has written itself has no revision yet.
@@ -100,7 +87,7 @@ impl Namespaces {
     }
 
     /// As far as this node has heard: for what needs no authority.
-    pub(crate) fn current(&self) -> Arc<NamespaceTable> {
+    pub fn current(&self) -> Arc<NamespaceTable> {
         self.newest.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -108,7 +95,7 @@ impl Namespaces {
     ///
     /// # Errors
     /// `Sealed` where one of them is sealed; `NotFound` where there is no such namespace any more.
-    pub(crate) fn enter(
+    pub fn enter(
         &self,
         barrier: &Barrier,
         tx: &mut Transaction,
@@ -135,7 +122,7 @@ impl Namespaces {
 
     /// Some of the namespaces below the root, others each time: what is done for each of them from time
     /// to time costs the same however many there are.
-    pub(crate) fn next_round(&self, barrier: &Arc<Barrier>) -> Result<Vec<NamespaceId>, Error> {
+    pub fn next_round(&self, barrier: &Arc<Barrier>) -> Result<Vec<NamespaceId>, Error> {
         let table = self.at(&mut barrier.transaction(barrier.ledger().view()))?;
         let mut last = self.looked_at.lock().unwrap_or_else(PoisonError::into_inner);
         let ids = table.all().map(|namespace| namespace.id()).collect::<Result<Vec<_>, _>>()?;
@@ -148,7 +135,7 @@ impl Namespaces {
     }
 
     /// Forgets what the holders of a namespace's shares are at, and lets them begin to make new ones.
-    pub(crate) fn plan_shares(&self, id: NamespaceId, new: Option<NewShares>) {
+    pub fn plan_shares(&self, id: NamespaceId, new: Option<NewShares>) {
         let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
         attempts.remove(&id);
         if new.is_some() {
@@ -157,14 +144,14 @@ impl Namespaces {
     }
 
     /// The new shares that are being made.
-    pub(crate) fn planned_shares(&self, id: NamespaceId) -> Option<NewShares> {
+    pub fn planned_shares(&self, id: NamespaceId) -> Option<NewShares> {
         let attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
         attempts.get(&id)?.new.clone()
     }
 
     /// Keeps one more share of a namespace, each once, and shows all to `look`. Where that says so they are
     /// forgotten; new shares on their way are not.
-    pub(crate) fn give<T>(
+    pub fn give<T>(
         &self,
         id: NamespaceId,
         share: Option<Share>,
@@ -184,6 +171,21 @@ impl Namespaces {
             attempts.remove(&id);
         }
         value
+    }
+
+    /// Drops the keys of namespaces that were sealed or deleted through other nodes.
+    pub fn forget_sealed(&self, barrier: &Arc<Barrier>) -> Result<(), Error> {
+        let view = barrier.ledger().view();
+        let opened = self.opened().clone();
+        for id in opened {
+            match self.enter(barrier, &mut barrier.transaction(view.clone()), id) {
+                Err(Error { code: ErrorCode::NotFound, .. }) => self.forget(barrier, id),
+                // Entering a sealed namespace drops its keys.
+                Err(Error { code: ErrorCode::Sealed, .. }) | Ok(()) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     fn keys(&self, id: NamespaceId, row: &Plain) -> Result<Arc<NamespaceKeys>, Error> {
@@ -209,7 +211,7 @@ impl Namespaces {
     }
 
     /// Forgets the keys of a namespace, and what they have opened.
-    pub(crate) fn forget(&self, barrier: &Barrier, id: NamespaceId) {
+    pub fn forget(&self, barrier: &Barrier, id: NamespaceId) {
         // Who asks for a sealed namespace needs no token: there is nothing to do a second time.
         if self.opened().remove(&id) {
             self.keys.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
@@ -218,40 +220,18 @@ impl Namespaces {
     }
 }
 
-impl Core {
-    /// Forgets the keys of namespaces that were sealed or deleted by way of other nodes.
-    ///
-    /// # Errors
-    /// `Internal` where the namespaces cannot be read.
-    pub fn forget_sealed_namespaces(&self) -> Result<(), Error> {
-        let view = self.barrier.ledger().view();
-        let opened = self.namespaces.opened().clone();
-        for id in opened {
-            match self.enter(&mut self.barrier.transaction(view.clone()), id) {
-                Err(Error { code: ErrorCode::NotFound, .. }) => {
-                    self.namespaces.forget(&self.barrier, id);
-                }
-                // Where its secret is gone, looking for it has forgotten the keys.
-                Err(Error { code: ErrorCode::Sealed, .. }) | Ok(()) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
-    }
-}
-
 /// The id as records have it: nothing for the root.
-pub(crate) fn stored_id(id: NamespaceId) -> Vec<u8> {
+pub fn stored_id(id: NamespaceId) -> Vec<u8> {
     if id == NamespaceId::ROOT { Vec::new() } else { id.0.to_vec() }
 }
 
 /// The id as people see it.
-pub(crate) fn shown_id(id: &[u8]) -> String {
+pub fn display_id(id: &[u8]) -> String {
     if id.is_empty() { "root".to_owned() } else { hex::encode(id) }
 }
 
 /// The same whether it is gone or never was.
-pub(crate) fn not_found() -> Error {
+pub fn not_found() -> Error {
     Error::new(
         ErrorCode::NotFound,
         "namespace not found; see 'sys/namespaces', or omit the namespace to use the root",

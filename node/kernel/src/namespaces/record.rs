@@ -15,68 +15,72 @@ struct TableRecord {
     namespaces: Vec<NamespaceRecord>,
 }
 
-/// One of them. Tags are never reused.
+/// A namespace. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct NamespaceRecord {
+pub struct NamespaceRecord {
     /// 16 random bytes.
     #[prost(bytes = "vec", tag = "1")]
-    pub(crate) id: Vec<u8>,
+    pub id: Vec<u8>,
     /// From the root on, with a slash at its end: `team/build/`.
     #[prost(string, tag = "2")]
-    pub(crate) path: String,
+    pub path: String,
     /// Of the namespace above; empty: the root.
     #[prost(bytes = "vec", tag = "3")]
-    pub(crate) parent: Vec<u8>,
+    pub parent: Vec<u8>,
     /// For people.
     #[prost(btree_map = "string, string", tag = "4")]
-    pub(crate) custom_metadata: BTreeMap<String, String>,
+    pub custom_metadata: BTreeMap<String, String>,
     /// What its maker had seen: policies written until then do not reach into it.
     #[prost(uint64, tag = "5")]
-    pub(crate) made_after: u64,
+    pub made_after: u64,
     /// The keyed hash of what unlocks its API; empty: it is not locked.
     #[prost(bytes = "vec", tag = "6")]
-    pub(crate) lock: Vec<u8>,
+    pub lock: Vec<u8>,
     /// Nobody reaches it any more, and what is left of it is being taken away.
     #[prost(bool, tag = "7")]
-    pub(crate) removed: bool,
+    pub removed: bool,
     /// Whose shares unseal it; none where it cannot be sealed.
     #[prost(message, optional, tag = "8")]
-    pub(crate) seal: Option<ShareRecord>,
+    pub seal: Option<ShareRecord>,
 }
 
 /// The shares that open a namespace's secret. While it is sealed, nothing else does. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct ShareRecord {
+pub struct ShareRecord {
+    /// The number of shares.
     #[prost(uint32, tag = "1")]
-    pub(crate) shares: u32,
+    pub shares: u32,
     /// How many are enough.
     #[prost(uint32, tag = "2")]
-    pub(crate) threshold: u32,
+    pub threshold: u32,
     /// The secret, sealed by the key that they give.
     #[prost(bytes = "vec", tag = "4")]
-    pub(crate) sealed: Vec<u8>,
+    pub sealed: Vec<u8>,
 }
 
 impl NamespaceRecord {
-    pub(crate) fn id(&self) -> Result<NamespaceId, Error> {
+    /// Its ID.
+    pub fn id(&self) -> Result<NamespaceId, Error> {
         id_of(&self.id)
     }
 
-    pub(crate) fn parent(&self) -> Result<NamespaceId, Error> {
+    /// Its parent's ID.
+    pub fn parent(&self) -> Result<NamespaceId, Error> {
         id_of(&self.parent)
     }
 
     /// Whether it is the one that every cluster has.
-    pub(crate) fn is_root(&self) -> bool {
+    pub fn is_root(&self) -> bool {
         self.path.is_empty()
     }
 
-    pub(crate) fn is_locked(&self) -> bool {
+    /// Whether its API is locked.
+    pub fn is_locked(&self) -> bool {
         !self.lock.is_empty()
     }
 
     /// Its path relative to the namespace at `above`; none where it is not below that.
-    pub(crate) fn below(&self, above: &str) -> Option<&str> {
+    pub fn below(&self, above: &str) -> Option<&str> {
         self.path.strip_prefix(above).filter(|rest| !rest.is_empty())
     }
 }
@@ -92,8 +96,8 @@ fn id_of(bytes: &[u8]) -> Result<NamespaceId, Error> {
 
 /// All namespaces at one revision of their row.
 #[derive(Default)]
-pub(crate) struct NamespaceTable {
-    pub(super) revision: u64,
+pub struct NamespaceTable {
+    pub(crate) revision: u64,
     /// Those that can be reached.
     by_path: BTreeMap<String, Arc<NamespaceRecord>>,
     /// All, also those that are being taken away.
@@ -101,7 +105,7 @@ pub(crate) struct NamespaceTable {
 }
 
 impl NamespaceTable {
-    pub(super) fn decode(row: Plain) -> Result<Self, Error> {
+    pub(crate) fn decode(row: Plain) -> Result<Self, Error> {
         let table = TableRecord::decode(row.value)
             .map_err(|error| Error::internal(format!("the namespaces cannot be read: {error}")))?;
         let mut decoded = Self { revision: row.revision, ..Self::default() };
@@ -116,57 +120,58 @@ impl NamespaceTable {
     }
 
     /// Whether there is none below the root.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.by_path.is_empty()
     }
 
     /// The namespace at exactly this path, with its slash.
-    pub(crate) fn get(&self, path: &str) -> Option<&Arc<NamespaceRecord>> {
+    pub fn get(&self, path: &str) -> Option<&Arc<NamespaceRecord>> {
         self.by_path.get(path)
     }
 
-    pub(crate) fn by_id(&self, id: NamespaceId) -> Option<&Arc<NamespaceRecord>> {
+    /// Finds a namespace, even one that is being deleted.
+    pub fn by_id(&self, id: NamespaceId) -> Option<&Arc<NamespaceRecord>> {
         self.by_id.get(&id)
     }
 
     /// Where the namespace with this id is, if it can be reached.
-    pub(crate) fn path_of(&self, id: NamespaceId) -> Option<&str> {
+    pub fn path_of(&self, id: NamespaceId) -> Option<&str> {
         let namespace = self.by_id.get(&id).filter(|namespace| !namespace.removed)?;
         Some(&namespace.path)
     }
 
     /// Those below the namespace at `above`, at any depth, sorted.
-    pub(crate) fn below(&self, above: &str) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
+    pub fn below(&self, above: &str) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
         let from = self.by_path.range(above.to_owned()..).map(|(_, namespace)| namespace);
         from.take_while(move |namespace| namespace.path.starts_with(above))
             .filter(move |namespace| namespace.path.len() > above.len())
     }
 
     /// The same without those below a locked one: their names are that one's to tell.
-    pub(crate) fn listed_below(&self, above: &str) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
+    pub fn listed_below(&self, above: &str) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
         self.below(above).filter(move |one| self.lock_on(one).is_none_or(|lock| lock.id == one.id))
     }
 
     /// The uppermost that is locked, of a namespace and those above it.
-    pub(crate) fn lock_on(&self, namespace: &NamespaceRecord) -> Option<&Arc<NamespaceRecord>> {
+    pub fn lock_on(&self, namespace: &NamespaceRecord) -> Option<&Arc<NamespaceRecord>> {
         let own = &namespace.path;
         let mut above = own.match_indices('/').filter_map(|(slash, _)| self.get(&own[..=slash]));
         above.find(|namespace| namespace.is_locked())
     }
 
     /// All that can be reached.
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
+    pub fn all(&self) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
         self.by_path.values()
     }
 
     /// One that is being taken away, and none below it.
-    pub(crate) fn first_removed(&self) -> Option<&Arc<NamespaceRecord>> {
+    pub fn first_removed(&self) -> Option<&Arc<NamespaceRecord>> {
         let removed = self.by_id.values().filter(|namespace| namespace.removed);
         removed.max_by_key(|namespace| namespace.path.len())
     }
 
     /// The deepest namespace that a path from the root leads into, and the rest of the path.
-    pub(crate) fn split<'p>(&self, path: &'p str) -> (Option<&Arc<NamespaceRecord>>, &'p str) {
+    pub fn split<'p>(&self, path: &'p str) -> (Option<&Arc<NamespaceRecord>>, &'p str) {
         let (mut found, mut end) = (None, 0);
         for (slash, _) in path.match_indices('/') {
             let Some(namespace) = self.by_path.get(&path[..=slash]) else { break };
@@ -176,7 +181,7 @@ impl NamespaceTable {
     }
 
     /// Writes the table with its namespaces changed.
-    pub(crate) fn rewrite(
+    pub fn rewrite(
         &self,
         tx: &mut Transaction,
         change: impl FnOnce(&mut Vec<NamespaceRecord>),
@@ -193,7 +198,7 @@ impl NamespaceTable {
     }
 
     /// Writes the table with one namespace changed.
-    pub(crate) fn change(
+    pub fn change(
         &self,
         tx: &mut Transaction,
         id: &[u8],

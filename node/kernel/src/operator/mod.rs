@@ -1,10 +1,15 @@
 //! The port through which `sys/` routes act on the node and the cluster.
 
+mod diagnostics;
+
 use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 
 use crate::Error;
+use crate::feature_level::FEATURE_LEVEL;
 use crate::key_ceremonies::KeyCeremonies;
+
+pub use diagnostics::Diagnostics;
 
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,16 +91,16 @@ pub trait Operator: KeyCeremonies {
         Ok(Map::new())
     }
 
-    /// See [`Core::feature_level`](crate::Core::feature_level).
+    /// The highest feature level that all members have reported.
     fn feature_level(&self) -> u32 {
-        crate::FEATURE_LEVEL
+        FEATURE_LEVEL
     }
 
     /// Metrics of this node in Prometheus' text format.
     fn metrics(&self) -> String;
 
     /// This node's log levels, machine and configuration; `None` for a simulated node.
-    fn diagnostics(&self) -> Option<&dyn crate::Diagnostics> {
+    fn diagnostics(&self) -> Option<&dyn Diagnostics> {
         None
     }
 }

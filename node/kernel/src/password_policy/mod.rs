@@ -13,11 +13,16 @@
 //! each rule first put its own characters in. A policy that hardly any drawn password keeps is
 //! refused when it is written: generating ends in bounded time.
 
+mod store;
+
 use conclave_hcl::{Body, Item, Value};
+use conclave_mount::path::is_plain;
 use conclave_ports::Rng;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::{Error, ErrorCode};
+
+pub use store::{TEXT_BYTES_MAX, delete, load, names, put, text};
 
 const LENGTH_MIN: usize = 4;
 const LENGTH_MAX: usize = 100;
@@ -33,7 +38,7 @@ const ATTEMPTS_MAX: u32 = 16_384;
 
 /// A policy, read and checked.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct PasswordPolicy {
+pub struct PasswordPolicy {
     length: usize,
     /// All charsets together: sorted, each once.
     chars: Vec<char>,
@@ -46,7 +51,7 @@ pub(crate) struct PasswordPolicy {
 /// What is wrong with a policy. It may repeat what stands in the text, which is no secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("failed to parse password policy: {0}")]
-pub(crate) struct PasswordPolicyError(String);
+pub struct PasswordPolicyError(String);
 
 fn bad(message: impl Into<String>) -> PasswordPolicyError {
     PasswordPolicyError(message.into())
@@ -60,7 +65,7 @@ struct Charset {
 
 impl PasswordPolicy {
     /// Reads HCL or JSON. Whatever is not understood is an error.
-    pub(crate) fn parse(text: &str) -> Result<Self, PasswordPolicyError> {
+    pub fn parse(text: &str) -> Result<Self, PasswordPolicyError> {
         let body = conclave_hcl::parse(text).map_err(|error| bad(error.to_string()))?;
         let (mut length, mut charsets) = (None, Vec::new());
         for item in &body.items {
@@ -98,7 +103,7 @@ impl PasswordPolicy {
     }
 
     /// Whether passwords can be made by it in bounded time.
-    pub(crate) fn check(&self, rng: &dyn Rng) -> Result<(), PasswordPolicyError> {
+    pub fn check(&self, rng: &dyn Rng) -> Result<(), PasswordPolicyError> {
         let mut draws = Draws::new(rng, self.chars.len());
         let mut drawn = Vec::with_capacity(self.length);
         let keeps = |_: &u32| {
@@ -119,7 +124,7 @@ impl PasswordPolicy {
     ///
     /// # Errors
     /// `Busy` in the case that never comes: none was found in bounded time.
-    pub(crate) fn generate(&self, rng: &dyn Rng) -> Result<Zeroizing<String>, Error> {
+    pub fn generate(&self, rng: &dyn Rng) -> Result<Zeroizing<String>, Error> {
         let mut draws = Draws::new(rng, self.chars.len());
         let mut drawn = Zeroizing::new(Vec::with_capacity(self.length));
         for _ in 0..ATTEMPTS_MAX {
@@ -235,8 +240,7 @@ fn charset(body: &Body) -> Result<Charset, PasswordPolicyError> {
     }
     let text = chars.ok_or_else(|| bad("a rule must have a 'charset'"))?;
     let mut chars: Vec<char> = text.chars().collect();
-    let printable =
-        |char: &char| !char.is_control() && crate::canonical::is_plain(&char.to_string());
+    let printable = |char: &char| !char.is_control() && is_plain(&char.to_string());
     // A backslash is no part of a path, and of a password all the same.
     if chars.iter().any(|char| *char != '\\' && !printable(char)) {
         return Err(bad("a charset contains a non-printable character"));

@@ -3,11 +3,11 @@
 use conclave_barrier::Transaction;
 use prost::Message;
 
-use crate::password_policy::PasswordPolicy;
+use super::PasswordPolicy;
 use crate::{Error, errors, rows};
 
 /// The longest text.
-pub(crate) const TEXT_BYTES_MAX: usize = 64 << 10;
+pub const TEXT_BYTES_MAX: usize = 64 << 10;
 
 /// Names in one answer.
 const NAMES_MAX: usize = 100_000;
@@ -21,16 +21,13 @@ struct PasswordPolicyRecord {
 }
 
 /// The text of the policy with this name.
-pub(crate) fn text(tx: &mut Transaction, name: &str) -> Result<Option<String>, Error> {
-    let row = tx.get(&rows::password_policy(name)).map_err(errors::from_barrier)?;
-    let Some(row) = row else { return Ok(None) };
-    let record = PasswordPolicyRecord::decode(row.value)
-        .map_err(|error| Error::internal(format!("a password policy cannot be read: {error}")))?;
-    Ok(Some(record.text))
+pub fn text(tx: &mut Transaction, name: &str) -> Result<Option<String>, Error> {
+    let record: Option<PasswordPolicyRecord> = rows::read(tx, &rows::password_policy(name))?;
+    Ok(record.map(|record| record.text))
 }
 
 /// The policy with this name, ready to make passwords.
-pub(crate) fn load(tx: &mut Transaction, name: &str) -> Result<Option<PasswordPolicy>, Error> {
+pub fn load(tx: &mut Transaction, name: &str) -> Result<Option<PasswordPolicy>, Error> {
     let Some(text) = text(tx, name)? else { return Ok(None) };
     let policy = PasswordPolicy::parse(&text)
         .map_err(|error| Error::internal(format!("a stored policy does not parse: {error}")))?;
@@ -38,19 +35,18 @@ pub(crate) fn load(tx: &mut Transaction, name: &str) -> Result<Option<PasswordPo
 }
 
 /// Stores a policy that was parsed and checked.
-pub(crate) fn put(tx: &mut Transaction, name: &str, text: String) -> Result<(), Error> {
+pub fn put(tx: &mut Transaction, name: &str, text: String) -> Result<(), Error> {
     let record = PasswordPolicyRecord { text };
-    tx.put(&rows::password_policy(name), record.encode_to_vec().into())
-        .map_err(errors::from_barrier)
+    rows::write(tx, &rows::password_policy(name), &record)
 }
 
 /// No error where it is not there.
-pub(crate) fn delete(tx: &mut Transaction, name: &str) -> Result<(), Error> {
+pub fn delete(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     tx.delete(&rows::password_policy(name)).map_err(errors::from_barrier)
 }
 
 /// The names of all, sorted.
-pub(crate) fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
+pub fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
     let page = tx.list(&rows::password_policies(), None, NAMES_MAX);
     Ok(page.map_err(errors::from_barrier)?.names)
 }

@@ -1,7 +1,8 @@
 //! Version 4 self-signatures (RFC 9580 section 5.2).
 
 use aws_lc_rs::digest::{self, digest};
-use aws_lc_rs::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
+use aws_lc_rs::signature as algorithms;
+use aws_lc_rs::signature::{RsaPublicKeyComponents, UnparsedPublicKey};
 
 use super::packet::{
     ECDSA, ED25519, EDDSA, KeyPacket, P256, P384, P521, RSA, Reader, SHA1, SHA256, SHA384, SHA512,

@@ -1,114 +1,89 @@
-//! From an answer and what was written for it to one log entry, or to none.
+//! Commits a request's writes, token use and idempotency record in one log entry.
 
 use conclave_barrier::{CommitOutcome, Transaction};
 
-use crate::authority::Permit;
-use crate::built_in::BuiltIn;
-use crate::call::{Call, Progress};
+use super::retry::Interrupt;
+use super::{Execution, use_count};
+use crate::call::Call;
 use crate::control_group::HeldRequest;
-use crate::jobs::{self, JobId};
-use crate::leases::{self, Lent};
-use crate::mounts::Target;
-use crate::{Core, Error, ErrorCode, Response, errors, idempotency, token};
+use crate::engine_call::FollowUp;
+use crate::engine_host::jobs;
+use crate::leases::{self, PendingLease};
+use crate::mounts::BuiltIn;
+use crate::routing::Target;
+use crate::{Error, ErrorCode, Response, errors, idempotency};
 
-impl Core {
-    /// Commits what the request wrote. `None`: it lost a race and must run again.
-    ///
-    /// A request that carries an id goes through the log even where it fails or writes nothing.
-    /// Only apply knows whether the same request ran before; then its first answer stands, not what
-    /// the engine made of the state that the first run left behind. So does one that costs its token
-    /// a use and has not paid ahead. A key's session is opened by an entry of its own before: apply
-    /// takes ids in open sessions alone.
-    ///
-    /// What an engine lends outside its rows comes to be only behind the entry: [`Done::lent`].
-    pub(super) async fn settle(
-        &self,
-        call: &Call<'_>,
-        answer: Result<Response, Error>,
-        mut tx: Transaction,
-        progress: &Progress,
-        sequel: Sequel,
-    ) -> Result<Option<Done>, Error> {
-        let is_incomplete =
-            sequel.effect.is_some() || sequel.released.is_some() || sequel.awaits_data();
-        let Sequel { lent, effect, released, commits_error, .. } = sequel;
-        let tag = match is_incomplete && answer.is_ok() {
-            true => idempotency::tag(&self.barrier, call, &Err(effect_not_recorded())),
-            false => idempotency::tag(&self.barrier, call, &answer),
-        };
-        if answer.is_err() && !commits_error {
-            tx = self.barrier.transaction(tx.view().clone());
-        }
-        // What a wrapping token opens and was not told is still wrapped.
-        if let Some(caller) = call.permit.charged()
-            && (answer.is_ok() || !caller.record.wraps())
-        {
-            token::charge_use(&self.barrier, &mut tx, caller)?;
-        }
-        if tag.is_none() && tx.is_empty() {
-            return answer.map(|answer| Some(answer.at(tx.view().revision()).into()));
-        }
-        if tag.is_some() && !idempotency::open_key(&self.barrier, call.request).await? {
-            return Ok(None);
-        }
-        progress.begin();
-        let outcome = tx.commit(tag).await;
-        progress.end();
-        let outcome = outcome.map_err(errors::from_barrier)?;
-        let is_replay = matches!(outcome, CommitOutcome::Replayed { .. });
-        let answer = idempotency::conclude(outcome, call.request, answer)?;
-        let Some(mut answer) = answer else { return Ok(None) };
-        if is_replay {
-            let namespace = call.place.namespace.id()?;
-            Box::pin(leases::check_replay(self, namespace, &answer)).await?;
-            return Ok(Some(answer.into()));
-        }
-        if let Some(job) = effect {
-            progress.begin();
-            // The intent is committed, so no error may claim that nothing was executed.
-            let reply = Box::pin(jobs::run(self, job)).await.map_err(|error| match error.code {
-                ErrorCode::NoLeader | ErrorCode::DiskFull => errors::outcome_unknown(),
-                _ => error,
-            })?;
-            answer.data = reply.filter(|_| call.request.wrap.is_none()).or(answer.data);
-        }
-        Ok(Some(Done { answer, lent, released }))
+/// Ends an attempt. A read needs no log entry unless it is wrapped or counts a token use.
+pub(super) async fn commit_if_needed(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    target: &Target,
+    result: Result<Response, Error>,
+    tx: Transaction,
+    follow_up: FollowUp,
+) -> Result<Outcome, Interrupt> {
+    let is_wrapped = result.as_ref().is_ok_and(|response| response.wrap_info.is_some());
+    if !follow_up.is_read || is_wrapped || use_count::is_due(target, call.permit) {
+        return commit(run, call, result, tx, follow_up).await;
     }
-
-    /// Takes a use off the caller's token, where it counts them, in an entry of its own before the
-    /// handler runs. False where that lost a race.
-    pub(super) async fn pay_ahead(
-        &self,
-        target: &Target,
-        permit: &Permit,
-        decided: &Transaction,
-    ) -> Result<bool, Error> {
-        let Some(caller) = permit.charged() else { return Ok(true) };
-        let mut tx = self.barrier.transaction(decided.view().clone());
-        token::charge_use(&self.barrier, &mut tx, caller)?;
-        match tx.commit(None).await.map_err(errors::from_barrier) {
-            Ok(outcome) => Ok(matches!(outcome, CommitOutcome::Applied { .. })),
-            Err(error) if error.code == ErrorCode::NoLeader && target.is_for_this_node() => {
-                Err(Error::invalid(
-                    "this path is node-local, and only the leader counts token uses; send it to \
-                     the leader, or use a token without 'num_uses'",
-                ))
-            }
-            Err(error) => Err(error),
-        }
+    let response = result?;
+    if !tx.is_empty() {
+        return Err(Error::internal("a read-only operation wrote to storage").into());
     }
+    Ok(response.at(tx.view().revision()).into())
 }
 
-/// Answers what writes no row. An engine that said `Read` and wrote has a fault.
-pub(super) fn without_entry(
-    answer: Result<Response, Error>,
-    tx: &Transaction,
-) -> Result<Response, Error> {
-    let answer = answer?;
-    if !tx.is_empty() {
-        return Err(Error::internal("a read-only operation wrote to storage"));
+/// Commits the request's writes, then runs the job that its engine asked for.
+///
+/// A request with an idempotency ID goes through the log even if it fails or writes nothing: only
+/// the state machine knows whether it ran before, in which case the first response is returned.
+pub(super) async fn commit(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    response: Result<Response, Error>,
+    mut tx: Transaction,
+    follow_up: FollowUp,
+) -> Result<Outcome, Interrupt> {
+    let &Execution { kernel, progress, .. } = run;
+    let is_incomplete =
+        follow_up.effect.is_some() || follow_up.released.is_some() || follow_up.awaits_data();
+    let FollowUp { pending_lease, effect, released, commits_error, .. } = follow_up;
+    let tag = match is_incomplete && response.is_ok() {
+        true => idempotency::tag(&kernel.barrier, call, &Err(effect_not_recorded())),
+        false => idempotency::tag(&kernel.barrier, call, &response),
+    };
+    if response.is_err() && !commits_error {
+        tx = kernel.barrier.transaction(tx.view().clone());
     }
-    Ok(answer.at(tx.view().revision()))
+    use_count::charge(kernel, call.permit, response.is_ok(), &mut tx)?;
+    if tag.is_none() && tx.is_empty() {
+        return Ok(response?.at(tx.view().revision()).into());
+    }
+    if tag.is_some() && !idempotency::open_key(&kernel.barrier, call.request).await? {
+        return Err(Interrupt::Retry);
+    }
+    progress.begin();
+    let outcome = tx.commit(tag).await;
+    progress.end();
+    let outcome = outcome.map_err(errors::from_barrier)?;
+    let is_replay = matches!(outcome, CommitOutcome::Replayed { .. });
+    let response = idempotency::conclude(outcome, call.request, response)?;
+    let mut response = response.ok_or(Interrupt::Retry)?;
+    if is_replay {
+        let namespace = call.location.namespace.id()?;
+        Box::pin(leases::check_replay(kernel, namespace, &response)).await?;
+        return Ok(response.into());
+    }
+    if let Some(job) = effect {
+        progress.begin();
+        // The intent is committed, so no error may claim that nothing was executed.
+        let reply = Box::pin(jobs::run(kernel, job)).await.map_err(|error| match error.code {
+            ErrorCode::NoLeader | ErrorCode::DiskFull => errors::outcome_unknown(),
+            _ => error,
+        })?;
+        response.data = reply.filter(|_| call.request.wrap.is_none()).or(response.data);
+    }
+    Ok(Outcome { response, pending_lease, released })
 }
 
 /// A retry's response: the entry is written before the effect's outcome is known.
@@ -120,54 +95,31 @@ fn effect_not_recorded() -> Error {
     )
 }
 
-/// What an engine asked for beside its response.
-#[derive(Default)]
-pub(super) struct Sequel {
-    pub(super) lent: Option<Lent>,
+/// The result of the last attempt.
+pub(super) struct Outcome {
+    pub(super) response: Response,
     /// The approved request that runs after the commit.
     pub(super) released: Option<Box<HeldRequest>>,
-    /// The job that runs after the commit.
-    pub(super) effect: Option<JobId>,
-    /// Whether the writes are committed although the engine failed.
-    pub(super) commits_error: bool,
-    /// Whether an engine with a route table has writes to commit.
-    pub(super) has_written: bool,
-    /// Whether this attempt runs as a read.
-    pub(super) is_read: bool,
+    /// The lease whose effect must run before the response is returned.
+    pub(super) pending_lease: Option<PendingLease>,
 }
 
-impl Sequel {
-    /// Whether the response's data comes from the lease's effect.
-    pub(super) fn awaits_data(&self) -> bool {
-        self.lent.as_ref().is_some_and(|lent| lent.issue.is_some())
-    }
-}
-
-/// What a request has come to.
-pub(super) struct Done {
-    pub(super) answer: Response,
-    /// The approved request that runs after the commit.
-    pub(super) released: Option<Box<HeldRequest>>,
-    /// What is still to be made real before anybody is answered.
-    pub(super) lent: Option<Lent>,
-}
-
-impl Done {
-    /// The same with the type of the mount that answered, and without the id of a lease that is wrapped.
+impl Outcome {
+    /// Sets the mount type, and hides the lease ID of a wrapped response.
     pub(super) fn for_caller(mut self, target: &Target) -> Self {
-        self.answer.mount_type = match target {
+        self.response.mount_type = match target {
             Target::System { path, .. } => BuiltIn::at(path).kind.into(),
             Target::Mount { engine, .. } => engine.kind().into(),
         };
-        if self.answer.wrap_info.is_some() {
-            self.answer.lease_id.clear();
+        if self.response.wrap_info.is_some() {
+            self.response.lease_id.clear();
         }
         self
     }
 }
 
-impl From<Response> for Done {
-    fn from(answer: Response) -> Self {
-        Self { answer, lent: None, released: None }
+impl From<Response> for Outcome {
+    fn from(response: Response) -> Self {
+        Self { response, pending_lease: None, released: None }
     }
 }

@@ -1,96 +1,78 @@
-//! From a permitted call to whoever answers it.
+//! Selects and runs the handler of an authorized call.
 
 use conclave_barrier::Transaction;
-use conclave_barrier::ledger::LedgerError;
+use conclave_mount::RouteTable;
 
-use super::settle::Sequel;
-use crate::call::{Call, Progress};
-use crate::host::MountHost;
-use crate::mounts::Target;
-use crate::routes::{Anybody, Ask};
-use crate::{Core, Error, Request, Response, control_group, errors, leases, login};
+use super::retry::Interrupt;
+use super::{Execution, Pipeline};
+use crate::call::Call;
+use crate::engine_call::{self, FollowUp};
+use crate::router::Context;
+use crate::routing::Target;
+use crate::{Error, Request, Response, control_group, errors};
 
-impl Core {
-    /// Runs the engine or the core's own route. The call's permit is the only way in.
-    pub(super) async fn dispatch(
-        &self,
-        target: &Target,
-        call: &Call<'_>,
-        tx: &mut Transaction,
-        progress: &Progress,
-        sequel: &mut Sequel,
-    ) -> Result<Response, Error> {
-        if let Some(factors) = call.permit.awaited() {
-            return Box::pin(control_group::hold(self, call, factors, tx)).await;
-        }
-        call.permit.may_run()?;
-        check_kv_mount(call.request, target)?;
-        match target {
-            Target::System { serves: false, .. } => Err(errors::unsupported_operation()),
-            Target::System { route, path, .. } => {
-                if route.acts_outside() {
-                    progress.begin();
-                }
-                let request = call.of_core(path);
-                let caller = call.permit.caller.as_ref();
-                let anybody =
-                    Anybody { core: self, call, caller, request: &request, tx: &mut *tx, route };
-                if let Some(answer) = route.serve_anybody(anybody) {
-                    return answer.await;
-                }
-                let mut ask = Ask::new(self, call, route, &request, tx)?;
-                let response = route.serve(&mut ask).await?;
-                sequel.released = ask.released;
-                Ok(response)
-            }
-            // A follower gets here with a GET to a mount that it had not loaded yet. What the handler
-            // does on other systems, such as exchanging a one-time code, would repeat on the leader.
-            Target::Mount { engine, .. }
-                if !engine.is_storage_only()
-                    && target.writes_rows(call.request.operation)
-                    && self.barrier.ledger().follows() =>
-            {
-                Err(errors::from_ledger(LedgerError::NotLeader))
-            }
-            Target::Mount { engine, mount, view, path, .. } => {
-                let request = call.of_engine(path, view);
-                let mut host = MountHost::new(self, tx, mount, call.now_ms);
-                host.is_read = sequel.is_read;
-                let cx = host.context(&request).with_headers(&call.request.headers);
-                let mut answer = engine.serve(cx).await;
-                let (details, issue) = (host.login, host.issue);
-                sequel.effect = host.effect.filter(|_| answer.is_ok());
-                sequel.commits_error = host.commits_on_error && answer.is_err();
-                let keeps_writes = answer.is_ok() || sequel.commits_error;
-                sequel.has_written = host.wants_write
-                    || (keeps_writes && !tx.is_empty() && !engine.is_storage_only());
-                let lease = answer.as_mut().ok().and_then(|answer| answer.lease.take());
-                let name = engine.login_name(&request);
-                let answer =
-                    login::conclude(self, answer, details, name.as_deref(), mount, call, tx).await;
-                match (answer, lease) {
-                    (Ok(mut answer), Some(lease)) => {
-                        let place = (&**mount, path.as_str());
-                        let lent = leases::lend(self, *lease, place, call, tx, &mut answer)?;
-                        sequel.lent.insert(lent).issue = issue;
-                        Ok(answer)
-                    }
-                    (answer, _) => answer,
-                }
-            }
-        }
+/// Runs the handler, and applies the caller's list filter and warnings to its response.
+pub(super) async fn dispatch(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    target: &Target,
+    tx: &mut Transaction,
+) -> Result<(Result<Response, Error>, FollowUp), Interrupt> {
+    let writes = target.writes_rows(call.request.operation) || run.audit.is_write();
+    let mut follow_up = FollowUp { is_read: !writes, ..FollowUp::default() };
+    let result = run_handler(run, call, target, tx, &mut follow_up).await;
+    if !writes && follow_up.has_written {
+        // A read-only route wrote. It runs again as a write, which only the leader serves.
+        run.audit.restart_as_write();
+        return Err(Interrupt::Retry);
     }
+    let result = result.and_then(|response| call.permit.filter(&call.location.path, response));
+    Ok((result.map(|response| call.permit.add_warnings(response)), follow_up))
 }
 
-/// Refuses a path that was made for a KV mount of version 2 and leads elsewhere. It comes behind the permit: who
-/// may not go there does not learn what is mounted.
+async fn run_handler(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    target: &Target,
+    tx: &mut Transaction,
+    follow_up: &mut FollowUp,
+) -> Result<Response, Error> {
+    let Pipeline { kernel, quotas, endpoints, second_factor } = run.pipeline;
+    if let Some(factors) = call.permit.awaited() {
+        return Box::pin(control_group::hold(kernel, call, factors, tx)).await;
+    }
+    call.permit.may_run()?;
+    check_kv_mount(call.request, target)?;
+    let Target::System { route, path, .. } = target else {
+        return engine_call::serve(kernel, *second_factor, target, call, tx, follow_up).await;
+    };
+    let endpoint = endpoints.find_pattern(call.request.operation, route.pattern);
+    let endpoint = endpoint.ok_or_else(errors::unsupported_operation)?;
+    if route.acts_outside() {
+        run.progress.begin();
+    }
+    let request = &call.system_request(path);
+    let mut cx = Context {
+        kernel,
+        call,
+        request,
+        tx,
+        route,
+        released: &mut follow_up.released,
+        quotas,
+        second_factor: *second_factor,
+    };
+    (endpoint.handler)(&mut cx).await
+}
+
+/// Refuses a typed KV call to another kind of mount. It runs after authorization, so it reveals no
+/// mount.
 fn check_kv_mount(request: &Request, target: &Target) -> Result<(), Error> {
     if request.kv_mount.is_empty() {
         return Ok(());
     }
-    if let Target::Mount { mount, path, .. } = target
-        && mount.kind == "kv"
-        && mount.options.get("version").is_some_and(|version| version == "2")
+    if let Target::Mount { engine, mount, path, .. } = target
+        && engine.serves_versioned_secrets(&mount.options)
         && request.path.strip_prefix(request.kv_mount.as_str()) == Some(path.as_str())
     {
         return Ok(());

@@ -1,39 +1,47 @@
 //! Responses whose data comes from a lease's effect, which runs after the request's entry.
 
-use conclave_barrier::CommitOutcome;
+use conclave_barrier::{CommitOutcome, Transaction};
 
-use super::settle::Done;
-use crate::call::{Call, Progress};
-use crate::update::ATTEMPTS_MAX;
-use crate::{Core, Error, Response, errors, wrapping};
+use super::Execution;
+use super::commit::{Outcome, commit};
+use super::retry::{Interrupt, WriteLock};
+use crate::call::Call;
+use crate::engine_call::FollowUp;
+use crate::transaction::ATTEMPTS_MAX;
+use crate::{Error, Response, errors, wrapping};
 
-impl Core {
-    /// Runs the effect and completes the response. Only then can it be wrapped, in an entry of its own.
-    pub(super) async fn finish_issue(
-        &self,
-        call: &Call<'_>,
-        Done { mut answer, lent, .. }: Done,
-        progress: &Progress,
-    ) -> Result<Done, Error> {
-        if let Some(lent) = lent {
-            lent.fulfil(self, progress, &mut answer).await?;
-        }
-        if call.request.wrap.is_none() {
-            return Ok(answer.into());
-        }
-        progress.begin();
-        for _ in 0..ATTEMPTS_MAX {
-            let mut tx = self.barrier.transaction(self.barrier.ledger().view());
-            self.enter(&mut tx, call.place.namespace.id()?)?;
-            let call = Call { now_ms: call.now_ms.max(tx.view().stamped_ms()), ..*call };
-            let wrapped: Response =
-                wrapping::conclude(self, &call, Ok(answer.clone()), &mut tx).await?;
-            // The credential exists, so no error may claim that nothing was executed.
-            let outcome = tx.commit(None).await.map_err(|_| errors::outcome_unknown())?;
-            if let CommitOutcome::Applied { revision } = outcome {
-                return Ok(wrapped.at(revision).into());
-            }
-        }
-        Err(errors::outcome_unknown())
+/// Commits the lease, runs its effect and completes the response. Only then can the response be
+/// wrapped, in a separate log entry.
+pub(super) async fn commit_and_issue(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    result: Result<Response, Error>,
+    tx: Transaction,
+    follow_up: FollowUp,
+    lock: &mut WriteLock<'_>,
+) -> Result<Outcome, Interrupt> {
+    let &Execution { kernel, progress, .. } = run;
+    let Outcome { mut response, pending_lease, .. } =
+        commit(run, call, result, tx, follow_up).await?;
+    lock.release();
+    if let Some(pending_lease) = pending_lease {
+        pending_lease.fulfil(kernel, progress, &mut response).await?;
     }
+    if call.request.wrap.is_none() {
+        return Ok(response.into());
+    }
+    progress.begin();
+    for _ in 0..ATTEMPTS_MAX {
+        let mut tx = kernel.transaction();
+        kernel.enter(&mut tx, call.location.namespace.id()?)?;
+        let call = Call { now_ms: call.now_ms.max(tx.view().stamped_ms()), ..*call };
+        let wrapped: Response =
+            wrapping::wrap_if_requested(kernel, &call, Ok(response.clone()), &mut tx).await?;
+        // The credential exists, so no error may claim that nothing was executed.
+        let outcome = tx.commit(None).await.map_err(|_| errors::outcome_unknown())?;
+        if let CommitOutcome::Applied { revision } = outcome {
+            return Ok(wrapped.at(revision).into());
+        }
+    }
+    Err(errors::outcome_unknown().into())
 }

@@ -1,15 +1,15 @@
-//! What is checked before anything is parsed or looked up.
+//! Checks on a request before anything is parsed or read.
 
 use crate::{Error, ErrorCode, Request, idempotency};
 
 /// The largest body. A value may have 1 MiB; a body is a little more than a value.
-pub(crate) const BODY_BYTES_MAX: usize = (1 << 20) + (256 << 10);
+const BODY_BYTES_MAX: usize = (1 << 20) + (256 << 10);
 
 /// Most bytes of query parameters.
 const QUERY_BYTES_MAX: usize = 8 << 10;
 
 /// Checks what needs no state.
-pub(crate) fn check(request: &Request) -> Result<(), Error> {
+pub(super) fn check(request: &Request) -> Result<(), Error> {
     idempotency::check(request)?;
     let query_bytes: usize =
         request.query.iter().map(|(name, value)| name.len() + value.len()).sum();

@@ -1,53 +1,72 @@
-//! Where an attempt begins: behind the read barrier, or before it.
+//! Writes that start before the read barrier.
 //!
-//! A write to a mount is tried without the barrier first where this node leads as far as it knows:
-//! the conditions confirm what was read when the entry is applied. Only an entry comes of that
-//! attempt. Anything else it comes to, a refusal above all, is forgotten, and the request runs again
-//! behind the barrier.
+//! A node that believes it is the leader first tries a write without the barrier: the conditions of
+//! the log entry validate what was read. Any other result of that attempt, above all a denial, is
+//! discarded, and the request runs again behind the barrier.
 
+use conclave_barrier::Transaction;
 use conclave_barrier::ledger::ReadPoint;
+use conclave_mount::Access;
 
-use super::Run;
-use crate::authority::Permit;
-use crate::mounts::Target;
-use crate::{Access, Core, Operation, Request, routes};
+use super::Execution;
+use super::retry::Interrupt;
+use crate::authorization::Permit;
+use crate::routing::{Location, Target};
+use crate::{Error, Request, Response, system_route};
 
-/// What is known about the view that an attempt begins with.
+/// How fresh an attempt's view is.
 pub(super) enum Start {
-    /// It holds all that was acknowledged before the request came.
+    /// It has every write that was acknowledged before the request arrived.
     Confirmed(ReadPoint),
-    /// Another node may lead and have acknowledged more.
-    Unconfirmed(ReadPoint),
+    /// Another node may have become the leader and acknowledged more.
+    Speculative(ReadPoint),
 }
 
 impl Start {
+    /// A start without the read barrier, for an authenticated write to a mount on the leader.
+    pub(super) fn speculate(run: &Execution<'_>) -> Option<Self> {
+        let Request { operation, token, .. } = run.request;
+        if token.is_none() || operation.reads() || system_route::is_system_path(run.path.as_str()) {
+            return None;
+        }
+        run.kernel.barrier.ledger().write_point().map(Self::Speculative)
+    }
+
     pub(super) fn point(&self) -> &ReadPoint {
-        let (Self::Confirmed(point) | Self::Unconfirmed(point)) = self;
+        let (Self::Confirmed(point) | Self::Speculative(point)) = self;
         point
     }
 
-    pub(super) fn is_unconfirmed(&self) -> bool {
-        matches!(self, Self::Unconfirmed(_))
+    /// Ends a speculative attempt unless it is authorized and safe to repeat: a write to an engine
+    /// that uses only storage. A failed login is counted, so a login is never repeated.
+    pub(super) fn check_decision<'a>(
+        &self,
+        request: &Request,
+        decision: Result<(Location<'a>, Target, Permit), Error>,
+    ) -> Result<(Location<'a>, Target, Permit), Interrupt> {
+        self.require(|| {
+            decision.as_ref().is_ok_and(|(_, target, permit)| {
+                matches!(target, Target::Mount { engine, .. } if engine.is_storage_only())
+                    && target.access(request.operation) == Access::Write
+                    && permit.caller.is_some()
+            })
+        })?;
+        Ok(decision?)
     }
-}
 
-impl Core {
-    /// Where a write to a mount may begin before any barrier: the commit finds everything unchanged
-    /// that was read, or nothing happens. Whether it may be tried so is known once it is decided: see
-    /// [`may_be_tried`]. A read is not looked at: hardly any makes an entry.
-    pub(super) fn write_point(&self, run: &Run<'_>) -> Option<ReadPoint> {
-        let Request { operation, token, .. } = run.request;
-        if token.is_none() || operation.reads() || routes::is_own(run.path.as_str()) {
-            return None;
+    /// Ends a speculative attempt that has no writes, because only a commit validates its reads.
+    pub(super) fn check_commit(
+        &self,
+        result: &Result<Response, Error>,
+        tx: &Transaction,
+    ) -> Result<(), Interrupt> {
+        self.require(|| result.is_ok() && !tx.is_empty())
+    }
+
+    fn require(&self, condition: impl FnOnce() -> bool) -> Result<(), Interrupt> {
+        match self {
+            Self::Speculative(_) if !condition() => Err(Interrupt::Retry),
+            _ => Ok(()),
         }
-        self.barrier.ledger().write_point()
     }
-}
-
-/// Whether a request may run before the barrier, and again if it commits nothing. That holds only for
-/// writes to engines that use nothing but storage. A failed login counts, so it never runs twice.
-pub(super) fn may_be_tried(operation: Operation, target: &Target, permit: &Permit) -> bool {
-    matches!(target, Target::Mount { engine, .. } if engine.is_storage_only())
-        && target.access(operation) == Access::Write
-        && permit.caller.is_some()
 }

@@ -2,19 +2,20 @@
 
 use conclave_ports::Elapsed;
 
-use crate::audited::{OpenTrail, Trail};
-use crate::call::{self, Progress};
+use super::{limits, retry, use_count};
+use crate::call::Progress;
 use crate::canonical::CanonicalPath;
-use crate::mounts::Target;
-use crate::{Core, Error, Request, Response, errors, limits};
+use crate::request_audit::{AuditContext, PendingAudit};
+use crate::routing::Target;
+use crate::system_route::Effect;
+use crate::{Error, Kernel, Request, Response, authorization, errors, transaction};
 
-/// Proof that a caller may do what one of the streaming routes does. Nothing but [`Core::admit`] can
-/// make one, and the node asks for it before it moves a byte. Whatever comes of the stream, its end is
-/// told to [`Admitted::conclude`].
+/// Proof that a caller may use a streaming route. The node must report the end of the stream to
+/// [`Self::conclude`].
 #[must_use = "the record of how the stream ended"]
 pub struct Admitted {
     revision: u64,
-    trail: OpenTrail,
+    audit: PendingAudit,
 }
 
 impl Admitted {
@@ -31,48 +32,45 @@ impl Admitted {
     pub async fn conclude(
         self,
         request: &Request,
-        answer: Result<Response, Error>,
+        response: Result<Response, Error>,
     ) -> Result<Response, Error> {
-        self.trail.conclude(request, answer).await
+        self.audit.conclude(request, response).await
     }
 }
 
-impl Core {
-    /// Decides whether the caller of a route that streams may do so; what it moves is the node's
-    /// business then.
-    ///
-    /// # Errors
-    /// As of a read; `UnsupportedOperation` for any other route.
-    pub async fn admit(&self, request: &Request) -> Result<Admitted, Error> {
-        let trail = Trail::new(self, request);
-        let check = Box::pin(self.check(request, &trail));
-        let admitted = match self.ports.within(request.time_limit, check).await {
-            Ok(admitted) => admitted,
-            Err(Elapsed) => Err(Progress::default().out_of_time()),
-        };
-        match admitted {
-            Ok(revision) => Ok(Admitted { revision, trail: trail.leave_open() }),
-            Err(error) => {
-                let error = trail.refuse(error).await;
-                Err(errors::log_internal(&request.id, error))
-            }
+/// Authorizes and audits a request to a streaming route.
+pub async fn admit(kernel: &Kernel, request: &Request) -> Result<Admitted, Error> {
+    let audit = AuditContext::new(kernel, request);
+    let check = Box::pin(check_stream(kernel, request, &audit));
+    let admitted = match kernel.ports.within(request.time_limit, check).await {
+        Ok(admitted) => admitted,
+        Err(Elapsed) => Err(Progress::default().out_of_time()),
+    };
+    match admitted {
+        Ok(revision) => Ok(Admitted { revision, audit: audit.leave_open() }),
+        Err(error) => {
+            let error = audit.refuse(error).await;
+            Err(errors::log_internal(&request.id, error))
         }
     }
+}
 
-    /// The revision that the caller was admitted at.
-    async fn check(&self, request: &Request, trail: &Trail<'_>) -> Result<u64, Error> {
-        let path = CanonicalPath::new(&request.path, request.operation)?;
-        limits::check(request)?;
-        let ledger = self.barrier.ledger();
-        let point = ledger.read_barrier().await.map_err(errors::from_ledger)?;
-        let mut tx = self.barrier.transaction(ledger.view());
-        let now_ms = call::now_ms(&point, &tx);
-        let (place, target, permit) = self.decide(request, &path, &[], now_ms, &mut tx)?;
-        trail.request(&place, &target, &permit, &mut tx).await?;
-        if !matches!(target, Target::System { route, serves: true, .. } if route.streams()) {
-            return Err(errors::unsupported_operation());
-        }
-        let has_paid = self.pay_ahead(&target, &permit, &tx).await?;
-        has_paid.then(|| tx.view().revision()).ok_or_else(errors::lost_too_many_races)
+/// The revision that the caller was admitted at.
+async fn check_stream(
+    kernel: &Kernel,
+    request: &Request,
+    audit: &AuditContext<'_>,
+) -> Result<u64, Error> {
+    let path = CanonicalPath::new(&request.path, request.operation)?;
+    limits::check(request)?;
+    let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    let (location, target, permit) =
+        authorization::decide(kernel, request, &path, &[], now_ms, &mut tx)?;
+    audit.request(&location, &target, &permit, &mut tx).await?;
+    if !matches!(target, Target::System { route, serves: true, .. } if route.effect == Effect::Stream)
+    {
+        return Err(errors::unsupported_operation());
     }
+    let paid = retry::finished(use_count::prepay(kernel, &target, &permit, &tx).await)?;
+    paid.map(|()| tx.view().revision()).ok_or_else(errors::lost_too_many_races)
 }

@@ -1,10 +1,8 @@
-//! Counts of requests in fixed memory: the generic cell rate algorithm (ITU-T I.371), one number
-//! for each address and quota, and as many places as there are at the start.
+//! The generic cell rate algorithm (ITU-T I.371) in a table of fixed size.
 //!
-//! A place is found by a keyed hash of quota and address, so that nobody can aim at another's. Each
-//! set has four places. Where all are taken, the one that is idle soonest gives way: what it had
-//! used is forgotten, and its owner may ask a little more than the quota says. That takes more busy
-//! addresses at once than there are places, and whoever has so many addresses has as many quotas.
+//! A keyed hash of the quota and the client selects a set of four slots, so a client cannot target
+//! another's slot. A full set evicts the slot that becomes idle first, whose client can then exceed
+//! the quota slightly.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
@@ -19,7 +17,7 @@ const SETS: usize = 4096;
 const PLACES_PER_SET: usize = 4;
 
 /// How fast one address may ask. Times are in microseconds.
-pub(super) struct Pace {
+pub(super) struct Rate {
     /// Requests at once.
     burst: u64,
     /// Between two requests in the long run.
@@ -29,7 +27,7 @@ pub(super) struct Pace {
 
 /// Whose requests are counted together.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Who<'a> {
+pub(super) enum Subject<'a> {
     Address(Option<IpAddr>),
     /// By its id.
     Entity(&'a str),
@@ -37,7 +35,7 @@ pub(super) enum Who<'a> {
 
 /// What one address has used.
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct Slot {
     /// 0 where it was never taken.
     tag: u64,
     /// When nothing is used any more, if nothing more comes.
@@ -47,14 +45,14 @@ struct Place {
 
 /// All counts of a node. Nothing is allocated before the first quota is.
 #[derive(Default)]
-pub(super) struct Pacer(Mutex<Option<Table>>);
+pub(super) struct Limiter(Mutex<Option<Table>>);
 
 struct Table {
     key: [u8; 16],
-    places: Box<[Place]>,
+    slots: Box<[Slot]>,
 }
 
-impl Pace {
+impl Rate {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
@@ -71,37 +69,37 @@ impl Pace {
     }
 
     /// Counts a request at this place.
-    fn charge(&self, place: &mut Place, now_us: u64) -> Standing {
-        if now_us < place.blocked_until_us {
-            return self.refused(place, now_us);
+    fn charge(&self, slot: &mut Slot, now_us: u64) -> Standing {
+        if now_us < slot.blocked_until_us {
+            return self.refused(slot, now_us);
         }
         // With nothing used, so many requests fit in before this.
         let latest_us = now_us.saturating_add(self.step_us.saturating_mul(self.burst - 1));
-        let full_us = place.full_us.max(now_us);
+        let full_us = slot.full_us.max(now_us);
         if full_us > latest_us {
             if self.block_us > 0 {
-                place.blocked_until_us = now_us.saturating_add(self.block_us);
+                slot.blocked_until_us = now_us.saturating_add(self.block_us);
             }
-            return self.refused(place, now_us);
+            return self.refused(slot, now_us);
         }
-        place.full_us = full_us.saturating_add(self.step_us);
+        slot.full_us = full_us.saturating_add(self.step_us);
         Standing {
             allowed: true,
             shown: false,
             limit: self.burst,
-            remaining: match latest_us.checked_sub(place.full_us) {
+            remaining: match latest_us.checked_sub(slot.full_us) {
                 Some(left_us) => left_us / self.step_us + 1,
                 None => 0,
             },
-            reset_s: whole_seconds(place.full_us - now_us),
+            reset_s: whole_seconds(slot.full_us - now_us),
             retry_after_s: 0,
         }
     }
 
-    fn refused(&self, place: &Place, now_us: u64) -> Standing {
+    fn refused(&self, slot: &Slot, now_us: u64) -> Standing {
         let reach_us = self.step_us.saturating_mul(self.burst - 1);
-        let next_us = place.full_us.saturating_sub(reach_us).max(place.blocked_until_us);
-        let full_us = place.full_us.max(place.blocked_until_us);
+        let next_us = slot.full_us.saturating_sub(reach_us).max(slot.blocked_until_us);
+        let full_us = slot.full_us.max(slot.blocked_until_us);
         Standing {
             allowed: false,
             shown: false,
@@ -113,13 +111,13 @@ impl Pace {
     }
 }
 
-impl Pacer {
+impl Limiter {
     /// Counts a request under the quota with this id.
     pub(super) fn charge(
         &self,
         id: u64,
-        pace: &Pace,
-        who: Who<'_>,
+        pace: &Rate,
+        who: Subject<'_>,
         now: Duration,
         ports: &Ports,
     ) -> Standing {
@@ -127,39 +125,39 @@ impl Pacer {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let table = table.get_or_insert_with(|| Table {
             key: ports.random(),
-            places: vec![Place::default(); SETS * PLACES_PER_SET].into_boxed_slice(),
+            slots: vec![Slot::default(); SETS * PLACES_PER_SET].into_boxed_slice(),
         });
-        pace.charge(table.place(id, who), now_us)
+        pace.charge(table.slot(id, who), now_us)
     }
 }
 
 impl Table {
-    fn place(&mut self, id: u64, who: Who<'_>) -> &mut Place {
+    fn slot(&mut self, id: u64, who: Subject<'_>) -> &mut Slot {
         let hash = self.hash(id, who);
         let set = usize::try_from(hash % SETS as u64).expect("a set's number is small");
-        let places = &mut self.places[set * PLACES_PER_SET..][..PLACES_PER_SET];
+        let slots = &mut self.slots[set * PLACES_PER_SET..][..PLACES_PER_SET];
         let tag = hash.max(1);
-        let at = places.iter().position(|place| place.tag == tag).unwrap_or_else(|| {
-            let idle_at = |at: &usize| places[*at].full_us.max(places[*at].blocked_until_us);
+        let at = slots.iter().position(|slot| slot.tag == tag).unwrap_or_else(|| {
+            let idle_at = |at: &usize| slots[*at].full_us.max(slots[*at].blocked_until_us);
             let at = (0..PLACES_PER_SET).min_by_key(idle_at).expect("a set has places");
-            places[at] = Place { tag, ..Place::default() };
+            slots[at] = Slot { tag, ..Slot::default() };
             at
         });
-        &mut places[at]
+        &mut slots[at]
     }
 
     /// `SipHash(key ‖ quota ‖ address or entity)`: whoever has one IPv6 address has its whole network of 64 bits.
-    fn hash(&self, id: u64, who: Who<'_>) -> u64 {
+    fn hash(&self, id: u64, who: Subject<'_>) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.key.hash(&mut hasher);
         id.hash(&mut hasher);
         match who {
-            Who::Address(None) => 0_u8.hash(&mut hasher),
-            Who::Address(Some(address)) => match address.to_canonical() {
+            Subject::Address(None) => 0_u8.hash(&mut hasher),
+            Subject::Address(Some(address)) => match address.to_canonical() {
                 IpAddr::V4(address) => (4_u8, address.octets()).hash(&mut hasher),
                 IpAddr::V6(address) => (6_u8, &address.octets()[..8]).hash(&mut hasher),
             },
-            Who::Entity(id) => (1_u8, id).hash(&mut hasher),
+            Subject::Entity(id) => (1_u8, id).hash(&mut hasher),
         }
         hasher.finish()
     }

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use super::QuotaRecord;
-use super::pace::{Pace, Who};
+use super::limiter::{Rate, Subject};
 use super::rules::Rules;
-use crate::{Core, Error, ErrorCode, audited};
+use crate::{Error, ErrorCode, Kernel, request_audit};
 
 /// Audit records that a node writes per second, so that a flood cannot fill the audit device's disk.
 const RECORDS_PER_SECOND_MAX: f64 = 10.0;
@@ -17,19 +17,28 @@ pub(super) fn exceeded(path: &str) -> Error {
     Error::new(ErrorCode::Busy, format!("request path {path:?}: rate limit quota exceeded"))
 }
 
-impl Core {
+impl super::Quotas {
     /// Counts a refusal and, if the configuration asks for it, audits it. Waits for nothing.
-    pub(super) fn note_refusal(&self, rules: &Rules, path: &str, client: Option<IpAddr>) {
+    pub(super) fn note_refusal(
+        &self,
+        kernel: &Kernel,
+        rules: &Rules,
+        path: &str,
+        client: Option<IpAddr>,
+    ) {
         metrics::counter!("conclave_core_quota_refusals_total").increment(1);
         if !rules.audits_refusals {
             return;
         }
         let limit =
             QuotaRecord { rate: RECORDS_PER_SECOND_MAX, interval_ms: 1000, ..Default::default() };
-        let (pace, now) = (Pace::new(&limit), self.ports.clock.monotonic());
-        if self.quotas.pacer.charge(RECORDS_ID, &pace, Who::Address(None), now, &self.ports).allowed
+        let (pace, now) = (Rate::new(&limit), kernel.ports.clock.monotonic());
+        if self
+            .limiter
+            .charge(RECORDS_ID, &pace, Subject::Address(None), now, &kernel.ports)
+            .allowed
         {
-            audited::log_rate_limited(self, path, client, exceeded(path));
+            request_audit::log_rate_limited(kernel, path, client, exceeded(path));
         } else {
             metrics::counter!("conclave_core_quota_refusals_unaudited_total").increment(1);
         }

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::pace::Pace;
+use conclave_mount::RouteTable;
+use conclave_policy::fold::{fold_name, fold_path};
+
+use super::limiter::Rate;
 use super::{QuotaRecord, QuotaTable};
-use crate::canonical::{fold_name, fold_path};
-use crate::{Operation, routes};
+use crate::system_route::{self, SystemRoute};
 
 /// Every quota, ready to be asked.
 #[derive(Default)]
@@ -24,7 +26,7 @@ pub(super) struct Rule {
     /// anew and nobody else's.
     pub(super) id: u64,
     record: QuotaRecord,
-    pub(super) pace: Pace,
+    pub(super) pace: Rate,
     scope: Scope,
     /// Folded.
     role: Option<String>,
@@ -69,9 +71,9 @@ impl Scope {
     }
 
     /// Whether it names one of the core's own paths at which the core serves nothing.
-    fn is_of_no_route(&self) -> bool {
+    fn is_unserved(&self, routes: &[SystemRoute]) -> bool {
         matches!(self, Self::Exact(path)
-            if routes::is_own(path) && routes::find(path, Operation::Read).is_none())
+            if system_route::is_system_path(path) && routes.find_path(path).is_none())
     }
 
     /// How specific it is: by its kind, then by its length.
@@ -87,7 +89,12 @@ impl Scope {
 
 impl Rules {
     /// The rules of the row at this revision. Those that are as they were `before` keep their counts.
-    pub(super) fn new(table: &QuotaTable, revision: u64, before: &Self) -> Self {
+    pub(super) fn new(
+        table: &QuotaTable,
+        revision: u64,
+        before: &Self,
+        routes: &[SystemRoute],
+    ) -> Self {
         let known: BTreeMap<&str, &Rule> =
             before.rules.iter().map(|rule| (rule.record.name.as_str(), rule)).collect();
         let exempt = table.exempt_paths().into_iter().map(|path| Scope::new(&fold_path(&path)));
@@ -98,7 +105,7 @@ impl Rules {
                 .filter(|rule| rule.record == *quota)
                 .map_or((revision << 16) | number, |rule| rule.id),
             record: quota.clone(),
-            pace: Pace::new(quota),
+            pace: Rate::new(quota),
             scope: Scope::new(&quota.path),
             role: Some(fold_name(&quota.role)).filter(|role| !role.is_empty()),
             by_entity: quota.by_entity,
@@ -108,7 +115,7 @@ impl Rules {
             shows_headers: table.shows_headers,
             audits_refusals: table.audits_refusals,
             rules: numbered.map(rule).collect(),
-            exempt: exempt.filter(|scope| !scope.is_of_no_route()).collect(),
+            exempt: exempt.filter(|scope| !scope.is_unserved(routes)).collect(),
         }
     }
 

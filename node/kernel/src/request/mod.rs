@@ -1,29 +1,38 @@
-//! A request as both doors hand it in, and its answer, free of any protocol.
+//! Requests and responses, independent of HTTP and gRPC.
+
+mod pass_codes;
+mod wrap;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_mount::{Computed, Page};
 use zeroize::Zeroizing;
 
-use crate::{IdempotencyKey, Operation, PassCodes, Wrap};
+use crate::{Error, Operation};
+
+pub use pass_codes::PassCodes;
+pub(crate) use wrap::WrapInfo;
+pub use wrap::{Wrap, WrapFormat};
 
 /// A client token as the caller sent it. It has no `Debug` and is wiped on drop.
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}
-/// printable::<conclave_core::Token>();
+/// printable::<conclave_kernel::request::Token>();
 /// ```
 /// ```compile_fail
 /// fn copyable<T: Clone>() {}
-/// copyable::<conclave_core::Token>();
+/// copyable::<conclave_kernel::request::Token>();
 /// ```
 /// ```compile_fail
 /// fn comparable<T: PartialEq>() {}
-/// comparable::<conclave_core::Token>();
+/// comparable::<conclave_kernel::request::Token>();
 /// ```
 pub struct Token(Zeroizing<String>);
 
@@ -90,7 +99,7 @@ pub struct Request {
     /// Where the client connected from.
     pub client: Option<IpAddr>,
     /// Headers that the audit log may hold, by their names in lower case; see
-    /// [`Core::audited_headers`](crate::Core::audited_headers). Also the details of a [`Client`](crate::Client).
+    /// `Core::audited_headers`. Also the details of a [`Client`](conclave_mount::Client).
     pub headers: BTreeMap<String, Vec<String>>,
     /// The node that handed the request on; empty where the client asked this one.
     pub forwarded_from: String,
@@ -162,7 +171,7 @@ impl Response {
     }
 
     /// An answer whose `data` is `value`.
-    pub(crate) fn json(value: &impl serde::Serialize) -> Result<Self, crate::Error> {
+    pub fn json(value: &impl serde::Serialize) -> Result<Self, Error> {
         conclave_mount::Response::json(value).map(Self::from)
     }
 
@@ -174,20 +183,20 @@ impl Response {
     }
 
     /// The same at this revision.
-    pub(crate) fn at(self, revision: u64) -> Self {
+    pub fn at(self, revision: u64) -> Self {
         Self { revision, ..self }
     }
 }
 
 /// An engine's answer. A login that it grants and a lease are the pipeline's business.
 impl From<conclave_mount::Response> for Response {
-    fn from(answer: conclave_mount::Response) -> Self {
+    fn from(response: conclave_mount::Response) -> Self {
         Self {
-            data: answer.data,
-            status: answer.status,
-            warnings: answer.warnings,
-            has_more: answer.has_more,
-            lease_duration_s: answer.keep_ms / 1000,
+            data: response.data,
+            status: response.status,
+            warnings: response.warnings,
+            has_more: response.has_more,
+            lease_duration_s: response.keep_ms / 1000,
             ..Self::default()
         }
     }
@@ -206,5 +215,56 @@ impl fmt::Debug for Response {
             .field("lease_duration_s", &self.lease_duration_s)
             .field("revision", &self.revision)
             .finish()
+    }
+}
+
+/// The request with nothing said about who asks: enough to ask whether something is there.
+pub(crate) fn without_caller(request: &Request, path: &str) -> conclave_mount::Request {
+    let (body, query) = request.parameters();
+    conclave_mount::Request { body, query, ..without_body(request.operation, path) }
+}
+
+/// A request of which no more is known than its head.
+pub fn without_body(operation: Operation, path: &str) -> conclave_mount::Request {
+    conclave_mount::Request {
+        operation,
+        path: path.to_owned(),
+        body: Bytes::new(),
+        query: BTreeMap::new(),
+        page: Page::default(),
+        now_ms: 0,
+        unique: [0; 16],
+        computed: Computed::default(),
+        caller: conclave_mount::Caller::default(),
+        mount: Arc::default(),
+    }
+}
+
+/// The longest key.
+const KEY_BYTES_MAX: usize = 255;
+
+/// A client's own key for one request: visible ASCII.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IdempotencyKey(String);
+
+impl IdempotencyKey {
+    /// Takes what a client sent.
+    ///
+    /// # Errors
+    /// `InvalidRequest` for what is empty, too long or no visible ASCII.
+    pub fn new(text: &str) -> Result<Self, Error> {
+        let fits = (1..=KEY_BYTES_MAX).contains(&text.len());
+        if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Ok(Self(text.to_owned()));
+        }
+        Err(Error::invalid(format!(
+            "an Idempotency-Key must have 1 to {KEY_BYTES_MAX} visible ASCII characters, such as \
+             a UUID"
+        )))
+    }
+
+    /// The text.
+    pub fn as_str(&self) -> &str {
+        &self.0
     }
 }

@@ -1,11 +1,10 @@
-//! The codes that a login brings along.
+//! The MFA codes that accompany a login.
 
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::TextList;
 use zeroize::Zeroizing;
 
-use super::record::MethodRecord;
 use crate::Error;
 
 /// Codes of second factors, each behind the id or the name of its method: `phone:123456`. They have no
@@ -13,7 +12,7 @@ use crate::Error;
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}
-/// printable::<conclave_core::PassCodes>();
+/// printable::<conclave_kernel::request::PassCodes>();
 /// ```
 #[derive(Default)]
 pub struct PassCodes(Vec<Zeroizing<String>>);
@@ -47,7 +46,7 @@ impl PassCodes {
 
     /// As the body of a request has them: by method, of each the first, so that nobody has more guesses
     /// than requests.
-    pub(super) fn of_body(body: BTreeMap<String, TextList>) -> Self {
+    pub fn of_body(body: BTreeMap<String, TextList>) -> Self {
         let code = |(method, TextList(codes)): (String, TextList)| {
             let code = Zeroizing::new(codes.into_iter().next()?);
             Some(Zeroizing::new([&method, ":", code.as_str()].concat()))
@@ -56,13 +55,13 @@ impl PassCodes {
     }
 
     /// The code for a method: the first, by its id or else by its name.
-    pub(super) fn of(&self, method: &MethodRecord) -> Option<&str> {
+    pub fn of(&self, id: &str, name: &str) -> Option<&str> {
         let named = |name: &str| {
             let mut codes = self.0.iter().filter_map(|code| code.split_once(':'));
             codes.find(|(of, _)| *of == name).map(|(_, code)| code)
         };
-        let by_name = || named(&method.name).filter(|_| !method.name.is_empty());
-        let code = named(&method.id).or_else(by_name)?;
+        let by_name = || named(name).filter(|_| !name.is_empty());
+        let code = named(id).or_else(by_name)?;
         Some(code.strip_prefix("passcode=").unwrap_or(code))
     }
 }
@@ -75,15 +74,10 @@ mod tests {
 
     #[test]
     fn a_method_has_one_code_by_id_or_name() {
-        let method = |id: &str, name: &str| MethodRecord {
-            id: id.into(),
-            name: name.into(),
-            ..MethodRecord::default()
-        };
         let codes = PassCodes::new(["phone:1", "i-2:passcode=2", "phone:3", "later"]).unwrap();
-        assert_eq!(codes.of(&method("i-1", "phone")), Some("1"));
-        assert_eq!(codes.of(&method("i-2", "phone")), Some("2"));
-        assert_eq!(codes.of(&method("i-3", "")), None);
+        assert_eq!(codes.of("i-1", "phone"), Some("1"));
+        assert_eq!(codes.of("i-2", "phone"), Some("2"));
+        assert_eq!(codes.of("i-3", ""), None);
         assert!(PassCodes::new(["later"]).unwrap().is_empty());
         for bad in [":1", "phone:", ":"] {
             assert!(PassCodes::new([bad]).is_err(), "{bad}");

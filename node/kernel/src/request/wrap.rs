@@ -1,6 +1,10 @@
-//! What a client says where it does not want to see the answer.
+//! The wrapping options of a request, and the `wrap_info` of its response.
 
+use std::borrow::Cow;
+
+use bytes::Bytes;
 use conclave_mount::parse_duration;
+use serde::{Deserialize, Serialize};
 
 use crate::Error;
 
@@ -41,21 +45,44 @@ impl Wrap {
     }
 }
 
+/// `wrap_info` of an answer.
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default)]
+pub(crate) struct WrapInfo<'a> {
+    pub(crate) token: Cow<'a, str>,
+    pub(crate) accessor: Cow<'a, str>,
+    /// Seconds.
+    pub(crate) ttl: u64,
+    pub(crate) creation_time: Cow<'a, str>,
+    /// Whose answer it is.
+    pub(crate) creation_path: Cow<'a, str>,
+    /// Of a token or secret id inside, which can be revoked before anybody opens it.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(crate) wrapped_accessor: Cow<'a, str>,
+}
+
+impl WrapInfo<'_> {
+    /// The core wrote it.
+    pub(crate) fn read(bytes: &Bytes) -> Self {
+        serde_json::from_slice(bytes).unwrap_or_default()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn wishes_are_read_as_clients_write_them() {
-        let wish = |ttl_ms, format| Some(Wrap { ttl_ms, format });
+        let wrap = |ttl_ms, format| Some(Wrap { ttl_ms, format });
         for (ttl, format, expected) in [
             ("", "", None),
             ("", "jwt", None),
             ("0", "", None),
             ("0s", "jwt", None),
-            ("60", "", wish(60_000, WrapFormat::Token)),
-            ("5m", "uuid", wish(300_000, WrapFormat::Token)),
-            ("1h30m", "jwt", wish(5_400_000, WrapFormat::Jwt)),
+            ("60", "", wrap(60_000, WrapFormat::Token)),
+            ("5m", "uuid", wrap(300_000, WrapFormat::Token)),
+            ("1h30m", "jwt", wrap(5_400_000, WrapFormat::Jwt)),
         ] {
             assert_eq!(Wrap::parse(ttl, format).unwrap(), expected, "{ttl:?} {format:?}");
         }

@@ -1,27 +1,27 @@
-//! From a request and its answer to the parts of their records.
+//! Builds audit records from a request and its response.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::Deserialize;
-
-use crate::audit::{
+use conclave_audit::{
     AuthPart, FieldCache, GrantingPolicy, HeaderRules, MountPart, NamespacePart, PolicyResults,
     Record, RequestPart, ResponsePart, TokenPart, WrapPart,
 };
-use crate::authority::Permit;
-use crate::built_in::BuiltIn;
-use crate::identity::Holder;
-use crate::mounts::{MountRecord, Target};
-use crate::namespaces::{self, NamespaceRecord, Place};
-use crate::token::{Caller, TokenRecord};
-use crate::wrapping::WrapInfo;
+use serde::Deserialize;
+
+use crate::authorization::Permit;
+use crate::identity::Identity;
+use crate::mounts::{BuiltIn, MountRecord};
+use crate::namespaces::{self, NamespaceRecord};
+use crate::request::WrapInfo;
+use crate::routing::{Location, Target};
+use crate::tokens::{Caller, TokenRecord};
 use crate::{Error, Request, Response};
 
 /// What both records of a request say of it.
-pub(super) struct Entry {
+pub(crate) struct Entry {
     namespace: Arc<NamespaceRecord>,
     namespace_id: String,
     /// Relative to the namespace.
@@ -33,7 +33,7 @@ pub(super) struct Entry {
     /// What stands for that token.
     token_hash: Option<[u8; 32]>,
     /// Who holds the token, where that was looked up.
-    holder: Option<Arc<Holder>>,
+    identity: Option<Arc<Identity>>,
     /// The token's policies with its holder's, where those add any.
     all_policies: Option<Vec<String>>,
     /// What policy decided, where it did.
@@ -49,38 +49,38 @@ struct Decision {
 
 enum Mounted {
     Nowhere,
-    Core(&'static BuiltIn),
+    System(&'static BuiltIn),
     Mount(Arc<MountRecord>),
 }
 
 impl Entry {
     /// Of a request that policy let through.
-    pub(super) fn permitted(
+    pub(crate) fn permitted(
         request: &Request,
-        place: &Place<'_>,
+        location: &Location<'_>,
         target: &Target,
         permit: &Permit,
     ) -> Self {
         let told = permit.caller.as_ref();
         let allowed = permit.may_run().is_ok();
         let decision = told.map(|_| Decision { allowed, granting: permit.granting() });
-        let with_holder = told.zip(permit.holder()).filter(|(_, held)| !held.policies.is_empty());
+        let with_holder = told.zip(permit.identity()).filter(|(_, held)| !held.policies.is_empty());
         Self {
             operation: permit.operation_name(request.operation),
             caller: told.map(|caller| caller.record.clone()),
             token_hash: told.and_then(hash_of),
-            holder: permit.holder().cloned(),
+            identity: permit.identity().cloned(),
             all_policies: with_holder
-                .map(|(caller, holder)| holder.with(&caller.record.policies).into_owned()),
+                .map(|(caller, identity)| identity.with(&caller.record.policies).into_owned()),
             decision,
-            ..Self::new(request, place, Some(target))
+            ..Self::new(request, location, Some(target))
         }
     }
 
     /// Of a request that was refused.
-    pub(super) fn refused(
+    pub(crate) fn refused(
         request: &Request,
-        place: &Place<'_>,
+        location: &Location<'_>,
         target: Option<&Target>,
         operation: &'static str,
         caller: Option<Caller>,
@@ -88,30 +88,30 @@ impl Entry {
     ) -> Self {
         let decision =
             (denied && caller.is_some()).then(|| Decision { allowed: false, granting: Vec::new() });
-        Self { operation, decision, ..Self::new(request, place, target) }.by(caller)
+        Self { operation, decision, ..Self::new(request, location, target) }.by(caller)
     }
 
     /// The same with who asked, where no permit says so.
-    pub(super) fn by(self, caller: Option<Caller>) -> Self {
+    pub(crate) fn by(self, caller: Option<Caller>) -> Self {
         let token_hash = caller.as_ref().and_then(hash_of);
         Self { caller: caller.map(|caller| caller.record), token_hash, ..self }
     }
 
-    fn new(request: &Request, place: &Place<'_>, target: Option<&Target>) -> Self {
-        let path = place.path.as_str();
+    fn new(request: &Request, location: &Location<'_>, target: Option<&Target>) -> Self {
+        let path = location.path.as_str();
         Self {
-            namespace: place.namespace.clone(),
-            namespace_id: namespaces::shown_id(&place.namespace.id),
+            namespace: location.namespace.clone(),
+            namespace_id: namespaces::display_id(&location.namespace.id),
             path: path.to_owned(),
             operation: request.operation.name(),
             mount: match target {
                 None => Mounted::Nowhere,
                 Some(Target::Mount { mount, .. }) => Mounted::Mount(mount.clone()),
-                Some(Target::System { .. }) => Mounted::Core(BuiltIn::at(path)),
+                Some(Target::System { .. }) => Mounted::System(BuiltIn::at(path)),
             },
             caller: None,
             token_hash: None,
-            holder: None,
+            identity: None,
             all_policies: None,
             decision: None,
             remote_address: request.client.map(|address| address.to_string()).unwrap_or_default(),
@@ -119,7 +119,7 @@ impl Entry {
         }
     }
 
-    pub(super) fn record<'r>(
+    pub(crate) fn record<'r>(
         &'r self,
         request: &'r Request,
         header_rules: &'r HeaderRules,
@@ -161,8 +161,8 @@ impl Entry {
         AuthPart {
             token,
             display_name: &caller.display_name,
-            entity_id: self.holder.as_ref().map_or(&caller.entity_id, |holder| holder.id()),
-            identity_policies: self.holder.as_ref().map_or(&[], |holder| &holder.policies),
+            entity_id: self.identity.as_ref().map_or(&caller.entity_id, |identity| identity.id()),
+            identity_policies: self.identity.as_ref().map_or(&[], |identity| &identity.policies),
             policies: self.all_policies.as_ref().unwrap_or(&caller.policies),
             token_policies: &caller.policies,
             metadata: Some(&caller.metadata),
@@ -189,7 +189,7 @@ impl Mounted {
     fn part(&self) -> MountPart<'_> {
         match self {
             Self::Nowhere => MountPart::default(),
-            Self::Core(built_in) => MountPart::from(*built_in),
+            Self::System(built_in) => MountPart::from(*built_in),
             Self::Mount(mount) => MountPart {
                 point: &mount.path,
                 kind: &mount.kind,
@@ -210,32 +210,32 @@ impl From<&BuiltIn> for MountPart<'_> {
 
 /// Why a request came to nothing, where it did.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Refusal<'a> {
+pub(crate) struct Refusal<'a> {
     error: &'a str,
     alarm: &'a str,
 }
 
 /// What the caller is about to be told.
-pub(super) struct Answer<'a> {
+pub(crate) struct AuditedResponse<'a> {
     told: &'a Result<Response, Error>,
     auth: Option<Granted<'a>>,
     wrap_info: Option<WrapInfo<'a>>,
 }
 
-impl<'a> Answer<'a> {
-    pub(super) fn new(told: &'a Result<Response, Error>) -> Self {
+impl<'a> AuditedResponse<'a> {
+    pub(crate) fn new(told: &'a Result<Response, Error>) -> Self {
         let auth = told.as_ref().ok().and_then(|response| response.auth.as_ref());
         let wrap_info = told.as_ref().ok().and_then(|response| response.wrap_info.as_ref());
         Self { told, auth: auth.map(Granted::read), wrap_info: wrap_info.map(WrapInfo::read) }
     }
 
-    pub(super) fn refusal(&self) -> Refusal<'a> {
+    pub(crate) fn refusal(&self) -> Refusal<'a> {
         let Err(error) = self.told else { return Refusal::default() };
         let text = if error.message.is_empty() { "not found" } else { &error.message };
         Refusal { error: text, alarm: error.alarm.unwrap_or_default() }
     }
 
-    pub(super) fn part(&self) -> ResponsePart<'_> {
+    pub(crate) fn part(&self) -> ResponsePart<'_> {
         match self.told {
             Ok(response) => ResponsePart {
                 auth: self.auth.as_ref().map(Granted::part),

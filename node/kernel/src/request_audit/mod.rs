@@ -1,27 +1,29 @@
-//! One request's two records: before it is executed and before it is answered.
+//! Audits a request before it runs, and its response before it is returned.
 
+mod entry;
 mod nested;
+mod rate_limited;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use conclave_audit::{Blocked, DeferredLines};
 use conclave_barrier::Transaction;
 use conclave_barrier::ledger::LedgerError;
 use conclave_ports::Ports;
 
-use super::Enabled;
-use super::parts::{Answer, Entry, Refusal};
-use crate::audit::{Blocked, DeferredLines};
-use crate::authority::Permit;
-use crate::mounts::Target;
-use crate::namespaces::Place;
-use crate::token::{self, Caller};
-use crate::{Core, Error, ErrorCode, Operation, Request, Response, errors};
+use crate::audit_devices::OpenDevices;
+use crate::authorization::{self, Permit};
+use crate::routing::{self, Location, Target};
+use crate::tokens::{self, Caller};
+use crate::{Error, ErrorCode, Kernel, Operation, Request, Response, errors};
+use entry::{AuditedResponse, Entry, Refusal};
 
-/// One request on its way through the audit log. Whatever happens to it, [`Trail::conclude`] comes
-/// last.
-pub(crate) struct Trail<'a> {
-    core: &'a Core,
+pub(crate) use rate_limited::log_rate_limited;
+
+/// The audit state of one request. Every path through the pipeline ends in [`Self::conclude`].
+pub(crate) struct AuditContext<'a> {
+    kernel: &'a Kernel,
     request: &'a Request,
     state: Mutex<State>,
     /// Whether a read-only route turned out to write.
@@ -45,7 +47,7 @@ enum State {
 }
 
 struct Logged {
-    enabled: Arc<Enabled>,
+    enabled: Arc<OpenDevices>,
     entry: Entry,
     /// The request's record, where it waits for the answer's.
     held: Mutex<DeferredLines>,
@@ -57,10 +59,10 @@ impl Logged {
     }
 }
 
-impl<'a> Trail<'a> {
-    pub(crate) fn new(core: &'a Core, request: &'a Request) -> Self {
+impl<'a> AuditContext<'a> {
+    pub(crate) fn new(kernel: &'a Kernel, request: &'a Request) -> Self {
         Self {
-            core,
+            kernel,
             request,
             state: Mutex::default(),
             is_write: AtomicBool::new(false),
@@ -90,7 +92,7 @@ impl<'a> Trail<'a> {
     /// `Unavailable`: no device takes the record. `NoLeader`: the request is the leader's to serve and to log.
     pub(crate) async fn request(
         &self,
-        place: &Place<'_>,
+        location: &Location<'_>,
         target: &Target,
         permit: &Permit,
         tx: &mut Transaction,
@@ -99,7 +101,7 @@ impl<'a> Trail<'a> {
             self.set(State::Silent);
             return Err(errors::from_ledger(LedgerError::NotLeader));
         }
-        let enabled = self.core.audits.at(tx)?;
+        let enabled = self.kernel.audit_devices.at(tx)?;
         if enabled.audit.is_silent() {
             self.set(State::Silent);
             return Ok(());
@@ -107,16 +109,16 @@ impl<'a> Trail<'a> {
         if matches!(self.state(), State::Logged(before) if Arc::ptr_eq(&before.enabled, &enabled)) {
             return Ok(());
         }
-        let mut entry = Entry::permitted(self.request, place, target, permit);
+        let mut entry = Entry::permitted(self.request, location, target, permit);
         // The core's open routes may answer by a token that nothing had to allow.
         if permit.caller.is_none() && matches!(target, Target::System { .. }) {
             // In a transaction apart: what is only told is no condition of the commit.
-            entry = entry.by(self.caller(&mut self.core.barrier.transaction(tx.view().clone())));
+            entry = entry.by(self.caller(&mut self.kernel.barrier.transaction(tx.view().clone())));
         }
         if self.writes(target, permit) {
             return self.log(enabled, entry, Refusal::default()).await;
         }
-        let time_ms = self.core.ports.clock.wall_ms();
+        let time_ms = self.kernel.ports.clock.wall_ms();
         let record = entry.record(self.request, &enabled.headers, Refusal::default(), time_ms);
         let held = enabled.audit.hold_request(&record);
         self.logged(enabled, entry, held);
@@ -129,7 +131,7 @@ impl<'a> Trail<'a> {
         (permit.charged().is_some() || self.is_write())
             && !target.is_for_this_node()
             && matches!(self.state(), State::Unlogged)
-            && self.core.barrier.ledger().follows()
+            && self.kernel.barrier.ledger().follows()
     }
 
     /// Whether the request may come to more than an answer.
@@ -147,17 +149,17 @@ impl<'a> Trail<'a> {
     /// The answer itself; `Unavailable` or `OutcomeUnknown` where no device takes its record.
     pub(crate) async fn conclude(
         &self,
-        answer: Result<Response, Error>,
+        response: Result<Response, Error>,
     ) -> Result<Response, Error> {
         if matches!(self.state(), State::Unlogged) {
-            self.log_refused(&answer).await?;
+            self.log_refused(&response).await?;
         }
-        let answer = if self.nested().is_empty() {
-            answer
+        let response = if self.nested().is_empty() {
+            response
         } else {
-            Box::pin(self.conclude_nested(answer)).await
+            Box::pin(self.conclude_nested(response)).await
         };
-        self.leave_open().conclude(self.request, answer).await
+        self.leave_open().conclude(self.request, response).await
     }
 
     /// Logs a refusal.
@@ -169,21 +171,21 @@ impl<'a> Trail<'a> {
     }
 
     /// For a request whose end comes after the call that let it in.
-    pub(crate) fn leave_open(&self) -> OpenTrail {
+    pub(crate) fn leave_open(&self) -> PendingAudit {
         let logged = match self.state() {
             State::Logged(logged) => Some(logged),
             State::Unlogged | State::Blocked | State::Silent => None,
         };
-        OpenTrail { logged, ports: self.core.ports.clone() }
+        PendingAudit { logged, ports: self.kernel.ports.clone() }
     }
 
     async fn log(
         &self,
-        enabled: Arc<Enabled>,
+        enabled: Arc<OpenDevices>,
         entry: Entry,
         refusal: Refusal<'_>,
     ) -> Result<(), Error> {
-        let time_ms = self.core.ports.clock.wall_ms();
+        let time_ms = self.kernel.ports.clock.wall_ms();
         let record = entry.record(self.request, &enabled.headers, refusal, time_ms);
         if enabled.audit.request(&record).await == Err(Blocked) {
             self.set(State::Blocked);
@@ -193,41 +195,49 @@ impl<'a> Trail<'a> {
         Ok(())
     }
 
-    fn logged(&self, enabled: Arc<Enabled>, entry: Entry, held: DeferredLines) {
+    fn logged(&self, enabled: Arc<OpenDevices>, entry: Entry, held: DeferredLines) {
         let held = Mutex::new(held);
         self.set(State::Logged(Arc::new(Logged { enabled, entry, held })));
     }
 
     /// Who asked is looked up once more, in the newest state this node has: it is told, not decided.
     /// What is no path of ours is nobody's business.
-    async fn log_refused(&self, answer: &Result<Response, Error>) -> Result<(), Error> {
-        let (core, Request { namespace, path, operation, .. }) = (self.core, self.request);
-        let Ok((place, target)) = core.known_target(namespace, path, *operation) else {
+    async fn log_refused(&self, response: &Result<Response, Error>) -> Result<(), Error> {
+        let (kernel, Request { namespace, path, operation, .. }) = (self.kernel, self.request);
+        let Ok((location, target)) = routing::cached_target(kernel, namespace, path, *operation)
+        else {
             return Ok(());
         };
-        let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-        let Some(enabled) = core.audits.at(&mut tx).ok().or_else(|| core.audits.newest()) else {
+        let mut tx = kernel.transaction();
+        let Some(enabled) =
+            kernel.audit_devices.at(&mut tx).ok().or_else(|| kernel.audit_devices.newest())
+        else {
             return Ok(());
         };
         if enabled.audit.is_silent() {
             return Ok(());
         }
         let (target, caller) = (target.as_ref().ok(), self.caller(&mut tx));
-        let denied = matches!(answer, Err(error) if error.code == ErrorCode::PermissionDenied);
+        let denied = matches!(response, Err(error) if error.code == ErrorCode::PermissionDenied);
         let operation = match (target, &caller) {
-            (Some(target), Some(caller)) if denied => {
-                core.denied_operation_name(self.request, &place, target, caller, &mut tx)
-            }
+            (Some(target), Some(caller)) if denied => authorization::denied_operation_name(
+                kernel,
+                self.request,
+                &location,
+                target,
+                caller,
+                &mut tx,
+            ),
             _ => operation.name(),
         };
-        let entry = Entry::refused(self.request, &place, target, operation, caller, denied);
-        self.log(enabled, entry, Answer::new(answer).refusal()).await
+        let entry = Entry::refused(self.request, &location, target, operation, caller, denied);
+        self.log(enabled, entry, AuditedResponse::new(response).refusal()).await
     }
 
     /// Whose token the request has, where that lives.
     fn caller(&self, tx: &mut Transaction) -> Option<Caller> {
         let (sent, now_ms) = (self.request.token.as_ref()?, tx.view().stamped_ms());
-        token::authenticate(&self.core.barrier, tx, sent, now_ms, self.request.client).ok()
+        tokens::authenticate(&self.kernel.barrier, tx, sent, now_ms, self.request.client).ok()
     }
 
     fn state(&self) -> State {
@@ -239,14 +249,13 @@ impl<'a> Trail<'a> {
     }
 }
 
-/// A request whose record is in the log and whose answer's is not yet. It needs no core: a node that is
-/// sealed meanwhile still says how it ended.
-pub(crate) struct OpenTrail {
+/// A logged request whose response is not logged yet. It remains usable after the node seals.
+pub(crate) struct PendingAudit {
     logged: Option<Arc<Logged>>,
     ports: Ports,
 }
 
-impl OpenTrail {
+impl PendingAudit {
     /// Logs the answer.
     ///
     /// # Errors
@@ -254,25 +263,25 @@ impl OpenTrail {
     pub(crate) async fn conclude(
         &self,
         request: &Request,
-        answer: Result<Response, Error>,
+        response: Result<Response, Error>,
     ) -> Result<Response, Error> {
-        let Some(logged) = self.logged.as_deref() else { return answer };
+        let Some(logged) = self.logged.as_deref() else { return response };
         let Logged { enabled, entry, .. } = logged;
-        let told = Answer::new(&answer);
+        let told = AuditedResponse::new(&response);
         let time_ms = self.ports.clock.wall_ms();
         let record = entry.record(request, &enabled.headers, told.refusal(), time_ms);
         let held = logged.take_held();
         let taken = enabled.audit.response_after(held, &record, &told.part()).await;
         match taken {
-            Ok(()) => answer,
-            Err(Blocked) => Err(withheld(request.operation, &answer)),
+            Ok(()) => response,
+            Err(Blocked) => Err(withheld(request.operation, &response)),
         }
     }
 }
 
 /// What is said in place of an answer whose record no device takes.
-fn withheld(operation: Operation, answer: &Result<Response, Error>) -> Error {
-    let executed = match answer {
+fn withheld(operation: Operation, response: &Result<Response, Error>) -> Error {
+    let executed = match response {
         Ok(_) => true,
         Err(error) => matches!(error.code, ErrorCode::OutcomeUnknown | ErrorCode::Internal),
     };
@@ -287,6 +296,6 @@ fn withheld(operation: Operation, answer: &Result<Response, Error>) -> Error {
 }
 
 /// Nothing was executed: another node may do better.
-pub(super) fn blocked() -> Error {
+pub fn blocked() -> Error {
     Error::new(ErrorCode::Unavailable, Blocked.to_string())
 }

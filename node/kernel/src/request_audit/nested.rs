@@ -5,25 +5,25 @@
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 
-use super::{OpenTrail, State, Trail, withheld};
+use super::{AuditContext, PendingAudit, State, withheld};
 use crate::{Error, Request, Response};
 
-pub(super) struct Nested {
+pub(crate) struct Nested {
     request: Arc<Request>,
-    trail: OpenTrail,
+    audit: PendingAudit,
     /// What is logged if the transaction succeeds.
     result: Result<Response, Error>,
 }
 
-impl<'a> Trail<'a> {
+impl<'a> AuditContext<'a> {
     /// The audit context of the operation at `index`, and whether an earlier attempt began it.
     pub(crate) fn operation(&self, index: usize, request: &'a Request) -> (Self, bool) {
-        let trail = Self::new(self.core, request);
-        let earlier = self.nested().get(index).map(|nested| nested.trail.logged.clone());
+        let audit = Self::new(self.kernel, request);
+        let earlier = self.nested().get(index).map(|nested| nested.audit.logged.clone());
         if let Some(Some(logged)) = &earlier {
-            trail.set(State::Logged(logged.clone()));
+            audit.set(State::Logged(logged.clone()));
         }
-        (trail, earlier.is_some())
+        (audit, earlier.is_some())
     }
 
     /// Defers an operation's response record. Operations are deferred in order.
@@ -31,31 +31,31 @@ impl<'a> Trail<'a> {
         &self,
         index: usize,
         request: Arc<Request>,
-        trail: OpenTrail,
+        audit: PendingAudit,
         result: Result<Response, Error>,
     ) {
-        let (mut all, nested) = (self.nested(), Nested { request, trail, result });
+        let (mut all, nested) = (self.nested(), Nested { request, audit, result });
         match all.get_mut(index) {
             Some(earlier) => *earlier = nested,
             None => all.push(nested),
         }
     }
 
-    pub(super) async fn conclude_nested(
+    pub(crate) async fn conclude_nested(
         &self,
         outcome: Result<Response, Error>,
     ) -> Result<Response, Error> {
         let all = std::mem::take(&mut *self.nested());
         let mut is_blocked = false;
-        for Nested { request, trail, result } in all {
+        for Nested { request, audit, result } in all {
             let result = outcome.as_ref().map_err(Error::clone).and(result);
             let is_success = result.is_ok();
-            is_blocked |= trail.conclude(&request, result).await.is_err() && is_success;
+            is_blocked |= audit.conclude(&request, result).await.is_err() && is_success;
         }
         if is_blocked { Err(withheld(self.request.operation, &outcome)) } else { outcome }
     }
 
-    pub(super) fn nested(&self) -> MutexGuard<'_, Vec<Nested>> {
+    pub(crate) fn nested(&self) -> MutexGuard<'_, Vec<Nested>> {
         self.nested.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

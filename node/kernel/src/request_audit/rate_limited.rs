@@ -6,22 +6,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::parts::{Answer, Entry};
-use crate::uuid::format_uuid;
-use crate::{Core, Error, Operation, PassCodes, ReadLevel, Request};
+use super::entry::{AuditedResponse, Entry};
+use crate::ids::format_uuid;
+use crate::request::{PassCodes, ReadLevel};
+use crate::{Error, Kernel, Operation, Request, routing};
 
 /// Stands in place of the operation: a quota knows only the path and the caller's address.
 const OPERATION: &str = "rate-limited";
 
 /// Writes one request record in the background. `path` begins at the root namespace.
-pub(crate) fn log_rate_limited(core: &Core, path: &str, client: Option<IpAddr>, error: Error) {
+pub(crate) fn log_rate_limited(kernel: &Kernel, path: &str, client: Option<IpAddr>, error: Error) {
     let operation = if path.ends_with('/') { Operation::List } else { Operation::Read };
-    let Ok((place, target)) = core.known_target("", path, operation) else { return };
-    let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-    let enabled = core.audits.at(&mut tx).ok();
+    let Ok((location, target)) = routing::cached_target(kernel, "", path, operation) else {
+        return;
+    };
+    let mut tx = kernel.transaction();
+    let enabled = kernel.audit_devices.at(&mut tx).ok();
     let Some(enabled) = enabled.filter(|enabled| !enabled.audit.is_silent()) else { return };
     let request = Request {
-        id: format_uuid(&core.ports.random()),
+        id: format_uuid(&kernel.ports.random()),
         operation,
         path: path.to_owned(),
         namespace: String::new(),
@@ -38,14 +41,14 @@ pub(crate) fn log_rate_limited(core: &Core, path: &str, client: Option<IpAddr>, 
         kv_mount: String::new(),
         time_limit: Duration::ZERO,
     };
-    let entry = Entry::refused(&request, &place, target.as_ref().ok(), OPERATION, None, false);
-    let time_ms = core.wall_ms();
+    let entry = Entry::refused(&request, &location, target.as_ref().ok(), OPERATION, None, false);
+    let time_ms = kernel.wall_ms();
     let write = async move {
-        let answer = Err(error);
-        let answer = Answer::new(&answer);
-        let record = entry.record(&request, &enabled.headers, answer.refusal(), time_ms);
+        let response = Err(error);
+        let response = AuditedResponse::new(&response);
+        let record = entry.record(&request, &enabled.headers, response.refusal(), time_ms);
         // The request is refused whether or not a device takes the record.
         let _ = enabled.audit.request(&record).await;
     };
-    core.ports.spawn.spawn("audit of a rate limit", Box::pin(write));
+    kernel.ports.spawn.spawn("audit of a rate limit", Box::pin(write));
 }

@@ -1,25 +1,30 @@
-//! From a request's namespace and path to the namespace that it is about.
+//! Resolves a request's namespace, and the route or mount in it.
 //!
-//! Clients name a namespace in a header, in front of the path, or partly in each: `team` with
-//! `build/kv/x` is `team/build` with `kv/x`.
+//! Clients name a namespace in a header, as a path prefix, or both: `team` with `build/kv/x` equals
+//! `team/build` with `kv/x`.
+
+mod target;
 
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
-use conclave_barrier::{NamespaceId, Transaction};
+use conclave_barrier::Transaction;
 use conclave_mount::{Operation, path};
 
-use super::not_found;
-use super::record::{NamespaceRecord, NamespaceTable};
 use crate::canonical::CanonicalPath;
-use crate::mounts::{MountTable, Target};
-use crate::{Core, Error, ErrorCode, Request, errors, routes};
+use crate::mounts::MountTable;
+use crate::namespaces::{NamespaceRecord, NamespaceTable, not_found};
+use crate::{Error, ErrorCode, Kernel, Request, errors, system_route};
 
-/// Where a request leads: a namespace, and a path in it.
+pub use target::Target;
+
+/// A namespace and a canonical path in it.
 #[derive(Clone)]
-pub(crate) struct Place<'a> {
-    pub(crate) namespace: Arc<NamespaceRecord>,
-    pub(crate) path: Cow<'a, CanonicalPath>,
+pub struct Location<'a> {
+    /// The root namespace has the default record.
+    pub namespace: Arc<NamespaceRecord>,
+    /// Relative to the namespace.
+    pub path: Cow<'a, CanonicalPath>,
     /// The request names a namespace that is not there. Its whole path stands in the root then, where
     /// policy decides who may know that.
     is_nowhere: bool,
@@ -43,24 +48,24 @@ pub fn check_name(text: &str) -> Result<String, Error> {
     Ok([bare, "/"].concat())
 }
 
-impl<'a> Place<'a> {
+impl<'a> Location<'a> {
     fn in_root(path: Cow<'a, CanonicalPath>, is_nowhere: bool) -> Self {
         static ROOT: LazyLock<Arc<NamespaceRecord>> = LazyLock::new(Arc::default);
         Self { namespace: ROOT.clone(), path, is_nowhere, mounts: None }
     }
 
-    /// The path from the root on, for what counts across namespaces.
-    pub(crate) fn whole(&self, path: &str) -> String {
+    /// Prefixes `path` with the namespace's path.
+    pub fn full_path(&self, path: &str) -> String {
         [self.namespace.path.as_str(), path].concat()
     }
 
     /// The namespace that a path leads into from this one, which may be this one, and the rest of the path.
-    pub(crate) fn follow<'p>(
+    pub fn follow<'p>(
         &self,
         table: &NamespaceTable,
         path: &'p str,
     ) -> (Arc<NamespaceRecord>, &'p str) {
-        let whole = self.whole(path);
+        let whole = self.full_path(path);
         let (found, rest) = table.split(&whole);
         match found.filter(|found| found.below(&self.namespace.path).is_some()) {
             Some(namespace) => (namespace.clone(), &path[path.len() - rest.len()..]),
@@ -92,97 +97,89 @@ impl<'a> Place<'a> {
     }
 }
 
-impl Core {
-    /// Finds the namespace that a request is about, and takes the transaction there. `path` is the
-    /// request's.
-    pub(crate) fn locate<'a>(
-        &self,
-        request: &Request,
-        path: &'a CanonicalPath,
-        tx: &mut Transaction,
-    ) -> Result<Place<'a>, Error> {
-        let named = check_name(&request.namespace)?;
-        if named.is_empty() {
-            let in_root = Place::in_root(Cow::Borrowed(path), false);
-            if routes::is_own(path.as_str()) {
-                return Ok(in_root);
+/// Finds the request's namespace and moves the transaction into it.
+pub(crate) fn locate<'a>(
+    kernel: &Kernel,
+    request: &Request,
+    path: &'a CanonicalPath,
+    tx: &mut Transaction,
+) -> Result<Location<'a>, Error> {
+    let named = check_name(&request.namespace)?;
+    if named.is_empty() {
+        let in_root = Location::in_root(Cow::Borrowed(path), false);
+        if system_route::is_system_path(path.as_str()) {
+            return Ok(in_root);
+        }
+        let mounts = kernel.mounts.at(tx)?;
+        if mounts.find(path.as_str()).is_some() {
+            return Ok(Location { mounts: Some(mounts), ..in_root });
+        }
+    }
+    let table = kernel.namespaces.at(tx)?;
+    let location = Location::find(&table, &named, &request.path, request.operation)?;
+    check_unlocked(&table, &location.namespace, location.path.as_str())?;
+    kernel.enter(tx, location.namespace.id()?)?;
+    Ok(location)
+}
+
+/// The length of the namespace prefix of `path`, from cached tables. `named` is the namespace in
+/// the header.
+pub fn namespace_bytes(kernel: &Kernel, named: &str, path: &str) -> usize {
+    let table = kernel.namespaces.current();
+    let Ok(named) = check_name(named) else { return 0 };
+    if table.is_empty() || (named.is_empty() && kernel.mounts.current().find(path).is_some()) {
+        return 0;
+    }
+    let whole = [named.as_str(), path].concat();
+    let (_, rest) = table.split(&whole);
+    path.len().saturating_sub(rest.len())
+}
+
+/// Routes a location in the transaction's view.
+pub(crate) fn target_of(
+    kernel: &Kernel,
+    location: &Location<'_>,
+    operation: Operation,
+    tx: &mut Transaction,
+) -> Result<Target, Error> {
+    if location.is_nowhere {
+        return Err(not_found());
+    }
+    let mounts = location.mounts.clone().map_or_else(|| kernel.mounts.at(tx), Ok)?;
+    Target::find(kernel, &mounts, &location.path, operation)
+}
+
+/// Routes a path with cached tables, which may be stale. Not for authorization.
+pub(crate) fn cached_target(
+    kernel: &Kernel,
+    namespace: &str,
+    path: &str,
+    operation: Operation,
+) -> Result<(Location<'static>, Result<Target, Error>), Error> {
+    let named = check_name(namespace)?;
+    let canonical = CanonicalPath::new(path, operation)?;
+    let root = kernel.mounts.current();
+    if named.is_empty()
+        && (system_route::is_system_path(canonical.as_str())
+            || root.find(canonical.as_str()).is_some())
+    {
+        let target = Target::find(kernel, &root, &canonical, operation);
+        return Ok((Location::in_root(Cow::Owned(canonical), false), target));
+    }
+    let location = Location::find(&kernel.namespaces.current(), &named, path, operation)?;
+    let target =
+        match kernel.mounts.current_in(location.namespace.id()?).filter(|_| !location.is_nowhere) {
+            Some(table) => Target::find(kernel, &table, &location.path, operation),
+            None if system_route::is_system_path(location.path.as_str()) => {
+                Target::find(kernel, &root, &location.path, operation)
             }
-            let mounts = self.mounts.at(tx)?;
-            if mounts.find(path.as_str()).is_some() {
-                return Ok(Place { mounts: Some(mounts), ..in_root });
-            }
-        }
-        let table = self.namespaces.at(tx)?;
-        let place = Place::find(&table, &named, &request.path, request.operation)?;
-        check_unlocked(&table, &place.namespace, place.path.as_str())?;
-        self.enter(tx, place.namespace.id()?)?;
-        Ok(place)
-    }
-
-    /// Takes the transaction into a namespace.
-    pub(crate) fn enter(&self, tx: &mut Transaction, id: NamespaceId) -> Result<(), Error> {
-        self.namespaces.enter(&self.barrier, tx, id)
-    }
-
-    /// How many bytes at the beginning of `path` name namespaces, as far as this node has heard: doors
-    /// that look at paths then look at the rest. `named` is the namespace that the client names beside.
-    pub fn namespace_bytes(&self, named: &str, path: &str) -> usize {
-        let table = self.namespaces.current();
-        let Ok(named) = check_name(named) else { return 0 };
-        if table.is_empty() || (named.is_empty() && self.mounts.current().find(path).is_some()) {
-            return 0;
-        }
-        let whole = [named.as_str(), path].concat();
-        let (_, rest) = table.split(&whole);
-        path.len().saturating_sub(rest.len())
-    }
-
-    /// What serves a place in this transaction's view, which is in its namespace.
-    pub(crate) fn target_of(
-        &self,
-        place: &Place<'_>,
-        operation: Operation,
-        tx: &mut Transaction,
-    ) -> Result<Target, Error> {
-        if place.is_nowhere {
-            return Err(not_found());
-        }
-        let mounts = place.mounts.clone().map_or_else(|| self.mounts.at(tx), Ok)?;
-        mounts.route(&place.path, operation, &self.engines)
-    }
-
-    /// The same as far as this node has heard, for what needs no authority: where a request runs, and
-    /// what it is called.
-    pub(crate) fn known_target(
-        &self,
-        namespace: &str,
-        path: &str,
-        operation: Operation,
-    ) -> Result<(Place<'static>, Result<Target, Error>), Error> {
-        let named = check_name(namespace)?;
-        let canonical = CanonicalPath::new(path, operation)?;
-        let root = self.mounts.current();
-        if named.is_empty()
-            && (routes::is_own(canonical.as_str()) || root.find(canonical.as_str()).is_some())
-        {
-            let target = root.route(&canonical, operation, &self.engines);
-            return Ok((Place::in_root(Cow::Owned(canonical), false), target));
-        }
-        let place = Place::find(&self.namespaces.current(), &named, path, operation)?;
-        let target =
-            match self.mounts.current_in(place.namespace.id()?).filter(|_| !place.is_nowhere) {
-                Some(table) => table.route(&place.path, operation, &self.engines),
-                None if routes::is_own(place.path.as_str()) => {
-                    root.route(&place.path, operation, &self.engines)
-                }
-                None => Err(errors::no_handler(place.path.as_str())),
-            };
-        Ok((place, target))
-    }
+            None => Err(errors::no_handler(location.path.as_str())),
+        };
+    Ok((location, target))
 }
 
 /// Refuses a path of a namespace that is locked, or is below one that is. What ends a lock goes through.
-pub(crate) fn check_unlocked(
+pub fn check_unlocked(
     table: &NamespaceTable,
     namespace: &NamespaceRecord,
     path: &str,
@@ -202,7 +199,7 @@ pub(crate) fn check_unlocked(
 }
 
 /// Ends the lock of the namespace that it stands in, or of one below.
-pub(crate) const UNLOCK_PATH: &str = "sys/namespaces/api-lock/unlock";
+pub const UNLOCK_PATH: &str = "sys/namespaces/api-lock/unlock";
 
 #[cfg(test)]
 mod tests {

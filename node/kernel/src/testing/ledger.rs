@@ -1,9 +1,8 @@
 //! The replicated map without the replication.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use conclave_barrier::MountId;
@@ -35,49 +34,49 @@ struct Session {
 }
 
 /// How many sessions an owner may have here.
-pub(crate) const SESSIONS_MAX: usize = 3;
+pub const SESSIONS_MAX: usize = 3;
 
 /// What goes wrong with the next call.
 #[derive(Default)]
-pub(crate) struct Faults {
-    pub(crate) barrier: Option<LedgerError>,
-    pub(crate) commit: Option<LedgerError>,
+pub struct Faults {
+    pub barrier: Option<LedgerError>,
+    pub commit: Option<LedgerError>,
     /// The commit takes effect, but nobody hears of it.
-    pub(crate) lose_reply: bool,
+    pub lose_reply: bool,
     /// The call never comes back.
-    pub(crate) hang_barrier: bool,
-    pub(crate) hang_commit: bool,
+    pub hang_barrier: bool,
+    pub hang_commit: bool,
 }
 
 type BeforeCommit = Box<dyn FnMut() + Send>;
 
 /// The replicated map without the replication.
-pub(crate) struct MemoryLedger {
+pub struct MemoryLedger {
     state: Mutex<State>,
-    pub(crate) now_ms: AtomicU64,
-    pub(crate) faults: Mutex<Faults>,
+    pub now_ms: AtomicU64,
+    pub faults: Mutex<Faults>,
     /// Runs before a batch is applied: what a rival does meanwhile.
-    pub(crate) before_commit: Mutex<Option<BeforeCommit>>,
-    pub(crate) barriers: AtomicU64,
-    pub(crate) commits: AtomicU64,
+    pub before_commit: Mutex<Option<BeforeCommit>>,
+    pub barriers: AtomicU64,
+    pub commits: AtomicU64,
     /// Whether writes may begin without a barrier.
-    pub(crate) leads: AtomicBool,
+    pub leads: AtomicBool,
     /// Whether this node says that another leads.
-    pub(crate) follows: AtomicBool,
+    pub follows: AtomicBool,
     /// What this node still sees, until its next barrier.
     behind: Mutex<Option<State>>,
 }
 
 impl MemoryLedger {
     /// The ids of the keys that spell names: the first byte of each.
-    pub(crate) fn name_key_ids(&self) -> BTreeSet<u8> {
+    pub fn name_key_ids(&self) -> BTreeSet<u8> {
         let state = self.state.lock().unwrap();
         let names = state.rows.keys().filter_map(|key| key.segments.get(2)?.first().copied());
         names.filter(|id| *id != 0).collect()
     }
 
     /// The rows that have sealed names, with their revisions.
-    pub(crate) fn named_rows(&self) -> BTreeMap<Key, u64> {
+    pub fn named_rows(&self) -> BTreeMap<Key, u64> {
         let state = self.state.lock().unwrap();
         let is_named = |key: &Key| key.segments.get(2).is_some_and(|name| name[0] != 0);
         let named = state.rows.iter().filter(|(key, _)| is_named(key));
@@ -85,12 +84,12 @@ impl MemoryLedger {
     }
 
     /// How many rows have this as their first segment.
-    pub(crate) fn count_below(&self, first: &[u8]) -> usize {
+    pub fn count_below(&self, first: &[u8]) -> usize {
         let state = self.state.lock().unwrap();
         state.rows.keys().filter(|key| *key.segments[0] == *first).count()
     }
 
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             state: Mutex::default(),
             now_ms: AtomicU64::new(START_MS),
@@ -105,7 +104,7 @@ impl MemoryLedger {
     }
 
     /// Runs what another node does, which this one does not see before its next barrier.
-    pub(crate) fn unseen<T>(&self, elsewhere: impl FnOnce() -> T) -> T {
+    pub fn unseen<T>(&self, elsewhere: impl FnOnce() -> T) -> T {
         let before = self.state.lock().unwrap().clone();
         let done = elsewhere();
         *self.behind.lock().unwrap() = Some(before);
@@ -113,7 +112,7 @@ impl MemoryLedger {
     }
 
     /// Every byte that a disk would hold.
-    pub(crate) fn all_bytes(&self) -> Vec<u8> {
+    pub fn all_bytes(&self) -> Vec<u8> {
         let state = self.state.lock().unwrap();
         let mut all = Vec::new();
         for (key, row) in &state.rows {
@@ -130,7 +129,7 @@ impl MemoryLedger {
     }
 
     /// Begins another epoch with the rows as they are, as a restore of a backup made just now.
-    pub(crate) fn restore(&self) {
+    pub fn restore(&self) {
         let mut state = self.state.lock().unwrap();
         state.revision += 1;
         state.restores += 1;
@@ -141,15 +140,15 @@ impl MemoryLedger {
         state.sessions.clear();
     }
 
-    pub(crate) fn revision(&self) -> u64 {
+    pub fn revision(&self) -> u64 {
         self.state.lock().unwrap().revision
     }
 
-    pub(crate) fn row_count(&self) -> usize {
+    pub fn row_count(&self) -> usize {
         self.state.lock().unwrap().rows.len()
     }
 
-    pub(crate) fn session_count(&self) -> usize {
+    pub fn session_count(&self) -> usize {
         self.state.lock().unwrap().sessions.len()
     }
 

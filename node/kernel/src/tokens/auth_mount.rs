@@ -1,35 +1,34 @@
-//! What the tokens of an auth method hang on: a row among those of tokens, under a name that is the hash of
-//! no text. So they all end with one row, however many were given, and with them whatever they have made
-//! and were lent.
+//! The common parent of an auth mount's tokens. It is a token record under a random hash, and
+//! deleting it revokes all of them, with their children and leases.
 
 use conclave_barrier::Transaction;
 use conclave_ports::Ports;
 
 use super::record::TokenRecord;
-use super::{store, sweep};
+use super::{store, tidy};
 use crate::mounts::MountRecord;
-use crate::{Error, errors, leases, namespaces, rows};
+use crate::{Error, errors, expiration, namespaces, rows};
 
-/// Lets logins at a mount yield tokens from the commit on: the mount as it is to be stored.
-pub(crate) fn begin(
+/// Creates the parent of a mount's future tokens, and returns the mount to store.
+pub fn create_parent(
     ports: &Ports,
     tx: &mut Transaction,
     mount: MountRecord,
 ) -> Result<MountRecord, Error> {
-    let place: [u8; 32] = ports.random();
+    let hash: [u8; 32] = ports.random();
     let record = TokenRecord {
         path: mount.path.clone(),
         namespace: namespaces::stored_id(tx.namespace()),
         ..TokenRecord::default()
     };
-    store::put(tx, &place, &record)?;
-    Ok(MountRecord { token_parent: place.to_vec(), ..mount })
+    store::put(tx, &hash, &record)?;
+    Ok(MountRecord { token_parent: hash.to_vec(), ..mount })
 }
 
-/// Ends with the commit all tokens that logins at a mount have yielded.
-pub(crate) fn end(tx: &mut Transaction, mount: &MountRecord) -> Result<(), Error> {
-    let Ok(place) = <[u8; 32]>::try_from(mount.token_parent.as_slice()) else { return Ok(()) };
-    leases::note_end_of_token(tx, &place)?;
-    tx.delete(&rows::token(&place)).map_err(errors::from_barrier)?;
-    sweep::ask(tx)
+/// Revokes all tokens that the mount has issued.
+pub fn revoke_all(tx: &mut Transaction, mount: &MountRecord) -> Result<(), Error> {
+    let Ok(hash) = <[u8; 32]>::try_from(mount.token_parent.as_slice()) else { return Ok(()) };
+    expiration::revoke_leases_of(tx, &hash)?;
+    tx.delete(&rows::token(&hash)).map_err(errors::from_barrier)?;
+    tidy::request(tx)
 }

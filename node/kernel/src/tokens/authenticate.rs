@@ -1,4 +1,4 @@
-//! From a token's text to who is asking.
+//! Validates tokens and counts their uses.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -6,17 +6,16 @@ use std::sync::Arc;
 use conclave_barrier::{Barrier, Transaction};
 use conclave_mount::Networks;
 
-use super::record::TokenRecord;
-use super::record::Wrapping;
-use super::{ANCESTORS_MAX, store, sweep};
-use crate::{Error, Token, errors, wrapping};
+use super::record::{TokenRecord, Wrapping};
+use super::{ANCESTORS_MAX, store, tidy};
+use crate::{Error, Token, errors, rows};
 
-/// Who asks: a token that lives, with its rights not looked at yet.
-pub(crate) struct Caller {
+/// An authenticated token.
+pub struct Caller {
     /// The keyed hash of the token's text.
-    pub(crate) hash: [u8; 32],
+    pub hash: [u8; 32],
     /// Its row.
-    pub(crate) record: Arc<TokenRecord>,
+    pub record: Arc<TokenRecord>,
 }
 
 /// Checks the token and every ancestor in the request's own view; their rows become conditions of
@@ -32,9 +31,9 @@ pub(crate) fn authenticate(
     let found = store::find(barrier, tx, token.expose())?;
     let (hash, record) = found.ok_or_else(errors::invalid_token)?;
     if record.was_opened(now_ms) {
-        return Err(errors::invalid_token().alarming(wrapping::SECOND_USE));
+        return Err(errors::invalid_token().alarming(super::SECOND_USE));
     }
-    if !lives(tx, &record, now_ms)? {
+    if !is_valid(tx, &record, now_ms)? {
         return Err(errors::invalid_token());
     }
     check_address(&record.bound_cidrs, address)?;
@@ -42,19 +41,15 @@ pub(crate) fn authenticate(
 }
 
 /// Whether a token that is bound to these networks may be used from there.
-pub(super) fn check_address(cidrs: &[String], address: Option<IpAddr>) -> Result<(), Error> {
+pub(crate) fn check_address(cidrs: &[String], address: Option<IpAddr>) -> Result<(), Error> {
     let networks =
         Networks::parse(cidrs).map_err(|_| Error::internal("a token has an invalid bound CIDR"))?;
     if networks.admit(address) { Ok(()) } else { Err(errors::permission_denied()) }
 }
 
-/// Whether a token and all above it live at this time. One with a number of uses lives in the epoch
-/// that it was made in.
-pub(crate) fn lives(
-    tx: &mut Transaction,
-    record: &TokenRecord,
-    now_ms: u64,
-) -> Result<bool, Error> {
+/// Whether a token and its ancestors are valid. A token with a use limit is valid only in its own
+/// epoch.
+pub fn is_valid(tx: &mut Transaction, record: &TokenRecord, now_ms: u64) -> Result<bool, Error> {
     let opens = record.lives(now_ms) && !record.is_miscounted(tx.view().epoch());
     Ok(opens && depth(tx, record, now_ms)?.is_some())
 }
@@ -89,7 +84,7 @@ pub(super) fn depth(
 }
 
 /// Whether its parent was revoked alone. Its own row says so only after the next sweep.
-pub(crate) fn has_lost_parent(tx: &mut Transaction, record: &TokenRecord) -> Result<bool, Error> {
+pub fn has_lost_parent(tx: &mut Transaction, record: &TokenRecord) -> Result<bool, Error> {
     let Ok(hash) = record.parent.as_slice().try_into() else { return Ok(false) };
     Ok(store::load(tx, hash)?.is_some_and(|parent| parent.revoked_alone))
 }
@@ -124,7 +119,7 @@ pub(crate) fn mark_opened(
     hash: &[u8; 32],
     record: &TokenRecord,
 ) -> Result<(), Error> {
-    sweep::empty_cubbyhole(tx, hash)?;
+    tidy::empty_cubbyhole(tx, hash)?;
     store::delete(barrier, tx, hash, record)?;
     let mark = TokenRecord {
         created_ms: record.created_ms,
@@ -133,4 +128,9 @@ pub(crate) fn mark_opened(
         ..TokenRecord::default()
     };
     store::put(tx, hash, &mark)
+}
+
+/// What stands for the caller's token; empty for one without a row, which can keep nothing.
+pub(crate) fn token_id(caller: &Caller) -> String {
+    if caller.record.is_batch() { String::new() } else { rows::encode(&caller.hash) }
 }

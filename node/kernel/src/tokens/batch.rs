@@ -1,4 +1,4 @@
-//! Batch tokens: nothing is stored, the token itself is its record, sealed; see [`carried`].
+//! Batch tokens, which carry their own encrypted record.
 
 use conclave_barrier::Barrier;
 use conclave_ports::Ports;
@@ -6,7 +6,7 @@ use prost::Message;
 use zeroize::Zeroizing;
 
 use super::record::{Kind, TokenRecord};
-use super::{BATCH_TEXT_BYTES_MAX, carried};
+use super::{BATCH_TEXT_BYTES_MAX, stateless};
 use crate::Error;
 
 const PREFIX: &str = "hvb.";
@@ -19,7 +19,7 @@ pub(super) fn seal(
     ports: &Ports,
     record: &TokenRecord,
 ) -> Result<Zeroizing<String>, Error> {
-    let sealed = carried::seal(barrier, ports, FORMAT, Zeroizing::new(record.encode_to_vec()))?;
+    let sealed = stateless::seal(barrier, ports, FORMAT, Zeroizing::new(record.encode_to_vec()))?;
     let text = Zeroizing::new(format!("{PREFIX}{}", *sealed));
     if text.len() > BATCH_TEXT_BYTES_MAX {
         return Err(Error::invalid(format!(
@@ -33,7 +33,7 @@ pub(super) fn seal(
 
 /// The record in a text; `None` for whatever this cluster has not sealed.
 pub(super) fn open(barrier: &Barrier, text: &str) -> Option<TokenRecord> {
-    let opened = carried::open(barrier, FORMAT, text.strip_prefix(PREFIX)?)?;
+    let opened = stateless::open(barrier, FORMAT, text.strip_prefix(PREFIX)?)?;
     let record = TokenRecord::decode(opened.record.as_slice()).ok()?;
     (record.kind() == Kind::Batch).then_some(record)
 }
@@ -44,7 +44,8 @@ mod tests {
     use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
     use super::*;
-    use crate::testing::Bench;
+    use crate::testing::Fixture;
+    use crate::tokens::BATCH_TEXT_BYTES_MAX;
 
     fn record() -> TokenRecord {
         TokenRecord {
@@ -58,25 +59,25 @@ mod tests {
     /// THREATS row 30: a forged blob.
     #[test]
     fn row_030_no_bit_of_a_batch_token_can_be_changed() {
-        let bench = Bench::new();
-        let text = seal(&bench.barrier, &bench.ports, &record()).unwrap();
-        assert_eq!(open(&bench.barrier, &text), Some(record()));
+        let fixture = Fixture::default();
+        let text = seal(&fixture.barrier, &fixture.ports, &record()).unwrap();
+        assert_eq!(open(&fixture.barrier, &text), Some(record()));
         let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX).unwrap()).unwrap();
         for at in 0..bytes.len() * 8 {
             let mut forged = bytes.clone();
             forged[at / 8] ^= 1 << (at % 8);
             let forged = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(forged));
-            assert_eq!(open(&bench.barrier, &forged), None, "bit {at}");
+            assert_eq!(open(&fixture.barrier, &forged), None, "bit {at}");
         }
         for length in 0..text.len() {
-            assert_eq!(open(&bench.barrier, &text[..length]), None, "{length} bytes of it");
+            assert_eq!(open(&fixture.barrier, &text[..length]), None, "{length} bytes of it");
         }
     }
 
     #[test]
     fn no_two_batch_tokens_are_the_same_and_none_is_too_long() {
-        let bench = Bench::new();
-        let make = |record: &TokenRecord| seal(&bench.barrier, &bench.ports, record);
+        let fixture = Fixture::default();
+        let make = |record: &TokenRecord| seal(&fixture.barrier, &fixture.ports, record);
         assert_ne!(make(&record()).unwrap(), make(&record()).unwrap());
         let long = TokenRecord { display_name: "x".repeat(BATCH_TEXT_BYTES_MAX), ..record() };
         assert!(make(&long).is_err());

@@ -1,8 +1,5 @@
-//! Tokens that were found to live, kept with what that hangs on.
-//!
-//! A service sends the same token with every request. What its row and those above it say is not read
-//! each time but only when each was written: that becomes a condition of the commit all the same, and
-//! any change has the token looked at anew.
+//! Caches validated tokens. A hit still checks the revisions of the token's and its ancestors'
+//! records, which makes them conditions of the commit.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,11 +15,11 @@ use crate::{Error, Token, errors, rows};
 /// At this bound all are dropped.
 const TOKENS_MAX: usize = 4096;
 
-/// By the keyed hashes of their texts.
+/// Validated tokens by their keyed hashes.
 #[derive(Default)]
-pub(crate) struct KnownTokens(RwLock<BTreeMap<[u8; 32], Arc<Known>>>);
+pub(crate) struct TokenCache(RwLock<BTreeMap<[u8; 32], Arc<CachedToken>>>);
 
-struct Known {
+struct CachedToken {
     record: Arc<TokenRecord>,
     /// Its own row and that of every token above it, with their revisions.
     rows: Vec<(Path, u64)>,
@@ -30,7 +27,7 @@ struct Known {
     end_ms: u64,
 }
 
-impl KnownTokens {
+impl TokenCache {
     /// As [`authenticate`].
     pub(crate) fn authenticate(
         &self,
@@ -90,7 +87,7 @@ impl KnownTokens {
             end_ms = end_ms.min(end_of(&record));
             next = record.parent;
         }
-        let known = Known { record: record.clone(), rows: found, end_ms };
+        let known = CachedToken { record: record.clone(), rows: found, end_ms };
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= TOKENS_MAX {
             all.clear();

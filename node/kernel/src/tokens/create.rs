@@ -1,4 +1,4 @@
-//! Making tokens: times are capped, names are cleaned, rows are written.
+//! Token creation and TTL limits.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,10 @@ use zeroize::Zeroizing;
 
 use super::authenticate::depth;
 use super::record::{Kind, TokenRecord, Wrapping};
-use super::{
-    ANCESTORS_MAX, CEREMONY_PATH, DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY, batch, store,
-    sweep, text,
-};
+use super::{ANCESTORS_MAX, CEREMONY_PATH, batch, store, tidy};
 use crate::mounts::MountRecord;
-use crate::{Error, Settings, errors, leases, namespaces};
+use crate::policy_store::{DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY};
+use crate::{Error, Settings, errors, expiration, ids, namespaces};
 
 /// Metadata of one token.
 const METADATA_KEYS_MAX: usize = 64;
@@ -22,45 +20,54 @@ const METADATA_BYTES_MAX: usize = 16 << 10;
 const POLICIES_MAX: usize = 256;
 const CIDRS_MAX: usize = 64;
 
-/// What a token is to be.
+/// The parameters of a new token.
 #[derive(Default)]
-pub(crate) struct NewToken {
+pub struct NewToken {
     /// Chosen by its maker; `None`: made here.
-    pub(crate) text: Option<Zeroizing<String>>,
-    pub(crate) display_name: String,
+    pub text: Option<Zeroizing<String>>,
+    /// Shown in lookups and the audit log.
+    pub display_name: String,
     /// As they were asked for, in any order; `default` comes along unless `no_default_policy`.
-    pub(crate) policies: Vec<String>,
-    pub(crate) no_default_policy: bool,
+    pub policies: Vec<String>,
+    /// Whether `default` is omitted.
+    pub no_default_policy: bool,
     /// What it is to hang on; empty: nothing.
-    pub(crate) parent: Vec<u8>,
+    pub parent: Vec<u8>,
     /// Where it is made.
-    pub(crate) path: String,
+    pub path: String,
     /// How much of that is the mount's of an auth method; 0: it is made by no login.
-    pub(crate) mount_path_bytes: u32,
-    pub(crate) metadata: BTreeMap<String, String>,
+    pub mount_path_bytes: u32,
+    /// Shown in lookups and the audit log.
+    pub metadata: BTreeMap<String, String>,
     /// 0: the default; a root token's lives for ever then.
-    pub(crate) ttl_ms: u64,
+    pub ttl_ms: u64,
     /// The maximum of the role, the mount or the system; 0: the built-in one.
-    pub(crate) max_ttl_ms: u64,
-    pub(crate) explicit_max_ttl_ms: u64,
-    pub(crate) period_ms: u64,
-    pub(crate) num_uses: u64,
-    pub(crate) bound_cidrs: Vec<String>,
-    pub(crate) role: String,
-    pub(crate) renewable: bool,
-    pub(crate) kind: Kind,
+    pub max_ttl_ms: u64,
+    /// A limit that no renewal exceeds; 0 for none.
+    pub explicit_max_ttl_ms: u64,
+    /// The TTL of a periodic token; 0 for any other.
+    pub period_ms: u64,
+    /// 0 for no limit.
+    pub num_uses: u64,
+    /// The networks from which it can be used; empty for all.
+    pub bound_cidrs: Vec<String>,
+    /// The token role that creates it, if any.
+    pub role: String,
+    /// Whether it can be renewed.
+    pub renewable: bool,
+    /// Service or batch.
+    pub kind: Kind,
     /// Who holds it; empty: it stands for nobody.
-    pub(crate) entity_id: String,
+    pub entity_id: String,
     /// Whether it is to open a wrapped answer.
-    pub(crate) wraps: bool,
+    pub wraps: bool,
     /// The auth method's data for renewals.
-    pub(crate) login_private: bytes::Bytes,
+    pub login_private: bytes::Bytes,
 }
 
 impl NewToken {
-    /// The same with the lifetimes of the mount that gives it: the default where it names none, and never more
-    /// than the longest.
-    pub(crate) fn given_at(mut self, mount: &MountRecord, settings: &Settings) -> Self {
+    /// Applies the default and maximum TTL of the issuing mount.
+    pub fn given_at(mut self, mount: &MountRecord, settings: &Settings) -> Self {
         self.max_ttl_ms = tighter(self.max_ttl_ms, mount.max_ttl_ms(settings));
         if self.ttl_ms == 0 && !self.policies.iter().any(|policy| policy == ROOT_POLICY) {
             self.ttl_ms = mount.default_ttl_ms(settings).min(self.max_ttl_ms);
@@ -69,22 +76,22 @@ impl NewToken {
     }
 }
 
-/// A token that the commit will make.
-pub(crate) struct Made {
+/// A token that becomes valid with the commit.
+pub struct CreatedToken {
     /// The only time that anybody sees it.
-    pub(crate) text: Zeroizing<String>,
-    pub(crate) record: TokenRecord,
-    pub(crate) warnings: Vec<String>,
+    pub text: Zeroizing<String>,
+    pub record: TokenRecord,
+    pub warnings: Vec<String>,
 }
 
 /// Writes the rows of a new token.
-pub(crate) fn make(
+pub fn create(
     barrier: &Barrier,
     ports: &Ports,
     tx: &mut Transaction,
     new: NewToken,
     now_ms: u64,
-) -> Result<Made, Error> {
+) -> Result<CreatedToken, Error> {
     check_sizes(&new)?;
     let mut warnings = Vec::new();
     let policies = derive_policies(&new.policies, !new.no_default_policy);
@@ -99,7 +106,7 @@ pub(crate) fn make(
     let ttl_ms = match is_root && new.ttl_ms == 0 && new.period_ms == 0 {
         true => new.explicit_max_ttl_ms,
         false => {
-            let bounds = Bounds {
+            let bounds = TtlLimits {
                 max_ttl_ms: match new.max_ttl_ms {
                     0 => Settings::default().max_ttl_ms(),
                     own => own,
@@ -114,7 +121,7 @@ pub(crate) fn make(
         created_ms: now_ms,
         display_name: new.display_name,
         policies,
-        accessor: if is_batch { String::new() } else { text::make_base62(ports).to_string() },
+        accessor: if is_batch { String::new() } else { ids::make_base62(ports).to_string() },
         parent: new.parent,
         path: new.path,
         mount_path_bytes: new.mount_path_bytes,
@@ -139,21 +146,21 @@ pub(crate) fn make(
     check_ancestors(tx, &record, now_ms)?;
     if is_batch {
         let text = batch::seal(barrier, ports, &record)?;
-        return Ok(Made { text, record, warnings });
+        return Ok(CreatedToken { text, record, warnings });
     }
     let is_chosen = new.text.is_some();
-    let text = new.text.unwrap_or_else(|| text::make_text(ports));
+    let text = new.text.unwrap_or_else(|| ids::make_token(ports));
     let hash = write(barrier, tx, &text, &record)?;
     if is_chosen {
-        if leases::is_holder(tx, &hash)? {
+        if expiration::has_leases(tx, &hash)? {
             return Err(Error::invalid(
                 "the leases of an earlier token with this ID are still being revoked; try again \
                  soon, or use another ID",
             ));
         }
-        sweep::empty_cubbyhole(tx, &hash)?;
+        tidy::empty_cubbyhole(tx, &hash)?;
     }
-    Ok(Made { text, record, warnings })
+    Ok(CreatedToken { text, record, warnings })
 }
 
 /// Refuses a token that would hang on too many, or on one that has ended.
@@ -168,18 +175,18 @@ fn check_ancestors(tx: &mut Transaction, record: &TokenRecord, now_ms: u64) -> R
 }
 
 /// Makes the root token of a new cluster.
-pub(crate) fn create_root(
+pub fn create_root(
     barrier: &Barrier,
     ports: &Ports,
     tx: &mut Transaction,
     now_ms: u64,
 ) -> Result<Zeroizing<String>, Error> {
-    let text = text::make_text(ports);
+    let text = ids::make_token(ports);
     let record = TokenRecord {
         created_ms: now_ms,
         display_name: ROOT_POLICY.into(),
         policies: vec![ROOT_POLICY.into()],
-        accessor: text::make_base62(ports).to_string(),
+        accessor: ids::make_base62(ports).to_string(),
         path: CEREMONY_PATH.into(),
         ..TokenRecord::default()
     };
@@ -204,7 +211,7 @@ fn write(
 }
 
 /// Sorted, each once; `root` stands alone.
-pub(crate) fn derive_policies(names: &[String], adds_default: bool) -> Vec<String> {
+pub fn derive_policies(names: &[String], adds_default: bool) -> Vec<String> {
     let mut policies: Vec<String> =
         names.iter().map(|policy| policy.trim().to_lowercase()).collect();
     policies.retain(|policy| !policy.is_empty());
@@ -253,37 +260,31 @@ fn check_sizes(new: &NewToken) -> Result<(), Error> {
 }
 
 /// When a token made at `from_ms` ends whatever is renewed; `None` where it has no such bound.
-pub(crate) fn explicit_end(from_ms: u64, explicit_max_ttl_ms: u64) -> Option<u64> {
+pub fn explicit_end(from_ms: u64, explicit_max_ttl_ms: u64) -> Option<u64> {
     (explicit_max_ttl_ms > 0).then(|| from_ms.saturating_add(explicit_max_ttl_ms))
 }
 
 /// The smaller of two bounds, where 0 is none.
-pub(crate) fn tighter(one: u64, other: u64) -> u64 {
+pub fn tighter(one: u64, other: u64) -> u64 {
     match (one, other) {
         (0, bound) | (bound, 0) => bound,
         (one, other) => one.min(other),
     }
 }
 
-/// What caps the life of a token.
-pub(crate) struct Bounds {
+/// The limits on a token's or lease's TTL.
+pub struct TtlLimits {
     /// By role, mount or system.
-    pub(crate) max_ttl_ms: u64,
+    pub max_ttl_ms: u64,
     /// By its maker.
-    pub(crate) explicit_end_ms: Option<u64>,
+    pub explicit_end_ms: Option<u64>,
     /// When a token that is not periodic ends at the latest: set for a renewal.
-    pub(crate) end_ms: Option<u64>,
+    pub end_ms: Option<u64>,
 }
 
-impl Bounds {
+impl TtlLimits {
     /// How long it may live from now on. `ttl_ms` 0 asks for the maximum.
-    pub(crate) fn cap(
-        &self,
-        ttl_ms: u64,
-        period_ms: u64,
-        now_ms: u64,
-        warnings: &mut Vec<String>,
-    ) -> u64 {
+    pub fn cap(&self, ttl_ms: u64, period_ms: u64, now_ms: u64, warnings: &mut Vec<String>) -> u64 {
         let asked = match (period_ms, ttl_ms) {
             (0, 0) => self.max_ttl_ms,
             (0, ttl_ms) => ttl_ms,
@@ -312,7 +313,7 @@ impl Bounds {
 mod tests {
     use super::*;
 
-    fn cap(bounds: &Bounds, ttl_ms: u64, period_ms: u64) -> (u64, usize) {
+    fn cap(bounds: &TtlLimits, ttl_ms: u64, period_ms: u64) -> (u64, usize) {
         let mut warnings = Vec::new();
         let ttl_ms = bounds.cap(ttl_ms, period_ms, 1000, &mut warnings);
         (ttl_ms, warnings.len())
@@ -320,15 +321,15 @@ mod tests {
 
     #[test]
     fn times_are_capped_by_the_nearest_bound() {
-        let wide = Bounds { max_ttl_ms: 100, explicit_end_ms: None, end_ms: None };
+        let wide = TtlLimits { max_ttl_ms: 100, explicit_end_ms: None, end_ms: None };
         assert_eq!(cap(&wide, 0, 0), (100, 0), "the default is no wish");
         assert_eq!(cap(&wide, 50, 0), (50, 0));
         assert_eq!(cap(&wide, 500, 0), (100, 1));
         assert_eq!(cap(&wide, 500, 70), (70, 0), "a period is what counts");
-        let near = Bounds { explicit_end_ms: Some(1030), end_ms: Some(1060), ..wide };
+        let near = TtlLimits { explicit_end_ms: Some(1030), end_ms: Some(1060), ..wide };
         assert_eq!(cap(&near, 50, 0), (30, 1));
         assert_eq!(cap(&near, 50, 70), (30, 1), "even a periodic token has an explicit end");
-        let renewal = Bounds { max_ttl_ms: 100, explicit_end_ms: None, end_ms: Some(1060) };
+        let renewal = TtlLimits { max_ttl_ms: 100, explicit_end_ms: None, end_ms: Some(1060) };
         assert_eq!(cap(&renewal, 90, 0), (60, 1));
         assert_eq!(cap(&renewal, 90, 90), (90, 0), "a period knows no end");
     }

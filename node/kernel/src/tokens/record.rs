@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use conclave_barrier::{NamespaceId, Transaction};
 use prost::Message;
 
-use crate::Error;
+use crate::{Error, policy_store};
 
 /// Which kind of token it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// Stored; can be renewed, revoked, and have children.
     Service = 0,
     /// Carries its own record; ends by time or with its parent, and can do none of that.
@@ -31,83 +31,83 @@ pub(crate) enum Wrapping {
 
 /// A token, under the keyed hash of its text. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct TokenRecord {
+pub struct TokenRecord {
     /// When it was made.
     #[prost(uint64, tag = "1")]
-    pub(crate) created_ms: u64,
+    pub created_ms: u64,
     /// For people: `root`, `token-build`.
     #[prost(string, tag = "2")]
-    pub(crate) display_name: String,
+    pub display_name: String,
     /// The names of its policies, sorted, each once.
     #[prost(string, repeated, tag = "3")]
-    pub(crate) policies: Vec<String>,
+    pub policies: Vec<String>,
     /// The handle by which it can be looked up and revoked without being known.
     #[prost(string, tag = "4")]
-    pub(crate) accessor: String,
+    pub accessor: String,
     /// What it hangs on: the token that made it, by the keyed hash of its text, or the row that stands for
-    /// the auth method that gave it (see `method.rs`). Empty: nothing.
+    /// the auth method that gave it (see `auth_mount.rs`). Empty: nothing.
     #[prost(bytes = "vec", tag = "5")]
-    pub(crate) parent: Vec<u8>,
+    pub parent: Vec<u8>,
     /// Where it was made: `auth/token/create`.
     #[prost(string, tag = "6")]
-    pub(crate) path: String,
+    pub path: String,
     /// Given by its maker, shown to whoever looks it up.
     #[prost(btree_map = "string, string", tag = "7")]
-    pub(crate) metadata: BTreeMap<String, String>,
+    pub metadata: BTreeMap<String, String>,
     /// How long it was given; 0: for ever.
     #[prost(uint64, tag = "8")]
-    pub(crate) ttl_ms: u64,
+    pub ttl_ms: u64,
     /// When it ends, in stamped time; 0: never.
     #[prost(uint64, tag = "9")]
-    pub(crate) expires_ms: u64,
+    pub expires_ms: u64,
     /// The longest it may live from its making on, whatever is renewed; 0: no such bound.
     #[prost(uint64, tag = "10")]
-    pub(crate) explicit_max_ttl_ms: u64,
+    pub explicit_max_ttl_ms: u64,
     /// Not 0: each renewal is for this long, for ever.
     #[prost(uint64, tag = "11")]
-    pub(crate) period_ms: u64,
+    pub period_ms: u64,
     /// How often it can still be used; 0: as often as it likes.
     #[prost(uint64, tag = "12")]
-    pub(crate) uses_left: u64,
+    pub uses_left: u64,
     /// Its kind.
     #[prost(enumeration = "Kind", tag = "13")]
-    pub(crate) kind: i32,
+    pub kind: i32,
     /// Networks it works from; empty: from everywhere.
     #[prost(string, repeated, tag = "14")]
-    pub(crate) bound_cidrs: Vec<String>,
+    pub bound_cidrs: Vec<String>,
     /// The role that made it; empty: none.
     #[prost(string, tag = "15")]
-    pub(crate) role: String,
+    pub role: String,
     /// Whether it can be renewed.
     #[prost(bool, tag = "16")]
-    pub(crate) renewable: bool,
+    pub renewable: bool,
     /// When it was last renewed; 0: never.
     #[prost(uint64, tag = "17")]
-    pub(crate) renewed_ms: u64,
+    pub renewed_ms: u64,
     /// It was revoked alone: it opens nothing, but its children live on as orphans.
     #[prost(bool, tag = "18")]
-    pub(crate) revoked_alone: bool,
+    pub revoked_alone: bool,
     /// The longest it may live in all by its role or mount, from its making on; 0: the system's.
     #[prost(uint64, tag = "19")]
-    pub(crate) max_ttl_ms: u64,
+    pub max_ttl_ms: u64,
     /// Who holds it; empty: it stands for nobody.
     #[prost(string, tag = "20")]
-    pub(crate) entity_id: String,
+    pub entity_id: String,
     /// Whether it opens a wrapped answer. Nothing but [`crate::wrapping`] makes such a token.
     #[prost(enumeration = "Wrapping", tag = "21")]
-    pub(crate) wrapping: i32,
+    pub wrapping: i32,
     /// The namespace that it was made in; empty: the root.
     #[prost(bytes = "vec", tag = "22")]
-    pub(crate) namespace: Vec<u8>,
+    pub namespace: Vec<u8>,
     /// The cluster's epoch in which its uses are counted; 0 where they are not.
     #[prost(uint64, tag = "24")]
-    pub(crate) uses_epoch: u64,
+    pub uses_epoch: u64,
     /// How many bytes of `path` are the mount's of the auth method that gave it; 0: no login did.
     #[prost(uint32, tag = "25")]
-    pub(crate) mount_path_bytes: u32,
+    pub mount_path_bytes: u32,
     /// The auth method's data for renewals. It is never shown.
     #[prost(bytes = "bytes", tag = "26")]
-    pub(crate) login_private: bytes::Bytes,
+    pub login_private: bytes::Bytes,
 }
 
 impl TokenRecord {
@@ -117,12 +117,12 @@ impl TokenRecord {
     }
 
     /// Whether it opens anything at this time, as far as its own row tells.
-    pub(crate) fn lives(&self, now_ms: u64) -> bool {
+    pub fn lives(&self, now_ms: u64) -> bool {
         !self.revoked_alone && self.wrapping() != Wrapping::Opened && self.stands(now_ms)
     }
 
     /// Whether it opens a wrapped answer that nobody has seen.
-    pub(crate) fn wraps(&self) -> bool {
+    pub fn wraps(&self) -> bool {
         self.wrapping() == Wrapping::Closed
     }
 
@@ -138,7 +138,7 @@ impl TokenRecord {
     }
 
     /// The namespace that it was made in: it counts there and in those below.
-    pub(crate) fn namespace(&self) -> Result<NamespaceId, Error> {
+    pub fn namespace(&self) -> Result<NamespaceId, Error> {
         if self.namespace.is_empty() {
             return Ok(NamespaceId::ROOT);
         }
@@ -147,33 +147,33 @@ impl TokenRecord {
     }
 
     /// Whether it was made in the namespace that the transaction is in.
-    pub(crate) fn is_of(&self, tx: &Transaction) -> bool {
+    pub fn is_of(&self, tx: &Transaction) -> bool {
         self.namespace().is_ok_and(|namespace| namespace == tx.namespace())
     }
 
     /// Whether no token made it that still stands above it.
-    pub(crate) fn is_orphan(&self) -> bool {
+    pub fn is_orphan(&self) -> bool {
         self.parent.is_empty() || self.mount_path_bytes > 0
     }
 
-    /// Whether somebody has it: nobody has what stands for an auth method.
-    pub(crate) fn is_somebodys(&self) -> bool {
+    /// False for the parent record of an auth mount.
+    pub fn has_accessor(&self) -> bool {
         !self.accessor.is_empty()
     }
 
     /// Seconds until it ends; 0 where it never does.
-    pub(crate) fn ttl_s(&self, now_ms: u64) -> u64 {
+    pub fn ttl_s(&self, now_ms: u64) -> u64 {
         self.expires_ms.saturating_sub(now_ms).div_ceil(1000)
     }
 
     /// Whether it is stored nowhere, so that it cannot be changed, found by accessor or be a parent.
-    pub(crate) fn is_batch(&self) -> bool {
+    pub fn is_batch(&self) -> bool {
         self.kind() == Kind::Batch
     }
 
     /// Whether it may do everything.
-    pub(crate) fn is_root(&self) -> bool {
-        self.policies.iter().any(|policy| policy == super::ROOT_POLICY)
+    pub fn is_root(&self) -> bool {
+        self.policies.iter().any(|policy| policy == policy_store::ROOT_POLICY)
     }
 }
 

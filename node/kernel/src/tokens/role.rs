@@ -1,79 +1,80 @@
 //! Token roles: what tokens made by `auth/token/create/:role` are like.
 
+use conclave_mount::pattern::matches_glob;
+use conclave_policy::fold::one_sigma;
 use prost::Message;
 
-use super::DEFAULT_POLICY;
-use crate::canonical::one_sigma;
+use crate::policy_store::DEFAULT_POLICY;
 
 /// A role. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct RoleRecord {
+pub struct RoleRecord {
     /// The only policies its tokens may have; empty: those of the caller.
     #[prost(string, repeated, tag = "1")]
-    pub(crate) allowed_policies: Vec<String>,
+    pub allowed_policies: Vec<String>,
     /// Policies its tokens must not have.
     #[prost(string, repeated, tag = "2")]
-    pub(crate) disallowed_policies: Vec<String>,
+    pub disallowed_policies: Vec<String>,
     /// As `allowed_policies`, with globs.
     #[prost(string, repeated, tag = "3")]
-    pub(crate) allowed_policies_glob: Vec<String>,
+    pub allowed_policies_glob: Vec<String>,
     /// As `disallowed_policies`, with globs.
     #[prost(string, repeated, tag = "4")]
-    pub(crate) disallowed_policies_glob: Vec<String>,
+    pub disallowed_policies_glob: Vec<String>,
     /// Its tokens have no parent.
     #[prost(bool, tag = "5")]
-    pub(crate) orphan: bool,
+    pub orphan: bool,
     /// Its tokens cannot be renewed.
     #[prost(bool, tag = "6")]
-    pub(crate) fixed: bool,
+    pub fixed: bool,
     /// Appended to the path its tokens are made at, so that they can be revoked by prefix.
     #[prost(string, tag = "7")]
-    pub(crate) path_suffix: String,
+    pub path_suffix: String,
     /// 0: none.
     #[prost(uint64, tag = "8")]
-    pub(crate) explicit_max_ttl_ms: u64,
+    pub explicit_max_ttl_ms: u64,
     /// 0: none.
     #[prost(uint64, tag = "9")]
-    pub(crate) period_ms: u64,
+    pub period_ms: u64,
     /// 0: as often as they like.
     #[prost(uint64, tag = "10")]
-    pub(crate) num_uses: u64,
+    pub num_uses: u64,
     /// Networks its tokens work from.
     #[prost(string, repeated, tag = "11")]
-    pub(crate) bound_cidrs: Vec<String>,
+    pub bound_cidrs: Vec<String>,
     /// Whether `default` is left out.
     #[prost(bool, tag = "12")]
-    pub(crate) no_default_policy: bool,
+    pub no_default_policy: bool,
     /// `default-service`, `service`, `default-batch`, `batch`; empty is the first.
     #[prost(string, tag = "13")]
-    pub(crate) kind: String,
+    pub kind: String,
     /// Names of entity aliases its tokens may carry.
     #[prost(string, repeated, tag = "14")]
-    pub(crate) allowed_entity_aliases: Vec<String>,
+    pub allowed_entity_aliases: Vec<String>,
 }
 
 impl RoleRecord {
     /// Whether it says anything about policies. One that does not gives what its caller could give anyway.
-    pub(crate) fn names_policies(&self) -> bool {
+    pub fn names_policies(&self) -> bool {
         self.allows_by_name()
             || !self.disallowed_policies.is_empty()
             || !self.disallowed_policies_glob.is_empty()
     }
 
     /// Whether it lists the policies that its tokens may have.
-    pub(crate) fn allows_by_name(&self) -> bool {
+    pub fn allows_by_name(&self) -> bool {
         !self.allowed_policies.is_empty() || !self.allowed_policies_glob.is_empty()
     }
 
     /// Whether the policy is among those, where there are any.
-    pub(crate) fn allows(&self, policy: &str) -> bool {
+    pub fn allows(&self, policy: &str) -> bool {
         !self.allows_by_name()
             || policy == DEFAULT_POLICY
             || is_among(&self.allowed_policies, &self.allowed_policies_glob, policy)
     }
 
     /// Whether its tokens must not have the policy.
-    pub(crate) fn disallows(&self, policy: &str) -> bool {
+    pub fn disallows(&self, policy: &str) -> bool {
         let mut globs = self.disallowed_policies_glob.iter();
         self.disallowed_policies.iter().any(|name| name == policy)
             || globs.any(|glob| matches_glob(&one_sigma(glob), &one_sigma(policy)))
@@ -86,28 +87,13 @@ impl RoleRecord {
     }
 
     /// Whether its tokens may stand for this alias, in its one spelling.
-    pub(crate) fn allows_alias(&self, alias: &str) -> bool {
+    pub fn allows_alias(&self, alias: &str) -> bool {
         is_among(&[], &self.allowed_entity_aliases, alias)
     }
 }
 
 fn is_among(names: &[String], globs: &[String], text: &str) -> bool {
     names.iter().any(|name| name == text) || globs.iter().any(|glob| matches_glob(glob, text))
-}
-
-/// `*` stands for any text, wherever it stands.
-fn matches_glob(glob: &str, text: &str) -> bool {
-    let mut parts = glob.split('*');
-    let first = parts.next().unwrap_or_default();
-    let Some(mut rest) = text.strip_prefix(first) else { return false };
-    let Some(last) = parts.next_back() else { return rest.is_empty() };
-    for part in parts {
-        match rest.find(part) {
-            Some(place) => rest = &rest[place + part.len()..],
-            None => return false,
-        }
-    }
-    rest.ends_with(last)
 }
 
 #[cfg(test)]

@@ -1,12 +1,11 @@
-//! Texts that carry a record, sealed: nothing is stored about them.
+//! Credentials that carry an encrypted record, so that nothing is stored.
 //!
 //! ```text
-//! base64url(salt ‖ AES-256-GCM under HMAC-SHA-256(cluster key, salt) of the record), salt: 32 random bytes
+//! base64url(salt ‖ AES-256-GCM(key = HMAC-SHA-256(cluster key, salt), record)), salt: 32 random bytes
 //! ```
 //!
-//! Every text has a key of its own, so that no count of messages is needed and the nonce can be
-//! constant: a random salt of 32 bytes never comes twice. What kind of text it is, is authenticated: one
-//! kind never opens as another.
+//! Each credential has its own key, so the nonce is constant. Its kind is authenticated, so one
+//! kind never decrypts as another.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -15,21 +14,21 @@ use conclave_ports::Ports;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
-use super::CARRIED_BYTES_MAX;
+use super::STATELESS_BYTES_MAX;
 use crate::Error;
 
 const SALT_BYTES: usize = 32;
 
-/// A text that was opened.
-pub(crate) struct Carried {
+/// A decrypted credential.
+pub struct Opened {
     /// No other text has it.
-    pub(crate) salt: [u8; SALT_BYTES],
+    pub salt: [u8; SALT_BYTES],
     /// The record.
-    pub(crate) record: Zeroizing<Vec<u8>>,
+    pub record: Zeroizing<Vec<u8>>,
 }
 
-/// The text that carries this record. `kind` is of the caller alone, and for ever.
-pub(crate) fn seal(
+/// Encrypts a record. `kind` must be unique to its purpose and never change.
+pub fn seal(
     barrier: &Barrier,
     ports: &Ports,
     kind: &[u8],
@@ -42,9 +41,9 @@ pub(crate) fn seal(
     Ok(Zeroizing::new(URL_SAFE_NO_PAD.encode([salt.as_slice(), record.as_slice()].concat())))
 }
 
-/// What a text of this kind carries; `None` for whatever this cluster has not sealed.
-pub(crate) fn open(barrier: &Barrier, kind: &[u8], text: &str) -> Option<Carried> {
-    if text.len() > CARRIED_BYTES_MAX {
+/// Decrypts a credential. `None` unless this cluster created it with this kind.
+pub fn open(barrier: &Barrier, kind: &[u8], text: &str) -> Option<Opened> {
+    if text.len() > STATELESS_BYTES_MAX {
         return None;
     }
     let bytes = Zeroizing::new(URL_SAFE_NO_PAD.decode(text).ok()?);
@@ -53,7 +52,7 @@ pub(crate) fn open(barrier: &Barrier, kind: &[u8], text: &str) -> Option<Carried
     let key = key(barrier, salt);
     let length = key.open_in_place(nonce(), Aad::from(kind), &mut record).ok()?.len();
     record.truncate(length);
-    Some(Carried { salt: *salt, record })
+    Some(Opened { salt: *salt, record })
 }
 
 fn key(barrier: &Barrier, salt: &[u8]) -> LessSafeKey {
@@ -69,17 +68,17 @@ fn nonce() -> Nonce {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Bench;
+    use crate::testing::Fixture;
 
     #[test]
     fn one_kind_of_text_never_opens_as_another() {
-        let bench = Bench::new();
+        let fixture = Fixture::default();
         let record = || Zeroizing::new(b"record".to_vec());
-        let text = seal(&bench.barrier, &bench.ports, b"a", record()).unwrap();
-        let opened = open(&bench.barrier, b"a", &text).unwrap();
+        let text = seal(&fixture.barrier, &fixture.ports, b"a", record()).unwrap();
+        let opened = open(&fixture.barrier, b"a", &text).unwrap();
         assert_eq!(opened.record.as_slice(), b"record");
-        assert!(open(&bench.barrier, b"b", &text).is_none());
-        let other = seal(&bench.barrier, &bench.ports, b"a", record()).unwrap();
-        assert_ne!(open(&bench.barrier, b"a", &other).unwrap().salt, opened.salt);
+        assert!(open(&fixture.barrier, b"b", &text).is_none());
+        let other = seal(&fixture.barrier, &fixture.ports, b"a", record()).unwrap();
+        assert_ne!(open(&fixture.barrier, b"a", &other).unwrap().salt, opened.salt);
     }
 }

@@ -1,21 +1,21 @@
 //! Rows of tokens, accessors and roles.
 
 use conclave_barrier::{Barrier, HashPurpose, Path, Transaction};
-use prost::Message;
 
+use super::authenticate::is_valid;
 use super::record::{AccessorRecord, TokenRecord};
 use super::role::RoleRecord;
 use super::{TEXT_BYTES_MAX, batch, wrapping_jwt};
-use crate::{Error, errors, leases, rows};
+use crate::{Error, errors, expiration, rows};
 
 /// The keyed hash under which a token is stored. `None` for what no token can be.
-pub(crate) fn hash(barrier: &Barrier, text: &str) -> Option<[u8; 32]> {
+pub fn hash(barrier: &Barrier, text: &str) -> Option<[u8; 32]> {
     let fits = !text.is_empty() && text.len() <= TEXT_BYTES_MAX;
     fits.then(|| barrier.keyed_hash(HashPurpose::Token, text.as_bytes()))
 }
 
 /// The token with this text and the hash that stands for it, whether it still lives or not.
-pub(crate) fn find(
+pub fn find(
     barrier: &Barrier,
     tx: &mut Transaction,
     text: &str,
@@ -30,21 +30,17 @@ pub(crate) fn find(
 }
 
 /// The record under this hash.
-pub(crate) fn load(tx: &mut Transaction, hash: &[u8; 32]) -> Result<Option<TokenRecord>, Error> {
-    read(tx, &rows::token(hash))
+pub fn load(tx: &mut Transaction, hash: &[u8; 32]) -> Result<Option<TokenRecord>, Error> {
+    rows::read(tx, &rows::token(hash))
 }
 
 /// Writes the record under this hash.
-pub(crate) fn put(
-    tx: &mut Transaction,
-    hash: &[u8; 32],
-    record: &TokenRecord,
-) -> Result<(), Error> {
-    tx.put(&rows::token(hash), record.encode_to_vec().into()).map_err(errors::from_barrier)
+pub fn put(tx: &mut Transaction, hash: &[u8; 32], record: &TokenRecord) -> Result<(), Error> {
+    rows::write(tx, &rows::token(hash), record)
 }
 
 /// The token that an accessor stands for, with its hash, whether it still lives or not.
-pub(crate) fn find_by_accessor(
+pub fn find_by_accessor(
     barrier: &Barrier,
     tx: &mut Transaction,
     accessor: &str,
@@ -52,7 +48,7 @@ pub(crate) fn find_by_accessor(
     if accessor.is_empty() || accessor.len() > TEXT_BYTES_MAX {
         return Ok(None);
     }
-    let Some(pointer) = read::<AccessorRecord>(tx, &accessor_row(barrier, accessor))? else {
+    let Some(pointer) = rows::read::<AccessorRecord>(tx, &accessor_row(barrier, accessor))? else {
         return Ok(None);
     };
     let hash: [u8; 32] = pointer
@@ -70,48 +66,47 @@ pub(super) fn put_accessor(
     hash: &[u8; 32],
 ) -> Result<(), Error> {
     let pointer = AccessorRecord { token_hash: hash.to_vec() };
-    tx.put(&accessor_row(barrier, accessor), pointer.encode_to_vec().into())
-        .map_err(errors::from_barrier)
+    rows::write(tx, &accessor_row(barrier, accessor), &pointer)
 }
 
-/// Removes a token and, with that, everything below it and all that these were lent.
-pub(crate) fn delete(
+/// Revokes a token with its descendants and their leases.
+pub fn delete(
     barrier: &Barrier,
     tx: &mut Transaction,
     hash: &[u8; 32],
     record: &TokenRecord,
 ) -> Result<(), Error> {
-    leases::note_end_of_token(tx, hash)?;
+    expiration::revoke_leases_of(tx, hash)?;
     tx.delete(&accessor_row(barrier, &record.accessor))
         .and_then(|()| tx.delete(&rows::token(hash)))
         .map_err(errors::from_barrier)
 }
 
-/// Ends a token but not what hangs on it: its row stays, so that its children go on.
-pub(crate) fn revoke_alone(
+/// Revokes a token but not its children, for which its record stays.
+pub fn revoke_alone(
     barrier: &Barrier,
     tx: &mut Transaction,
     hash: &[u8; 32],
     record: TokenRecord,
 ) -> Result<(), Error> {
-    leases::note_end_of_token(tx, hash)?;
+    expiration::revoke_leases_of(tx, hash)?;
     tx.delete(&accessor_row(barrier, &record.accessor)).map_err(errors::from_barrier)?;
     let record = TokenRecord { revoked_alone: true, parent: Vec::new(), ..record };
     put(tx, hash, &record)
 }
 
 /// The role with this name.
-pub(crate) fn load_role(tx: &mut Transaction, name: &str) -> Result<Option<RoleRecord>, Error> {
-    read(tx, &rows::token_role(name))
+pub fn load_role(tx: &mut Transaction, name: &str) -> Result<Option<RoleRecord>, Error> {
+    rows::read(tx, &rows::token_role(name))
 }
 
 /// Writes the role with this name.
-pub(crate) fn put_role(tx: &mut Transaction, name: &str, role: &RoleRecord) -> Result<(), Error> {
-    tx.put(&rows::token_role(name), role.encode_to_vec().into()).map_err(errors::from_barrier)
+pub fn put_role(tx: &mut Transaction, name: &str, role: &RoleRecord) -> Result<(), Error> {
+    rows::write(tx, &rows::token_role(name), role)
 }
 
 /// Removes the role with this name; its tokens live on.
-pub(crate) fn delete_role(tx: &mut Transaction, name: &str) -> Result<(), Error> {
+pub fn delete_role(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     tx.delete(&rows::token_role(name)).map_err(errors::from_barrier)
 }
 
@@ -119,14 +114,23 @@ fn accessor_row(barrier: &Barrier, accessor: &str) -> Path {
     rows::accessor(&barrier.keyed_hash(HashPurpose::Accessor, accessor.as_bytes()))
 }
 
-/// A record of this part of the core.
-pub(super) fn read<T: Message + Default>(
+/// Tokens that one list looks at.
+const SURVEY_MAX: usize = 100_000;
+
+/// Visits the valid tokens of the namespace. Returns a warning if there were too many.
+pub fn visit(
     tx: &mut Transaction,
-    path: &Path,
-) -> Result<Option<T>, Error> {
-    let Some(row) = tx.get(path).map_err(errors::from_barrier)? else { return Ok(None) };
-    let record = T::decode(row.value).map_err(|error| {
-        Error::internal(format!("a record of the tokens cannot be read: {error}"))
-    })?;
-    Ok(Some(record))
+    now_ms: u64,
+    mut show: impl FnMut(&[u8; 32], TokenRecord),
+) -> Result<Option<String>, Error> {
+    let found = tx.survey(&rows::tokens(), SURVEY_MAX).map_err(errors::from_barrier)?;
+    for hash in found.names.iter().filter_map(|name| rows::decode_hash(name)) {
+        let Some(token) = load(tx, &hash)? else { continue };
+        if token.has_accessor() && token.is_of(tx) && is_valid(tx, &token, now_ms)? {
+            show(&hash, token);
+        }
+    }
+    Ok(found
+        .more
+        .then(|| format!("only the first {SURVEY_MAX} tokens were examined; tidy the token store")))
 }

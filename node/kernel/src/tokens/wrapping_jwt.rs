@@ -124,13 +124,14 @@ const ALGORITHM: &signature::EcdsaSigningAlgorithm = &signature::ECDSA_P256_SHA2
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
-    use crate::testing::Bench;
+    use crate::testing::Fixture;
 
     #[test]
     fn row_112_no_byte_of_a_wrapping_jwt_can_be_changed() {
-        let bench = Bench::new();
-        let mut tx = bench.barrier.transaction(bench.barrier.ledger().view());
+        let fixture = Fixture::default();
+        let mut tx = fixture.barrier.transaction(fixture.barrier.ledger().view());
         let claims = Claims { jti: "hvs.x".into(), exp: 9, ..Claims::default() };
         let text = seal(&mut tx, &claims).unwrap();
         let mut opened = |text: &str| open(&mut tx, text).unwrap().map(|token| token.to_string());

@@ -12,47 +12,49 @@ use std::sync::Arc;
 use bytes::Bytes;
 use conclave_barrier::Transaction;
 use conclave_mount::Transactional;
-use futures::future::BoxFuture;
 
-use super::settle::Sequel;
-use crate::call::{Call, Progress};
+use crate::call::Call;
 use crate::canonical::CanonicalPath;
-use crate::mounts::{MountRecord, Target};
-use crate::routes::{Ask, CoreRoute, Handler, Kind};
-use crate::storage::MountStorage;
-use crate::{Core, Error, ErrorCode, Operation, PassCodes, Request, Response, Token, errors};
+use crate::engine_call::{self, FollowUp};
+use crate::login::SecondFactor;
+use crate::mounts::{MountRecord, MountStorage};
+use crate::quotas::Quotas;
+use crate::request::PassCodes;
+use crate::router::{Context, Endpoint, post};
+use crate::routing::Target;
+use crate::{Error, ErrorCode, Kernel, Request, Response, Token, authorization, errors};
 use body::{Results, Step, StepResult};
 
-pub(crate) const ROUTES: &[CoreRoute] = &[CoreRoute::new(
-    "sys/txn",
-    Operation::Write,
-    Kind::WritesRows,
-    Handler::Waits(commit),
-    "Read, write and delete several secrets atomically.",
-)
-.apart()
-.takes(&[body::FIELDS])];
+/// The route of `sys/txn`.
+pub fn routes() -> Vec<Endpoint> {
+    vec![
+        post("sys/txn", "Read, write and delete several secrets atomically.", commit)
+            .concurrent()
+            .takes(&[body::FIELDS]),
+    ]
+}
 
-fn commit<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    Box::pin(async move {
-        let (core, call) = (ask.core, ask.call);
-        let (steps, dry_run) = body::parse(ask.request)?;
-        let mut scratch = core.barrier.transaction(ask.tx.view().clone());
-        let tx = if dry_run { &mut scratch } else { &mut *ask.tx };
-        core.enter(tx, call.place.namespace.id()?)?;
-        let mut runner = Runner { core, call, tx, dry_run, read_bytes: 0 };
-        let mut results = Vec::new();
-        for (index, step) in steps.iter().enumerate() {
-            let result = runner.run(index, step).await;
-            results.push(result.map_err(|error| step.annotate(index, error))?);
-        }
-        Response::json(&Results { dry_run, results })
-    })
+async fn commit(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (kernel, call) = (cx.kernel, cx.call);
+    let (steps, dry_run) = body::parse(cx.request)?;
+    let mut scratch = kernel.barrier.transaction(cx.tx.view().clone());
+    let tx = if dry_run { &mut scratch } else { &mut *cx.tx };
+    kernel.enter(tx, call.location.namespace.id()?)?;
+    let (quotas, second_factor) = (cx.quotas, cx.second_factor);
+    let mut runner = Runner { quotas, second_factor, kernel, call, tx, dry_run, read_bytes: 0 };
+    let mut results = Vec::new();
+    for (index, step) in steps.iter().enumerate() {
+        let result = runner.run(index, step).await;
+        results.push(result.map_err(|error| step.annotate(index, error))?);
+    }
+    Response::json(&Results { dry_run, results })
 }
 
 /// One attempt at a transaction.
 struct Runner<'a> {
-    core: &'a Core,
+    quotas: &'a Quotas,
+    second_factor: SecondFactor,
+    kernel: &'a Kernel,
     call: &'a Call<'a>,
     tx: &'a mut Transaction,
     dry_run: bool,
@@ -68,23 +70,24 @@ struct Secret<'a> {
 
 impl Runner<'_> {
     async fn run(&mut self, index: usize, step: &Step) -> Result<StepResult, Error> {
-        let (core, outer) = (self.core, self.call);
+        let (kernel, outer) = (self.kernel, self.call);
         let secret = self.locate(&step.path)?;
         let request = Arc::new(self.request(index, step, &secret)?);
         let path = CanonicalPath::new(&request.path, request.operation)?;
-        let (trail, is_retry) = outer.trail.operation(index, &request);
+        let (audit, is_retry) = outer.audit.operation(index, &request);
         if !is_retry {
             self.charge_quota(&request)?;
         }
-        let (place, target, permit) = match core.decide(&request, &path, &[], outer.now_ms, self.tx)
-        {
-            Ok(decided) => decided,
-            Err(error) if is_retry => return Err(error),
-            Err(error) => return Err(trail.refuse(error).await),
-        };
-        trail.request(&place, &target, &permit, self.tx).await?;
-        let unique = core.ports.random();
-        let call = Call { request: &request, place: &place, permit: &permit, unique, ..*outer };
+        let (location, target, permit) =
+            match authorization::decide(kernel, &request, &path, &[], outer.now_ms, self.tx) {
+                Ok(decided) => decided,
+                Err(error) if is_retry => return Err(error),
+                Err(error) => return Err(audit.refuse(error).await),
+            };
+        audit.request(&location, &target, &permit, self.tx).await?;
+        let unique = kernel.ports.random();
+        let call =
+            Call { request: &request, location: &location, permit: &permit, unique, ..*outer };
         let response = self.execute(&call, &target, &secret, step.cas).await;
         // The versions that writes create are in the transaction's own record, which is also right
         // for a replay.
@@ -94,7 +97,7 @@ impl Runner<'_> {
             true => Err(Error::invalid("dry run: not committed")),
             false => Ok(Response { data: data.clone(), ..Response::empty() }),
         };
-        outer.trail.defer(index, request.clone(), trail.leave_open(), audited);
+        outer.audit.defer(index, request.clone(), audit.leave_open(), audited);
         response?;
         self.check_size(data.as_ref().map_or(0, Bytes::len))?;
         let data = data.map(|data| secret.engine.data(&data)).transpose();
@@ -104,8 +107,8 @@ impl Runner<'_> {
 
     /// Only a caller with some access below a path learns what is mounted there.
     fn locate<'p>(&mut self, path: &'p str) -> Result<Secret<'p>, Error> {
-        if let Some(mount) = self.core.mounts.at(self.tx)?.find(path)
-            && let Some(engine) = self.core.engines.of(mount)?.transactional(&mount.options)
+        if let Some(mount) = self.kernel.mounts.at(self.tx)?.find(path)
+            && let Some(engine) = self.kernel.engines.of(mount)?.transactional(&mount.options)
         {
             return Ok(Secret { mount: mount.clone(), engine, name: &path[mount.path.len()..] });
         }
@@ -124,7 +127,7 @@ impl Runner<'_> {
             id: format!("{}/{index}", outer.id),
             operation: step.operation()?,
             path: format!("{}{}", secret.mount.path, secret.engine.path(secret.name)),
-            namespace: self.call.place.namespace.path.clone(),
+            namespace: self.call.location.namespace.path.clone(),
             token: copy_token(outer),
             body: body.unwrap_or_default(),
             query: BTreeMap::new(),
@@ -138,8 +141,14 @@ impl Runner<'_> {
     }
 
     fn charge_quota(&self, request: &Request) -> Result<(), Error> {
-        let path = self.call.place.whole(&request.path);
-        match self.core.within_quota(&path, request.client, &|| copy_token(request), &|| true) {
+        let path = self.call.location.full_path(&request.path);
+        match self.quotas.charge(
+            self.kernel,
+            &path,
+            request.client,
+            &|| copy_token(request),
+            &|| true,
+        ) {
             Some(status) if !status.allowed => {
                 Err(Error::new(ErrorCode::Busy, "rate limit quota exceeded"))
             }
@@ -165,8 +174,10 @@ impl Runner<'_> {
                 return Err(Error::new(ErrorCode::CasMismatch, message));
             }
         }
-        let (progress, mut sequel) = (Progress::default(), Sequel::default());
-        match self.core.dispatch(target, call, self.tx, &progress, &mut sequel).await {
+        let follow_up = &mut FollowUp::default();
+        match engine_call::serve(self.kernel, self.second_factor, target, call, self.tx, follow_up)
+            .await
+        {
             Err(error) if error.code == ErrorCode::NotFound && call.request.operation.reads() => {
                 Ok(Response::empty())
             }

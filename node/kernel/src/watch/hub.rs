@@ -1,21 +1,18 @@
 //! Distributes new events to this node's watchers. A write wakes only the watchers of its path.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conclave_barrier::{NamespaceId, Transaction, event_namespace};
 use tokio::sync::Notify;
 
-use super::event::{self, PAGE_BYTES, WatchEvent};
-use crate::{Core, Error, ErrorCode};
+use crate::events::{self, PAGE_BYTES, WatchEvent};
+use crate::{Error, ErrorCode, Kernel};
 
 /// A node's watchers.
 #[derive(Default)]
-pub(crate) struct Hub {
-    /// The epoch in which the feature level is known to allow events. Only a restore lowers it.
-    pub(super) enabled_epoch: AtomicU64,
+pub struct Hub {
     state: Mutex<State>,
 }
 
@@ -49,11 +46,12 @@ pub(super) struct Subscription {
 
 impl Subscription {
     pub(super) fn new(
-        core: &Arc<Core>,
+        kernel: &Arc<Kernel>,
+        hub: &Arc<Hub>,
         namespace: NamespaceId,
         prefix: String,
     ) -> Result<Self, Error> {
-        let mut state = core.watchers.lock();
+        let mut state = hub.lock();
         if state.count >= WATCHERS_MAX {
             let message =
                 format!("this node already has {WATCHERS_MAX} watchers; use another node");
@@ -66,10 +64,10 @@ impl Subscription {
         let queues = state.queues.entry(namespace).or_default().entry(prefix.clone()).or_default();
         queues.insert(id, Queue { events: None, ready: ready.clone() });
         if state.revision.is_none() {
-            state.revision = Some(core.barrier.ledger().view().revision());
-            spawn_distributor(core);
+            state.revision = Some(kernel.barrier.ledger().view().revision());
+            spawn_distributor(kernel, hub);
         }
-        Ok(Self { hub: core.watchers.clone(), id, namespace, prefix, ready })
+        Ok(Self { hub: hub.clone(), id, namespace, prefix, ready })
     }
 
     /// The events since the last call, and the revision up to which they are complete. `None` if
@@ -100,24 +98,25 @@ impl Drop for Subscription {
 }
 
 /// The task ends with the last watcher, or when the node seals.
-fn spawn_distributor(core: &Arc<Core>) {
+fn spawn_distributor(kernel: &Arc<Kernel>, hub: &Arc<Hub>) {
     let (weak, ledger, ports) =
-        (Arc::downgrade(core), core.barrier.ledger().clone(), core.ports.clone());
+        (Arc::downgrade(kernel), kernel.barrier.ledger().clone(), kernel.ports.clone());
+    let hub = hub.clone();
     let task = async move {
-        while let Some(revision) = weak.upgrade().and_then(|core| core.watchers.distribute(&core)) {
+        while let Some(revision) = weak.upgrade().and_then(|kernel| hub.distribute(&kernel)) {
             conclave_ports::yield_once().await;
             let _ = ports.within(IDLE_CHECK, ledger.wait_applied(revision + 1)).await;
         }
     };
-    core.ports.spawn.spawn("watch", Box::pin(task));
+    kernel.ports.spawn.spawn("watch", Box::pin(task));
 }
 
 impl Hub {
     /// Distributes one page of events, and returns its revision. `None` if nobody watches.
-    fn distribute(&self, core: &Core) -> Option<u64> {
+    fn distribute(&self, kernel: &Kernel) -> Option<u64> {
         let after = self.lock().revision?;
-        let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-        let page = self.read(core, &mut tx, after);
+        let mut tx = kernel.transaction();
+        let page = self.read(kernel, &mut tx, after);
         let mut state = self.lock();
         let revision = page.as_ref().map_or(tx.view().revision(), |(_, revision)| *revision);
         match page {
@@ -139,7 +138,7 @@ impl Hub {
     /// Decrypts the events of watched namespaces, without holding the lock.
     fn read(
         &self,
-        core: &Core,
+        kernel: &Kernel,
         tx: &mut Transaction,
         after: u64,
     ) -> Option<(Vec<(NamespaceId, Events)>, u64)> {
@@ -148,8 +147,8 @@ impl Hub {
         for row in &page.rows {
             let namespace = event_namespace(&row.value)?;
             if self.lock().queues.contains_key(&namespace) {
-                core.enter(tx, namespace).ok()?;
-                commits.push((namespace, event::decode(core, tx, row).ok()?));
+                kernel.enter(tx, namespace).ok()?;
+                commits.push((namespace, events::decode(kernel, tx, row).ok()?));
             }
         }
         Some((commits, page.revision))

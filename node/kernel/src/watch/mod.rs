@@ -1,11 +1,10 @@
 //! Watch: ordered, gap-free change notifications on any node.
 //!
-//! A write carries its events, encrypted, in its own log entry (`event.rs`), and the state machine
+//! A write carries its events, encrypted, in its own log entry (`events`), and the state machine
 //! keeps the most recent ones. One task per node decrypts new events and queues them for the
 //! watchers of their prefix (`hub.rs`). A watcher that starts in the past or overflows its queue
 //! reads the history itself, so it delays nobody (`watcher.rs`).
 
-mod event;
 mod hub;
 mod watcher;
 
@@ -13,12 +12,12 @@ use std::sync::Arc;
 
 use futures::stream::BoxStream;
 
-use crate::routes::{Ask, CoreRoute, Handler, Kind};
-use crate::{Core, Error, ErrorCode, Operation, Request, Response};
-pub use event::WatchEvent;
-pub(crate) use event::{emit, emit_for_mount};
-pub(crate) use hub::Hub;
+use crate::events::WatchEvent;
+use crate::router::{Context, Endpoint, get};
+use crate::{Error, ErrorCode, Kernel, Request, Response, pipeline};
 use watcher::Watcher;
+
+pub use hub::Hub;
 
 /// The batches of a watch. It ends only after an error.
 pub type WatchStream = BoxStream<'static, Result<WatchBatch, Error>>;
@@ -35,34 +34,32 @@ pub struct WatchBatch {
     pub events: Vec<Arc<WatchEvent>>,
 }
 
-pub(crate) const ROUTES: &[CoreRoute] = &[CoreRoute::new(
-    "sys/events/subscribe/*type",
-    Operation::Read,
-    Kind::Streams,
-    Handler::Now(refuse_unary),
-    "Stream the changes to secrets.",
-)];
-
-impl Core {
-    /// Authorizes and audits a request for `sys/events/subscribe/TYPE`, and starts its stream. The
-    /// stream does not keep the core alive.
-    ///
-    /// # Errors
-    /// As a read; `Busy` if this node has too many watchers.
-    pub async fn watch(self: &Arc<Self>, request: Request) -> Result<WatchStream, Error> {
-        let request = Arc::new(request);
-        let admitted = self.admit(&request).await?;
-        let stream = Watcher::start(self, request.clone());
-        let outcome = stream.as_ref().map(|_| Response::empty()).map_err(Error::clone);
-        admitted.conclude(&request, outcome).await?;
-        stream
-    }
+/// The route of `sys/events/subscribe`.
+pub fn routes() -> Vec<Endpoint> {
+    vec![
+        get("sys/events/subscribe/*type", "Stream the changes to secrets.", refuse_unary).streams(),
+    ]
 }
 
-fn refuse_unary(_: &mut Ask<'_>) -> Result<Response, Error> {
+/// Authorizes and audits a request for `sys/events/subscribe/TYPE`, and starts its stream. The
+/// stream does not keep the core alive.
+///
+/// # Errors
+/// As a read; `Busy` if this node has too many watchers.
+pub async fn subscribe(
+    kernel: &Arc<Kernel>,
+    hub: &Arc<Hub>,
+    request: Request,
+) -> Result<WatchStream, Error> {
+    let request = Arc::new(request);
+    let admitted = pipeline::admit(kernel, &request).await?;
+    let stream = Watcher::start(kernel, hub, request.clone());
+    let outcome = stream.as_ref().map(|_| Response::empty()).map_err(Error::clone);
+    admitted.conclude(&request, outcome).await?;
+    stream
+}
+
+fn refuse_unary(_: &mut Context<'_>) -> Result<Response, Error> {
     let message = "events are a stream; use `conclave watch`, a WebSocket or the Watch service";
     Err(Error::new(ErrorCode::UnsupportedOperation, message))
 }
-
-/// The feature level that introduced the change history.
-const LEVEL: u32 = 1;

@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use conclave_barrier::{Transaction, event_namespace};
 use conclave_mount::pattern::matches_glob;
+use conclave_policy::{AccessRequest, Capability, Denial};
 use conclave_ports::Ports;
 use futures::{StreamExt, stream};
 
-use super::event::{self, PAGE_BYTES, WatchEvent};
-use super::hub::{Events, Subscription};
-use super::{LEVEL, WatchBatch, WatchStream};
-use crate::authority::Permit;
+use super::hub::{self, Events, Subscription};
+use super::{WatchBatch, WatchStream};
+use crate::authorization::{self, Permit};
 use crate::canonical::CanonicalPath;
-use crate::policy::{AccessRequest, Capability, Denial};
-use crate::{Core, Error, ErrorCode, Request, errors};
+use crate::events::{self, LEVEL, PAGE_BYTES, WatchEvent};
+use crate::{Error, ErrorCode, Kernel, Request, errors, routing};
 
 pub(super) struct Watcher {
-    core: Weak<Core>,
+    kernel: Weak<Kernel>,
     ports: Ports,
     request: Arc<Request>,
     path: CanonicalPath,
@@ -37,23 +37,27 @@ pub(super) struct Watcher {
 
 impl Watcher {
     /// **The request has been admitted**, so the current view is behind a read barrier.
-    pub(super) fn start(core: &Arc<Core>, request: Arc<Request>) -> Result<WatchStream, Error> {
-        core.require_feature_level(LEVEL, "watch")?;
-        let mut tx = core.barrier.transaction(core.barrier.ledger().view());
+    pub(super) fn start(
+        kernel: &Arc<Kernel>,
+        hub: &Arc<hub::Hub>,
+        request: Arc<Request>,
+    ) -> Result<WatchStream, Error> {
+        kernel.require_feature_level(LEVEL, "watch")?;
+        let mut tx = kernel.transaction();
         let path = CanonicalPath::new(&request.path, request.operation)?;
-        let place = core.locate(&request, &path, &mut tx)?;
-        let event_type = place.path.as_str().strip_prefix("sys/events/subscribe/");
+        let location = routing::locate(kernel, &request, &path, &mut tx)?;
+        let event_type = location.path.as_str().strip_prefix("sys/events/subscribe/");
         let event_type = event_type.ok_or_else(errors::unsupported_operation)?.to_owned();
         let (epoch, newest) = (tx.view().epoch(), tx.view().revision());
         let after = number(&request, "after")?.unwrap_or(newest);
         let resync = number(&request, "epoch")?.is_some_and(|given| given != epoch)
-            || after < event::history_start(&mut tx).map_err(errors::from_barrier)?
+            || after < events::history_start(&mut tx).map_err(errors::from_barrier)?
             || tx.view().events(after, 0).map_err(errors::from_ledger)?.is_none();
         let revision = if resync { newest } else { after };
         let watcher = Self {
-            core: Arc::downgrade(core),
-            ports: core.ports.clone(),
-            subscription: Subscription::new(core, tx.namespace(), prefix(&request)?)?,
+            kernel: Arc::downgrade(kernel),
+            ports: kernel.ports.clone(),
+            subscription: Subscription::new(kernel, hub, tx.namespace(), prefix(&request)?)?,
             request,
             path,
             event_type,
@@ -61,7 +65,7 @@ impl Watcher {
             revision,
             is_caught_up: false,
             leader_ms: 0,
-            next_heartbeat: next_heartbeat(&core.ports),
+            next_heartbeat: next_heartbeat(&kernel.ports),
         };
         let first = WatchBatch { epoch, revision, resync, events: Vec::new() };
         let rest = stream::try_unfold(watcher, |mut watcher| async move {
@@ -83,7 +87,7 @@ impl Watcher {
             let is_heartbeat = self.ports.clock.monotonic() >= self.next_heartbeat;
             if is_heartbeat {
                 // Ends the watch on a partitioned node, and lets tokens expire on an idle cluster.
-                let ledger = self.core()?.barrier.ledger().clone();
+                let ledger = self.kernel()?.barrier.ledger().clone();
                 self.leader_ms =
                     ledger.read_barrier().await.map_err(errors::from_ledger)?.leader_ms;
                 self.next_heartbeat = next_heartbeat(&self.ports);
@@ -98,11 +102,12 @@ impl Watcher {
     /// Takes the next events. They are authorized in a view that is at least as new as they are, so
     /// no change that was committed after a revocation is delivered.
     fn advance(&mut self) -> Result<WatchBatch, Error> {
-        let core = self.core()?;
+        let kernel = self.kernel()?;
         let queued = self.subscription.take().filter(|_| self.is_caught_up);
-        let mut tx = core.barrier.transaction(core.barrier.ledger().view());
+        let mut tx = kernel.transaction();
         let now_ms = self.leader_ms.max(tx.view().stamped_ms());
-        let (_, _, permit) = core.decide(&self.request, &self.path, &[], now_ms, &mut tx)?;
+        let (_, _, permit) =
+            authorization::decide(&kernel, &self.request, &self.path, &[], now_ms, &mut tx)?;
         permit.may_run()?;
         if tx.namespace() != self.subscription.namespace {
             return Err(Error::new(ErrorCode::NotFound, "the watched namespace was deleted"));
@@ -113,7 +118,7 @@ impl Watcher {
         }
         let page = match queued {
             Some(page) => Some(page),
-            None => self.read_history(&core, &mut tx)?,
+            None => self.read_history(&kernel, &mut tx)?,
         };
         let resync = page.is_none();
         let (mut events, revision) = page.unwrap_or((Vec::new(), tx.view().revision()));
@@ -125,7 +130,7 @@ impl Watcher {
     /// The next page and its revision; `None` if the history no longer has it.
     fn read_history(
         &mut self,
-        core: &Core,
+        kernel: &Kernel,
         tx: &mut Transaction,
     ) -> Result<Option<(Events, u64)>, Error> {
         let page = tx.view().events(self.revision, PAGE_BYTES).map_err(errors::from_ledger)?;
@@ -134,7 +139,7 @@ impl Watcher {
         let mut events = Vec::new();
         for row in &page.rows {
             if event_namespace(&row.value) == Some(tx.namespace()) {
-                events.extend(event::decode(core, tx, row)?);
+                events.extend(events::decode(kernel, tx, row)?);
             }
         }
         Ok(Some((events, page.revision)))
@@ -146,8 +151,8 @@ impl Watcher {
             && matches_glob(&self.event_type, &event.event_type)
     }
 
-    fn core(&self) -> Result<Arc<Core>, Error> {
-        self.core.upgrade().ok_or_else(|| Error::new(ErrorCode::Sealed, "this node was sealed"))
+    fn kernel(&self) -> Result<Arc<Kernel>, Error> {
+        self.kernel.upgrade().ok_or_else(|| Error::new(ErrorCode::Sealed, "this node was sealed"))
     }
 }
 

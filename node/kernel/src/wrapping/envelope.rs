@@ -1,5 +1,5 @@
-//! An answer as it is kept: in the envelope of HTTP, as clients read it out of the cubbyhole by
-//! themselves.
+//! The stored form of a wrapped response. It is the HTTP envelope, which clients can read from the
+//! cubbyhole.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -23,16 +23,16 @@ struct Envelope<'a> {
 }
 
 /// The answer to the request with this id.
-pub(super) fn write(request_id: &str, answer: &Response) -> Result<String, Error> {
+pub(super) fn write(request_id: &str, response: &Response) -> Result<String, Error> {
     let envelope = Envelope {
         request_id,
-        lease_id: &answer.lease_id,
-        renewable: answer.renewable,
-        lease_duration: answer.lease_duration_s,
-        data: raw(answer.data.as_ref())?,
+        lease_id: &response.lease_id,
+        renewable: response.renewable,
+        lease_duration: response.lease_duration_s,
+        data: raw(response.data.as_ref())?,
         wrap_info: None,
-        warnings: (!answer.warnings.is_empty()).then(|| answer.warnings.clone()),
-        auth: raw(answer.auth.as_ref())?,
+        warnings: (!response.warnings.is_empty()).then(|| response.warnings.clone()),
+        auth: raw(response.auth.as_ref())?,
     };
     serde_json::to_string(&envelope).map_err(|_| damaged())
 }
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn an_answer_comes_back_as_it_was() {
-        let answer = Response {
+        let response = Response {
             data: Some(Bytes::from_static(br#"{"b":"\u00e9", "a":1.50}"#)),
             auth: Some(Bytes::from_static(br#"{"client_token":"t"}"#)),
             warnings: vec!["w \"x\"".into()],
@@ -75,15 +75,15 @@ mod tests {
             lease_duration_s: 7,
             ..Response::default()
         };
-        let text = write("id", &answer).unwrap();
+        let text = write("id", &response).unwrap();
         assert_eq!(
             text,
             r#"{"request_id":"id","lease_id":"db/creds/app/x","renewable":true,"lease_duration":7,"data":{"b":"\u00e9", "a":1.50},"wrap_info":null,"warnings":["w \"x\""],"auth":{"client_token":"t"}}"#
         );
         let back = read(&text).unwrap();
-        assert_eq!((back.data, back.auth), (answer.data, answer.auth));
-        assert_eq!((back.warnings, back.lease_duration_s), (answer.warnings, 7));
-        assert_eq!((back.lease_id, back.renewable), (answer.lease_id, true));
+        assert_eq!((back.data, back.auth), (response.data, response.auth));
+        assert_eq!((back.warnings, back.lease_duration_s), (response.warnings, 7));
+        assert_eq!((back.lease_id, back.renewable), (response.lease_id, true));
         let nothing = read(&write("id", &Response::empty()).unwrap()).unwrap();
         assert!(nothing.is_empty());
     }

@@ -1,33 +1,29 @@
-//! Response wrapping: in place of an answer the caller gets a token that opens it, once.
+//! Response wrapping: the caller gets a single-use token instead of the response.
 //!
 //! ```text
-//! tokens/<hash>                       the wrapping token: an orphan of one use
-//! cubbyhole tokens/<hash>/response    {"response": "<the answer, as HTTP has it>"}
+//! tokens/<hash>                       the wrapping token: an orphan with one use
+//! cubbyhole tokens/<hash>/response    {"response": "<the HTTP response body>"}
 //! ```
 //!
-//! Both are part of the entry of the request whose answer it is. Whoever opens the answer takes it away
-//! in the entry that costs the token its use: of any number of callers on any nodes, one is told. What
-//! stays of the token until its time is over is a mark. It tells a second use from a word that never
-//! was a token: the caller hears the same, and an alarm is raised.
+//! The request's own log entry writes both. The entry that uses the token deletes the response, so
+//! exactly one caller receives it. A tombstone remains until the token expires: a second use gets
+//! the same error as an unknown token, and raises an alarm.
 
-mod answer;
-mod open;
-mod seal;
-mod wish;
-
-pub(crate) use open::{Closed, in_its_words, not_valid};
-pub(crate) use seal::{WrapInfo, check_target, conclude, placeholder, rewrap};
-pub use wish::{Wrap, WrapFormat};
+mod envelope;
+mod unwrap;
+mod wrap;
 
 use bytes::Bytes;
 use conclave_barrier::Transaction;
 
 use crate::canonical::CanonicalPath;
-use crate::mounts::Target;
-use crate::{Core, Error, Operation, call, rows, storage};
+use crate::routing::Target;
+use crate::{Error, Kernel, Operation, mounts, request, rows};
 
-/// The alarm of whoever comes second: the answer was seen by somebody else.
-pub(crate) const SECOND_USE: &str = "wrapping_token_used_twice";
+pub(crate) use unwrap::map_unwrap_error;
+pub use unwrap::{WrappingToken, not_valid};
+pub use wrap::rewrap;
+pub(crate) use wrap::{check_target, placeholder, wrap_if_requested};
 
 /// Wraps what a client sends.
 const WRAP_PATH: &str = "sys/wrapping/wrap";
@@ -35,14 +31,15 @@ const WRAP_PATH: &str = "sys/wrapping/wrap";
 /// Asks the engine of cubbyholes about the wrapped answer of the token with this hash, where that
 /// token itself would find it.
 async fn cubbyhole(
-    core: &Core,
+    kernel: &Kernel,
     hash: &[u8; 32],
     operation: Operation,
     body: Bytes,
     tx: &mut Transaction,
 ) -> Result<conclave_mount::Response, Error> {
     let path = CanonicalPath::new("cubbyhole/response", operation)?;
-    let target = core.mounts.at(tx)?.route(&path, operation, &core.engines)?;
+    let mounts = kernel.mounts.at(tx)?;
+    let target = Target::find(kernel, &mounts, &path, operation)?;
     let Target::Mount { engine, mount, path, .. } = target else {
         return Err(Error::internal("the cubbyhole mount is missing"));
     };
@@ -50,7 +47,7 @@ async fn cubbyhole(
     let request = conclave_mount::Request {
         body,
         caller: conclave_mount::Caller { token_id, ..conclave_mount::Caller::default() },
-        ..call::unread(operation, &path)
+        ..request::without_body(operation, &path)
     };
-    engine.handle(&request, &mut storage::MountStorage::new(tx, &mount)).await
+    engine.handle(&request, &mut mounts::MountStorage::new(tx, &mount)).await
 }

@@ -1,51 +1,28 @@
-//! From an answer to what opens it.
-
-use std::borrow::Cow;
+//! Stores a response and creates its wrapping token.
 
 use bytes::Bytes;
 use conclave_barrier::Transaction;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Closed, WRAP_PATH, Wrap, WrapFormat, answer, cubbyhole};
+use super::unwrap::WrappingToken;
+use super::{WRAP_PATH, cubbyhole, envelope};
 use crate::call::Call;
-use crate::mounts::Target;
-use crate::token::{self, JwtClaims, NewToken, WRAPPING_POLICY};
-use crate::{Core, Error, ErrorCode, Operation, Request, Response, errors};
-
-/// `wrap_info` of an answer.
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default)]
-pub(crate) struct WrapInfo<'a> {
-    pub(crate) token: Cow<'a, str>,
-    pub(crate) accessor: Cow<'a, str>,
-    /// Seconds.
-    pub(crate) ttl: u64,
-    pub(crate) creation_time: Cow<'a, str>,
-    /// Whose answer it is.
-    pub(crate) creation_path: Cow<'a, str>,
-    /// Of a token or secret id inside, which can be revoked before anybody opens it.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub(crate) wrapped_accessor: Cow<'a, str>,
-}
-
-impl WrapInfo<'_> {
-    /// The core wrote it.
-    pub(crate) fn read(bytes: &Bytes) -> Self {
-        serde_json::from_slice(bytes).unwrap_or_default()
-    }
-}
+use crate::policy_store::WRAPPING_POLICY;
+use crate::request::{Wrap, WrapFormat, WrapInfo};
+use crate::routing::Target;
+use crate::tokens::{self, JwtClaims, NewToken};
+use crate::{Error, ErrorCode, Kernel, Operation, Request, Response, errors};
 
 /// What is to be wrapped.
-struct Sealing<'a> {
-    wish: Wrap,
+struct Wrapping<'a> {
+    wrap: Wrap,
     /// Whose answer it is.
     path: &'a str,
     wrapped_accessor: &'a str,
     /// Of the answer, for a replay, which asks whether the lease still holds. The caller is not told it.
     lease_id: &'a str,
     /// In its envelope.
-    answer: &'a str,
+    response: &'a str,
 }
 
 /// Refuses a wish where the effect is no row: an answer that could not be wrapped would be lost, and
@@ -63,121 +40,124 @@ fn cannot_be_wrapped() -> Error {
 
 /// The answer, or where the caller wants it wrapped, what opens it. An answer without a word has
 /// nothing to hide.
-pub(crate) async fn conclude(
-    core: &Core,
+pub(crate) async fn wrap_if_requested(
+    kernel: &Kernel,
     call: &Call<'_>,
-    answer: Result<Response, Error>,
+    response: Result<Response, Error>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let Some(mut wish) = call.request.wrap else { return answer };
+    let Some(mut wrap) = call.request.wrap else { return response };
     // What is told of a secret that is deleted is not told in the open either. Data that is `null`
     // tells nothing: it comes with the warning that a path lacks its `data/`.
-    let answer = answer.map_err(|error| match error.code {
+    let response = response.map_err(|error| match error.code {
         ErrorCode::NotFound => Error { data: error.data.filter(|data| data == "null"), ..error },
         _ => error,
     })?;
-    if answer.is_empty() || answer.wrap_info.is_some() {
-        return Ok(answer);
+    if response.is_empty() || response.wrap_info.is_some() {
+        return Ok(response);
     }
     // It would be kept for as long as the caller likes, and anybody could ask for any number.
-    if call.permit.caller.is_none() && answer.auth.is_none() && !core.knows_caller(call, tx) {
+    if call.permit.caller.is_none()
+        && response.auth.is_none()
+        && !call.has_reusable_token(kernel, tx)
+    {
         return Err(cannot_be_wrapped());
     }
-    let path = call.place.path.as_str();
+    let path = call.location.path.as_str();
     if path == WRAP_PATH {
         // A signature would say that the cluster made what a client sent.
-        wish.format = WrapFormat::Token;
+        wrap.format = WrapFormat::Token;
     }
-    let sealing = Sealing {
-        wish,
+    let sealing = Wrapping {
+        wrap,
         path,
-        wrapped_accessor: &accessor_in(&answer),
-        lease_id: &answer.lease_id,
-        answer: &answer::write(&call.request.id, &answer)?,
+        wrapped_accessor: &accessor_in(&response),
+        lease_id: &response.lease_id,
+        response: &envelope::write(&call.request.id, &response)?,
     };
     // Boxed, so that answers that are not wrapped need no room for it.
-    Box::pin(seal(core, call, sealing, tx)).await
+    Box::pin(store(kernel, call, sealing, tx)).await
 }
 
 /// Puts another token in the place of this one: the same answer, for as long again, or shorter where
 /// the caller says so.
-pub(crate) async fn rewrap(
-    core: &Core,
+pub async fn rewrap(
+    kernel: &Kernel,
     call: &Call<'_>,
-    closed: Closed,
+    closed: WrappingToken,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
     let (ttl_ms, path) = (closed.record.ttl_ms, closed.record.path.clone());
-    let answer = closed.take(core, tx).await?;
-    let wish = call.request.wrap.unwrap_or(Wrap { ttl_ms, format: WrapFormat::Token });
-    let inner = answer::read(&answer)?;
-    let sealing = Sealing {
-        wish: Wrap { ttl_ms: ttl_ms.min(wish.ttl_ms), ..wish },
+    let response = closed.take(kernel, tx).await?;
+    let wrap = call.request.wrap.unwrap_or(Wrap { ttl_ms, format: WrapFormat::Token });
+    let inner = envelope::read(&response)?;
+    let sealing = Wrapping {
+        wrap: Wrap { ttl_ms: ttl_ms.min(wrap.ttl_ms), ..wrap },
         path: &path,
         wrapped_accessor: &accessor_in(&inner),
         lease_id: &inner.lease_id,
-        answer: &answer,
+        response: &response,
     };
-    seal(core, call, sealing, tx).await
+    store(kernel, call, sealing, tx).await
 }
 
 /// A wrapping token for a response that does not exist yet.
 pub(crate) async fn placeholder(
-    core: &Core,
+    kernel: &Kernel,
     call: &Call<'_>,
     ttl_ms: u64,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let sealing = Sealing {
-        wish: Wrap { ttl_ms, format: WrapFormat::Token },
-        path: call.place.path.as_str(),
+    let sealing = Wrapping {
+        wrap: Wrap { ttl_ms, format: WrapFormat::Token },
+        path: call.location.path.as_str(),
         wrapped_accessor: "",
         lease_id: "",
-        answer: &answer::write(&call.request.id, &Response::empty())?,
+        response: &envelope::write(&call.request.id, &Response::empty())?,
     };
-    seal(core, call, sealing, tx).await
+    store(kernel, call, sealing, tx).await
 }
 
-async fn seal(
-    core: &Core,
+async fn store(
+    kernel: &Kernel,
     call: &Call<'_>,
-    sealing: Sealing<'_>,
+    sealing: Wrapping<'_>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let Sealing { wish, path, wrapped_accessor, lease_id, answer } = sealing;
+    let Wrapping { wrap, path, wrapped_accessor, lease_id, response } = sealing;
     let new = NewToken {
         policies: vec![WRAPPING_POLICY.into()],
         no_default_policy: true,
         path: path.into(),
-        ttl_ms: wish.ttl_ms,
-        max_ttl_ms: core.settings.max_ttl_ms(),
-        explicit_max_ttl_ms: wish.ttl_ms,
+        ttl_ms: wrap.ttl_ms,
+        max_ttl_ms: kernel.settings.max_ttl_ms(),
+        explicit_max_ttl_ms: wrap.ttl_ms,
         num_uses: 1,
         wraps: true,
         ..NewToken::default()
     };
-    let made = token::make(&core.barrier, &core.ports, tx, new, call.now_ms)?;
+    let made = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
     if !call.permit.may_wrap(made.record.ttl_ms) {
         return Err(errors::permission_denied());
     }
-    let hash = token::hash(&core.barrier, &made.text)
+    let hash = tokens::hash(&kernel.barrier, &made.text)
         .ok_or_else(|| Error::internal("a wrapping token cannot be looked up"))?;
-    let body = json!({ "response": answer }).to_string();
-    cubbyhole(core, &hash, Operation::Write, body.into(), tx).await?;
-    let wall = core.wall_time(call.now_ms);
-    let token = match wish.format {
+    let body = json!({ "response": response }).to_string();
+    cubbyhole(kernel, &hash, Operation::Write, body.into(), tx).await?;
+    let wall = kernel.wall_time(call.now_ms);
+    let token = match wrap.format {
         WrapFormat::Token => made.text,
         WrapFormat::Jwt => {
-            let wall_ms = core.wall_ms();
+            let wall_ms = kernel.wall_ms();
             let claims = JwtClaims {
                 accessor: wrapped_accessor.into(),
-                addr: leader_address(core).await?.into(),
+                addr: leader_address(kernel).await?.into(),
                 exp: wall_ms.saturating_add(made.record.ttl_ms) / 1000,
                 iat: wall_ms / 1000,
                 jti: made.text.as_str().into(),
                 ..JwtClaims::default()
             };
-            token::seal_jwt(tx, &claims)?
+            tokens::seal_jwt(tx, &claims)?
         }
     };
     let info = WrapInfo {
@@ -199,18 +179,18 @@ async fn seal(
 }
 
 /// Where the answer can be opened.
-async fn leader_address(core: &Core) -> Result<String, Error> {
-    let members = core.operator.members().await?.members;
+async fn leader_address(kernel: &Kernel) -> Result<String, Error> {
+    let members = kernel.operator.members().await?.members;
     let leader = members.into_iter().find(|member| member.leader);
     Ok(leader.map(|leader| leader.api_addr).unwrap_or_default())
 }
 
 /// The accessor of a token in the answer, or of the secret id that an auth method made.
-fn accessor_in(answer: &Response) -> String {
+fn accessor_in(response: &Response) -> String {
     let field = |part: &Option<Bytes>, name: &str| {
         let part: Value = serde_json::from_slice(part.as_ref()?).ok()?;
         Some(part.get(name)?.as_str()?.to_owned())
     };
-    let of_token = field(&answer.auth, "accessor");
-    of_token.or_else(|| field(&answer.data, "secret_id_accessor")).unwrap_or_default()
+    let of_token = field(&response.auth, "accessor");
+    of_token.or_else(|| field(&response.data, "secret_id_accessor")).unwrap_or_default()
 }

@@ -1,18 +1,18 @@
 //! `identity/oidc/assignment`: who may log in to a client.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Object, TextList};
 use conclave_mount::{BodyFields, word};
+use conclave_policy::IdentityView;
 use prost::Message;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::clients::ClientRecord;
-use crate::identity::oidc::key::ANY;
-use crate::identity::oidc::store::{self, Named};
-use crate::policy::IdentityView;
-use crate::routes::Ask;
-use crate::{Error, Response};
+use crate::signing_key::ANY;
+use crate::store::{self, Named};
 
 /// An assignment as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -32,23 +32,23 @@ impl Named for AssignmentRecord {
     }
 }
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    store::list::<AssignmentRecord>(ask.tx)
+pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    store::list::<AssignmentRecord>(cx.tx)
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
+pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
     let AssignmentRecord { entity_ids, group_ids } =
-        store::load(ask.tx, &name)?.ok_or_else(Error::not_found)?;
+        store::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
     Response::json(&json!({"entity_ids": entity_ids, "group_ids": group_ids}))
 }
 
 /// Changes what the body names; makes the assignment where it is not there yet.
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
+pub(super) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
     refuse_built_in("modification", &name)?;
-    let Object(Body { entity_ids, group_ids }) = ask.request.parse()?;
-    let mut assignment: AssignmentRecord = store::load(ask.tx, &name)?.unwrap_or_default();
+    let Object(Body { entity_ids, group_ids }) = cx.request.parse()?;
+    let mut assignment: AssignmentRecord = store::load(cx.tx, &name)?.unwrap_or_default();
     let ids = |TextList(ids): TextList| {
         let mut ids: Vec<_> = ids.iter().map(|id| id.to_lowercase()).collect();
         ids.sort_unstable();
@@ -57,16 +57,16 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
     };
     assignment.entity_ids = entity_ids.map_or(assignment.entity_ids, ids);
     assignment.group_ids = group_ids.map_or(assignment.group_ids, ids);
-    store::put(ask.tx, &name, &assignment)?;
+    store::put(cx.tx, &name, &assignment)?;
     Ok(Response::empty())
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
+pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
     refuse_built_in("deletion", &name)?;
     let mut users = Vec::new();
-    for client in store::names::<ClientRecord>(ask.tx)? {
-        let record: Option<ClientRecord> = store::load(ask.tx, &client)?;
+    for client in store::names::<ClientRecord>(cx.tx)? {
+        let record: Option<ClientRecord> = store::load(cx.tx, &client)?;
         if record.is_some_and(|record| record.assignments.contains(&name)) {
             users.push(client);
         }
@@ -78,7 +78,7 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
             users.join(", ")
         )));
     }
-    store::delete::<AssignmentRecord>(ask.tx, &name)?;
+    store::delete::<AssignmentRecord>(cx.tx, &name)?;
     Ok(Response::empty())
 }
 

@@ -6,57 +6,56 @@
 
 use std::collections::BTreeSet;
 
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, identity};
 use conclave_mount::fields::{Object, Whole, present};
 use conclave_mount::{BodyFields, Operation, word};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::fault::{
+use super::grant::{CODE_TTL_MS, Code};
+use super::oauth_error::{
     ACCESS_DENIED, INVALID_REQUEST, UNAUTHORIZED_CLIENT, UNSUPPORTED_RESPONSE_TYPE, refusal,
 };
-use super::grant::{CODE_TTL_MS, Code};
 use super::pkce::{self, Method};
 use super::providers::ProviderRecord;
 use super::scopes::OPENID;
 use super::{assignments, clients, redirect};
-use crate::identity;
-use crate::identity::oidc::store;
-use crate::routes::Ask;
-use crate::{Error, Response};
+use crate::store;
 
-pub(super) fn authorize(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let asked = Asked::read(ask.request)?;
+pub(super) fn authorize(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let asked = AuthorizeRequest::read(cx.request)?;
     let refuse = |error, description| Err(refusal(error, description, &asked.state));
-    let name = ask.name().to_owned();
-    let Some(client) = clients::find(ask.tx, &asked.client_id)? else {
+    let name = cx.name().to_owned();
+    let Some(client) = clients::find(cx.tx, &asked.client_id)? else {
         return refuse("invalid_client_id", "client with client_id not found");
     };
     if !redirect::is_allowed(&asked.redirect_uri, &client.redirect_uris) {
         return refuse("invalid_redirect_uri", "redirect_uri is not allowed for the client");
     }
-    let Some(provider) = store::load::<ProviderRecord>(ask.tx, &name)? else {
+    let Some(provider) = store::load::<ProviderRecord>(cx.tx, &name)? else {
         return refuse(INVALID_REQUEST, "provider not found");
     };
     if !provider.allows(&asked.client_id) {
         return refuse(UNAUTHORIZED_CLIENT, "client is not authorized to use the provider");
     }
     asked.check(client.public)?;
-    let Some(holder) = identity::holder(ask.tx, &ask.caller.record.entity_id)? else {
+    let Some(identity) = identity::resolve(cx.tx, &cx.caller()?.record.entity_id)? else {
         return refuse(ACCESS_DENIED, "identity entity must be associated with the request");
     };
-    if !assignments::admit(ask.tx, &client.assignments, &holder.view)? {
+    if !assignments::admit(cx.tx, &client.assignments, &identity.view)? {
         return refuse(ACCESS_DENIED, "identity entity not authorized by client assignment");
     }
-    let now_ms = ask.call.now_ms;
-    let age_s = (now_ms / 1000).saturating_sub(ask.caller.record.created_ms / 1000);
-    let logged_in_s = (ask.core.wall_ms() / 1000).saturating_sub(age_s);
+    let now_ms = cx.call.now_ms;
+    let age_s = (now_ms / 1000).saturating_sub(cx.caller()?.record.created_ms / 1000);
+    let logged_in_s = (cx.kernel.wall_ms() / 1000).saturating_sub(age_s);
     if asked.max_age.is_some_and(|Whole(max_s)| age_s > max_s) {
         return refuse("max_age_violation", "active re-authentication is required by max_age");
     }
     let code = Code {
         provider: name,
         client_id: client.client_id,
-        entity_id: holder.id().to_owned(),
+        entity_id: identity.id().to_owned(),
         scopes: asked.scopes(&provider),
         auth_time_s: asked.max_age.map_or(0, |_| logged_in_s),
         method: Method::named(&asked.code_challenge_method).unwrap_or(Method::Plain) as i32,
@@ -64,14 +63,14 @@ pub(super) fn authorize(ask: &mut Ask<'_>) -> Result<Response, Error> {
         nonce: asked.nonce,
         challenge: asked.code_challenge,
         expires_ms: now_ms.saturating_add(CODE_TTL_MS),
-        epoch: ask.tx.view().epoch(),
-        namespace: ask.call.place.namespace.id.clone(),
+        epoch: cx.tx.view().epoch(),
+        namespace: cx.call.location.namespace.id.clone(),
     };
-    let code = code.seal(&ask.core.barrier, &ask.core.ports)?;
+    let code = code.seal(&cx.kernel.barrier, &cx.kernel.ports)?;
     Response::json(&json!({"code": code, "state": asked.state}))
 }
 
-pub(super) const AUTHORIZE: BodyFields = BodyFields::of::<Asked>(&[
+pub(super) const AUTHORIZE: BodyFields = BodyFields::of::<AuthorizeRequest>(&[
     word("client_id", "The client ID.").required(),
     word("redirect_uri", "Redirect URI, exactly as registered for the client.").required(),
     word("response_type", "`code`.").required(),
@@ -88,7 +87,7 @@ pub(super) const AUTHORIZE: BodyFields = BodyFields::of::<Asked>(&[
 /// What an application asks for, by way of the user's browser.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Asked {
+struct AuthorizeRequest {
     client_id: String,
     redirect_uri: String,
     response_type: String,
@@ -103,7 +102,7 @@ struct Asked {
     request_uri: Option<Value>,
 }
 
-impl Asked {
+impl AuthorizeRequest {
     /// From the query of a link, or from a body.
     fn read(request: &conclave_mount::Request) -> Result<Self, Error> {
         if request.operation != Operation::Read {

@@ -4,21 +4,19 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_barrier::Transaction;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, errors, ids, rows};
 use conclave_mount::fields::{DurationMs, Object, TextList};
 use conclave_mount::{BodyFields, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::assignments::AssignmentRecord;
-use crate::identity::oidc::key::{DAY_MS, KeyRecord};
-use crate::identity::oidc::key_users::{self, User};
-use crate::identity::oidc::keys;
-use crate::identity::oidc::store::{self, Named};
-use crate::routes::Ask;
-use crate::{Error, Response, errors, rows, token};
+use crate::key_users::{self, User};
+use crate::keys;
+use crate::signing_key::{DAY_MS, KeyRecord};
+use crate::store::{self, Named};
 
 /// What a secret begins with, as scanners for leaked secrets know it.
 const SECRET_PREFIX: &str = "hvo_secret_";
@@ -28,7 +26,7 @@ const PUBLIC: &str = "public";
 
 /// A client as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(in crate::identity::oidc) struct ClientRecord {
+pub(crate) struct ClientRecord {
     /// The name of the key that signs its tokens.
     #[prost(string, tag = "1")]
     pub(super) key: String,
@@ -39,7 +37,7 @@ pub(in crate::identity::oidc) struct ClientRecord {
     #[prost(string, repeated, tag = "3")]
     pub(super) assignments: Vec<String>,
     #[prost(uint64, tag = "4")]
-    pub(in crate::identity::oidc) id_token_ttl_ms: u64,
+    pub(crate) id_token_ttl_ms: u64,
     #[prost(uint64, tag = "5")]
     pub(super) access_token_ttl_ms: u64,
     /// It cannot keep a secret, so it has none, and proves itself by PKCE.
@@ -62,10 +60,10 @@ impl ClientRecord {
     }
 }
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut infos = BTreeMap::new();
-    for name in store::names::<ClientRecord>(ask.tx)? {
-        if let Some(client) = store::load::<ClientRecord>(ask.tx, &name)? {
+    for name in store::names::<ClientRecord>(cx.tx)? {
+        if let Some(client) = store::load::<ClientRecord>(cx.tx, &name)? {
             infos.insert(name, client);
         }
     }
@@ -77,64 +75,60 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Response::json(&json!({"keys": views.keys().collect::<Vec<_>>(), "key_info": views}))
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    let client: ClientRecord = store::load(ask.tx, &name)?.ok_or_else(Error::not_found)?;
+pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    let client: ClientRecord = store::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
     let client_secret = (!client.public).then_some(client.secret.as_str());
     Response::json(&ClientView { client_secret, ..ClientView::new(&client) })
 }
 
 /// Changes what the body names; makes the client where it is not there yet.
-pub(super) fn write<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async {
-        let name = ask.name().to_owned();
-        store::check_name(&name)?;
-        let Object(body): Object<Body> = ask.request.parse()?;
-        let before: Option<ClientRecord> = store::load(ask.tx, &name)?;
-        let new = || ClientRecord {
-            key: KeyRecord::BUILT_IN.into(),
-            id_token_ttl_ms: DAY_MS,
-            access_token_ttl_ms: DAY_MS,
-            ..ClientRecord::default()
-        };
-        let mut client = before.clone().unwrap_or_else(new);
-        body.apply(&mut client, before.is_some())?;
-        for assignment in &client.assignments {
-            if store::load::<AssignmentRecord>(ask.tx, assignment)?.is_none() {
-                return Err(Error::invalid(format!("assignment {assignment:?} does not exist")));
-            }
+pub(super) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    store::check_name(&name)?;
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let before: Option<ClientRecord> = store::load(cx.tx, &name)?;
+    let new = || ClientRecord {
+        key: KeyRecord::BUILT_IN.into(),
+        id_token_ttl_ms: DAY_MS,
+        access_token_ttl_ms: DAY_MS,
+        ..ClientRecord::default()
+    };
+    let mut client = before.clone().unwrap_or_else(new);
+    body.apply(&mut client, before.is_some())?;
+    for assignment in &client.assignments {
+        if store::load::<AssignmentRecord>(cx.tx, assignment)?.is_none() {
+            return Err(Error::invalid(format!("assignment {assignment:?} does not exist")));
         }
-        let key = keys::ready(ask, &client.key).await?;
-        let key =
-            key.ok_or_else(|| Error::invalid(format!("key {:?} does not exist", client.key)))?;
-        if client.id_token_ttl_ms > key.verification_ttl_ms {
-            return Err(Error::invalid(
-                "a client's id_token_ttl cannot be greater than the verification_ttl of the key it \
-                 references",
-            ));
-        }
-        if before.is_none() {
-            let random = || token::make_base62(&ask.core.ports);
-            client.client_id = random().to_string();
-            if !client.public {
-                client.secret = [SECRET_PREFIX, &random(), &random()].concat();
-            }
-            let row = id_row(&client.client_id);
-            ask.tx.put(&row, name.clone().into()).map_err(errors::from_barrier)?;
-            key_users::note(ask.tx, User::Client, &name, None, Some(&client.key))?;
-        }
-        store::put(ask.tx, &name, &client)?;
-        Ok(Response::empty())
     }
-    .boxed()
+    let key = keys::ready(cx, &client.key).await?;
+    let key = key.ok_or_else(|| Error::invalid(format!("key {:?} does not exist", client.key)))?;
+    if client.id_token_ttl_ms > key.verification_ttl_ms {
+        return Err(Error::invalid(
+            "a client's id_token_ttl cannot be greater than the verification_ttl of the key it \
+             references",
+        ));
+    }
+    if before.is_none() {
+        let random = || ids::make_base62(&cx.kernel.ports);
+        client.client_id = random().to_string();
+        if !client.public {
+            client.secret = [SECRET_PREFIX, &random(), &random()].concat();
+        }
+        let row = id_row(&client.client_id);
+        cx.tx.put(&row, name.clone().into()).map_err(errors::from_barrier)?;
+        key_users::note(cx.tx, User::Client, &name, None, Some(&client.key))?;
+    }
+    store::put(cx.tx, &name, &client)?;
+    Ok(Response::empty())
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    if let Some(client) = store::load::<ClientRecord>(ask.tx, &name)? {
-        ask.tx.delete(&id_row(&client.client_id)).map_err(errors::from_barrier)?;
-        key_users::note(ask.tx, User::Client, &name, Some(&client.key), None)?;
-        store::delete::<ClientRecord>(ask.tx, &name)?;
+pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    if let Some(client) = store::load::<ClientRecord>(cx.tx, &name)? {
+        cx.tx.delete(&id_row(&client.client_id)).map_err(errors::from_barrier)?;
+        key_users::note(cx.tx, User::Client, &name, Some(&client.key), None)?;
+        store::delete::<ClientRecord>(cx.tx, &name)?;
     }
     Ok(Response::empty())
 }

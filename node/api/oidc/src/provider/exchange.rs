@@ -1,78 +1,74 @@
 //! `identity/oidc/provider/:name/token`: tokens for a code (OpenID Connect Core §3.1.3).
 
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, identity};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::clients::{self, ClientRecord};
-use super::fault::{INVALID_CLIENT, INVALID_GRANT, INVALID_REQUEST, UNSUPPORTED_GRANT_TYPE, fault};
 use super::grant::{AccessToken, Code, Presented};
+use super::oauth_error::{
+    INVALID_CLIENT, INVALID_GRANT, INVALID_REQUEST, UNSUPPORTED_GRANT_TYPE, oauth_error,
+};
 use super::providers::ProviderRecord;
 use super::{assignments, pkce, scopes};
-use crate::identity;
-use crate::identity::oidc::key::KeyRecord;
-use crate::identity::oidc::{jws, store, token};
-use crate::routes::Anybody;
-use crate::{Error, Response};
+use crate::signing_key::KeyRecord;
+use crate::{jws, store, token};
 
 /// The client proves who it is, and then that the code is its own. A code that a client has presented is
 /// spent, whatever comes of it.
-pub(super) fn exchange(mut ask: Anybody<'_>) -> BoxFuture<'_, Result<Response, Error>> {
-    async move {
-        let Object(body): Object<Body> = ask.request.parse()?;
-        let provider: Option<ProviderRecord> = store::load(ask.tx, ask.name())?;
-        let provider = provider.ok_or_else(|| fault(INVALID_REQUEST, "provider not found"))?;
-        let (client, key) = body.client(&mut ask, &provider)?;
-        let (barrier, now_ms) = (&ask.core.barrier, ask.call.now_ms);
-        let presented =
-            Presented::open(barrier, ask.tx, &body.code, &ask.call.place.namespace.id, now_ms)?;
-        let answer = redeem(&mut ask, &body, &provider, &client, &key, &presented.code);
-        match &answer {
-            Ok(_) => presented.spend(ask.tx)?,
-            // No fault of the client's is a reason to take its code.
-            Err(error) if error.data.is_none() => {}
-            Err(_) => presented.burn(ask.core).await?,
-        }
-        answer
+pub(super) async fn exchange(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let provider: Option<ProviderRecord> = store::load(cx.tx, cx.name())?;
+    let provider = provider.ok_or_else(|| oauth_error(INVALID_REQUEST, "provider not found"))?;
+    let (client, key) = body.client(cx, &provider)?;
+    let (barrier, now_ms) = (&cx.kernel.barrier, cx.call.now_ms);
+    let presented =
+        Presented::open(barrier, cx.tx, &body.code, &cx.call.location.namespace.id, now_ms)?;
+    let response = redeem(cx, &body, &provider, &client, &key, &presented.code);
+    match &response {
+        Ok(_) => presented.spend(cx.tx)?,
+        // No fault of the client's is a reason to take its code.
+        Err(error) if error.data.is_none() => {}
+        Err(_) => presented.burn(cx.kernel).await?,
     }
-    .boxed()
+    response
 }
 
 fn redeem(
-    ask: &mut Anybody<'_>,
+    cx: &mut Context<'_>,
     body: &Body,
     provider: &ProviderRecord,
     client: &ClientRecord,
     key: &KeyRecord,
     code: &Code,
 ) -> Result<Response, Error> {
-    body.check(ask.name(), client, code)?;
-    let holder = identity::holder(ask.tx, &code.entity_id)?;
+    body.check(cx.name(), client, code)?;
+    let identity = identity::resolve(cx.tx, &code.entity_id)?;
     let gone = "identity entity associated with the request not found";
-    let holder = holder.ok_or_else(|| fault(INVALID_REQUEST, gone))?;
-    if !assignments::admit(ask.tx, &client.assignments, &holder.view)? {
+    let identity = identity.ok_or_else(|| oauth_error(INVALID_REQUEST, gone))?;
+    if !assignments::admit(cx.tx, &client.assignments, &identity.view)? {
         let refused = "identity entity not authorized by client assignment";
-        return Err(fault(INVALID_REQUEST, refused));
+        return Err(oauth_error(INVALID_REQUEST, refused));
     }
-    let now_ms = ask.call.now_ms;
+    let now_ms = cx.call.now_ms;
     let access_token = AccessToken {
         provider: code.provider.clone(),
         client_id: client.client_id.clone(),
-        entity_id: holder.id().to_owned(),
+        entity_id: identity.id().to_owned(),
         scopes: code.scopes.clone(),
         expires_ms: now_ms.saturating_add(client.access_token_ttl_ms),
     };
-    let access_token = access_token.seal(&ask.core.barrier, &ask.core.ports)?;
-    let wall_ms = ask.core.wall_ms();
-    let mut claims = scopes::tell(ask.tx, &code.scopes, &holder.view, wall_ms)?;
-    let issuer = provider.issuer(ask.core, ask.call, ask.name(), ask.tx)?;
+    let access_token = access_token.seal(&cx.kernel.barrier, &cx.kernel.ports)?;
+    let wall_ms = cx.kernel.wall_ms();
+    let mut claims = scopes::tell(cx.tx, &code.scopes, &identity.view, wall_ms)?;
+    let issuer = provider.issuer(cx.kernel, cx.call, cx.name(), cx.tx)?;
     // The key may have been told a shorter time since.
     let ttl_ms = client.id_token_ttl_ms.min(key.verification_ttl_ms);
-    let (subject, audience) = (holder.id(), &client.client_id);
-    claims.extend(token::standard(ask.call, &issuer, subject, audience, wall_ms, ttl_ms));
+    let (subject, audience) = (identity.id(), &client.client_id);
+    claims.extend(token::standard(cx.call, &issuer, subject, audience, wall_ms, ttl_ms));
     let algorithm = key.algorithm();
     claims.insert("at_hash".into(), algorithm.half_hash(&access_token).into());
     claims.insert("c_hash".into(), algorithm.half_hash(&body.code).into());
@@ -85,7 +81,7 @@ fn redeem(
     Response::json(&json!({
         "access_token": access_token,
         "expires_in": client.access_token_ttl_ms / 1000,
-        "id_token": jws::sign(ask.tx, key, &claims)?,
+        "id_token": jws::sign(cx.tx, key, &claims)?,
         "token_type": "Bearer",
     }))
 }
@@ -118,38 +114,38 @@ impl Body {
     /// The client that has proven who it is and may use this provider, with its key.
     fn client(
         &self,
-        ask: &mut Anybody<'_>,
+        cx: &mut Context<'_>,
         provider: &ProviderRecord,
     ) -> Result<(ClientRecord, KeyRecord), Error> {
         if self.client_id.is_empty() {
-            return Err(fault(INVALID_REQUEST, "client_id parameter is required"));
+            return Err(oauth_error(INVALID_REQUEST, "client_id parameter is required"));
         }
-        let client = clients::find(ask.tx, &self.client_id)?;
+        let client = clients::find(cx.tx, &self.client_id)?;
         let client = client.filter(|client| client.is_proven_by(&self.client_secret));
         let client =
-            client.ok_or_else(|| fault(INVALID_CLIENT, "client failed to authenticate"))?;
+            client.ok_or_else(|| oauth_error(INVALID_CLIENT, "client failed to authenticate"))?;
         if !provider.allows(&self.client_id) {
             let refused = "client is not authorized to use the provider";
-            return Err(fault(INVALID_CLIENT, refused));
+            return Err(oauth_error(INVALID_CLIENT, refused));
         }
-        let key: Option<KeyRecord> = store::load(ask.tx, &client.key)?;
+        let key: Option<KeyRecord> = store::load(cx.tx, &client.key)?;
         let key = key.ok_or_else(|| Error::internal("a client's signing key is missing"))?;
         if !key.allows(&self.client_id) {
-            return Err(fault(INVALID_CLIENT, "client is not authorized to use the key"));
+            return Err(oauth_error(INVALID_CLIENT, "client is not authorized to use the key"));
         }
         if self.grant_type != "authorization_code" {
             let unknown = "unsupported grant_type or parameter is empty value";
-            return Err(fault(UNSUPPORTED_GRANT_TYPE, unknown));
+            return Err(oauth_error(UNSUPPORTED_GRANT_TYPE, unknown));
         }
         if self.code.is_empty() {
-            return Err(fault(INVALID_REQUEST, "code parameter is required"));
+            return Err(oauth_error(INVALID_REQUEST, "code parameter is required"));
         }
         Ok((client, key))
     }
 
     /// Whether the code was given to this client, here, and for this very exchange.
     fn check(&self, provider: &str, client: &ClientRecord, code: &Code) -> Result<(), Error> {
-        let refuse = |error, description: &str| Err(fault(error, description));
+        let refuse = |error, description: &str| Err(oauth_error(error, description));
         if code.client_id != client.client_id {
             return refuse(INVALID_GRANT, "authorization code was not issued to the client");
         }

@@ -1,19 +1,15 @@
-//! What codes and access tokens carry.
+//! Authorization codes and access tokens.
 
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
-
-use conclave_barrier::{Barrier, SurveyMark, Transaction};
+use conclave_barrier::{Barrier, Transaction};
+use conclave_kernel::tokens::stateless;
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, Kernel, spent_codes};
 use conclave_ports::Ports;
 use prost::Message;
 use zeroize::Zeroizing;
 
-use super::fault::{INVALID_GRANT, fault};
+use super::oauth_error::{INVALID_GRANT, oauth_error};
 use super::pkce::Method;
-use crate::identity::oidc::store;
-use crate::token::carried;
-use crate::update::update;
-use crate::{Core, Error, errors, rows};
 
 /// How long a code lives.
 pub(super) const CODE_TTL_MS: u64 = 300_000;
@@ -66,14 +62,7 @@ pub(super) struct Code {
 /// A code that was presented, and what remembers that it was.
 pub(super) struct Presented {
     pub(super) code: Code,
-    row: conclave_barrier::Path,
-}
-
-/// Says that a code was redeemed, until it would have ended. Tags are never reused.
-#[derive(Clone, PartialEq, Eq, Message)]
-struct SpentRecord {
-    #[prost(uint64, tag = "1")]
-    expires_ms: u64,
+    salt: [u8; 32],
 }
 
 /// What an access token opens. Tags are never reused.
@@ -96,7 +85,7 @@ impl Code {
     /// The text that the application is given.
     pub(super) fn seal(&self, barrier: &Barrier, ports: &Ports) -> Result<String, Error> {
         let record = Zeroizing::new(self.encode_to_vec());
-        let text = carried::seal(barrier, ports, CODE, record)?;
+        let text = stateless::seal(barrier, ports, CODE, record)?;
         if text.len() > CODE_BYTES_MAX {
             return Err(Error::invalid(
                 "the code would be too long; send a shorter redirect_uri, nonce or scope",
@@ -116,29 +105,30 @@ impl Presented {
         namespace: &[u8],
         now_ms: u64,
     ) -> Result<Self, Error> {
-        let refused = || fault(INVALID_GRANT, "authorization grant is invalid or expired");
-        let opened = carried::open(barrier, CODE, text).ok_or_else(refused)?;
+        let refused = || oauth_error(INVALID_GRANT, "authorization grant is invalid or expired");
+        let opened = stateless::open(barrier, CODE, text).ok_or_else(refused)?;
         let code = Code::decode(opened.record.as_slice())
             .map_err(|_| Error::internal("an authorization code cannot be read"))?;
         if code.namespace.as_slice() != namespace {
             return Err(refused());
         }
-        let row = rows::spent_code(&opened.salt);
-        let is_spent = tx.get(&row).map_err(errors::from_barrier)?.is_some();
-        if is_spent || code.expires_ms <= now_ms || code.epoch != tx.view().epoch() {
+        if spent_codes::is_spent(tx, &opened.salt)?
+            || code.expires_ms <= now_ms
+            || code.epoch != tx.view().epoch()
+        {
             return Err(refused());
         }
-        Ok(Self { code, row })
+        Ok(Self { code, salt: opened.salt })
     }
 
     /// Spends it with the commit.
     pub(super) fn spend(&self, tx: &mut Transaction) -> Result<(), Error> {
-        store::write(tx, &self.row, &SpentRecord { expires_ms: self.code.expires_ms })
+        spent_codes::spend(tx, &self.salt, self.code.expires_ms)
     }
 
     /// Spends it though nothing is given for it: who presents a code has one attempt.
-    pub(super) async fn burn(&self, core: &Core) -> Result<(), Error> {
-        update(&core.barrier, |tx, _| self.spend(tx)).await
+    pub(super) async fn burn(&self, kernel: &Kernel) -> Result<(), Error> {
+        update(&kernel.barrier, |tx, _| self.spend(tx)).await
     }
 }
 
@@ -146,68 +136,17 @@ impl AccessToken {
     /// The text that the application is given.
     pub(super) fn seal(&self, barrier: &Barrier, ports: &Ports) -> Result<String, Error> {
         let record = Zeroizing::new(self.encode_to_vec());
-        let text = carried::seal(barrier, ports, ACCESS_TOKEN, record)?;
+        let text = stateless::seal(barrier, ports, ACCESS_TOKEN, record)?;
         Ok([ACCESS_TOKEN_PREFIX, &text].concat())
     }
 
     /// What a text opens, if it still does.
     pub(super) fn open(barrier: &Barrier, text: &str, now_ms: u64) -> Option<Self> {
         let text = text.strip_prefix(ACCESS_TOKEN_PREFIX)?;
-        let opened = carried::open(barrier, ACCESS_TOKEN, text)?;
+        let opened = stateless::open(barrier, ACCESS_TOKEN, text)?;
         let token = Self::decode(opened.record.as_slice()).ok()?;
         (now_ms < token.expires_ms).then_some(token)
     }
-}
-
-/// Whether what such a text carries was redeemed; that becomes a condition of the commit.
-pub(crate) fn is_spent(tx: &mut Transaction, salt: &[u8; 32]) -> Result<bool, Error> {
-    Ok(tx.get(&rows::spent_code(salt)).map_err(errors::from_barrier)?.is_some())
-}
-
-/// Says with the commit that it is redeemed, until it would have ended.
-pub(crate) fn spend(tx: &mut Transaction, salt: &[u8; 32], expires_ms: u64) -> Result<(), Error> {
-    store::write(tx, &rows::spent_code(salt), &SpentRecord { expires_ms })
-}
-
-/// Names that one step looks at.
-const PIECE_NAMES: usize = 128;
-
-/// How often a step is taken.
-const STEP_INTERVAL: Duration = Duration::from_secs(10);
-
-/// How far the leader has come in taking away rows of codes that would have ended by now.
-#[derive(Default)]
-pub(crate) struct SpentCodes {
-    state: Mutex<(Duration, Option<SurveyMark>)>,
-}
-
-/// Takes away some rows of codes that have ended, if it is time.
-pub(crate) async fn sweep(core: &Core) -> Result<(), Error> {
-    let lock = || core.spent_codes.state.lock().unwrap_or_else(PoisonError::into_inner);
-    let now = core.ports.clock.monotonic();
-    let (due, after) = lock().clone();
-    if now < due {
-        return Ok(());
-    }
-    let mut tx = core.barrier.transaction(core.barrier.ledger().view());
-    let now_ms = tx.view().stamped_ms();
-    let piece = tx.survey_piece(&rows::spent_codes(), after.as_ref(), PIECE_NAMES);
-    let (names, end) = piece.map_err(errors::from_barrier)?;
-    let mut over = Vec::new();
-    for name in names {
-        let row = rows::spent_code_at(&name);
-        let spent: Option<SpentRecord> = store::read(&mut tx, &row)?;
-        over.extend(spent.filter(|spent| spent.expires_ms <= now_ms).map(|_| row));
-    }
-    drop(tx);
-    if !over.is_empty() {
-        let delete = |tx: &mut Transaction, _| {
-            over.iter().try_for_each(|row| tx.delete(row)).map_err(errors::from_barrier)
-        };
-        update(&core.barrier, delete).await?;
-    }
-    *lock() = (now + STEP_INTERVAL, end);
-    Ok(())
 }
 
 #[cfg(test)]
@@ -243,6 +182,5 @@ mod tests {
             expires_ms: 5,
         };
         assert_eq!(hex::encode(token.encode_to_vec()), "0a01701201631a01652201732805");
-        assert_eq!(hex::encode(SpentRecord { expires_ms: 1 }.encode_to_vec()), "0801");
     }
 }

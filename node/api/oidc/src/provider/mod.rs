@@ -1,42 +1,26 @@
-//! The OpenID Connect provider: other applications let their users log in here.
+//! The OpenID Connect provider, with the authorization code flow.
 //!
-//! ```text
-//! application ─▶ authorize (with a token of the user's) ─▶ code ─▶ token ─▶ ID token, access token
-//!                                                                              userinfo ◀┘
-//! ```
-//!
-//! A code and an access token carry what they stand for, sealed, so that whoever logs in leaves no row
-//! until the code is redeemed. Then one row remembers it as spent until it would have ended: of any
-//! number of attempts in the whole cluster, one succeeds. An access token is no token of this API: it
-//! opens `userinfo` and nothing else.
-
-mod clients;
-mod providers;
-
-mod authorize;
-mod exchange;
-mod userinfo;
+//! Codes and access tokens carry their own encrypted state. Redeeming a code stores one row until
+//! the code expires, so only one attempt in the cluster succeeds. An access token is valid only for
+//! `userinfo`.
 
 mod assignments;
-mod scopes;
-
-// What the above stands on.
-mod fault;
+mod authorize;
+mod clients;
+mod exchange;
 mod grant;
+mod oauth_error;
 mod pkce;
+mod providers;
 mod redirect;
+mod scopes;
+mod userinfo;
 
-pub(super) use clients::ClientRecord;
-pub(crate) use grant::{SpentCodes, is_spent, spend, sweep as sweep_codes};
+use conclave_kernel::router::{Endpoint, delete, get, list, post};
 
-use conclave_mount::Operation::{Delete, List, Read, Write};
+use crate::store::exists;
 
-use super::route;
-use super::store::exists;
-use crate::routes::CoreRoute;
-use crate::routes::Handler::{Anybody, AnybodyNow, Now, Waits};
-use crate::routes::Kind::{Reads, WritesRows};
-use crate::routes::Tokenless::Always;
+pub(crate) use clients::ClientRecord;
 
 macro_rules! at {
     ($rest:literal) => {
@@ -44,115 +28,76 @@ macro_rules! at {
     };
 }
 
-pub(crate) const PROVIDER_ROUTES: &[CoreRoute] = &[
-    route(at!("provider"), List, Reads, Now(providers::list), "List OIDC providers."),
-    route(at!("provider/:name"), Read, Reads, Now(providers::read), "Read a provider."),
-    route(
-        at!("provider/:name"),
-        Write,
-        WritesRows,
-        Now(providers::write),
-        "Create or update a provider.",
-    )
-    .creates(exists::<providers::ProviderRecord>)
-    .takes(&[providers::PROVIDER]),
-    route(at!("provider/:name"), Delete, WritesRows, Now(providers::delete), "Delete a provider."),
-    route(at!("client"), List, Reads, Now(clients::list), "List clients, without their secrets."),
-    route(
-        at!("client/:name"),
-        Read,
-        Reads,
-        Now(clients::read),
-        "Read a client, including its secret.",
-    ),
-    route(
-        at!("client/:name"),
-        Write,
-        WritesRows,
-        Waits(clients::write),
-        "Create or update a client.",
-    )
-    .creates(exists::<clients::ClientRecord>)
-    .takes(&[clients::CLIENT]),
-    route(at!("client/:name"), Delete, WritesRows, Now(clients::delete), "Delete a client."),
-    route(at!("scope"), List, Reads, Now(scopes::list), "List scopes."),
-    route(at!("scope/:name"), Read, Reads, Now(scopes::read), "Read a scope."),
-    route(at!("scope/:name"), Write, WritesRows, Now(scopes::write), "Create or update a scope.")
-        .creates(exists::<scopes::ScopeRecord>)
-        .takes(&[scopes::SCOPE]),
-    route(at!("scope/:name"), Delete, WritesRows, Now(scopes::delete), "Delete a scope."),
-    route(at!("assignment"), List, Reads, Now(assignments::list), "List assignments."),
-    route(at!("assignment/:name"), Read, Reads, Now(assignments::read), "Read an assignment."),
-    route(
-        at!("assignment/:name"),
-        Write,
-        WritesRows,
-        Now(assignments::write),
-        "Create or update an assignment.",
-    )
-    .creates(exists::<assignments::AssignmentRecord>)
-    .takes(&[assignments::ASSIGNMENT]),
-    route(
-        at!("assignment/:name"),
-        Delete,
-        WritesRows,
-        Now(assignments::delete),
-        "Delete an assignment.",
-    ),
-    route(
-        at!("provider/:name/.well-known/openid-configuration"),
-        Read,
-        Reads,
-        AnybodyNow(providers::discovery),
-        "Read a provider's OpenID discovery document.",
-    )
-    .tokenless(Always),
-    route(
-        at!("provider/:name/.well-known/keys"),
-        Read,
-        Reads,
-        AnybodyNow(providers::keys),
-        "Read the public keys that verify a provider's tokens.",
-    )
-    .tokenless(Always),
-    route(
-        at!("provider/:name/authorize"),
-        Read,
-        Reads,
-        Now(authorize::authorize),
-        "Issue an authorization code for the caller's entity.",
-    ),
-    route(
-        at!("provider/:name/authorize"),
-        Write,
-        Reads,
-        Now(authorize::authorize),
-        "Issue an authorization code for the caller's entity.",
-    )
-    .takes(&[authorize::AUTHORIZE]),
-    route(
-        at!("provider/:name/token"),
-        Write,
-        WritesRows,
-        Anybody(exchange::exchange),
-        "Exchange an authorization code for tokens.",
-    )
-    .tokenless(Always)
-    .takes(&[exchange::EXCHANGE]),
-    route(
-        at!("provider/:name/userinfo"),
-        Read,
-        Reads,
-        AnybodyNow(userinfo::userinfo),
-        "Read the claims of an access token's subject.",
-    )
-    .tokenless(Always),
-    route(
-        at!("provider/:name/userinfo"),
-        Write,
-        Reads,
-        AnybodyNow(userinfo::userinfo),
-        "Read the claims of an access token's subject.",
-    )
-    .tokenless(Always),
-];
+/// The routes of the provider and its configuration.
+pub fn routes() -> Vec<Endpoint> {
+    vec![
+        list(at!("provider"), "List OIDC providers.", providers::list),
+        get(at!("provider/:name"), "Read a provider.", providers::read),
+        post(at!("provider/:name"), "Create or update a provider.", providers::write)
+            .creates(exists::<providers::ProviderRecord>)
+            .takes(&[providers::PROVIDER]),
+        delete(at!("provider/:name"), "Delete a provider.", providers::delete),
+        list(at!("client"), "List clients, without their secrets.", clients::list),
+        get(at!("client/:name"), "Read a client, including its secret.", clients::read),
+        post(at!("client/:name"), "Create or update a client.", clients::write)
+            .creates(exists::<clients::ClientRecord>)
+            .takes(&[clients::CLIENT]),
+        delete(at!("client/:name"), "Delete a client.", clients::delete),
+        list(at!("scope"), "List scopes.", scopes::list),
+        get(at!("scope/:name"), "Read a scope.", scopes::read),
+        post(at!("scope/:name"), "Create or update a scope.", scopes::write)
+            .creates(exists::<scopes::ScopeRecord>)
+            .takes(&[scopes::SCOPE]),
+        delete(at!("scope/:name"), "Delete a scope.", scopes::delete),
+        list(at!("assignment"), "List assignments.", assignments::list),
+        get(at!("assignment/:name"), "Read an assignment.", assignments::read),
+        post(at!("assignment/:name"), "Create or update an assignment.", assignments::write)
+            .creates(exists::<assignments::AssignmentRecord>)
+            .takes(&[assignments::ASSIGNMENT]),
+        delete(at!("assignment/:name"), "Delete an assignment.", assignments::delete),
+        get(
+            at!("provider/:name/.well-known/openid-configuration"),
+            "Read a provider's OpenID discovery document.",
+            providers::discovery,
+        )
+        .public(),
+        get(
+            at!("provider/:name/.well-known/keys"),
+            "Read the public keys that verify a provider's tokens.",
+            providers::keys,
+        )
+        .public(),
+        get(
+            at!("provider/:name/authorize"),
+            "Issue an authorization code for the caller's entity.",
+            authorize::authorize,
+        ),
+        post(
+            at!("provider/:name/authorize"),
+            "Issue an authorization code for the caller's entity.",
+            authorize::authorize,
+        )
+        .read_only()
+        .takes(&[authorize::AUTHORIZE]),
+        post(
+            at!("provider/:name/token"),
+            "Exchange an authorization code for tokens.",
+            exchange::exchange,
+        )
+        .public()
+        .takes(&[exchange::EXCHANGE]),
+        get(
+            at!("provider/:name/userinfo"),
+            "Read the claims of an access token's subject.",
+            userinfo::userinfo,
+        )
+        .public(),
+        post(
+            at!("provider/:name/userinfo"),
+            "Read the claims of an access token's subject.",
+            userinfo::userinfo,
+        )
+        .read_only()
+        .public(),
+    ]
+}

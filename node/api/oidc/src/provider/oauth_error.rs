@@ -1,12 +1,11 @@
-//! Errors in the words of OAuth 2.0, which applications read instead of ours.
+//! OAuth 2.0 error responses.
 
+use conclave_kernel::{Error, ErrorCode};
 use serde_json::json;
-
-use crate::{Error, ErrorCode};
 
 /// An error of the token or userinfo endpoint (RFC 6749 §5.2, RFC 6750 §3.1). The description stands
 /// in the audit log as it is: it repeats nothing that was sent.
-pub(super) fn fault(error: &'static str, description: impl Into<String>) -> Error {
+pub(super) fn oauth_error(error: &'static str, description: impl Into<String>) -> Error {
     let code = match error {
         INVALID_CLIENT | INVALID_TOKEN | ACCESS_DENIED => ErrorCode::PermissionDenied,
         _ => ErrorCode::InvalidRequest,

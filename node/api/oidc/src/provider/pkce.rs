@@ -1,9 +1,8 @@
-//! Proof that who redeems a code also asked for it (RFC 7636).
+//! PKCE (RFC 7636).
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
-
-use crate::rows;
+use conclave_kernel::rows;
 
 /// How a challenge is made of its verifier. The numbers stand in codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]

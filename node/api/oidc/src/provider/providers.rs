@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_barrier::Transaction;
+use conclave_kernel::call::Call;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Kernel, Response};
 use conclave_mount::fields::{Object, TextList};
 use conclave_mount::{BodyFields, word};
 use prost::Message;
@@ -11,14 +14,11 @@ use serde_json::json;
 
 use super::clients;
 use super::scopes::{self, OPENID, ScopeRecord};
-use crate::call::Call;
-use crate::identity::oidc::algorithm::Algorithm;
-use crate::identity::oidc::key::{ANY, KeyRecord};
-use crate::identity::oidc::key_users::{self, User};
-use crate::identity::oidc::store::{self, Named};
-use crate::identity::oidc::{config, well_known};
-use crate::routes::{Anybody, Ask};
-use crate::{Core, Error, Response};
+use crate::algorithm::Algorithm;
+use crate::key_users::{self, User};
+use crate::signing_key::{ANY, KeyRecord};
+use crate::store::{self, Named};
+use crate::{config, well_known};
 
 /// A provider as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -52,26 +52,26 @@ impl ProviderRecord {
     /// What its tokens name as their issuer.
     pub(super) fn issuer(
         &self,
-        core: &Core,
+        kernel: &Kernel,
         call: &Call<'_>,
         name: &str,
         tx: &mut Transaction,
     ) -> Result<String, Error> {
-        Ok(format!("{}/provider/{name}", config::base(core, call.place, &self.issuer, tx)?))
+        Ok(format!("{}/provider/{name}", config::base(kernel, call.location, &self.issuer, tx)?))
     }
 }
 
 /// Those that allow the client in `allowed_client_id`, where the query has one.
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let client_id = ask.request.query.get("allowed_client_id").cloned();
+pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let client_id = cx.request.query.get("allowed_client_id").cloned();
     let mut views = BTreeMap::new();
-    for name in store::names::<ProviderRecord>(ask.tx)? {
-        let provider: Option<ProviderRecord> = store::load(ask.tx, &name)?;
+    for name in store::names::<ProviderRecord>(cx.tx)? {
+        let provider: Option<ProviderRecord> = store::load(cx.tx, &name)?;
         let fits = |provider: &ProviderRecord| {
             client_id.as_ref().is_none_or(|id| id.is_empty() || provider.allows(id))
         };
         if let Some(provider) = provider.filter(fits) {
-            let view = ProviderView::new(ask, &name, provider)?;
+            let view = ProviderView::new(cx, &name, provider)?;
             views.insert(name, view);
         }
     }
@@ -81,17 +81,17 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Response::json(&json!({"keys": views.keys().collect::<Vec<_>>(), "key_info": views}))
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    let provider = store::load(ask.tx, &name)?.ok_or_else(Error::not_found)?;
-    Response::json(&ProviderView::new(ask, &name, provider)?)
+pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    let provider = store::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
+    Response::json(&ProviderView::new(cx, &name, provider)?)
 }
 
 /// Changes what the body names; makes the provider where it is not there yet.
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
-    let Object(body): Object<Body> = ask.request.parse()?;
-    let mut provider: ProviderRecord = store::load(ask.tx, &name)?.unwrap_or_default();
+pub(super) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
+    let Object(body): Object<Body> = cx.request.parse()?;
+    let mut provider: ProviderRecord = store::load(cx.tx, &name)?.unwrap_or_default();
     let mut warnings = Vec::new();
     if let Some(issuer) = body.issuer {
         warnings = config::check_issuer(&issuer)?;
@@ -104,32 +104,32 @@ pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
         provider.scopes = scopes.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
     }
     for scope in &provider.scopes {
-        if store::load::<ScopeRecord>(ask.tx, scope)?.is_none() {
+        if store::load::<ScopeRecord>(cx.tx, scope)?.is_none() {
             return Err(Error::invalid(format!("scope {scope:?} does not exist")));
         }
     }
-    let conflict = scopes::find_conflict(&scopes::templates(ask.tx, &provider.scopes)?);
+    let conflict = scopes::find_conflict(&scopes::templates(cx.tx, &provider.scopes)?);
     warnings.extend(
         conflict.map(|conflict| format!("{conflict}; a request for both of them is refused")),
     );
-    store::put(ask.tx, &name, &provider)?;
+    store::put(cx.tx, &name, &provider)?;
     Ok(Response { warnings, ..Response::empty() })
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
+pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
     if name == ProviderRecord::BUILT_IN {
         return Err(Error::invalid(format!("deletion of OIDC provider {name:?} not allowed")));
     }
-    store::delete::<ProviderRecord>(ask.tx, &name)?;
+    store::delete::<ProviderRecord>(cx.tx, &name)?;
     Ok(Response::empty())
 }
 
 /// Where its endpoints are and what they take (OpenID Connect Discovery §3).
-pub(super) fn discovery(ask: Anybody<'_>) -> Result<Response, Error> {
-    let name = ask.name();
-    let provider: ProviderRecord = store::load(ask.tx, name)?.ok_or_else(Error::not_found)?;
-    let issuer = provider.issuer(ask.core, ask.call, name, ask.tx)?;
+pub(super) fn discovery(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name();
+    let provider: ProviderRecord = store::load(cx.tx, name)?.ok_or_else(Error::not_found)?;
+    let issuer = provider.issuer(cx.kernel, cx.call, name, cx.tx)?;
     let scopes = provider.scopes.iter().map(String::as_str).chain([OPENID]);
     Response::json(&json!({
         "issuer": issuer,
@@ -152,26 +152,26 @@ pub(super) fn discovery(ask: Anybody<'_>) -> Result<Response, Error> {
 }
 
 /// The public keys that verify the tokens of its clients.
-pub(super) fn keys(ask: Anybody<'_>) -> Result<Response, Error> {
-    let provider = store::load(ask.tx, ask.name())?;
+pub(super) fn keys(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let provider = store::load(cx.tx, cx.name())?;
     let provider: ProviderRecord = provider.ok_or_else(Error::not_found)?;
     let mut names = BTreeSet::new();
     if provider.allows(ANY) {
-        for name in store::names::<KeyRecord>(ask.tx)? {
-            if key_users::are_there(ask.tx, &name, User::Client)? {
+        for name in store::names::<KeyRecord>(cx.tx)? {
+            if key_users::are_there(cx.tx, &name, User::Client)? {
                 names.insert(name);
             }
         }
     } else {
         for client_id in &provider.allowed_client_ids {
-            names.extend(clients::find(ask.tx, client_id)?.map(|client| client.key));
+            names.extend(clients::find(cx.tx, client_id)?.map(|client| client.key));
         }
     }
     let mut keys: Vec<KeyRecord> = Vec::new();
     for name in names {
-        keys.extend(store::load(ask.tx, &name)?);
+        keys.extend(store::load(cx.tx, &name)?);
     }
-    well_known::key_set(&keys, ask.call.now_ms)
+    well_known::key_set(&keys, cx.call.now_ms)
 }
 
 pub(super) const PROVIDER: BodyFields = BodyFields::of::<Body>(&[
@@ -195,9 +195,9 @@ struct ProviderView {
 }
 
 impl ProviderView {
-    fn new(ask: &mut Ask<'_>, name: &str, provider: ProviderRecord) -> Result<Self, Error> {
+    fn new(cx: &mut Context<'_>, name: &str, provider: ProviderRecord) -> Result<Self, Error> {
         Ok(Self {
-            issuer: provider.issuer(ask.core, ask.call, name, ask.tx)?,
+            issuer: provider.issuer(cx.kernel, cx.call, name, cx.tx)?,
             allowed_client_ids: provider.allowed_client_ids,
             scopes_supported: provider.scopes,
         })

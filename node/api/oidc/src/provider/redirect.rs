@@ -1,5 +1,4 @@
-//! Where an answer may be sent: the places that the client registered, byte by byte. On the caller's
-//! own machine any port does, because an application there takes whichever is free (RFC 8252 §7.3).
+//! Matches redirect URIs exactly, except for the port of a loopback address (RFC 8252 §7.3).
 
 /// Whether `uri` is one of those allowed.
 pub(super) fn is_allowed(uri: &str, allowed: &[String]) -> bool {

@@ -1,21 +1,21 @@
-//! `identity/oidc/scope`: what applications may ask to be told.
+//! `identity/oidc/scope`: the claims that clients can request.
 
 use std::collections::BTreeMap;
 
 use conclave_barrier::Transaction;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
+use conclave_policy::IdentityView;
 use prost::Message;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::fault::{INVALID_REQUEST, fault};
+use super::oauth_error::{INVALID_REQUEST, oauth_error};
 use super::providers::ProviderRecord;
-use crate::identity::oidc::claims::{self, Template};
-use crate::identity::oidc::store::{self, Named};
-use crate::policy::IdentityView;
-use crate::routes::Ask;
-use crate::{Error, Response};
+use crate::claims::{self, Template};
+use crate::store::{self, Named};
 
 /// The scope that makes a request one of OpenID Connect. It stands for `sub` alone.
 pub(super) const OPENID: &str = "openid";
@@ -23,7 +23,7 @@ pub(super) const OPENID: &str = "openid";
 /// A scope as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct ScopeRecord {
-    /// See [`claims`].
+    /// See [`crate::claims`].
     #[prost(string, tag = "1")]
     template: String,
     #[prost(string, tag = "2")]
@@ -34,38 +34,38 @@ impl Named for ScopeRecord {
     const DIRECTORY: &'static str = "scopes";
 }
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    store::list::<ScopeRecord>(ask.tx)
+pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    store::list::<ScopeRecord>(cx.tx)
 }
 
-pub(super) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
+pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
     let ScopeRecord { template, description } =
-        store::load(ask.tx, &name)?.ok_or_else(Error::not_found)?;
+        store::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
     Response::json(&json!({"template": template, "description": description}))
 }
 
 /// Changes what the body names; makes the scope where it is not there yet.
-pub(super) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
+pub(super) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
     if name == OPENID {
         return Err(Error::invalid(format!("the {OPENID:?} scope name is reserved")));
     }
-    let Object(Body { template, description }) = ask.request.parse()?;
-    let mut scope: ScopeRecord = store::load(ask.tx, &name)?.unwrap_or_default();
+    let Object(Body { template, description }) = cx.request.parse()?;
+    let mut scope: ScopeRecord = store::load(cx.tx, &name)?.unwrap_or_default();
     if let Some(template) = template {
         scope.template = claims::decode(template)?;
     }
     scope.description = description.unwrap_or(scope.description);
-    store::put(ask.tx, &name, &scope)?;
+    store::put(cx.tx, &name, &scope)?;
     Ok(Response::empty())
 }
 
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let name = ask.name().to_owned();
+pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let name = cx.name().to_owned();
     let mut users = Vec::new();
-    for provider in store::names::<ProviderRecord>(ask.tx)? {
-        let record: Option<ProviderRecord> = store::load(ask.tx, &provider)?;
+    for provider in store::names::<ProviderRecord>(cx.tx)? {
+        let record: Option<ProviderRecord> = store::load(cx.tx, &provider)?;
         if record.is_some_and(|record| record.scopes.contains(&name)) {
             users.push(provider);
         }
@@ -77,7 +77,7 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
             users.join(", ")
         )));
     }
-    store::delete::<ScopeRecord>(ask.tx, &name)?;
+    store::delete::<ScopeRecord>(cx.tx, &name)?;
     Ok(Response::empty())
 }
 
@@ -91,7 +91,7 @@ pub(super) fn tell(
     let mut told = Map::new();
     let templates = templates(tx, scopes)?;
     if let Some(conflict) = find_conflict(&templates) {
-        return Err(fault(INVALID_REQUEST, conflict));
+        return Err(oauth_error(INVALID_REQUEST, conflict));
     }
     for (_, template) in templates {
         told.extend(template.fill(entity, now_ms));

@@ -1,33 +1,32 @@
 //! `identity/oidc/provider/:name/userinfo`: who an access token is about (OpenID Connect Core §5.3).
 
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, identity};
 use serde_json::Value;
 
-use super::fault::{ACCESS_DENIED, INVALID_REQUEST, INVALID_TOKEN, fault};
 use super::grant::AccessToken;
+use super::oauth_error::{ACCESS_DENIED, INVALID_REQUEST, INVALID_TOKEN, oauth_error};
 use super::providers::ProviderRecord;
 use super::{assignments, clients, scopes};
-use crate::identity;
-use crate::identity::oidc::store;
-use crate::routes::Anybody;
-use crate::{Error, Response};
+use crate::store;
 
-pub(super) fn userinfo(ask: Anybody<'_>) -> Result<Response, Error> {
-    let provider: Option<ProviderRecord> = store::load(ask.tx, ask.name())?;
-    let provider = provider.ok_or_else(|| fault(INVALID_REQUEST, "provider not found"))?;
-    let now_ms = ask.call.now_ms;
-    let sent = ask.call.request.token.as_ref();
+pub(super) fn userinfo(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let provider: Option<ProviderRecord> = store::load(cx.tx, cx.name())?;
+    let provider = provider.ok_or_else(|| oauth_error(INVALID_REQUEST, "provider not found"))?;
+    let now_ms = cx.call.now_ms;
+    let sent = cx.call.request.token.as_ref();
     let token = sent
-        .and_then(|token| AccessToken::open(&ask.core.barrier, token.expose(), now_ms))
-        .filter(|token| token.provider == ask.name())
-        .ok_or_else(|| fault(INVALID_TOKEN, "access token is missing, expired or invalid"))?;
-    let refuse = |description: &str| Err(fault(ACCESS_DENIED, description));
-    let Some(client) = clients::find(ask.tx, &token.client_id)? else {
+        .and_then(|token| AccessToken::open(&cx.kernel.barrier, token.expose(), now_ms))
+        .filter(|token| token.provider == cx.name())
+        .ok_or_else(|| oauth_error(INVALID_TOKEN, "access token is missing, expired or invalid"))?;
+    let refuse = |description: &str| Err(oauth_error(ACCESS_DENIED, description));
+    let Some(client) = clients::find(cx.tx, &token.client_id)? else {
         return refuse("client not found");
     };
-    let Some(holder) = identity::holder(ask.tx, &token.entity_id)? else {
+    let Some(identity) = identity::resolve(cx.tx, &token.entity_id)? else {
         return refuse("identity entity associated with the request not found");
     };
-    if !assignments::admit(ask.tx, &client.assignments, &holder.view)? {
+    if !assignments::admit(cx.tx, &client.assignments, &identity.view)? {
         return refuse("identity entity not authorized by client assignment");
     }
     if !provider.allows(&token.client_id) {
@@ -36,7 +35,7 @@ pub(super) fn userinfo(ask: Anybody<'_>) -> Result<Response, Error> {
     // The provider may have been told fewer scopes since.
     let granted: Vec<_> =
         token.scopes.into_iter().filter(|scope| provider.scopes.contains(scope)).collect();
-    let mut claims = scopes::tell(ask.tx, &granted, &holder.view, ask.core.wall_ms())?;
-    claims.insert("sub".into(), Value::from(holder.id()));
+    let mut claims = scopes::tell(cx.tx, &granted, &identity.view, cx.kernel.wall_ms())?;
+    claims.insert("sub".into(), Value::from(identity.id()));
     Response::json(&claims)
 }

@@ -1,25 +1,25 @@
-//! Counting leases, and those that have ended and that their engines fail to take back.
+//! Counts leases, and lists those whose revocation keeps failing.
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::mounts::disabled;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, errors, expiration, leases, rows};
 use conclave_mount::format_time;
 use serde::Serialize;
-
-use crate::routes::Ask;
-use crate::{Error, Response, errors, leases, rows, sweep};
 
 /// Leases in one answer.
 const SHOWN_MAX: usize = 10_000;
 
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    if !asks_for_them(ask) {
+pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    if !asks_for_them(cx) {
         return Ok(Response::empty());
     }
-    let limit = ask.request.query.get("limit").and_then(|limit| limit.parse().ok());
+    let limit = cx.request.query.get("limit").and_then(|limit| limit.parse().ok());
     let limit = limit.unwrap_or(SHOWN_MAX).min(SHOWN_MAX);
-    let (shown, counts) = leases::irrevocable(ask.tx, limit)?;
-    let counts = by_accessor(ask, counts)?;
-    let (lease_count, here) = (counts.values().sum(), ask.tx.namespace());
+    let (shown, counts) = leases::irrevocable(cx.tx, limit)?;
+    let counts = by_accessor(cx, counts)?;
+    let (lease_count, here) = (counts.values().sum(), cx.tx.namespace());
     let leases: Vec<_> = shown
         .iter()
         .map(|outgoing| LeaseView {
@@ -30,31 +30,31 @@ pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
         })
         .collect();
     let more = lease_count > leases.len() as u64;
-    let mut answer = Response::json(&View { lease_count, counts, leases: Some(leases) })?;
+    let mut response = Response::json(&View { lease_count, counts, leases: Some(leases) })?;
     if more {
-        answer.warnings.push("more irrevocable leases exist; revoke these first".into());
+        response.warnings.push("more irrevocable leases exist; revoke these first".into());
     }
-    Ok(answer)
+    Ok(response)
 }
 
-pub(super) fn count(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let counts = if asks_for_them(ask) {
-        let (_, counts) = leases::irrevocable(ask.tx, 0)?;
-        by_accessor(ask, counts)?
+pub(super) fn count(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let counts = if asks_for_them(cx) {
+        let (_, counts) = leases::irrevocable(cx.tx, 0)?;
+        by_accessor(cx, counts)?
     } else {
-        living(ask)?
+        living(cx)?
     };
     Response::json(&View { lease_count: counts.values().sum(), counts, leases: None })
 }
 
 /// How many leases live, by the accessors of their mounts.
-fn living(ask: &mut Ask<'_>) -> Result<BTreeMap<String, u64>, Error> {
-    let table = ask.core.mounts.at(ask.tx)?;
+fn living(cx: &mut Context<'_>) -> Result<BTreeMap<String, u64>, Error> {
+    let table = cx.kernel.mounts.at(cx.tx)?;
     let mut counts = BTreeMap::new();
     for mount in table.mounts() {
-        let path = leases::place_in(ask.tx.namespace(), mount.path.trim_end_matches('/'));
+        let path = expiration::lease_prefix(cx.tx.namespace(), mount.path.trim_end_matches('/'));
         let directory = rows::lease(&path);
-        let count = ask.tx.count(&directory, false).map_err(errors::from_barrier)?;
+        let count = cx.tx.count(&directory, false).map_err(errors::from_barrier)?;
         if count > 0 {
             counts.insert(mount.accessor.clone(), count);
         }
@@ -62,20 +62,20 @@ fn living(ask: &mut Ask<'_>) -> Result<BTreeMap<String, u64>, Error> {
     Ok(counts)
 }
 
-fn asks_for_them(ask: &Ask<'_>) -> bool {
-    let kind = ask.request.query.get("type");
+fn asks_for_them(cx: &Context<'_>) -> bool {
+    let kind = cx.request.query.get("type");
     kind.is_some_and(|kind| kind.eq_ignore_ascii_case("irrevocable"))
 }
 
 fn by_accessor(
-    ask: &mut Ask<'_>,
+    cx: &mut Context<'_>,
     counts: BTreeMap<[u8; 16], u64>,
 ) -> Result<BTreeMap<String, u64>, Error> {
-    let table = ask.core.mounts.at(ask.tx)?;
+    let table = cx.kernel.mounts.at(cx.tx)?;
     let named = counts.into_iter().map(|(id, count)| {
         let accessor = match table.by_id(&id) {
             Some(mount) => mount.accessor.clone(),
-            None => sweep::removed(ask.tx, &id)?.map(|mount| mount.accessor).unwrap_or_default(),
+            None => disabled::load(cx.tx, &id)?.map(|mount| mount.accessor).unwrap_or_default(),
         };
         Ok((accessor, count))
     });
@@ -83,8 +83,8 @@ fn by_accessor(
 }
 
 /// Has everything that failed tried again behind the answer.
-pub(super) fn tidy(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    leases::tidy(ask.tx, ask.call.now_ms)?;
+pub(super) fn tidy(cx: &mut Context<'_>) -> Result<Response, Error> {
+    leases::tidy(cx.tx, cx.call.now_ms)?;
     let warnings = vec![
         "Tidy operation successfully started. Any information from the operation will be printed \
          to Vault's server logs."

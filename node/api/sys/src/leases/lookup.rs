@@ -1,32 +1,37 @@
-//! Showing leases.
+//! Lease lookup.
 
+use conclave_kernel::expiration::{self, LeaseId};
+use conclave_kernel::router::Context;
+use conclave_kernel::wall_time::WallTime;
+use conclave_kernel::{Error, Response, errors, leases, rows};
 use serde::Serialize;
 use serde_json::json;
 
-use super::lease_id;
-use crate::leases::LeaseId;
-use crate::routes::Ask;
-use crate::wall_time::WallTime;
-use crate::{Error, Response, errors, leases, rows, token};
+use super::{lease_id, tokens};
 
 /// Names in one answer; `after` continues.
 const NAMES_MAX: usize = 100_000;
 
 /// The lease in the body: of an engine, or a token.
-pub(super) fn one(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (id, now_ms) = (lease_id(ask)?, ask.call.now_ms);
-    if let Some((_, token)) = token::find_by_lease(ask.core, ask.tx, &id, now_ms)? {
+pub(super) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (id, now_ms) = (lease_id(cx)?, cx.call.now_ms);
+    if let Some((_, token)) = tokens::find_by_lease(cx.kernel, cx.tx, &id, now_ms)? {
         let times = [token.created_ms, token.expires_ms, token.renewed_ms];
-        return Response::json(&View::new(&id, times, token.renewable, ask.core.wall_time(now_ms)));
+        return Response::json(&View::new(
+            &id,
+            times,
+            token.renewable,
+            cx.kernel.wall_time(now_ms),
+        ));
     }
-    let lease = match LeaseId::named(ask.tx.namespace(), &id) {
-        Some(id) => leases::find(ask.tx, &id, now_ms)?,
+    let lease = match LeaseId::named(cx.tx.namespace(), &id) {
+        Some(id) => leases::find(cx.tx, &id, now_ms)?,
         None => None,
     };
     // Clients know a lease that is gone by these words.
     let lease = lease.ok_or_else(|| Error::invalid("invalid lease"))?;
     let times = [lease.issued_ms, lease.expires_ms, lease.renewed_ms];
-    Response::json(&View::new(&id, times, lease.renewable, ask.core.wall_time(now_ms)))
+    Response::json(&View::new(&id, times, lease.renewable, cx.kernel.wall_time(now_ms)))
 }
 
 #[derive(Serialize)]
@@ -58,17 +63,17 @@ impl<'a> View<'a> {
 }
 
 /// Names of leases and of what is below a path, tokens among them.
-pub(super) fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let path = if ask.route.pattern.contains('*') { ask.name().to_owned() } else { String::new() };
-    let place = leases::place_in(ask.tx.namespace(), &path);
+pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let path = if cx.route.pattern.contains('*') { cx.name().to_owned() } else { String::new() };
+    let place = expiration::lease_prefix(cx.tx.namespace(), &path);
     let directory = if place.is_empty() { rows::leases() } else { rows::lease(&place) };
-    let page = &ask.request.page;
+    let page = &cx.request.page;
     let limit = page.names(NAMES_MAX);
     let found =
-        ask.tx.list(&directory, page.after.as_deref(), limit).map_err(errors::from_barrier)?;
+        cx.tx.list(&directory, page.after.as_deref(), limit).map_err(errors::from_barrier)?;
     let (mut keys, mut has_more, mut warnings) = (found.names, found.more, Vec::new());
-    if path.is_empty() || leases::is_below(&path, "auth") {
-        let (tokens, warning) = token::list_leases(ask.core, ask.tx, &path, ask.call.now_ms)?;
+    if path.is_empty() || expiration::is_below(&path, "auth") {
+        let (tokens, warning) = tokens::list_leases(cx.kernel, cx.tx, &path, cx.call.now_ms)?;
         keys.extend(tokens.into_iter().filter(|name| page.reaches(name)));
         keys.sort_unstable();
         has_more |= keys.len() > limit;

@@ -1,54 +1,47 @@
-//! Ending all leases below a path. Tokens count as what is lent where they were made.
+//! Revokes the leases and tokens below a prefix.
 
+use conclave_kernel::leases::{self, BulkRevocation};
+use conclave_kernel::router::Context;
+use conclave_kernel::transaction::update;
+use conclave_kernel::{Error, ErrorCode, Response, cleanup, expiration};
 use conclave_mount::path;
-use futures::future::{BoxFuture, FutureExt};
 
-use super::goes_on;
 use super::revoke::waits;
-use crate::leases::Ending;
-use crate::routes::Ask;
-use crate::update::update;
-use crate::{Error, ErrorCode, Response, leases, token};
+use super::{goes_on, token_prefix};
 
 /// The order is kept before anything else, however many leases there are. The answer waits until all
 /// of them are gone, unless the caller does not want that.
-pub(super) fn revoke<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let waits = waits(ask)?;
-        end_below(ask, waits, false).await?;
-        Ok(if waits { Response::empty() } else { goes_on() })
-    }
-    .boxed()
+pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let waits = waits(cx)?;
+    end_below(cx, waits, false).await?;
+    Ok(if waits { Response::empty() } else { goes_on() })
 }
 
 /// The answer waits until all are gone. What an engine fails to take back is left to whoever asks.
-pub(super) fn force<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        end_below(ask, true, true).await?;
-        Ok(Response::empty())
-    }
-    .boxed()
+pub(super) async fn force(cx: &mut Context<'_>) -> Result<Response, Error> {
+    end_below(cx, true, true).await?;
+    Ok(Response::empty())
 }
 
-async fn end_below(ask: &Ask<'_>, waits: bool, forced: bool) -> Result<(), Error> {
-    let (core, below) = (ask.core, ask.name());
+async fn end_below(cx: &Context<'_>, waits: bool, forced: bool) -> Result<(), Error> {
+    let (kernel, below) = (cx.kernel, cx.name());
     path::check(below).map_err(|rule| Error::invalid(format!("invalid prefix: {rule}")))?;
-    let namespace = ask.tx.namespace();
-    let ending = Ending::below(&ask.call.unique, (namespace, below), ask.call.now_ms, forced);
-    let sweeps = update(&core.barrier, |tx, _| {
-        leases::order(tx, &ending)?;
-        core.enter(tx, namespace)?;
-        token::revoke_below(core, tx, below, ask.call.now_ms)
+    let namespace = cx.tx.namespace();
+    let ending = BulkRevocation::below(&cx.call.unique, (namespace, below), cx.call.now_ms, forced);
+    let sweeps = update(&kernel.barrier, |tx, _| {
+        leases::schedule(tx, &ending)?;
+        kernel.enter(tx, namespace)?;
+        token_prefix::revoke_below(kernel, tx, below, cx.call.now_ms)
     })
     .await?;
     if !waits {
         return Ok(());
     }
     if sweeps {
-        token::finish_sweep(core).await?;
+        cleanup::finish_token_sweep(kernel).await?;
     }
-    leases::finish(core, &ending).await?;
-    match leases::try_below(core, &leases::place_in(namespace, below), forced).await? {
+    leases::finish(kernel, &ending).await?;
+    match leases::try_below(kernel, &expiration::lease_prefix(namespace, below), forced).await? {
         failed if failed > 0 && !forced => Err(Error::new(
             ErrorCode::Unavailable,
             format!(

@@ -1,43 +1,39 @@
-//! Prolonging leases.
+//! Lease renewal.
 
+use conclave_kernel::expiration::LeaseId;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, leases};
 use conclave_mount::fields::{DurationMs, Object};
 use conclave_mount::{BodyFields, word};
-use futures::future::{BoxFuture, FutureExt};
 use serde::Deserialize;
 
-use super::lease_id;
-use crate::leases::LeaseId;
-use crate::routes::Ask;
-use crate::{Error, Response, leases, token};
+use super::{lease_id, tokens};
 
 /// Clients compare both refusals: one means that the secret must be asked for anew at once, the other
 /// that it must be before the lease ends.
-pub(super) fn renew<'a>(ask: &'a mut Ask<'_>) -> BoxFuture<'a, Result<Response, Error>> {
-    async move {
-        let Object(Increment { increment }) = ask.request.parse()?;
-        let not_found = || Error::invalid("lease not found");
-        let (id, now_ms) = (lease_id(ask)?, ask.call.now_ms);
-        if token::find_by_lease(ask.core, ask.tx, &id, now_ms)?.is_some() {
-            return Err(Error::invalid("this lease is a token; renew it at 'auth/token/renew'"));
-        }
-        let id = LeaseId::named(ask.tx.namespace(), &id).ok_or_else(not_found)?;
-        let lease = leases::find(ask.tx, &id, now_ms)?.ok_or_else(not_found)?;
-        if !lease.renewable {
-            return Err(Error::invalid("lease is not renewable"));
-        }
-        let asked_ms = increment.map_or(0, |DurationMs(ms)| ms);
-        let mut warnings = Vec::new();
-        let (core, tx) = (ask.core, &mut *ask.tx);
-        let ttl_ms = leases::renew(core, tx, &id, lease, asked_ms, now_ms, &mut warnings).await?;
-        Ok(Response {
-            lease_id: id.shown().to_owned(),
-            renewable: true,
-            lease_duration_s: ttl_ms / 1000,
-            warnings,
-            ..Response::empty()
-        })
+pub(super) async fn renew(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Increment { increment }) = cx.request.parse()?;
+    let not_found = || Error::invalid("lease not found");
+    let (id, now_ms) = (lease_id(cx)?, cx.call.now_ms);
+    if tokens::find_by_lease(cx.kernel, cx.tx, &id, now_ms)?.is_some() {
+        return Err(Error::invalid("this lease is a token; renew it at 'auth/token/renew'"));
     }
-    .boxed()
+    let id = LeaseId::named(cx.tx.namespace(), &id).ok_or_else(not_found)?;
+    let lease = leases::find(cx.tx, &id, now_ms)?.ok_or_else(not_found)?;
+    if !lease.renewable {
+        return Err(Error::invalid("lease is not renewable"));
+    }
+    let asked_ms = increment.map_or(0, |DurationMs(ms)| ms);
+    let mut warnings = Vec::new();
+    let (kernel, tx) = (cx.kernel, &mut *cx.tx);
+    let ttl_ms = leases::renew(kernel, tx, &id, lease, asked_ms, now_ms, &mut warnings).await?;
+    Ok(Response {
+        lease_id: id.shown().to_owned(),
+        renewable: true,
+        lease_duration_s: ttl_ms / 1000,
+        warnings,
+        ..Response::empty()
+    })
 }
 
 pub(super) const RENEWAL: BodyFields =

@@ -1,39 +1,29 @@
-//! Tokens as leases: `sys/leases` knows what a login gave by where it was given.
+//! Presents tokens as leases, with IDs such as `auth/userpass/login/anna/h<token hash>`.
 //!
-//! ```text
-//! auth/userpass/login/anna/h<keyed hash of the token's text, in hexadecimal>
-//! ```
-//!
-//! Nothing is stored for that, since a login is one small entry: the hash names the token's row, and the
-//! row says where it was made. So a lease is found at once, and a list looks at all tokens.
+//! No lease is stored: a lookup reads the token's record, and a listing scans all tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_barrier::Transaction;
-
-use super::record::TokenRecord;
-use super::{lives, store};
-use crate::mounts::MountTable;
-use crate::{Core, Error, errors, rows};
-
-/// Tokens that one list looks at.
-const SURVEY_MAX: usize = 100_000;
+use conclave_kernel::mounts::MountTable;
+use conclave_kernel::tokens::{self, TokenRecord, is_valid, visit};
+use conclave_kernel::{Error, Kernel};
 
 /// What stands before the hash.
 const MARK: char = 'h';
 
 /// The token that a lease is for, if it lives, and its hash.
-pub(crate) fn find_by_lease(
-    core: &Core,
+pub(super) fn find_by_lease(
+    kernel: &Kernel,
     tx: &mut Transaction,
     id: &str,
     now_ms: u64,
 ) -> Result<Option<([u8; 32], TokenRecord)>, Error> {
     let Some(hash) = decode_hash(id) else { return Ok(None) };
-    let Some(token) = store::load(tx, &hash)? else { return Ok(None) };
-    let mounts = core.mounts.at(tx)?;
+    let Some(token) = tokens::load(tx, &hash)? else { return Ok(None) };
+    let mounts = kernel.mounts.at(tx)?;
     let name = Methods::of(&mounts).lease_id(&hash, &token);
-    if name.is_none() || !token.is_of(tx) || !lives(tx, &token, now_ms)? {
+    if name.is_none() || !token.is_of(tx) || !is_valid(tx, &token, now_ms)? {
         return Ok(None);
     }
     // Revoking what is gone succeeds: that must not be said of a token that lives.
@@ -53,13 +43,13 @@ fn decode_hash(id: &str) -> Option<[u8; 32]> {
 
 /// What stands directly below a path where tokens are leases; directories end in a slash. With a warning
 /// where there may be more.
-pub(crate) fn list_leases(
-    core: &Core,
+pub(super) fn list_leases(
+    kernel: &Kernel,
     tx: &mut Transaction,
     path: &str,
     now_ms: u64,
 ) -> Result<(BTreeSet<String>, Option<String>), Error> {
-    let mounts = core.mounts.at(tx)?;
+    let mounts = kernel.mounts.at(tx)?;
     let (methods, mut names) = (Methods::of(&mounts), BTreeSet::new());
     let warning = visit(tx, now_ms, |hash, token| {
         let id = methods.lease_id(hash, &token);
@@ -70,25 +60,6 @@ pub(crate) fn list_leases(
         names.extend(below.and_then(|below| below.split_inclusive('/').next()).map(str::to_owned));
     })?;
     Ok((names, warning))
-}
-
-/// Shows every token of the transaction's namespace that somebody has and that lives. With a warning where
-/// there may be more.
-pub(crate) fn visit(
-    tx: &mut Transaction,
-    now_ms: u64,
-    mut show: impl FnMut(&[u8; 32], TokenRecord),
-) -> Result<Option<String>, Error> {
-    let found = tx.survey(&rows::tokens(), SURVEY_MAX).map_err(errors::from_barrier)?;
-    for hash in found.names.iter().filter_map(|name| rows::decode_hash(name)) {
-        let Some(token) = store::load(tx, &hash)? else { continue };
-        if token.is_somebodys() && token.is_of(tx) && lives(tx, &token, now_ms)? {
-            show(&hash, token);
-        }
-    }
-    Ok(found
-        .more
-        .then(|| format!("only the first {SURVEY_MAX} tokens were examined; tidy the token store")))
 }
 
 /// The paths of auth methods, by what their tokens hang on: a method moves, and what it gave moves along.

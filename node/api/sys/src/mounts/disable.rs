@@ -1,24 +1,26 @@
-//! Disabling a mount. Its rows can be reached no more from that moment on, since no mount ever has
-//! its id again. What it lent is taken back first; then they are swept. The tokens of an auth method end
-//! with it.
+//! Disables a mount. Its rows become unreachable at once, and are deleted after its leases are
+//! revoked. An auth mount's tokens are revoked.
+
+use conclave_kernel::mounts::disabled;
+use conclave_kernel::router::Context;
+use conclave_kernel::tokens::auth_mount;
+use conclave_kernel::{Error, Response, leases, quotas};
 
 use super::path_to_change;
-use crate::routes::Ask;
-use crate::{Error, Response, identity, leases, quotas, sweep, token};
 
-pub(in crate::sys) fn disable(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let path = path_to_change(ask)?;
-    let table = ask.core.mounts.at(ask.tx)?;
+pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let path = path_to_change(cx)?;
+    let table = cx.kernel.mounts.at(cx.tx)?;
     // One that is not there is what the caller asked for.
     if let Some(mount) = table.get(&path) {
-        leases::end_below_mount(ask.tx, mount, &ask.call.unique, ask.call.now_ms)?;
-        sweep::note(ask.tx, mount)?;
-        crate::watch::emit_for_mount(ask, "mount/disable", &path)?;
-        table.rewrite(ask.tx, |mounts| mounts.retain(|mount| mount.path != path))?;
-        quotas::follow_mount(ask.tx, &ask.call.place.whole(&path), None)?;
+        leases::revoke_mount(cx.tx, mount, &cx.call.unique, cx.call.now_ms)?;
+        disabled::add(cx.tx, mount)?;
+        super::emit_for_mount(cx, "mount/disable", &path)?;
+        table.rewrite(cx.tx, |mounts| mounts.retain(|mount| mount.path != path))?;
+        quotas::follow_mount(cx.tx, &cx.call.location.full_path(&path), None)?;
         if mount.is_auth() {
-            token::method::end(ask.tx, mount)?;
-            identity::note_disabled(ask.tx, &mount.accessor)?;
+            auth_mount::revoke_all(cx.tx, mount)?;
+            conclave_identity_api::note_disabled(cx.tx, &mount.accessor)?;
         }
     }
     Ok(Response::empty())

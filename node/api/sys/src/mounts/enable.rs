@@ -1,32 +1,32 @@
 //! Enabling an engine or auth method at a path.
 
-use conclave_mount::Class;
+use conclave_kernel::mounts::{AUTH_PREFIX, GENERIC, MountRecord};
+use conclave_kernel::router::Context;
+use conclave_kernel::tokens::auth_mount;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Flag, Object, TextMap};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::{BodyFields, Class, Engine, word};
 use serde::Deserialize;
 
 use super::tune::Tuning;
 use super::{check_addressable, check_free, path_to_change};
-use crate::mounts::{AUTH_PREFIX, GENERIC, MountRecord};
-use crate::routes::Ask;
-use crate::{Error, Response, token};
 
-pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let path = path_to_change(ask)?;
+pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let path = path_to_change(cx)?;
     check_addressable(&path)?;
-    let Object(body): Object<Body> = ask.request.parse()?;
+    let Object(body): Object<Body> = cx.request.parse()?;
     let asked = body.kind.as_deref().unwrap_or_default();
-    let (kind, implied) = kind(asked)?;
+    check_kind(asked)?;
+    let (kind, version) = cx.kernel.engines.resolve(asked);
     let auth = path.starts_with(AUTH_PREFIX);
     let class = if auth { Class::Auth } else { Class::Secret };
-    let engine = ask.core.engines.get(class, kind);
-    if engine.is_none() {
+    let Some(engine) = cx.kernel.engines.get(class, kind) else {
         return Err(Error::invalid(format!(
             "plugin not found in the catalog: {kind:?}; this version has no such engine"
         )));
-    }
-    let table = ask.core.mounts.at(ask.tx)?;
-    check_free(ask, &path)?;
+    };
+    let table = cx.kernel.mounts.at(cx.tx)?;
+    check_free(cx, &path)?;
     let mut mount = MountRecord {
         path,
         description: body.description.unwrap_or_default(),
@@ -34,54 +34,46 @@ pub(in crate::sys) fn enable(ask: &mut Ask<'_>) -> Result<Response, Error> {
         local: matches!(body.local, Some(Flag(true))),
         seal_wrap: matches!(body.seal_wrap, Some(Flag(true))),
         is_generic: asked == GENERIC,
-        ..MountRecord::make(&ask.core.ports, kind, auth)
+        ..MountRecord::make(&cx.kernel.ports, kind, auth)
     };
     mount.options.retain(|_, value| !value.is_empty());
-    if let Some((name, value)) = implied {
-        mount.options.insert(name.into(), value.into());
+    if let Some(version) = version {
+        mount.options.insert("version".into(), version.into());
     }
-    check_version(&mount)?;
+    check_version(&mount, &**engine)?;
     let mut warnings = Vec::new();
     if let Some(Object(tuning)) = body.config {
-        warnings = tuning.warnings(ask.core, &mount);
-        tuning.of_config().apply(&mut mount)?;
+        warnings = tuning.warnings(cx.kernel, &mount);
+        tuning.of_config().apply(cx.kernel, &mut mount)?;
     }
     mount.check_sizes()?;
     if auth {
-        mount = token::method::begin(&ask.core.ports, ask.tx, mount)?;
+        mount = auth_mount::create_parent(&cx.kernel.ports, cx.tx, mount)?;
     }
-    table.rewrite(ask.tx, |mounts| mounts.push(mount))?;
+    table.rewrite(cx.tx, |mounts| mounts.push(mount))?;
     Ok(Response { warnings, ..Response::empty() })
 }
 
-/// A KV mount is of one of two versions; clients that say nothing mean the first.
-fn check_version(mount: &MountRecord) -> Result<(), Error> {
-    match (mount.kind.as_str(), mount.options.get("version").map(String::as_str)) {
-        ("kv", Some(version)) if version != "1" && version != "2" => {
-            Err(Error::invalid("'version' of a KV mount must be 1 or 2"))
-        }
-        _ => Ok(()),
+fn check_version(mount: &MountRecord, engine: &dyn Engine) -> Result<(), Error> {
+    if mount.version(engine).is_none_or(|version| engine.versions().contains(&version)) {
+        return Ok(());
     }
+    let (kind, versions) = (mount.kind.to_uppercase(), engine.versions().join(" or "));
+    Err(Error::invalid(format!("'version' of a {kind} mount must be {versions}")))
 }
 
-type Implied = Option<(&'static str, &'static str)>;
-
-/// The engine behind a type's name, and what the name implies.
-fn kind(asked: &str) -> Result<(&str, Implied), Error> {
-    match asked {
+fn check_kind(kind: &str) -> Result<(), Error> {
+    match kind {
         "" => Err(Error::invalid("backend type must be specified as a string; send 'type'")),
         // What a token leaves is cleared away at the one that every namespace has.
         "cubbyhole" => {
             Err(Error::invalid("mount type of \"cubbyhole\" is not mountable; use 'cubbyhole/'"))
         }
-        "kv-v2" => Ok(("kv", Some(("version", "2")))),
-        "kv-v1" => Ok(("kv", Some(("version", "1")))),
-        GENERIC => Ok(("kv", None)),
-        other => Ok((other, None)),
+        _ => Ok(()),
     }
 }
 
-pub(in crate::sys) const ENABLE: BodyFields = BodyFields::of::<Body>(&[
+pub(crate) const ENABLE: BodyFields = BodyFields::of::<Body>(&[
     word("type", "The engine or auth method type.").required(),
     word("description", "A description."),
     word("config", "Mount settings, as in `tune`."),

@@ -9,29 +9,32 @@ mod view;
 
 use std::collections::BTreeMap;
 
-use crate::canonical::CanonicalPath;
-use crate::mounts::{AUTH_PREFIX, MountRecord, MountTable};
-use crate::routes::Ask;
-use crate::{Error, Operation, Response};
+use conclave_kernel::canonical::CanonicalPath;
+use conclave_kernel::events::emit;
+use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, MountTable};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Operation, Response};
+use conclave_mount::{Event, StorageError};
 
-pub(super) use disable::disable;
-pub(super) use enable::{ENABLE, enable};
-pub(super) use remount::{REMOUNT, remount, status};
-pub(super) use tune::{TUNING, read as read_tuning, write as tune};
-pub(super) use ui::{all as ui_all, one as ui_one};
 use view::MountView;
 
+pub(crate) use disable::disable;
+pub(crate) use enable::{ENABLE, enable};
+pub(crate) use remount::{REMOUNT, remount, status};
+pub(crate) use tune::{TUNING, read as read_tuning, write as tune};
+pub(crate) use ui::{all as ui_all, one as ui_one};
+
 /// Every secrets engine.
-pub(super) fn all(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let table = ask.core.mounts.at(ask.tx)?;
+pub(crate) fn all(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let table = cx.kernel.mounts.at(cx.tx)?;
     let engines = table.listed().filter(|mount| !mount.is_auth());
     let views: BTreeMap<_, _> = engines.map(|mount| (&mount.path, MountView::new(mount))).collect();
     Response::json(&views)
 }
 
 /// Every auth method, without the prefix that all share.
-pub(super) fn all_auth(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let table = ask.core.mounts.at(ask.tx)?;
+pub(crate) fn all_auth(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let table = cx.kernel.mounts.at(cx.tx)?;
     let views: BTreeMap<_, _> = table
         .listed()
         .filter_map(|mount| Some((mount.path.strip_prefix(AUTH_PREFIX)?, MountView::new(mount))))
@@ -40,9 +43,9 @@ pub(super) fn all_auth(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// The mount at exactly the path that the request names.
-pub(super) fn one(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let table = ask.core.mounts.at(ask.tx)?;
-    Response::json(&MountView::new(listed_at(&table, &path(ask))?))
+pub(crate) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let table = cx.kernel.mounts.at(cx.tx)?;
+    Response::json(&MountView::new(listed_at(&table, &path(cx))?))
 }
 
 fn listed_at<'t>(table: &'t MountTable, path: &str) -> Result<&'t MountRecord, Error> {
@@ -50,17 +53,17 @@ fn listed_at<'t>(table: &'t MountTable, path: &str) -> Result<&'t MountRecord, E
 }
 
 /// The whole path of the mount that the request names, with its slash.
-fn path(ask: &Ask<'_>) -> String {
-    let prefix = if is_below_sys_auth(ask) { AUTH_PREFIX } else { "" };
-    [prefix, ask.name(), "/"].concat()
+fn path(cx: &Context<'_>) -> String {
+    let prefix = if is_below_sys_auth(cx) { AUTH_PREFIX } else { "" };
+    [prefix, cx.name(), "/"].concat()
 }
 
 /// The same of a mount that is to come or to go. Auth methods do that where it needs `sudo`, and by no other
 /// name.
-fn path_to_change(ask: &Ask<'_>) -> Result<String, Error> {
-    let path = path(ask);
+fn path_to_change(cx: &Context<'_>) -> Result<String, Error> {
+    let path = path(cx);
     check_path(&path)?;
-    if path.starts_with(AUTH_PREFIX) && !is_below_sys_auth(ask) {
+    if path.starts_with(AUTH_PREFIX) && !is_below_sys_auth(cx) {
         return Err(Error::invalid(format!(
             "cannot mount or disable {path:?} here: the path is reserved for auth methods; use \
              'sys/auth'"
@@ -69,8 +72,8 @@ fn path_to_change(ask: &Ask<'_>) -> Result<String, Error> {
     Ok(path)
 }
 
-fn is_below_sys_auth(ask: &Ask<'_>) -> bool {
-    ask.route.pattern.starts_with("sys/auth/")
+fn is_below_sys_auth(cx: &Context<'_>) -> bool {
+    cx.route.pattern.starts_with("sys/auth/")
 }
 
 /// In the words by which Terraform knows that it is gone.
@@ -82,10 +85,10 @@ fn not_mounted(path: &str) -> Error {
 }
 
 /// Whether no mount and no namespace is at, above or below a path.
-fn check_free(ask: &mut Ask<'_>, path: &str) -> Result<(), Error> {
-    let mounts = ask.core.mounts.at(ask.tx)?;
-    let here = &ask.call.place.namespace.path;
-    let namespaces = ask.core.namespaces.at(ask.tx)?;
+fn check_free(cx: &mut Context<'_>, path: &str) -> Result<(), Error> {
+    let mounts = cx.kernel.mounts.at(cx.tx)?;
+    let here = &cx.call.location.namespace.path;
+    let namespaces = cx.kernel.namespaces.at(cx.tx)?;
     let mut below = namespaces.below(here).filter_map(|namespace| namespace.below(here));
     let mount = mounts.conflict(path).map(|mount| mount.path.as_str());
     let taken = mount.or_else(|| {
@@ -120,4 +123,12 @@ fn check_path(path: &str) -> Result<(), Error> {
         )));
     }
     Ok(())
+}
+
+/// Reports a change to all secrets of a mount.
+fn emit_for_mount(cx: &mut Context<'_>, event_type: &str, mount: &str) -> Result<(), StorageError> {
+    if mount.starts_with(AUTH_PREFIX) {
+        return Ok(());
+    }
+    emit(cx.kernel, cx.tx, mount, Event { event_type, ..Event::default() })
 }

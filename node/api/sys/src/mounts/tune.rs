@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::lockout::{DURATION_MS_MAX, THRESHOLD_MAX};
+use conclave_kernel::mounts::{BuiltIn, LockoutSettings, MountRecord};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Kernel, Response, cleanup};
 use conclave_mount::fields::{DurationMs, Flag, Object, TextList, TextMap, Whole};
 use conclave_mount::{BodyFields, word};
 use serde::de::Error as _;
@@ -10,13 +14,8 @@ use serde_json::Value;
 
 use super::view::LockOutView;
 use super::{listed_at, path};
-use crate::built_in::BuiltIn;
-use crate::lock_out::{DURATION_MS_MAX, LockOutRecord, THRESHOLD_MAX};
-use crate::mounts::MountRecord;
-use crate::routes::Ask;
-use crate::{Core, Error, Response, sweep};
 
-pub(in crate::sys) const TUNING: BodyFields = BodyFields::of::<Tuning>(&[
+pub(crate) const TUNING: BodyFields = BodyFields::of::<Tuning>(&[
     word("default_lease_ttl", "Default lease TTL, such as `1h`."),
     word("max_lease_ttl", "Maximum TTL of the role's tokens."),
     word(
@@ -66,7 +65,7 @@ impl Tuning {
     }
 
     /// What its writer may wait for in vain.
-    pub(super) fn warnings(&self, core: &Core, mount: &MountRecord) -> Vec<String> {
+    pub(super) fn warnings(&self, kernel: &Kernel, mount: &MountRecord) -> Vec<String> {
         let lists = [
             ("passthrough_request_headers", &self.passthrough_request_headers),
             ("allowed_response_headers", &self.allowed_response_headers),
@@ -80,7 +79,7 @@ impl Tuning {
             .collect();
         let wants_locks =
             matches!(&self.user_lockout_config, Some(Object(body)) if body.wants_locks());
-        let locks = core.engines.of(mount).is_ok_and(|engine| engine.has_login_names());
+        let locks = kernel.engines.of(mount).is_ok_and(|engine| engine.has_login_names());
         if wants_locks && !locks {
             warnings.push(
                 "\"user_lockout_config\" is stored but has no effect: this auth method has no \
@@ -91,7 +90,7 @@ impl Tuning {
         warnings
     }
 
-    pub(super) fn apply(self, mount: &mut MountRecord) -> Result<(), Error> {
+    pub(super) fn apply(self, kernel: &Kernel, mount: &mut MountRecord) -> Result<(), Error> {
         let ms = |place: &mut u64, asked: Option<DurationMs>| {
             if let Some(DurationMs(ms)) = asked {
                 *place = ms;
@@ -124,7 +123,7 @@ impl Tuning {
             mount.description = description;
         }
         if let Some(TextMap(options)) = self.options {
-            set_options(mount, options)?;
+            set_options(kernel, mount, options)?;
         }
         let (default_ms, max_ms) = (mount.default_lease_ttl_ms, mount.max_lease_ttl_ms);
         if max_ms > 0 && default_ms > max_ms {
@@ -166,7 +165,7 @@ impl LockOutBody {
         }
     }
 
-    fn apply(self, mount: &MountRecord) -> Result<LockOutRecord, Error> {
+    fn apply(self, mount: &MountRecord) -> Result<LockoutSettings, Error> {
         if !mount.is_auth() {
             return Err(Error::invalid("'user_lockout_config' can only be tuned on auth mounts"));
         }
@@ -216,43 +215,50 @@ fn check_token_type(mount: &MountRecord, kind: String) -> Result<String, Error> 
     }
 }
 
-/// An empty value removes an option. A KV mount can begin to keep versions and never ends to, for nothing would
-/// hold them.
+/// An empty value removes an option. The version can only be upgraded.
 fn set_options(
+    kernel: &Kernel,
     mount: &mut MountRecord,
     mut options: BTreeMap<String, String>,
 ) -> Result<(), Error> {
     options.retain(|name, value| name != "version" || !value.is_empty());
-    let before = mount.options.get("version").map_or("1", String::as_str);
-    let wanted = options.get("version").map_or(before, String::as_str);
-    if mount.kind == "kv" && wanted != before && wanted != "2" {
-        return Err(Error::invalid("a KV mount can only be upgraded from version 1 to 2"));
+    if let Ok(engine) = kernel.engines.of(mount)
+        && let [oldest, .., newest] = engine.versions()
+        && let Some(wanted) = options.get("version")
+        && wanted != newest
+        && mount.version(&**engine) != Some(wanted)
+    {
+        let kind = mount.kind.to_uppercase();
+        return Err(Error::invalid(format!(
+            "a {kind} mount can only be upgraded from version {oldest} to {newest}"
+        )));
     }
     mount.options.extend(options);
     mount.options.retain(|_, value| !value.is_empty());
     Ok(())
 }
 
-pub(in crate::sys) fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let path = path(ask);
-    let Object(tuning): Object<Tuning> = ask.request.parse()?;
-    let table = ask.core.mounts.at(ask.tx)?;
+pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let path = path(cx);
+    let Object(tuning): Object<Tuning> = cx.request.parse()?;
+    let table = cx.kernel.mounts.at(cx.tx)?;
     let mount = listed_at(&table, &path)?;
-    let done = Response { warnings: tuning.warnings(ask.core, mount), ..Response::empty() };
+    let done = Response { warnings: tuning.warnings(cx.kernel, mount), ..Response::empty() };
     let mut tuned = mount.clone();
-    tuning.apply(&mut tuned)?;
+    tuning.apply(cx.kernel, &mut tuned)?;
     tuned.check_sizes()?;
     if path == BuiltIn::TOKEN.path {
         check_of_tokens(&tuned)?;
-        return table.tune_tokens(ask.tx, tuned).map(|()| done);
+        return table.tune_tokens(cx.tx, tuned).map(|()| done);
     }
     if mount.is_built_in() || table.get(&path).is_none() {
         return Err(Error::invalid(format!("{path:?} is built in and cannot be tuned")));
     }
-    if tuned.keeps_versions() && !mount.keeps_versions() {
-        tuned.upgrading = !sweep::upgrade(ask.core, &tuned, 0, ask.call.now_ms, ask.tx)?;
+    let engine = cx.kernel.engines.of(mount);
+    if engine.is_ok_and(|engine| tuned.version(&**engine) != mount.version(&**engine)) {
+        tuned.upgrading = !cleanup::upgrade(cx.kernel, &tuned, 0, cx.call.now_ms, cx.tx)?;
     }
-    table.rewrite(ask.tx, |mounts| {
+    table.rewrite(cx.tx, |mounts| {
         if let Some(place) = mounts.iter_mut().find(|mount| mount.path == path) {
             *place = tuned;
         }
@@ -274,15 +280,15 @@ fn check_of_tokens(tuned: &MountRecord) -> Result<(), Error> {
     Ok(())
 }
 
-pub(in crate::sys) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let path = path(ask);
-    let table = ask.core.mounts.at(ask.tx)?;
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let path = path(cx);
+    let table = cx.kernel.mounts.at(cx.tx)?;
     // In the words by which clients know that they have yet to mount it.
     let missing = |_| {
         Error::invalid(format!("cannot fetch sysview for path {path:?}; nothing is mounted there"))
     };
     let mount = listed_at(&table, &path).map_err(missing)?;
-    let settings = &ask.core.settings;
+    let settings = &cx.kernel.settings;
     Response::json(&TuningView {
         allowed_response_headers: &mount.allowed_response_headers,
         audit_non_hmac_request_keys: &mount.audit_non_hmac_request_keys,
@@ -298,7 +304,9 @@ pub(in crate::sys) fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
             "" => "default-service",
             kind => kind,
         }),
-        user_lockout: mount.lock_out.map(|_| LockOutView::new(&LockOutRecord::of(mount, settings))),
+        user_lockout: mount
+            .lock_out
+            .map(|_| LockOutView::new(&LockoutSettings::of(mount, settings))),
     })
 }
 

@@ -2,36 +2,36 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::help::is_visible;
+use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord};
+use conclave_kernel::router::Context;
+use conclave_kernel::routing::check_unlocked;
+use conclave_kernel::{Error, ErrorCode, Response};
 use serde::Serialize;
 
 use super::view::{BriefView, MountView};
-use crate::help::is_shown;
-use crate::mounts::{AUTH_PREFIX, MountRecord};
-use crate::namespaces::check_unlocked;
-use crate::routes::Anybody;
-use crate::{Error, ErrorCode, Response};
 
 /// Every mount that the caller may see. A login page has no token yet, and learns what it needs to offer
 /// the methods that are for everybody.
-pub(in crate::sys) fn all(mut ask: Anybody<'_>) -> Result<Response, Error> {
-    let acl = ask.acl()?;
-    let table = ask.core.mounts.at(ask.tx)?;
-    let shown = table.listed().filter(|mount| is_shown(mount, Some(&acl)));
-    if ask.call.request.token.is_none() {
+pub(crate) fn all(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let acl = cx.sent_token_acl(&cx.call.location.namespace)?;
+    let table = cx.kernel.mounts.at(cx.tx)?;
+    let shown = table.listed().filter(|mount| is_visible(mount, Some(&acl)));
+    if cx.call.request.token.is_none() {
         return Response::json(&Mounts::new(shown, BriefView::new));
     }
-    Response::json(&Mounts::new(shown, |mount| MountView::effective(mount, &ask.core.settings)))
+    Response::json(&Mounts::new(shown, |mount| MountView::effective(mount, &cx.kernel.settings)))
 }
 
 /// The mount that serves a path, which may lead into a namespace below. One that is not there and one that the
 /// caller may not see are the same to the caller, in the words that clients look for.
-pub(in crate::sys) fn one(mut ask: Anybody<'_>) -> Result<Response, Error> {
-    let (core, place, path) = (ask.core, ask.call.place, [ask.name(), "/"].concat());
-    let namespaces = core.namespaces.at(ask.tx)?;
-    let (namespace, own) = place.follow(&namespaces, &path);
-    let acl = ask.acl_in(&namespace)?;
-    check_unlocked(&namespaces, &namespace, place.path.as_str())?;
-    let table = core.at_home(ask.tx, namespace.id()?, |tx| core.mounts.at(tx))?;
+pub(crate) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (kernel, location, path) = (cx.kernel, cx.call.location, [cx.name(), "/"].concat());
+    let namespaces = kernel.namespaces.at(cx.tx)?;
+    let (namespace, own) = location.follow(&namespaces, &path);
+    let acl = cx.sent_token_acl(&namespace)?;
+    check_unlocked(&namespaces, &namespace, location.path.as_str())?;
+    let table = kernel.in_namespace(cx.tx, namespace.id()?, |tx| kernel.mounts.at(tx))?;
     let mount = table.listed().find(|mount| own.starts_with(&mount.path));
     let mount = mount.filter(|mount| acl.shows_mount(&mount.path));
     let mount = mount.ok_or_else(|| {
@@ -45,7 +45,7 @@ pub(in crate::sys) fn one(mut ask: Anybody<'_>) -> Result<Response, Error> {
     })?;
     let path = &path[..path.len() - own.len() + mount.path.len()];
     let path = path.strip_prefix(AUTH_PREFIX).unwrap_or(path);
-    Response::json(&Mount { path, mount: MountView::effective(mount, &core.settings) })
+    Response::json(&Mount { path, mount: MountView::effective(mount, &kernel.settings) })
 }
 
 #[derive(Serialize)]

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::Settings;
+use conclave_kernel::ids::format_uuid;
+use conclave_kernel::mounts::{LockoutSettings, MountRecord};
 use serde::Serialize;
-
-use crate::Settings;
-use crate::lock_out::LockOutRecord;
-use crate::mounts::MountRecord;
-use crate::uuid::format_uuid;
 
 /// A mount.
 #[derive(Serialize)]
@@ -61,7 +59,7 @@ pub(super) struct LockOutView {
 }
 
 impl LockOutView {
-    pub(super) fn new(own: &LockOutRecord) -> Self {
+    pub(super) fn new(own: &LockoutSettings) -> Self {
         Self {
             user_lockout_counter_reset_duration: own.counter_reset_ms() / 1000,
             user_lockout_disable: own.disabled,

@@ -1,4 +1,4 @@
-//! `sys/namespaces`: tenants below the namespace that is asked, one table row a namespace.
+//! `sys/namespaces`: creates, lists, locks and deletes child namespaces.
 
 mod rekey;
 mod seal;
@@ -9,142 +9,87 @@ use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_barrier::{HashPurpose, NamespaceId, NamespaceKeys};
-use conclave_mount::Operation::{Delete, List, Patch, Read, Scan, Write};
+use conclave_kernel::ids::{self, format_uuid};
+use conclave_kernel::leases::{self, BulkRevocation};
+use conclave_kernel::namespaces::{self, NamespaceRecord, NamespaceTable};
+use conclave_kernel::router::{self, Context, Endpoint, get, post};
+use conclave_kernel::routing::{self, UNLOCK_PATH};
+use conclave_kernel::{Error, Kernel, Response, authorization, errors, mounts, quotas, rows};
 use conclave_mount::fields::{Object, TextMap};
 use conclave_mount::{BodyFields, word};
+use conclave_policy::{AccessRequest, Capability};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::key_shares::{GIVE, PgpKeys};
-use super::rekey::START_REKEY;
-use super::route;
-use crate::leases::Ending;
-use crate::namespaces::{self, NamespaceRecord, NamespaceTable, UNLOCK_PATH};
-use crate::policy::{AccessRequest, Capability};
-use crate::routes::Handler::{AnybodyNow, Now};
-use crate::routes::Kind::{Reads, WritesRows};
-use crate::routes::Tokenless::Always;
-use crate::routes::{Anybody, Ask, CoreRoute};
-use crate::uuid::format_uuid;
-use crate::{Core, Error, Response, errors, leases, mounts, quotas, rows, token};
+use crate::key_shares::{GIVE, PgpKeys};
+use crate::rekey::START_REKEY;
 
-pub(crate) const NAMESPACE_ROUTES: &[CoreRoute] = &[
-    route("sys/namespaces", List, Reads, Now(list), "List child namespaces."),
-    route("sys/namespaces", Scan, Reads, Now(scan), "List all descendant namespaces."),
-    route(
-        "sys/namespaces/api-lock/lock",
-        Write,
-        WritesRows,
-        Now(lock),
-        "Lock this namespace and its descendants.",
-    ),
-    route(
-        "sys/namespaces/api-lock/lock/*path",
-        Write,
-        WritesRows,
-        Now(lock),
-        "Lock a namespace and its descendants.",
-    ),
-    route(UNLOCK_PATH, Write, WritesRows, Now(unlock), "Unlock this namespace.").takes(&[UNLOCK]),
-    route(
-        "sys/namespaces/api-lock/unlock/*path",
-        Write,
-        WritesRows,
-        Now(unlock),
-        "Unlock a namespace.",
-    )
-    .takes(&[UNLOCK]),
-    route(
-        "sys/namespaces/*path/seal-status",
-        Read,
-        Reads,
-        Now(seal::status),
-        "Read a namespace's seal status.",
-    ),
-    route(
-        "sys/namespaces/*path/seal",
-        Write,
-        WritesRows,
-        Now(seal::seal),
-        "Seal a namespace on every node.",
-    )
-    .sudo(),
-    route(
-        "sys/namespaces/*path/unseal",
-        Write,
-        WritesRows,
-        Now(seal::unseal),
-        "Submit an unseal key share of a namespace.",
-    )
-    .takes(&[seal::SHARE]),
-    route(
-        "sys/namespaces/*path/rotate/root/init",
-        Read,
-        WritesRows,
-        Now(rekey::look),
-        "Read the progress of a namespace's rekey.",
-    ),
-    route(
-        "sys/namespaces/*path/rotate/root/init",
-        Write,
-        WritesRows,
-        Now(rekey::start),
-        "Start a rekey of a namespace.",
-    )
-    .takes(&[START_REKEY]),
-    route(
-        "sys/namespaces/*path/rotate/root/init",
-        Delete,
-        WritesRows,
-        Now(rekey::cancel),
-        "Cancel a namespace's rekey.",
-    ),
-    route(
-        "sys/namespaces/*path/rotate/root/update",
-        Write,
-        WritesRows,
-        Now(rekey::give),
-        "Submit a key share for a namespace's rekey.",
-    )
-    .takes(&[GIVE]),
-    route(
-        "sys/namespaces/*path/rotate/root/verify",
-        Write,
-        WritesRows,
-        Now(rekey::verify),
-        "Submit a namespace's new key share for verification.",
-    )
-    .takes(&[GIVE]),
-    route(
-        "sys/namespaces/*path/delete-sealed",
-        Delete,
-        WritesRows,
-        Now(seal::delete),
-        "Delete a sealed namespace. Its leases are not revoked.",
-    )
-    .sudo(),
-    route("sys/namespaces/*path", Read, Reads, Now(read), "Read a namespace."),
-    route("sys/namespaces/*path", Write, WritesRows, Now(write), "Create a namespace.")
-        .takes(&[NAMESPACE]),
-    route("sys/namespaces/*path", Patch, WritesRows, Now(patch), "Update a namespace's metadata.")
-        .takes(&[CHANGES]),
-    route(
-        "sys/namespaces/*path",
-        Delete,
-        WritesRows,
-        Now(delete),
-        "Delete a namespace and everything in it.",
-    ),
-    route(
-        "sys/internal/ui/namespaces",
-        Read,
-        Reads,
-        AnybodyNow(names),
-        "List the child namespaces that are visible to the caller.",
-    )
-    .tokenless(Always),
-];
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        router::list("sys/namespaces", "List child namespaces.", list),
+        router::scan("sys/namespaces", "List all descendant namespaces.", scan),
+        post("sys/namespaces/api-lock/lock", "Lock this namespace and its descendants.", lock),
+        post("sys/namespaces/api-lock/lock/*path", "Lock a namespace and its descendants.", lock),
+        post(UNLOCK_PATH, "Unlock this namespace.", unlock).takes(&[UNLOCK]),
+        post("sys/namespaces/api-lock/unlock/*path", "Unlock a namespace.", unlock)
+            .takes(&[UNLOCK]),
+        get("sys/namespaces/*path/seal-status", "Read a namespace's seal status.", seal::status),
+        post("sys/namespaces/*path/seal", "Seal a namespace on every node.", seal::seal).sudo(),
+        post(
+            "sys/namespaces/*path/unseal",
+            "Submit an unseal key share of a namespace.",
+            seal::unseal,
+        )
+        .takes(&[seal::SHARE]),
+        get(
+            "sys/namespaces/*path/rotate/root/init",
+            "Read the progress of a namespace's rekey.",
+            rekey::look,
+        )
+        .writes(),
+        post(
+            "sys/namespaces/*path/rotate/root/init",
+            "Start a rekey of a namespace.",
+            rekey::start,
+        )
+        .takes(&[START_REKEY]),
+        router::delete(
+            "sys/namespaces/*path/rotate/root/init",
+            "Cancel a namespace's rekey.",
+            rekey::cancel,
+        ),
+        post(
+            "sys/namespaces/*path/rotate/root/update",
+            "Submit a key share for a namespace's rekey.",
+            rekey::give,
+        )
+        .takes(&[GIVE]),
+        post(
+            "sys/namespaces/*path/rotate/root/verify",
+            "Submit a namespace's new key share for verification.",
+            rekey::verify,
+        )
+        .takes(&[GIVE]),
+        router::delete(
+            "sys/namespaces/*path/delete-sealed",
+            "Delete a sealed namespace. Its leases are not revoked.",
+            seal::delete,
+        )
+        .sudo(),
+        get("sys/namespaces/*path", "Read a namespace.", read),
+        post("sys/namespaces/*path", "Create a namespace.", write).takes(&[NAMESPACE]),
+        router::patch("sys/namespaces/*path", "Update a namespace's metadata.", patch)
+            .takes(&[CHANGES]),
+        router::delete("sys/namespaces/*path", "Delete a namespace and everything in it.", delete),
+        get(
+            "sys/internal/ui/namespaces",
+            "List the child namespaces that are visible to the caller.",
+            names,
+        )
+        .public(),
+    ]
+}
 
 /// What no namespace can be called: paths of this API begin so.
 const RESERVED: [&str; 6] = ["root", "sys", "audit", "auth", "cubbyhole", "identity"];
@@ -152,23 +97,23 @@ const RESERVED: [&str; 6] = ["root", "sys", "audit", "auth", "cubbyhole", "ident
 const METADATA_KEYS_MAX: usize = 64;
 const METADATA_BYTES_MAX: usize = 4096;
 
-fn list(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    listed(ask, |below| below.matches('/').count() == 1)
+fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    listed(cx, |below| below.matches('/').count() == 1)
 }
 
 /// One further below is left out where its own place is denied: see [`managed_path`]. A deny holds however old
 /// its policy is, so what was compiled for this namespace can tell.
-fn scan(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let acl = ask.acl;
-    listed(ask, |below| match below.trim_end_matches('/').rsplit_once('/') {
+fn scan(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let acl = cx.acl();
+    listed(cx, |below| match below.trim_end_matches('/').rsplit_once('/') {
         Some((above, name)) => !acl.denies(&format!("{above}/sys/namespaces/{name}")),
         None => true,
     })
 }
 
-fn listed(ask: &mut Ask<'_>, is_shown: impl Fn(&str) -> bool) -> Result<Response, Error> {
-    let here = &ask.call.place.namespace.path;
-    let table = ask.core.namespaces.at(ask.tx)?;
+fn listed(cx: &mut Context<'_>, is_shown: impl Fn(&str) -> bool) -> Result<Response, Error> {
+    let here = &cx.call.location.namespace.path;
+    let table = cx.kernel.namespaces.at(cx.tx)?;
     let below = table.listed_below(here).filter_map(|one| Some((one.below(here)?, one)));
     let shown = below.filter(|(path, _)| is_shown(path));
     let key_info: BTreeMap<_, _> = shown.map(|(path, one)| (path, View::new(one))).collect();
@@ -179,30 +124,30 @@ fn listed(ask: &mut Ask<'_>, is_shown: impl Fn(&str) -> bool) -> Result<Response
 }
 
 /// Whoever has no token is told of none.
-fn names(ask: Anybody<'_>) -> Result<Response, Error> {
-    let Anybody { core, call, tx, .. } = ask;
+fn names(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (kernel, call, tx) = (cx.kernel, cx.call, &mut *cx.tx);
     if call.request.token.is_none() {
         return Response::json(&json!({"keys": []}));
     }
-    let reach = core.reach_of(call, tx)?;
-    let keys = reach.namespaces(&call.place.namespace.path)?;
+    let reach = call.reach(kernel, tx)?;
+    let keys = reach.namespaces(&call.location.namespace.path)?;
     Response::json(&json!({ "keys": keys }))
 }
 
-fn read(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
+fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, managed_path(cx)?);
     let namespace = table.get(&path).ok_or_else(Error::not_found)?;
     Response::json(&View::new(namespace))
 }
 
 /// Makes one, or notes something on one that is there.
-fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Body { custom_metadata, seal, pgp_keys }) = ask.request.parse()?;
+fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Body { custom_metadata, seal, pgp_keys }) = cx.request.parse()?;
     pgp_keys.refuse_for_namespace()?;
     let metadata = custom_metadata.map(|TextMap(metadata)| metadata);
     metadata.as_ref().map_or(Ok(()), check_metadata)?;
     let plan = shares::parse_plan(seal.as_deref().unwrap_or_default())?;
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
+    let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, managed_path(cx)?);
     if let Some(known) = table.get(&path) {
         if plan.is_some() {
             return Err(Error::invalid(
@@ -211,12 +156,12 @@ fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
         }
         let custom_metadata = metadata.unwrap_or_else(|| known.custom_metadata.clone());
         let known = NamespaceRecord { custom_metadata, ..NamespaceRecord::clone(known) };
-        table.change(ask.tx, &known.id, |one| one.clone_from(&known))?;
+        table.change(cx.tx, &known.id, |one| one.clone_from(&known))?;
         return Response::json(&View::new(&known));
     }
-    let ports = &ask.core.ports;
+    let ports = &cx.kernel.ports;
     let (id, secret) = (NamespaceId(ports.random()), Zeroizing::new(ports.random()));
-    let cut = plan.map(|plan| shares::cut(ask.core, plan, id, &secret));
+    let cut = plan.map(|plan| shares::cut(cx.kernel, plan, id, &secret));
     let (seal, shares) = cut.transpose()?.unzip();
     let new = NamespaceRecord {
         id: id.0.to_vec(),
@@ -225,35 +170,35 @@ fn write(ask: &mut Ask<'_>) -> Result<Response, Error> {
         seal,
         ..NamespaceRecord::default()
     };
-    let namespace = make(ask, &table, new, &secret)?;
+    let namespace = make(cx, &table, new, &secret)?;
     seal::with_shares(&View::new(&namespace), shares.as_deref())
 }
 
 /// Its secret, its mount table and its record, in one entry.
 fn make(
-    ask: &mut Ask<'_>,
+    cx: &mut Context<'_>,
     table: &NamespaceTable,
     new: NamespaceRecord,
     secret: &[u8; NamespaceKeys::SECRET_BYTES],
 ) -> Result<NamespaceRecord, Error> {
-    let (core, here) = (ask.core, ask.tx.namespace());
+    let (kernel, here) = (cx.kernel, cx.tx.namespace());
     let split = new.path.trim_end_matches('/').rfind('/').map_or(0, |slash| slash + 1);
     let (above, name) = new.path.split_at(split);
     let parent = parent_at(table, above)?;
-    core.enter(ask.tx, parent)?;
-    check_name(ask, name)?;
+    kernel.enter(cx.tx, parent)?;
+    check_name(cx, name)?;
     let id = new.id()?;
     let row = rows::namespace_secret(id);
-    ask.tx.put(&row, secret.to_vec().into()).map_err(errors::from_barrier)?;
-    ask.tx.enter(Some(Arc::new(NamespaceKeys::new(id, secret))));
-    mounts::create_table(ask.tx)?;
-    core.enter(ask.tx, here)?;
+    cx.tx.put(&row, secret.to_vec().into()).map_err(errors::from_barrier)?;
+    cx.tx.enter(Some(Arc::new(NamespaceKeys::new(id, secret))));
+    mounts::create_table(cx.tx)?;
+    kernel.enter(cx.tx, here)?;
     let namespace = NamespaceRecord {
         parent: namespaces::stored_id(parent),
-        made_after: ask.tx.view().revision(),
+        made_after: cx.tx.view().revision(),
         ..new
     };
-    table.rewrite(ask.tx, |all| all.push(namespace.clone()))?;
+    table.rewrite(cx.tx, |all| all.push(namespace.clone()))?;
     Ok(namespace)
 }
 
@@ -268,20 +213,20 @@ fn parent_at(table: &NamespaceTable, above: &str) -> Result<NamespaceId, Error> 
 }
 
 /// Nothing may stand where the namespace would: the transaction is in the one above.
-fn check_name(ask: &mut Ask<'_>, name: &str) -> Result<(), Error> {
+fn check_name(cx: &mut Context<'_>, name: &str) -> Result<(), Error> {
     let bare = name.trim_end_matches('/');
     if RESERVED.contains(&bare) {
         return Err(Error::invalid(format!("{bare:?} is reserved; choose another name")));
     }
-    match ask.core.mounts.at(ask.tx)?.conflict(name) {
+    match cx.kernel.mounts.at(cx.tx)?.conflict(name) {
         Some(there) => Err(Error::invalid(format!("path is already in use at {}", there.path))),
         None => Ok(()),
     }
 }
 
-fn patch(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Changes { custom_metadata }) = ask.request.parse()?;
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
+fn patch(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Changes { custom_metadata }) = cx.request.parse()?;
+    let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, managed_path(cx)?);
     let mut namespace = NamespaceRecord::clone(table.get(&path).ok_or_else(Error::not_found)?);
     for (key, value) in custom_metadata.unwrap_or_default() {
         match value {
@@ -290,13 +235,13 @@ fn patch(ask: &mut Ask<'_>) -> Result<Response, Error> {
         }
     }
     check_metadata(&namespace.custom_metadata)?;
-    table.change(ask.tx, &namespace.id, |one| one.clone_from(&namespace))?;
+    table.change(cx.tx, &namespace.id, |one| one.clone_from(&namespace))?;
     Response::json(&View::new(&namespace))
 }
 
 /// Nobody reaches it from the commit on; the rest goes on behind the answer.
-fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
+fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, managed_path(cx)?);
     // One that is not there is what the caller asked for.
     let Some(namespace) = table.get(&path) else { return Ok(Response::empty()) };
     if let Some(below) = table.below(&path).next() {
@@ -306,43 +251,43 @@ fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
         )));
     }
     let id = namespace.id()?;
-    if leases::any_in(ask.tx, id)? {
-        let all = Ending::below(&ask.call.unique, (id, ""), ask.call.now_ms, false);
-        leases::order(ask.tx, &all)?;
+    if leases::any_in(cx.tx, id)? {
+        let all = BulkRevocation::below(&cx.call.unique, (id, ""), cx.call.now_ms, false);
+        leases::schedule(cx.tx, &all)?;
     }
-    quotas::follow_mount(ask.tx, &namespace.path, None)?;
-    table.change(ask.tx, &namespace.id, |one| one.removed = true)?;
-    let answer = Response::json(&json!({"status": "in-progress"}))?;
-    Ok(Response { goes_on: true, ..answer })
+    quotas::follow_mount(cx.tx, &namespace.path, None)?;
+    table.change(cx.tx, &namespace.id, |one| one.removed = true)?;
+    let response = Response::json(&json!({"status": "in-progress"}))?;
+    Ok(Response { goes_on: true, ..response })
 }
 
 /// The key that ends the lock is told once.
-fn lock(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, locked_path(ask)?);
+fn lock(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, locked_path(cx)?);
     let namespace = known(&table, &path)?;
     if namespace.is_locked() {
         return Err(Error::invalid("the namespace is already locked"));
     }
-    let key = token::make_base62(&ask.core.ports);
-    let hash = unlock_hash(ask.core, &key);
-    table.change(ask.tx, &namespace.id, |one| one.lock = hash)?;
+    let key = ids::make_base62(&cx.kernel.ports);
+    let hash = unlock_hash(cx.kernel, &key);
+    table.change(cx.tx, &namespace.id, |one| one.lock = hash)?;
     Response::json(&json!({"unlock_key": key.as_str()}))
 }
 
 /// A root token needs no key.
-fn unlock(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(Unlock { unlock_key }) = ask.request.parse()?;
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, locked_path(ask)?);
+fn unlock(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(Unlock { unlock_key }) = cx.request.parse()?;
+    let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, locked_path(cx)?);
     let namespace = known(&table, &path)?;
     if !namespace.is_locked() {
         return Err(Error::invalid("the namespace is not locked"));
     }
     let key = Zeroizing::new(unlock_key.unwrap_or_default());
-    let is_right = verify_slices_are_equal(&unlock_hash(ask.core, &key), &namespace.lock).is_ok();
-    if !ask.acl.is_root() && !is_right {
+    let is_right = verify_slices_are_equal(&unlock_hash(cx.kernel, &key), &namespace.lock).is_ok();
+    if !cx.acl().is_root() && !is_right {
         return Err(Error::invalid("incorrect 'unlock_key'"));
     }
-    table.change(ask.tx, &namespace.id, |one| one.lock.clear())?;
+    table.change(cx.tx, &namespace.id, |one| one.lock.clear())?;
     Ok(Response::empty())
 }
 
@@ -354,36 +299,37 @@ fn known<'t>(table: &'t NamespaceTable, path: &str) -> Result<&'t Arc<NamespaceR
 }
 
 /// Nothing else that is hashed for this purpose has a blank in it.
-fn unlock_hash(core: &Core, key: &str) -> Vec<u8> {
+fn unlock_hash(kernel: &Kernel, key: &str) -> Vec<u8> {
     let text = Zeroizing::new(format!("unlock {key}"));
-    core.barrier.keyed_hash(HashPurpose::Token, text.as_bytes()).to_vec()
+    kernel.barrier.keyed_hash(HashPurpose::Token, text.as_bytes()).to_vec()
 }
 
 /// The namespace that is to be shown or changed, from the root on, with its slash. One further below, `a/b`, has its
 /// own place at `a/sys/namespaces/b`: the request must pass there too, or neither a lock of `a` nor a deny of all in
 /// `a/` would hold for it.
-fn managed_path(ask: &mut Ask<'_>) -> Result<String, Error> {
-    let (core, call, route) = (ask.core, ask.call, ask.route);
-    let named = ask.name().to_owned();
+fn managed_path(cx: &mut Context<'_>) -> Result<String, Error> {
+    let (kernel, call, route) = (cx.kernel, cx.call, cx.route);
+    let named = cx.name().to_owned();
     if let Some((above, name)) = named.rsplit_once('/') {
         let own = format!("{above}/{}", route.pattern.replace("*path", name));
-        let table = core.namespaces.at(ask.tx)?;
-        let (parent, own) = call.place.follow(&table, &own);
-        namespaces::check_unlocked(&table, &parent, own)?;
-        let acl = core.acl_in(&ask.caller.record, &parent, call.now_ms, ask.tx)?;
-        let question = AccessRequest::new(own, Capability::of(ask.request.operation, true));
+        let table = kernel.namespaces.at(cx.tx)?;
+        let (parent, own) = call.location.follow(&table, &own);
+        routing::check_unlocked(&table, &parent, own)?;
+        let acl =
+            authorization::token_acl(kernel, &cx.caller()?.record, &parent, call.now_ms, cx.tx)?;
+        let question = AccessRequest::new(own, Capability::of(cx.request.operation, true));
         if !acl.decide(&AccessRequest { needs_sudo: route.sudo, ..question }).allowed {
             return Err(errors::permission_denied());
         }
     }
-    Ok(call.place.whole(&format!("{named}/")))
+    Ok(call.location.full_path(&format!("{named}/")))
 }
 
 /// The namespace that the path names, or this one where it names none.
-fn locked_path(ask: &mut Ask<'_>) -> Result<String, Error> {
-    match ask.route.pattern.contains("*path") {
-        true => managed_path(ask),
-        false => Ok(ask.call.place.namespace.path.clone()),
+fn locked_path(cx: &mut Context<'_>) -> Result<String, Error> {
+    match cx.route.pattern.contains("*path") {
+        true => managed_path(cx),
+        false => Ok(cx.call.location.namespace.path.clone()),
     }
 }
 
@@ -411,7 +357,7 @@ impl<'a> View<'a> {
     fn new(namespace: &'a NamespaceRecord) -> Self {
         let id = <[u8; 16]>::try_from(namespace.id.as_slice()).unwrap_or_default();
         Self {
-            id: namespaces::shown_id(&namespace.id),
+            id: namespaces::display_id(&namespace.id),
             uuid: format_uuid(&id),
             path: &namespace.path,
             custom_metadata: &namespace.custom_metadata,

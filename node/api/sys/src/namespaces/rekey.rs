@@ -6,54 +6,54 @@
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_barrier::NamespaceId;
+use conclave_kernel::ids::format_uuid;
+use conclave_kernel::key_ceremonies::RekeyProgress;
+use conclave_kernel::namespaces::{NewShares, ShareRecord};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Object;
 
-use super::super::key_shares::{secret_json, share_and_nonce};
-use super::super::rekey::{KeysView, StartBody, StatusView, VerificationView, Verified};
 use super::seal::{is_sealed, sealable};
 use super::shares::{self, Given};
-use crate::key_ceremonies::RekeyProgress;
-use crate::namespaces::{NewShares, ShareRecord};
-use crate::routes::Ask;
-use crate::uuid::format_uuid;
-use crate::{Error, Response};
+use crate::key_shares::{secret_json, share_and_nonce};
+use crate::rekey::{KeysView, StartBody, StatusView, VerificationView, Verified};
 
 /// How far the attempt is.
-pub(super) fn look(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (namespace, seal) = sealable(ask)?;
-    show(ask, namespace.id()?, &seal)
+pub(super) fn look(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (namespace, seal) = sealable(cx)?;
+    show(cx, namespace.id()?, &seal)
 }
 
 /// Begins an attempt, in the place of any other.
-pub(super) fn start(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(body) = ask.request.parse::<Object<StartBody>>()?;
-    let (plan, (namespace, seal)) = (body.plan()?, sealable(ask)?);
-    if is_sealed(ask, &namespace)? {
+pub(super) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(body) = cx.request.parse::<Object<StartBody>>()?;
+    let (plan, (namespace, seal)) = (body.plan()?, sealable(cx)?);
+    if is_sealed(cx, &namespace)? {
         return Err(Error::invalid("the namespace is sealed; unseal it first"));
     }
-    let (core, id) = (ask.core, namespace.id()?);
+    let (kernel, id) = (cx.kernel, namespace.id()?);
     // Numbers that do not fit together are refused before anybody gives a share.
-    core.operator.split(&[0; 32], plan.shares, plan.threshold)?;
-    let (nonce, old) = (format_uuid(&core.ports.random()), seal.clone());
+    kernel.operator.split(&[0; 32], plan.shares, plan.threshold)?;
+    let (nonce, old) = (format_uuid(&kernel.ports.random()), seal.clone());
     let new = NewShares { nonce, plan, old, handed_out: None, came_back: false };
-    core.namespaces.plan_shares(id, Some(new));
-    show(ask, id, &seal)
+    kernel.namespaces.plan_shares(id, Some(new));
+    show(cx, id, &seal)
 }
 
 /// Ends the attempt.
-pub(super) fn cancel(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (namespace, _) = sealable(ask)?;
-    ask.core.namespaces.plan_shares(namespace.id()?, None);
+pub(super) fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (namespace, _) = sealable(cx)?;
+    cx.kernel.namespaces.plan_shares(namespace.id()?, None);
     Ok(Response::empty())
 }
 
 /// Takes a share of the set in force; the last one makes the new ones.
-pub(super) fn give(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (share, nonce) = share_and_nonce(ask.request)?;
-    let (namespace, seal) = sealable(ask)?;
-    let (core, id) = (ask.core, namespace.id()?);
+pub(super) fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (share, nonce) = share_and_nonce(cx.request)?;
+    let (namespace, seal) = sealable(cx)?;
+    let (kernel, id) = (cx.kernel, namespace.id()?);
     let new =
-        planned(ask, id, &seal).filter(|new| is_same(&new.nonce, &nonce)).ok_or_else(|| {
+        planned(cx, id, &seal).filter(|new| is_same(&new.nonce, &nonce)).ok_or_else(|| {
             Error::invalid(
                 "no rekey with this nonce is in progress; start one at 'rotate/root/init'",
             )
@@ -63,34 +63,34 @@ pub(super) fn give(ask: &mut Ask<'_>) -> Result<Response, Error> {
             "the new shares were already generated; submit them at 'rotate/root/verify'",
         ));
     }
-    let secret = match shares::give(core, id, &seal, share)? {
-        Given::Progress(_) => return show(ask, id, &seal),
+    let secret = match shares::give(kernel, id, &seal, share)? {
+        Given::Progress(_) => return show(cx, id, &seal),
         Given::Secret(secret) => secret,
     };
-    let (seal, new_shares) = shares::cut(core, new.plan, id, &secret)?;
+    let (seal, new_shares) = shares::cut(kernel, new.plan, id, &secret)?;
     let mut progress = RekeyProgress { plan: new.plan, new_shares, ..RekeyProgress::default() };
     if new.plan.verify {
-        progress.verification_nonce = format_uuid(&core.ports.random());
+        progress.verification_nonce = format_uuid(&kernel.ports.random());
         let handed_out = Some((progress.verification_nonce.clone(), seal));
-        core.namespaces.plan_shares(id, Some(NewShares { handed_out, ..new }));
+        kernel.namespaces.plan_shares(id, Some(NewShares { handed_out, ..new }));
     } else {
-        core.namespaces.at(ask.tx)?.change(ask.tx, &namespace.id, |one| one.seal = Some(seal))?;
+        kernel.namespaces.at(cx.tx)?.change(cx.tx, &namespace.id, |one| one.seal = Some(seal))?;
     }
-    KeysView::answer(&nonce, &progress)
+    KeysView::response(&nonce, &progress)
 }
 
 /// Takes one of the new shares; the last one puts them in force, and may be sent again.
-pub(super) fn verify(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (share, nonce) = share_and_nonce(ask.request)?;
-    let (namespace, seal) = sealable(ask)?;
-    let (core, id) = (ask.core, namespace.id()?);
+pub(super) fn verify(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (share, nonce) = share_and_nonce(cx.request)?;
+    let (namespace, seal) = sealable(cx)?;
+    let (kernel, id) = (cx.kernel, namespace.id()?);
     let unknown = || {
         Error::invalid(
             "no rekey verification with this nonce is in progress; start at 'rotate/root/init'. \
              If a response was lost, keep both sets of shares: either may be in effect",
         )
     };
-    let attempt = core.namespaces.planned_shares(id).ok_or_else(unknown)?;
+    let attempt = kernel.namespaces.planned_shares(id).ok_or_else(unknown)?;
     let handed_out = attempt.handed_out.clone().filter(|(known, _)| is_same(known, &nonce));
     let (_, new) = handed_out.ok_or_else(unknown)?;
     if seal == new {
@@ -100,32 +100,32 @@ pub(super) fn verify(ask: &mut Ask<'_>) -> Result<Response, Error> {
         return Err(unknown());
     }
     if !attempt.came_back {
-        if let Given::Progress(_) = shares::give(core, id, &new, share)? {
-            return VerificationView::answer(&progress(ask, id, &seal), true);
+        if let Given::Progress(_) = shares::give(kernel, id, &new, share)? {
+            return VerificationView::response(&progress(cx, id, &seal), true);
         }
-        core.namespaces.plan_shares(id, Some(NewShares { came_back: true, ..attempt }));
+        kernel.namespaces.plan_shares(id, Some(NewShares { came_back: true, ..attempt }));
     }
-    core.namespaces.at(ask.tx)?.change(ask.tx, &namespace.id, |one| one.seal = Some(new))?;
+    kernel.namespaces.at(cx.tx)?.change(cx.tx, &namespace.id, |one| one.seal = Some(new))?;
     secret_json(&Verified { nonce: &nonce, complete: true })
 }
 
 /// The attempt under way, unless the shares were replaced since it began.
-fn planned(ask: &Ask<'_>, id: NamespaceId, seal: &ShareRecord) -> Option<NewShares> {
-    ask.core.namespaces.planned_shares(id).filter(|new| new.old == *seal)
+fn planned(cx: &Context<'_>, id: NamespaceId, seal: &ShareRecord) -> Option<NewShares> {
+    cx.kernel.namespaces.planned_shares(id).filter(|new| new.old == *seal)
 }
 
-fn show(ask: &Ask<'_>, id: NamespaceId, seal: &ShareRecord) -> Result<Response, Error> {
-    StatusView::answer(&progress(ask, id, seal), true)
+fn show(cx: &Context<'_>, id: NamespaceId, seal: &ShareRecord) -> Result<Response, Error> {
+    StatusView::response(&progress(cx, id, seal), true)
 }
 
-fn progress(ask: &Ask<'_>, id: NamespaceId, seal: &ShareRecord) -> RekeyProgress {
+fn progress(cx: &Context<'_>, id: NamespaceId, seal: &ShareRecord) -> RekeyProgress {
     let small = |number: usize| u8::try_from(number).unwrap_or(u8::MAX);
     let required = small(seal.threshold as usize);
     let idle = RekeyProgress { required, ..RekeyProgress::default() };
-    let Some(NewShares { nonce, plan, handed_out, .. }) = planned(ask, id, seal) else {
+    let Some(NewShares { nonce, plan, handed_out, .. }) = planned(cx, id, seal) else {
         return idle;
     };
-    let given = ask.core.namespaces.give(id, None, |given| (small(given.len()), false));
+    let given = cx.kernel.namespaces.give(id, None, |given| (small(given.len()), false));
     let begun = RekeyProgress { nonce, plan, given, ..idle };
     let Some((verification_nonce, _)) = handed_out else { return begun };
     RekeyProgress { given: required, verified: given, verification_nonce, ..begun }

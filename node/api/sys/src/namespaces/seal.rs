@@ -6,19 +6,19 @@
 
 use std::sync::Arc;
 
+use conclave_kernel::key_ceremonies::Share;
+use conclave_kernel::namespaces::{self, NamespaceRecord, ShareRecord};
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Response, errors, leases, quotas, rows};
 use conclave_mount::fields::{Flag, Object};
 use conclave_mount::{BodyFields, word};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::super::key_shares::{decode_share, secret_json};
 use super::managed_path;
 use super::shares::{self, Given};
-use crate::key_ceremonies::Share;
-use crate::namespaces::{self, NamespaceRecord, ShareRecord};
-use crate::routes::Ask;
-use crate::{Error, Response, errors, leases, quotas, rows};
+use crate::key_shares::{decode_share, secret_json};
 
 /// The answer that makes a namespace: the only one that ever holds its shares.
 pub(super) fn with_shares(
@@ -33,57 +33,57 @@ pub(super) fn with_shares(
 }
 
 /// How far a sealed namespace is from being unsealed.
-pub(super) fn status(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (namespace, seal) = sealable(ask)?;
-    if !is_sealed(ask, &namespace)? {
+pub(super) fn status(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (namespace, seal) = sealable(cx)?;
+    if !is_sealed(cx, &namespace)? {
         return show(&seal, false, 0);
     }
-    let progress = ask.core.namespaces.give(namespace.id()?, None, |given| (given.len(), false));
+    let progress = cx.kernel.namespaces.give(namespace.id()?, None, |given| (given.len(), false));
     show(&seal, true, progress)
 }
 
-pub(super) fn seal(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (namespace, _) = sealable(ask)?;
-    let (core, here, id) = (ask.core, ask.tx.namespace(), namespace.id()?);
-    core.enter(ask.tx, namespace.parent()?)?;
-    ask.tx.delete(&rows::namespace_secret(id)).map_err(errors::from_barrier)?;
-    core.enter(ask.tx, here)?;
-    core.namespaces.forget(&core.barrier, id);
-    core.namespaces.plan_shares(id, None);
+pub(super) fn seal(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (namespace, _) = sealable(cx)?;
+    let (kernel, here, id) = (cx.kernel, cx.tx.namespace(), namespace.id()?);
+    kernel.enter(cx.tx, namespace.parent()?)?;
+    cx.tx.delete(&rows::namespace_secret(id)).map_err(errors::from_barrier)?;
+    kernel.enter(cx.tx, here)?;
+    kernel.namespaces.forget(&kernel.barrier, id);
+    kernel.namespaces.plan_shares(id, None);
     Ok(Response::empty())
 }
 
 /// Takes a share. With the last one that is needed, the secret stands in its row again.
-pub(super) fn unseal(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let Object(ShareBody { key, reset }) = ask.request.parse()?;
-    let (namespace, seal) = sealable(ask)?;
-    let (core, here, id) = (ask.core, ask.tx.namespace(), namespace.id()?);
-    if !is_sealed(ask, &namespace)? {
+pub(super) fn unseal(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Object(ShareBody { key, reset }) = cx.request.parse()?;
+    let (namespace, seal) = sealable(cx)?;
+    let (kernel, here, id) = (cx.kernel, cx.tx.namespace(), namespace.id()?);
+    if !is_sealed(cx, &namespace)? {
         return show(&seal, false, 0);
     }
     if matches!(reset, Some(Flag(true))) {
-        core.namespaces.plan_shares(id, None);
+        kernel.namespaces.plan_shares(id, None);
         return show(&seal, true, 0);
     }
     let share = decode_share(&Zeroizing::new(key.unwrap_or_default()))?;
-    let secret = match shares::give(core, id, &seal, share)? {
+    let secret = match shares::give(kernel, id, &seal, share)? {
         Given::Progress(progress) => return show(&seal, true, progress),
         Given::Secret(secret) => secret,
     };
-    core.enter(ask.tx, namespace.parent()?)?;
+    kernel.enter(cx.tx, namespace.parent()?)?;
     let row = rows::namespace_secret(id);
-    ask.tx.put(&row, secret.to_vec().into()).map_err(errors::from_barrier)?;
-    core.enter(ask.tx, here)?;
+    cx.tx.put(&row, secret.to_vec().into()).map_err(errors::from_barrier)?;
+    kernel.enter(cx.tx, here)?;
     show(&seal, false, 0)
 }
 
 /// For a tenant whose shares are lost. What it lent outside stays there: nobody can say what it was.
-pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let (namespace, _) = sealable(ask)?;
-    if !is_sealed(ask, &namespace)? {
+pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (namespace, _) = sealable(cx)?;
+    if !is_sealed(cx, &namespace)? {
         return Err(Error::invalid("the namespace is not sealed; delete it normally"));
     }
-    let table = ask.core.namespaces.at(ask.tx)?;
+    let table = cx.kernel.namespaces.at(cx.tx)?;
     if let Some(below) = table.below(&namespace.path).next() {
         return Err(Error::invalid(format!(
             "the namespace has a child namespace; delete {:?} first",
@@ -91,17 +91,17 @@ pub(super) fn delete(ask: &mut Ask<'_>) -> Result<Response, Error> {
         )));
     }
     let id = namespace.id()?;
-    if leases::any_in(ask.tx, id)? {
-        let all = leases::Ending::below(&ask.call.unique, (id, ""), ask.call.now_ms, true);
-        leases::order(ask.tx, &all)?;
+    if leases::any_in(cx.tx, id)? {
+        let all = leases::BulkRevocation::below(&cx.call.unique, (id, ""), cx.call.now_ms, true);
+        leases::schedule(cx.tx, &all)?;
     }
-    quotas::follow_mount(ask.tx, &namespace.path, None)?;
-    table.change(ask.tx, &namespace.id, |one| one.removed = true)?;
+    quotas::follow_mount(cx.tx, &namespace.path, None)?;
+    table.change(cx.tx, &namespace.id, |one| one.removed = true)?;
     Ok(Response { goes_on: true, ..Response::empty() })
 }
 
-pub(super) fn sealable(ask: &mut Ask<'_>) -> Result<(Arc<NamespaceRecord>, ShareRecord), Error> {
-    let (table, path) = (ask.core.namespaces.at(ask.tx)?, managed_path(ask)?);
+pub(super) fn sealable(cx: &mut Context<'_>) -> Result<(Arc<NamespaceRecord>, ShareRecord), Error> {
+    let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, managed_path(cx)?);
     let namespace = table.get(&path).ok_or_else(namespaces::not_found)?;
     let seal = namespace
         .seal
@@ -110,11 +110,11 @@ pub(super) fn sealable(ask: &mut Ask<'_>) -> Result<(Arc<NamespaceRecord>, Share
     Ok((namespace.clone(), seal))
 }
 
-pub(super) fn is_sealed(ask: &mut Ask<'_>, namespace: &NamespaceRecord) -> Result<bool, Error> {
-    let (core, here) = (ask.core, ask.tx.namespace());
-    core.enter(ask.tx, namespace.parent()?)?;
-    let row = ask.tx.get(&rows::namespace_secret(namespace.id()?)).map_err(errors::from_barrier)?;
-    core.enter(ask.tx, here)?;
+pub(super) fn is_sealed(cx: &mut Context<'_>, namespace: &NamespaceRecord) -> Result<bool, Error> {
+    let (kernel, here) = (cx.kernel, cx.tx.namespace());
+    kernel.enter(cx.tx, namespace.parent()?)?;
+    let row = cx.tx.get(&rows::namespace_secret(namespace.id()?)).map_err(errors::from_barrier)?;
+    kernel.enter(cx.tx, here)?;
     Ok(row.is_none())
 }
 

@@ -8,13 +8,14 @@
 //! another key: with the secret sealed under that, the old ones open nothing any more.
 
 use conclave_barrier::{NamespaceId, NamespaceKeys};
+
+use conclave_kernel::key_ceremonies::{RekeyPlan, Share};
+use conclave_kernel::namespaces::ShareRecord;
+use conclave_kernel::{Error, Kernel};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
-use super::super::key_shares::NO_PGP_IN_NAMESPACES;
-use crate::key_ceremonies::{RekeyPlan, Share};
-use crate::namespaces::ShareRecord;
-use crate::{Core, Error};
+use crate::key_shares::NO_PGP_IN_NAMESPACES;
 
 const DOMAIN: &[u8] = b"conclave secret of a namespace 1";
 const KEY_BYTES: usize = 32;
@@ -54,14 +55,14 @@ pub(super) fn parse_plan(text: &str) -> Result<Option<RekeyPlan>, Error> {
 
 /// Makes the shares of a namespace, and what is kept of them.
 pub(super) fn cut(
-    core: &Core,
+    kernel: &Kernel,
     plan: RekeyPlan,
     id: NamespaceId,
     secret: &Secret,
 ) -> Result<(ShareRecord, Vec<Share>), Error> {
     let RekeyPlan { shares, threshold, .. } = plan;
-    let key = Zeroizing::new(core.ports.random::<KEY_BYTES>());
-    let cut = core.operator.split(&*key, shares, threshold)?;
+    let key = Zeroizing::new(kernel.ports.random::<KEY_BYTES>());
+    let cut = kernel.operator.split(&*key, shares, threshold)?;
     let sealed = seal(&key, id, secret);
     Ok((ShareRecord { shares: shares.into(), threshold: threshold.into(), sealed }, cut))
 }
@@ -76,15 +77,15 @@ pub(super) enum Given {
 
 /// Takes a share of the set in force.
 pub(super) fn give(
-    core: &Core,
+    kernel: &Kernel,
     id: NamespaceId,
     record: &ShareRecord,
     share: Share,
 ) -> Result<Given, Error> {
     let threshold = record.threshold as usize;
-    let (progress, combined) = core.namespaces.give(id, Some(share), |given| {
+    let (progress, combined) = kernel.namespaces.give(id, Some(share), |given| {
         let is_enough = given.len() >= threshold;
-        ((given.len(), is_enough.then(|| core.operator.combine(given))), is_enough)
+        ((given.len(), is_enough.then(|| kernel.operator.combine(given))), is_enough)
     });
     let Some(combined) = combined else { return Ok(Given::Progress(progress)) };
     let secret = combined.ok().and_then(|key| open(&key, id, &record.sealed));

@@ -1,5 +1,7 @@
 //! The heads of chains that the cluster keeps.
 
+use conclave_audit::verify;
+
 use super::*;
 
 /// Says what the cluster committed of a node's devices.
@@ -46,7 +48,7 @@ fn anchors_tell_a_log_that_was_cut_replaced_or_rolled_back() {
     assert_eq!(verified(&before, heads), Some(FaultKind::Missing { from: 8, to: 9 }));
     assert_eq!(verified("", heads), Some(FaultKind::Missing { from: 1, to: 9 }));
     // Written anew, with a chain that is whole by itself.
-    let (other_bench, other) = self::node();
+    let (other_bench, other) = super::node();
     for _ in 0..6 {
         other.read(&other_bench, "sys/mounts").unwrap();
     }

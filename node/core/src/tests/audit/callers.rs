@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use conclave_kernel::{ErrorCode, Operation};
 use serde_json::json;
 
 use super::{node, weak_token, with_token};
 use crate::testing::code;
-use crate::{ErrorCode, Operation};
 
 #[test]
 fn an_open_route_that_answers_by_the_token_names_its_caller() {

@@ -1,11 +1,12 @@
 //! What identity gives and takes, and when.
 
+use conclave_kernel::testing::finish;
+use conclave_kernel::{ErrorCode, Operation, login, rows};
 use conclave_mount::Login;
 use serde_json::json;
 
 use super::{Town, entity, token};
-use crate::testing::{code, finish};
-use crate::{ErrorCode, Operation, identity, rows};
+use crate::testing::code;
 
 #[test]
 fn a_first_login_makes_an_entity_and_the_next_finds_it() {
@@ -41,7 +42,7 @@ fn a_login_that_changes_nothing_writes_nothing() {
         let barrier = &town.bench.barrier;
         let mut tx = barrier.transaction(barrier.ledger().view());
         let accessor = town.accessor("gate");
-        identity::log_in(&town.gate, &mut tx, &accessor, login, 1).unwrap();
+        login::resolve_entity(town.gate.kernel(), &mut tx, &accessor, login, 1).unwrap();
         tx
     };
     let first = log_in(&login);

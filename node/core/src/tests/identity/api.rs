@@ -1,10 +1,10 @@
 //! The answers that clients compare.
 
+use conclave_kernel::{ErrorCode, Operation};
 use serde_json::json;
 
 use super::{Town, entity, refused};
 use crate::testing::code;
-use crate::{ErrorCode, Operation};
 
 #[test]
 fn an_entity_is_made_changed_found_and_deleted() {

@@ -1,10 +1,11 @@
 //! What ends the tokens that an auth method gave: its own end, and orders by path.
 
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Operation, Token};
 use serde_json::{Value, json};
 
 use super::{Town, refused, token};
-use crate::Operation;
-use crate::testing::{Bench, finish};
+use crate::testing::Bench;
 use crate::tests::leases::desk;
 use crate::tests::tokens::text;
 
@@ -45,7 +46,7 @@ fn a_disabled_method_takes_its_tokens_along() {
     for core in [&bench.core, &bench.rival()] {
         let lives = |token: &str| {
             let mut own = bench.request(Operation::Read, "auth/token/lookup-self", b"");
-            own.token = Some(crate::Token::new(token.to_owned()));
+            own.token = Some(Token::new(token.to_owned()));
             finish(core.handle(&own)).is_ok()
         };
         assert!(!lives(&anna) && !lives(&child) && lives(&other));

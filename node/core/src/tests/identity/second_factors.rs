@@ -1,17 +1,21 @@
 //! Logins that need a code beside the first factor: `identity/mfa/…` and `sys/mfa/validate`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_auth::Userpass;
+use conclave_kernel::request::PassCodes;
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation, Request, Response, rows};
+use conclave_otp::{Algorithm, Totp, decode_key};
 use futures::future::join_all;
 use serde_json::{Value, json};
 
 use super::{Gate, Town, entity, token};
-use crate::identity::mfa::testing::code_at;
-use crate::testing::{Bench, code, finish};
-use crate::{Core, Error, ErrorCode, Operation, PassCodes, Request, Response, rows};
+use crate::core::Core;
+use crate::testing::{Bench, code};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -535,4 +539,18 @@ fn codes_follow_the_wall_clock_after_it_is_corrected() {
     guarded.pass(60 * MINUTE_MS);
     assert_eq!(code(guarded.at_once(&used_ahead)), ErrorCode::PermissionDenied);
     guarded.at_once(&guarded.code(-119)).unwrap();
+}
+
+/// The code that an authenticator app shows for this URL.
+fn code_at(url: &str, now_ms: u64) -> String {
+    let query = url.split_once('?').unwrap().1.split('&');
+    let field: BTreeMap<&str, &str> = query.map(|pair| pair.split_once('=').unwrap()).collect();
+    let number = |name: &str| field[name].parse::<u64>().unwrap();
+    let totp = Totp {
+        algorithm: Algorithm::named(field["algorithm"]).unwrap(),
+        digits: number("digits") as u32,
+        period_s: number("period"),
+        skew: 0,
+    };
+    totp.code(&decode_key(field["secret"]).unwrap(), now_ms / 1000 / totp.period_s).to_string()
 }

@@ -1,12 +1,13 @@
 //! How many there may be, and for how long: no moment and no path around it.
 
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation, Response};
 use serde_json::{Value, json};
 
 use super::desk;
-use crate::testing::{Bench, code, finish};
-use crate::{ErrorCode, Operation, Response};
+use crate::testing::{Bench, code};
 
-fn renew(bench: &Bench, id: &str, increment: &str) -> Result<Response, crate::Error> {
+fn renew(bench: &Bench, id: &str, increment: &str) -> Result<Response, Error> {
     let body = json!({"lease_id": id, "increment": increment}).to_string();
     bench.send(&bench.request(Operation::Write, "sys/leases/renew", body.as_bytes()))
 }

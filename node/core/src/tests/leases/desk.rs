@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use conclave_kernel::testing::finish;
 use conclave_mount::testing::{Lender, Outside};
 use conclave_mount::{EngineError, ErrorCode, Operation};
 use futures::FutureExt;
 use futures::future::{BoxFuture, pending, ready};
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, finish};
+use crate::testing::Bench;
 
 /// What is outside.
 #[derive(Default)]
@@ -62,7 +63,7 @@ impl Outside for Door {
 }
 
 /// A cluster whose mount `secret/` lends keys.
-pub(in crate::tests) fn with_rows() -> Bench {
+pub(crate) fn with_rows() -> Bench {
     let mut bench = Bench::new();
     bench.core = bench.core_with(Arc::new(Lender { kind: "kv", outside: None }));
     bench

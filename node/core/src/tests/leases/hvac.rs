@@ -1,11 +1,11 @@
 //! The five tests of hvac's `test_lease.py`, call by call, with an engine that lends in the place of
 //! `pki`. Where those are content with a success, these also look whether the lease has ended.
 
+use conclave_kernel::{Error, ErrorCode, Operation};
 use serde_json::{Value, json};
 
 use super::{LOOKUP, desk};
 use crate::testing::{Bench, code};
-use crate::{Error, ErrorCode, Operation};
 
 /// As deep as `pki/issue/my-role`.
 const ISSUE: &str = "secret/keys/600";

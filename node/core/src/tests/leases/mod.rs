@@ -1,23 +1,23 @@
 //! What is lent comes back: by time, by order, with its token, with its mount, and from outside.
 
 mod bounds;
-pub(super) mod desk;
+pub(crate) mod desk;
 mod hvac;
 mod outside;
 mod tenants;
 
 use std::sync::atomic::Ordering;
 
+use conclave_kernel::{Error, ErrorCode, Operation};
 use serde_json::{Value, json};
 
 use super::tokens::text;
 use crate::testing::{Bench, code};
-use crate::{ErrorCode, Operation};
 
 const LOOKUP: &str = "sys/leases/lookup";
 
 /// The words that clients compare.
-fn refusal(answer: Result<Value, crate::Error>) -> String {
+fn refusal(answer: Result<Value, Error>) -> String {
     let error = answer.unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidRequest);
     error.message

@@ -3,14 +3,16 @@
 use std::sync::atomic::Ordering;
 
 use conclave_barrier::ledger::LedgerError;
+use conclave_kernel::request::{Wrap, WrapFormat};
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation};
 use futures::FutureExt;
 use serde_json::{Value, json};
 
 use super::desk::{self, Door};
-use crate::testing::{Bench, code, finish};
-use crate::{ErrorCode, Operation, Wrap, WrapFormat};
+use crate::testing::{Bench, code};
 
-fn ask(bench: &Bench) -> Result<String, crate::Error> {
+fn ask(bench: &Bench) -> Result<String, Error> {
     let request = bench.request(Operation::Read, "secret/keys/600", b"");
     bench.send(&request).map(|answer| answer.lease_id)
 }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use conclave_kernel::{Error, Operation, Response};
 use serde_json::{Value, json};
 
 use super::desk::{self, Door};
 use crate::testing::Bench;
-use crate::{Error, Operation, Response};
 
 /// Namespaces `a` and `b`, each with a mount `secret/` that lends keys for the one door.
 fn two_tenants() -> (Bench, Arc<Door>) {

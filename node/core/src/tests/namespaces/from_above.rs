@@ -1,10 +1,10 @@
 //! What is asked about a namespace from above is decided as it would be inside.
 
+use conclave_kernel::{ErrorCode, Operation};
 use serde_json::{Value, json};
 
 use super::{EVERYTHING, Tenant, two_tenants};
 use crate::testing::{Bench, code};
-use crate::{ErrorCode, Operation};
 
 /// As the first release stored it: it does not cover namespaces that are created later.
 fn write_policy(bench: &Bench, name: &str, text: &str) {

@@ -1,11 +1,12 @@
 //! Namespaces with a seal of their own, and their shares.
 
 use conclave_barrier::ledger::LedgerError;
+use conclave_kernel::testing::finish;
+use conclave_kernel::{ErrorCode, Operation};
 use serde_json::{Value, json};
 
 use super::Tenant;
-use crate::testing::{Bench, code, finish};
-use crate::{ErrorCode, Operation};
+use crate::testing::{Bench, code};
 
 #[test]
 fn a_sealed_namespace_opens_with_its_shares_alone() {

@@ -1,0 +1,276 @@
+//! The assembled core and its interface to the node.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_barrier::{Barrier, NewBarrier};
+use conclave_kernel::audit_devices::AuditHead;
+use conclave_kernel::join_tokens::{self, JoinToken};
+use conclave_kernel::kernel::CoreParts;
+use conclave_kernel::leases::{self, RevocationRetries};
+use conclave_kernel::pipeline::{self, Admitted, Extensions, Pipeline};
+use conclave_kernel::quotas::Standing;
+use conclave_kernel::transaction::{self, update};
+use conclave_kernel::watch::{self, Hub, WatchStream};
+use conclave_kernel::{
+    Error, Kernel, Operation, Request, Response, Settings, Token, cluster_secrets, errors, mounts,
+    placement, routing, tokens, txn,
+};
+use conclave_mount::Access;
+use conclave_oidc::provider;
+use conclave_ports::Ports;
+use conclave_sys_api::{AutopilotConfig, CorsCache, CorsRules};
+use zeroize::Zeroizing;
+
+use crate::maintenance::Maintenance;
+
+/// Serves requests. It exists only while its node is unsealed; sealing drops it.
+pub struct Core {
+    pipeline: Pipeline,
+    maintenance: Maintenance,
+    revocations: Arc<RevocationRetries>,
+    watchers: Arc<Hub>,
+    cors: CorsCache,
+}
+
+/// The system API, and the hooks through which the kernel reaches MFA and OIDC.
+fn extensions() -> Extensions {
+    let tables = [
+        conclave_sys_api::routes(),
+        txn::routes(),
+        watch::routes(),
+        conclave_token_api::routes(),
+        conclave_identity_api::routes(),
+        conclave_mfa::routes(),
+        conclave_oidc::routes(),
+        provider::routes(),
+    ];
+    Extensions {
+        endpoints: tables.into_iter().flatten().collect(),
+        second_factor: |login, entity, new, tx| {
+            Box::pin(conclave_mfa::enforce(login, entity, new, tx))
+        },
+        workload_token: |kernel, namespace, mount, audience, ttl| {
+            Box::pin(conclave_oidc::workload_token(kernel, namespace, mount, audience, ttl))
+        },
+    }
+}
+
+impl Core {
+    /// Opens an initialized cluster with the default settings.
+    ///
+    /// # Errors
+    /// `NotInitialized` if there is no mount table, `Internal` if it is corrupt.
+    pub fn open(parts: CoreParts) -> Result<Self, Error> {
+        Self::open_with(parts, Settings::default())
+    }
+
+    /// [`Self::open`] with the settings from the node's configuration.
+    pub fn open_with(parts: CoreParts, settings: Settings) -> Result<Self, Error> {
+        Ok(Self {
+            pipeline: Pipeline::open(parts, settings, extensions())?,
+            maintenance: Maintenance::default(),
+            revocations: Arc::default(),
+            watchers: Arc::default(),
+            cors: CorsCache::default(),
+        })
+    }
+
+    /// Creates a cluster's keys, mount table, root token and `secrets` in one log entry. Returns the
+    /// barrier and the root token, which is not stored.
+    ///
+    /// # Errors
+    /// `InvalidRequest` if the cluster is already initialized.
+    pub async fn initialise(
+        mut new: NewBarrier,
+        ports: &Ports,
+        secrets: Vec<(String, Zeroizing<Vec<u8>>)>,
+    ) -> Result<(Arc<Barrier>, Zeroizing<String>), Error> {
+        let point = new.barrier().ledger().read_barrier().await.map_err(errors::from_ledger)?;
+        let mut tx = new.transaction();
+        let now_ms = transaction::now_ms(&point, &tx);
+        new.begins_at(now_ms);
+        mounts::create_table(&mut tx)?;
+        conclave_sys_api::record_first_version(&mut tx, now_ms)?;
+        let text = tokens::create_root(new.barrier(), ports, &mut tx, now_ms)?;
+        for (name, bytes) in &secrets {
+            cluster_secrets::put(&mut tx, name, bytes)?;
+        }
+        let barrier = new.commit(tx).await.map_err(errors::from_barrier)?;
+        Ok((barrier, text))
+    }
+
+    /// Serves a request. [`Self::access`] says on which node it must run.
+    ///
+    /// # Errors
+    /// A write may have been executed only after `OutcomeUnknown` or `Internal`.
+    pub async fn handle(&self, request: &Request) -> Result<Response, Error> {
+        self.pipeline.handle(request).await
+    }
+
+    /// Authorizes and audits a request to a streaming route, which the node then serves.
+    ///
+    /// # Errors
+    /// `UnsupportedOperation` for any other route.
+    pub async fn admit(&self, request: &Request) -> Result<Admitted, Error> {
+        pipeline::admit(self.kernel(), request).await
+    }
+
+    /// Starts the stream for `sys/events/subscribe/TYPE`. The stream does not keep the core alive.
+    ///
+    /// # Errors
+    /// `Busy` if this node has too many watchers.
+    pub async fn watch(&self, request: Request) -> Result<WatchStream, Error> {
+        watch::subscribe(self.kernel(), &self.watchers, request).await
+    }
+
+    /// Whether a request must run on the leader. Any node can refuse an invalid path.
+    pub fn access(&self, request: &Request) -> Access {
+        placement::access(self.kernel(), request)
+    }
+
+    /// Whether a request is a read with the same result on every node, so that it can be forwarded.
+    pub fn reads_anywhere(&self, request: &Request) -> bool {
+        placement::reads_anywhere(self.kernel(), request)
+    }
+
+    /// Whether only the node that received a request can serve it.
+    pub fn is_for_this_node(&self, request: &Request) -> bool {
+        placement::is_for_this_node(self.kernel(), request)
+    }
+
+    /// The pattern of a request's route, as a label for metrics.
+    pub fn route_template(&self, operation: Operation, path: &str) -> Cow<'static, str> {
+        placement::route_template(self.kernel(), operation, path)
+    }
+
+    /// The length of the namespace prefix of `path`. `named` is the namespace in the header.
+    pub fn namespace_bytes(&self, named: &str, path: &str) -> usize {
+        routing::namespace_bytes(self.kernel(), named, path)
+    }
+
+    /// Counts a request against its rate quota, if it has one. `path` starts at the root namespace,
+    /// and ends in a slash only for a LIST. An exempt path is counted unless `may_be_exempt` agrees.
+    pub fn within_quota(
+        &self,
+        path: &str,
+        client: Option<IpAddr>,
+        token: &dyn Fn() -> Option<Token>,
+        may_be_exempt: &dyn Fn() -> bool,
+    ) -> Option<Standing> {
+        self.pipeline.quotas.charge(self.kernel(), path, client, token, may_be_exempt)
+    }
+
+    /// The CORS rules in this node's newest state. Unreadable rules allow nothing.
+    pub fn cors(&self) -> Arc<CorsRules> {
+        self.cors.rules(self.kernel())
+    }
+
+    /// Runs one round of the leader's periodic work: key rotation and storage cleanup.
+    ///
+    /// # Errors
+    /// The first failure of a step, after the other steps have run.
+    pub async fn maintain(&self) -> Result<(), Error> {
+        self.maintenance.run(self.kernel()).await
+    }
+
+    /// Runs one round of the leader's lease expiry and revocation. Returns whether more work is due.
+    pub async fn tend_leases(self: &Arc<Self>) -> Result<bool, Error> {
+        leases::expire(self.kernel(), &self.revocations).await
+    }
+
+    /// Drops the keys of namespaces that were sealed or deleted through other nodes.
+    pub fn forget_sealed_namespaces(&self) -> Result<(), Error> {
+        self.kernel().namespaces.forget_sealed(self.barrier())
+    }
+
+    /// Drops cached engine values that are idle or unreachable. Every node calls it periodically.
+    pub fn trim_engine_cache(&self) {
+        self.kernel().trim_engine_cache();
+    }
+
+    /// The request headers that are audited. The gateway collects no others.
+    pub fn audited_headers(&self) -> Vec<String> {
+        let Some(enabled) = self.kernel().audit_devices.applied() else { return Vec::new() };
+        enabled.headers.iter().map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// For how long no audit device has accepted records. `None` while one does.
+    pub fn audit_blocked_for(&self) -> Option<Duration> {
+        self.kernel().audit_devices.newest().and_then(|enabled| enabled.audit.blocked_for())
+    }
+
+    /// The durable heads of this node's audit logs.
+    pub fn audit_heads(&self) -> Vec<AuditHead> {
+        self.kernel().audit_devices.heads()
+    }
+
+    /// Commits the heads of a node's audit logs. Runs on the leader.
+    ///
+    /// # Errors
+    /// `InvalidRequest` if a log is behind its anchor. The other heads are still committed.
+    pub async fn anchor_audit(&self, node: &str, heads: &[AuditHead]) -> Result<(), Error> {
+        self.kernel().audit_devices.anchor(node, heads).await
+    }
+
+    /// Creates a join token. `ttl` is at most ten minutes.
+    pub async fn create_join_token(&self, ttl: Duration) -> Result<JoinToken, Error> {
+        join_tokens::create(self.kernel(), ttl).await
+    }
+
+    /// The secret of a join token.
+    ///
+    /// # Errors
+    /// `PermissionDenied` if it is unknown, used or expired.
+    pub async fn join_token_secret(&self, id: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
+        join_tokens::load_secret(self.kernel(), id).await
+    }
+
+    /// Uses a join token. Of concurrent calls, one succeeds and the others get `PermissionDenied`.
+    pub async fn consume_join_token(&self, id: &[u8]) -> Result<(), Error> {
+        join_tokens::consume(self.kernel(), id).await
+    }
+
+    /// Stores or replaces a secret of the cluster itself.
+    pub async fn put_cluster_secret(
+        &self,
+        name: &str,
+        bytes: &Zeroizing<Vec<u8>>,
+    ) -> Result<(), Error> {
+        update(self.barrier(), |tx, _| cluster_secrets::put(tx, name, bytes)).await
+    }
+
+    /// A secret of the cluster itself, in this node's newest state.
+    pub fn cluster_secret(&self, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
+        cluster_secrets::get(&mut self.kernel().transaction(), name)
+    }
+
+    /// The autopilot configuration in this node's newest state.
+    pub fn autopilot_config(&self) -> Result<AutopilotConfig, Error> {
+        conclave_sys_api::autopilot_config(&mut self.kernel().transaction())
+    }
+
+    /// The highest level that all members have reported. A member that is down does not lower it.
+    pub fn feature_level(&self) -> u32 {
+        self.kernel().operator.feature_level()
+    }
+
+    /// Checks that `feature`, which was introduced at `level`, may be used.
+    ///
+    /// # Errors
+    /// `InvalidRequest` while a member runs an older version.
+    pub fn require_feature_level(&self, level: u32, feature: &str) -> Result<(), Error> {
+        self.kernel().require_feature_level(level, feature)
+    }
+
+    /// The open barrier, for the node's own use of keys.
+    pub fn barrier(&self) -> &Arc<Barrier> {
+        &self.kernel().barrier
+    }
+
+    pub(crate) fn kernel(&self) -> &Arc<Kernel> {
+        &self.pipeline.kernel
+    }
+}

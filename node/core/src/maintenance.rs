@@ -1,0 +1,50 @@
+//! The leader's periodic work: key rotation and storage cleanup.
+
+use conclave_barrier::NamespaceId;
+use conclave_kernel::cleanup::{self, Round, TokenSweep};
+use conclave_kernel::spent_codes::{self, SpentCodeSweep};
+use conclave_kernel::{Error, ErrorCode, Kernel, errors};
+use conclave_oidc::RotationSchedule;
+use conclave_sys_api::name_rotation;
+
+/// The progress of the steps that span several rounds.
+#[derive(Default)]
+pub(crate) struct Maintenance {
+    tokens: TokenSweep,
+    spent_codes: SpentCodeSweep,
+    oidc_keys: RotationSchedule,
+}
+
+impl Maintenance {
+    pub(crate) async fn run(&self, kernel: &Kernel) -> Result<(), Error> {
+        kernel.barrier.maintain().await.map_err(errors::from_barrier)?;
+        let mut round = Round::default();
+        round.after(conclave_sys_api::rotate_if_due(kernel).await)?;
+        round.after(conclave_sys_api::record_version(kernel).await)?;
+        round.after(cleanup::sweep_tokens(kernel, &self.tokens).await)?;
+        round.after(spent_codes::sweep(kernel, &self.spent_codes).await)?;
+        round.after(name_rotation::step(kernel).await)?;
+        round.after(cleanup::sweep_namespaces(kernel).await)?;
+        self.run_in(kernel, NamespaceId::ROOT, &mut round).await?;
+        for namespace in kernel.namespaces.next_round(&kernel.barrier)? {
+            match self.run_in(kernel, namespace, &mut round).await {
+                // It was deleted or sealed meanwhile.
+                Err(Error { code: ErrorCode::NotFound | ErrorCode::Sealed, .. }) => {}
+                done => done?,
+            }
+        }
+        round.end()
+    }
+
+    async fn run_in(
+        &self,
+        kernel: &Kernel,
+        id: NamespaceId,
+        round: &mut Round,
+    ) -> Result<(), Error> {
+        round.after(cleanup::sweep_disabled_mounts(kernel, id).await)?;
+        round.after(conclave_identity_api::sweep(kernel, id).await)?;
+        round.after(cleanup::sweep_engines(kernel, id).await)?;
+        round.after(conclave_oidc::rotate_due_key(kernel, &self.oidc_keys, id).await)
+    }
+}

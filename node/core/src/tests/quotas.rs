@@ -1,0 +1,118 @@
+use conclave_kernel::{Operation, Token};
+use serde_json::json;
+
+use crate::testing::Bench;
+
+#[test]
+fn quotas_are_read_once_for_each_change() {
+    let bench = Bench::new();
+    let client = Some("10.0.0.1".parse().unwrap());
+    let ask = |path: &str| bench.core.within_quota(path, client, &|| None, &|| true);
+    assert_eq!(ask("secret/data/a"), None);
+    let body = serde_json::json!({"path": "secret/", "rate": 1, "interval": "1m"});
+    bench.write("sys/quotas/rate-limit/q", &body).unwrap();
+    assert!(ask("secret/data/a").unwrap().allowed);
+    let refused = ask("secret/data/b").unwrap();
+    assert!(!refused.allowed && !refused.shown);
+    assert_eq!(refused.retry_after_s, 60);
+    assert_eq!(ask("sys/mounts"), None);
+    // Another write changes nothing about it.
+    bench.write("secret/data/x", &serde_json::json!({"data": {}})).unwrap();
+    assert!(!ask("secret/data/a").unwrap().allowed);
+    bench
+        .write(
+            "sys/quotas/config",
+            &serde_json::json!({"enable_rate_limit_response_headers": true}),
+        )
+        .unwrap();
+    assert!(ask("secret/data/a").unwrap().shown);
+    // It follows its mount.
+    bench.write("sys/remount", &serde_json::json!({"from": "secret", "to": "moved"})).unwrap();
+    assert_eq!(bench.read("sys/quotas/rate-limit/q").unwrap()["path"], "moved/");
+    assert!(ask("moved/data/a").is_some() && ask("secret/data/a").is_none());
+    bench.call(Operation::Delete, "sys/mounts/moved", &serde_json::json!({})).unwrap();
+    assert_eq!(ask("moved/data/a"), None);
+}
+
+#[test]
+fn an_identity_is_counted_wherever_it_asks_from() {
+    let bench = Bench::new();
+    bench.write("secret/data/a", &json!({"data": {}})).unwrap();
+    let rules = json!({"policy": r#"path "secret/*" { capabilities = ["read"] }"#});
+    bench.write("sys/policies/acl/reader", &rules).unwrap();
+    bench.write("auth/token/roles/r", &json!({"allowed_entity_aliases": "*"})).unwrap();
+    let quota = json!({
+        "path": "secret/", "rate": 1, "interval": "1m", "group_by": "entity_then_ip",
+    });
+    bench.write("sys/quotas/rate-limit/q", &quota).unwrap();
+    let token_of = |name: &str| {
+        let body = json!({"entity_alias": name, "policies": ["reader"]}).to_string();
+        let made = bench.request(Operation::Write, "auth/token/create/r", body.as_bytes());
+        let auth = bench.send(&made).unwrap().auth.unwrap();
+        let auth: serde_json::Value = serde_json::from_slice(&auth).unwrap();
+        auth["client_token"].as_str().unwrap().to_owned()
+    };
+    let ask = |token: &str, address: &str| {
+        let token = || Some(Token::new(token.to_owned()));
+        bench
+            .core
+            .within_quota("secret/data/a", address.parse().ok(), &token, &|| true)
+            .unwrap()
+            .allowed
+    };
+    let anna = token_of("anna");
+    assert!(ask(&anna, "10.0.0.1"));
+    assert!(!ask(&anna, "10.0.0.2"));
+    assert!(!ask(&token_of("anna"), "10.0.0.3"), "by another token");
+    assert!(ask(&token_of("bob"), "10.0.0.1"));
+    // Nobody holds the root token, nor one that is none: the address counts.
+    assert!(ask(&bench.root_token, "10.0.0.1"));
+    assert!(!ask(&bench.root_token, "10.0.0.1") && !ask("hvs.guess", "10.0.0.1"));
+    assert!(ask("hvs.guess", "10.0.0.2") && !ask("hvs.other", "10.0.0.2"));
+}
+
+#[test]
+fn a_block_outlasts_changes_of_other_quotas() {
+    let bench = Bench::new();
+    let ask = || bench.core.within_quota("secret/a", None, &|| None, &|| true).unwrap().allowed;
+    let own = |rate: u64| json!({"path": "secret/", "rate": rate, "block_interval": "1h"});
+    bench.write("sys/quotas/rate-limit/q", &own(1)).unwrap();
+    assert!(ask() && !ask());
+    bench.write("sys/quotas/rate-limit/a", &json!({"path": "sys/", "rate": 9})).unwrap();
+    assert!(!ask());
+    bench.write("sys/quotas/rate-limit/q", &own(2)).unwrap();
+    assert!(ask(), "its own change begins anew");
+}
+
+#[test]
+fn an_exempt_path_is_counted_where_the_door_says_so() {
+    let bench = Bench::new();
+    bench.write("sys/quotas/rate-limit/q", &json!({"rate": 1})).unwrap();
+    let path = "sys/generate-root/update";
+    let ask = |exempt: bool| bench.core.within_quota(path, None, &|| None, &|| exempt);
+    assert!(ask(true).is_none() && ask(false).is_some());
+}
+
+#[test]
+fn quotas_end_with_their_namespace() {
+    for sealed in [false, true] {
+        let bench = Bench::new();
+        let seal = r#"seal "shamir" { shares = 3 threshold = 2 }"#;
+        bench.write("sys/namespaces/t", &json!({"seal": seal})).unwrap();
+        bench.write("sys/namespaces/t2", &json!({})).unwrap();
+        let kinds = ["sys/quotas/rate-limit", "sys/quotas/lease-count"];
+        for (kind, name) in kinds.into_iter().flat_map(|kind| [(kind, "t"), (kind, "t2")]) {
+            let body = json!({"rate": 1, "max_leases": 1, "path": name});
+            bench.write(&format!("{kind}/{name}"), &body).unwrap();
+        }
+        if sealed {
+            bench.write("sys/namespaces/t/seal", &json!({})).unwrap();
+        }
+        let path = if sealed { "sys/namespaces/t/delete-sealed" } else { "sys/namespaces/t" };
+        bench.call(Operation::Delete, path, &json!({})).unwrap();
+        for kind in kinds {
+            let left = bench.call(Operation::List, kind, &json!({})).unwrap();
+            assert_eq!(left, json!({"keys": ["t2"]}), "{kind}");
+        }
+    }
+}

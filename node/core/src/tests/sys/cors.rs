@@ -1,0 +1,67 @@
+use conclave_kernel::{ErrorCode, Operation};
+use conclave_sys_api::{ORIGINS_MAX, STANDARD_HEADERS};
+use serde_json::json;
+
+use crate::testing::{Bench, code};
+
+const PATH: &str = "sys/config/cors";
+
+#[test]
+fn rules_are_written_read_applied_and_removed() {
+    let bench = Bench::new();
+    assert_eq!(bench.read(PATH).unwrap(), json!({"enabled": false}));
+    assert!(!bench.core.cors().are_enabled() && !bench.core.cors().allows("https://a"));
+    let rules = json!({
+        "allowed_origins": "https://a, https://b",
+        "allowed_headers": ["X-Own", "x-vault-token"],
+    });
+    bench.write(PATH, &rules).unwrap();
+    let shown = bench.read(PATH).unwrap();
+    assert_eq!(shown["enabled"], true);
+    assert_eq!(shown["allowed_origins"], json!(["https://a", "https://b"]));
+    let headers = shown["allowed_headers"].as_array().unwrap();
+    assert_eq!(headers.len(), STANDARD_HEADERS.len() + 1, "each once");
+    assert!(headers.contains(&json!("X-Own")) && headers.contains(&json!("X-Vault-Token")));
+    let rules = bench.core.cors();
+    assert!(rules.allows("https://a") && rules.allows("https://b"));
+    for other in ["https://c", "https://a.example", "null", "", "*"] {
+        assert!(!rules.allows(other), "{other}");
+    }
+    assert_eq!(rules.allowed_headers().len(), headers.len());
+    assert!(bench.rival().cors().allows("https://a"), "every node has them");
+    bench.call(Operation::Delete, PATH, &json!({})).unwrap();
+    assert!(!bench.core.cors().are_enabled() && !bench.rival().cors().allows("https://a"));
+    assert_eq!(bench.read(PATH).unwrap(), json!({"enabled": false}));
+}
+
+#[test]
+fn all_origins_stand_alone_and_can_be_taken_back() {
+    let bench = Bench::new();
+    bench.write(PATH, &json!({"allowed_origins": "*"})).unwrap();
+    assert!(bench.core.cors().allows("https://anything.example"));
+    bench.write(PATH, &json!({"enable": false})).unwrap();
+    assert!(!bench.core.cors().allows("https://anything.example"));
+}
+
+#[test]
+fn what_is_no_rule_is_refused() {
+    let bench = Bench::new();
+    for (body, said) in [
+        (json!({}), "at least one origin"),
+        (json!({"allowed_origins": []}), "at least one origin"),
+        (json!({"allowed_origins": ["*", "https://a"]}), "must be the only value"),
+        (json!({"allowed_origins": ["https://a\r\nx: y"]}), "in the form https://"),
+        (json!({"allowed_origins": ["x".repeat(513)]}), "in the form https://"),
+        (json!({"allowed_origins": "*", "allowed_headers": ["a b"]}), "letters, digits"),
+        (json!({"allowed_origins": "*", "allowed_headers": ["a\r\nb"]}), "letters, digits"),
+        (json!({"allowed_origins": {"a": 1}}), ""),
+    ] {
+        let error = bench.write(PATH, &body).unwrap_err();
+        assert_eq!(error.code, ErrorCode::InvalidRequest, "{body}");
+        assert!(error.message.contains(said), "{body}: {}", error.message);
+    }
+    let many: Vec<_> = (0..=ORIGINS_MAX).map(|n| format!("https://{n}")).collect();
+    let answer = bench.write(PATH, &json!({"allowed_origins": many}));
+    assert_eq!(code(answer), ErrorCode::InvalidRequest);
+    assert!(!bench.core.cors().are_enabled());
+}

@@ -1,0 +1,27 @@
+use conclave_kernel::{ErrorCode, Operation};
+use serde_json::json;
+
+use crate::testing::{Bench, code};
+
+#[test]
+fn the_catalogue_has_what_can_be_mounted_and_takes_nothing() {
+    let bench = Bench::new();
+    let all = bench.read("sys/plugins/catalog").unwrap();
+    assert_eq!(all["secret"], json!(["kv"]), "a cubbyhole is not for mounting");
+    assert_eq!((&all["auth"], &all["database"]), (&json!([]), &json!([])));
+    assert_eq!(all["detailed"][0]["name"], "kv");
+    assert_eq!(all["detailed"][0]["builtin"], true);
+    let list = |path: &str| bench.call(Operation::List, path, &json!({}));
+    assert_eq!(list("sys/plugins/catalog/secret").unwrap()["keys"], json!(["kv"]));
+    assert_eq!(code(list("sys/plugins/catalog/other")), ErrorCode::InvalidRequest);
+    let kv = bench.read("sys/plugins/catalog/secret/kv").unwrap();
+    assert_eq!((&kv["name"], &kv["builtin"]), (&json!("kv"), &json!(true)));
+    let read = bench.send(&bench.request(Operation::Read, "sys/plugins/catalog/auth/kv", b""));
+    assert_eq!(code(read), ErrorCode::NotFound);
+    let body = json!({"command": "program", "sha256": "00"});
+    let error = bench.write("sys/plugins/catalog/secret/mine", &body).unwrap_err();
+    assert_eq!(error.code, ErrorCode::InvalidRequest);
+    assert!(error.message.contains("external plugins are not supported"));
+    let gone = bench.call(Operation::Delete, "sys/plugins/catalog/secret/kv", &json!({}));
+    assert_eq!(code(gone), ErrorCode::InvalidRequest);
+}

@@ -1,0 +1,56 @@
+use conclave_kernel::{ErrorCode, Operation, Token};
+use conclave_sys_api::API_VERSION;
+use serde_json::json;
+
+use crate::testing::{Bench, code};
+
+#[test]
+fn callers_see_what_their_policies_amount_to() {
+    let bench = Bench::new();
+    let root = bench.read("sys/internal/ui/resultant-acl").unwrap();
+    assert_eq!(root, json!({"root": true, "glob_paths": {}, "exact_paths": {}}));
+    let rules = "path \"a/*\" { capabilities = [\"read\", \"list\"] }\n\
+                     path \"a/b\" { capabilities = [\"deny\"] }\n\
+                     path \"a/+/c\" { capabilities = [\"sudo\", \"read\"] }";
+    bench.write("sys/policies/acl/p", &json!({"policy": rules})).unwrap();
+    let body = json!({"policies": ["p"], "id": "mine"}).to_string();
+    bench.send(&bench.request(Operation::Write, "auth/token/create", body.as_bytes())).unwrap();
+    let mut request = bench.request(Operation::Read, "sys/internal/ui/resultant-acl", b"");
+    request.token = Some(Token::new("mine".into()));
+    let data = bench.send(&request).unwrap().data.unwrap();
+    let shown: serde_json::Value = serde_json::from_slice(&data).unwrap();
+    assert_eq!(shown["root"], false);
+    assert_eq!(shown["glob_paths"]["a/"]["capabilities"], json!(["list", "read"]));
+    assert_eq!(shown["exact_paths"]["a/b"]["capabilities"], json!(["deny"]));
+    assert_eq!(shown["exact_paths"]["a/+/c"]["capabilities"], json!(["read", "sudo"]));
+    request.token = None;
+    assert_eq!(code(bench.send(&request)), ErrorCode::PermissionDenied);
+}
+
+#[test]
+fn an_interface_finds_no_flags_without_a_token_and_the_version_with_one() {
+    let bench = Bench::new();
+    let mut flags = bench.request(Operation::Read, "sys/internal/ui/feature-flags", b"");
+    flags.token = None;
+    let answer = bench.send(&flags).unwrap();
+    assert_eq!(answer.data.as_deref(), Some(&br#"{"feature_flags":[]}"#[..]));
+    assert_eq!(bench.read("sys/internal/ui/version").unwrap()["version"], API_VERSION);
+    let mut version = bench.request(Operation::Read, "sys/internal/ui/version", b"");
+    version.token = None;
+    assert_eq!(code(bench.send(&version)), ErrorCode::PermissionDenied);
+}
+
+#[test]
+fn tokens_that_live_are_counted() {
+    let bench = Bench::new();
+    let count = || {
+        let counted = bench.read("sys/internal/counters/tokens").unwrap();
+        counted["counters"]["service_tokens"]["total"].as_u64().unwrap()
+    };
+    assert_eq!(count(), 1);
+    bench.write("auth/token/create", &json!({"ttl": "10s"})).unwrap();
+    bench.write("auth/token/create", &json!({})).unwrap();
+    assert_eq!(count(), 3);
+    bench.ledger.now_ms.fetch_add(10_000, std::sync::atomic::Ordering::Relaxed);
+    assert_eq!(count(), 2);
+}

@@ -1,0 +1,35 @@
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Operation, rows};
+use conclave_sys_api::VERSION;
+use serde_json::json;
+
+use crate::testing::Bench;
+
+#[test]
+fn a_cluster_begins_with_the_version_that_makes_it() {
+    let bench = Bench::new();
+    let settled = bench.ledger.revision();
+    finish(bench.core.maintain()).unwrap();
+    assert_eq!(bench.ledger.revision(), settled, "it stands there already");
+    let history = bench.call(Operation::List, "sys/version-history", &json!({})).unwrap();
+    assert_eq!(history["keys"], json!([VERSION]));
+    let info = &history["key_info"][VERSION];
+    assert_eq!(info["previous_version"], json!(null));
+    assert!(info["timestamp_installed"].as_str().unwrap().starts_with("2018-03-22T"));
+}
+
+#[test]
+fn the_leader_notes_its_version_once_and_names_the_one_before() {
+    let bench = Bench::new();
+    let mut tx = bench.core.kernel().transaction();
+    // Version 1.0.0, installed at 5 ms.
+    tx.put(&rows::versions(), b"\x0a\x09\x0a\x051.0.0\x10\x05"[..].into()).unwrap();
+    finish(tx.commit(None)).unwrap();
+    finish(bench.core.maintain()).unwrap();
+    let settled = bench.ledger.revision();
+    finish(bench.rival().maintain()).unwrap();
+    assert_eq!(bench.ledger.revision(), settled, "once");
+    let history = bench.call(Operation::List, "sys/version-history", &json!({})).unwrap();
+    assert_eq!(history["keys"], json!(["1.0.0", VERSION]));
+    assert_eq!(history["key_info"][VERSION]["previous_version"], "1.0.0");
+}

@@ -1,0 +1,268 @@
+//! Caches the compiled policies of tokens.
+//!
+//! Every change that can affect a token's rights rewrites the `authority` row. A request reads only
+//! that row, which makes it a condition of the commit, and its revision is the cache key.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use conclave_barrier::{NamespaceId, Transaction};
+use conclave_policy::{Acl, weight};
+
+use crate::identity::{self, Identity};
+use crate::policy_store::{PolicyRevision, ROOT_POLICY, load, load_parsed};
+use crate::{Error, errors, rows};
+
+/// Standings of a namespace that are kept; at the bound all are dropped.
+const COMPILED_MAX: usize = 4096;
+
+/// What is kept may weigh so much in all namespaces; above it the heaviest loses all that it has.
+const WEIGHT_MAX: usize = 128 << 20;
+
+/// Namespaces of which any are kept; at the bound all are dropped.
+const NAMESPACES_MAX: usize = 1024;
+
+/// A token's compiled policies and identity.
+#[derive(Clone)]
+pub(crate) struct TokenRights {
+    pub(crate) acl: Arc<Acl>,
+    /// Who holds it; none where it stands for nobody.
+    pub(crate) identity: Option<Arc<Identity>>,
+}
+
+/// A namespace below the token's own, in which it is used.
+pub(crate) struct ChildNamespace<'a> {
+    pub(crate) id: NamespaceId,
+    /// Its path from the token's namespace, with its slash.
+    pub(crate) path: &'a str,
+    /// Policies written until then give nothing in it; what they keep back holds.
+    pub(crate) made_after: u64,
+}
+
+/// What was worked out at one revision of the authority row of a namespace.
+#[derive(Default)]
+struct Compiled {
+    revision: u64,
+    count: usize,
+    /// Of all that was put in, in bytes.
+    weight: usize,
+    /// By the namespace where a token is used.
+    places: BTreeMap<NamespaceId, Entries>,
+}
+
+#[derive(Default)]
+struct Entries {
+    /// By entity, and by the policies that the token has itself.
+    rights: BTreeMap<String, BTreeMap<Vec<String>, TokenRights>>,
+    /// Policies that say the same whoever asks, by all the names that count.
+    acls: BTreeMap<Vec<String>, Arc<Acl>>,
+}
+
+/// Compiled policies by a token's policy names and entity.
+#[derive(Default)]
+pub struct AclCache {
+    /// By the namespace whose policies they are. Bounded by [`NAMESPACES_MAX`] and [`WEIGHT_MAX`].
+    newest: Mutex<BTreeMap<NamespaceId, Compiled>>,
+}
+
+impl AclCache {
+    /// What a token with these policies and this entity may do, in this transaction's view and
+    /// namespace. Names without a policy add nothing. The token of an entity that is gone or disabled is
+    /// refused.
+    pub(crate) fn rights(
+        &self,
+        tx: &mut Transaction,
+        names: &[String],
+        entity_id: &str,
+        now_ms: u64,
+    ) -> Result<TokenRights, Error> {
+        self.rights_below(tx, None, names, entity_id, now_ms)
+    }
+
+    /// The same in a namespace below, by the policies of the one that the transaction is in.
+    pub(crate) fn rights_below(
+        &self,
+        tx: &mut Transaction,
+        below: Option<&ChildNamespace<'_>>,
+        names: &[String],
+        entity_id: &str,
+        now_ms: u64,
+    ) -> Result<TokenRights, Error> {
+        let revision = tx.revision_of(&rows::authority()).map_err(errors::from_barrier)?;
+        let place = (tx.namespace(), below.map_or(tx.namespace(), |below| below.id));
+        if let Some(rights) = self.find(place, revision, names, entity_id, now_ms) {
+            return Ok(rights);
+        }
+        let identity = match entity_id {
+            "" => None,
+            id => Some(identity::resolve(tx, id)?.ok_or_else(errors::permission_denied)?),
+        };
+        let all = identity.as_ref().map_or(Cow::Borrowed(names), |identity| identity.with(names));
+        let acl = match self.find_shared(place, revision, &all, now_ms) {
+            Some(acl) => acl,
+            None => self.compile(tx, (revision, below), &all, identity.as_ref(), now_ms)?,
+        };
+        let rights = TokenRights { acl, identity: identity.map(Arc::new) };
+        // One that says the same to everybody was weighed when it was compiled.
+        let is_shared = self.find_shared(place, revision, &all, now_ms);
+        let is_shared = is_shared.is_some_and(|acl| Arc::ptr_eq(&acl, &rights.acl));
+        let of_acl = if is_shared { 0 } else { rights.acl.weight() };
+        let of_holder = rights.identity.as_deref().map_or(0, Identity::weight);
+        self.keep(place, revision, of_acl + of_holder + weight::of_strings(names), |kept| {
+            let of_entity = kept.rights.entry(entity_id.to_owned()).or_default();
+            of_entity.insert(names.to_vec(), rights.clone());
+        });
+        Ok(rights)
+    }
+
+    fn compile(
+        &self,
+        tx: &mut Transaction,
+        (revision, below): (u64, Option<&ChildNamespace<'_>>),
+        names: &[String],
+        identity: Option<&Identity>,
+        now_ms: u64,
+    ) -> Result<Arc<Acl>, Error> {
+        let mut policies = Vec::with_capacity(names.len());
+        for name in names {
+            let Some(policy) = load_parsed(tx, name)? else { continue };
+            let gives = match below {
+                Some(below) => PolicyRevision::of(tx, name)?.reaches(below.made_after),
+                None => true,
+            };
+            policies.push(Arc::new(if gives { policy } else { policy.without_capabilities() }));
+        }
+        let acl = Acl::compile(&policies, identity.map(|identity| &identity.view), now_ms);
+        let acl = Arc::new(acl.for_namespace(below.map_or("", |below| below.path)));
+        if !policies.iter().any(|policy| policy.is_templated()) {
+            let place = (tx.namespace(), below.map_or(tx.namespace(), |below| below.id));
+            self.keep(place, revision, acl.weight() + weight::of_strings(names), |kept| {
+                kept.acls.insert(names.to_vec(), acl.clone());
+            });
+        }
+        Ok(acl)
+    }
+
+    /// Whether the named policy exists.
+    pub fn exists(&self, tx: &mut Transaction, name: &str, now_ms: u64) -> Result<bool, Error> {
+        Ok(name == ROOT_POLICY || load(tx, name, now_ms)?.is_some())
+    }
+
+    fn find(
+        &self,
+        (of, used_in): (NamespaceId, NamespaceId),
+        revision: u64,
+        names: &[String],
+        entity_id: &str,
+        now_ms: u64,
+    ) -> Option<TokenRights> {
+        let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let compiled = newest.get(&of).filter(|compiled| compiled.revision == revision)?;
+        let of_entity = compiled.places.get(&used_in)?.rights.get(entity_id)?;
+        of_entity.get(names).filter(|rights| is_current(&rights.acl, now_ms)).cloned()
+    }
+
+    fn find_shared(
+        &self,
+        (of, used_in): (NamespaceId, NamespaceId),
+        revision: u64,
+        names: &[String],
+        now_ms: u64,
+    ) -> Option<Arc<Acl>> {
+        let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let compiled = newest.get(&of).filter(|compiled| compiled.revision == revision)?;
+        let acl = compiled.places.get(&used_in)?.acls.get(names)?;
+        is_current(acl, now_ms).then(|| acl.clone())
+    }
+
+    /// `weight`: of what `put` adds. Room is made before, so that what is heavier than the bound
+    /// by itself is kept until the next comes.
+    fn keep(
+        &self,
+        (of, used_in): (NamespaceId, NamespaceId),
+        revision: u64,
+        weight: usize,
+        put: impl FnOnce(&mut Entries),
+    ) {
+        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        if newest.len() >= NAMESPACES_MAX && !newest.contains_key(&of) {
+            newest.clear();
+        }
+        make_room(&mut newest);
+        let compiled = newest.entry(of).or_default();
+        if revision < compiled.revision {
+            return;
+        }
+        if revision > compiled.revision || compiled.count >= COMPILED_MAX {
+            *compiled = Compiled { revision, ..Compiled::default() };
+        }
+        compiled.count += 1;
+        compiled.weight += weight;
+        put(compiled.places.entry(used_in).or_default());
+    }
+}
+
+/// Who fills the cache does not make other namespaces compile anew.
+fn make_room(newest: &mut BTreeMap<NamespaceId, Compiled>) {
+    while newest.values().map(|compiled| compiled.weight).sum::<usize>() > WEIGHT_MAX
+        && let Some(heaviest) = newest.values_mut().max_by_key(|compiled| compiled.weight)
+    {
+        *heaviest = Compiled { revision: heaviest.revision, ..Compiled::default() };
+    }
+}
+
+/// Whether none of its rules has ended since.
+fn is_current(acl: &Acl, now_ms: u64) -> bool {
+    acl.valid_until_ms().is_none_or(|end_ms| now_ms < end_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_policy::Policy;
+
+    use super::*;
+    use crate::policy_store::{PolicyRecord, put};
+    use crate::testing::{self, Fixture};
+    use crate::transaction;
+
+    /// Every set of names is compiled by itself, and names without a policy cost nothing to make up.
+    #[test]
+    fn heavy_policies_do_not_pile_up() {
+        let fixture = Fixture::default();
+        let rule = |number| format!("path \"{number}\" {{ capabilities = [\"read\"] }}\n");
+        let text: String = (0..10_000).map(rule).collect();
+        let (parsed, record) = (
+            Policy::parse("heavy", &text).unwrap(),
+            PolicyRecord { text, ..PolicyRecord::default() },
+        );
+        testing::finish(transaction::update(&fixture.barrier, |tx, _| {
+            put(tx, "heavy", record.clone(), &parsed)
+        }))
+        .unwrap();
+
+        let cache = AclCache::default();
+        let compile = |number: usize| {
+            let mut tx = fixture.barrier.transaction(fixture.barrier.ledger().view());
+            let names = ["heavy".to_owned(), number.to_string()];
+            Arc::downgrade(&cache.rights(&mut tx, &names, "", 0).unwrap().acl)
+        };
+        let first = compile(0);
+        let fitting = WEIGHT_MAX / first.upgrade().unwrap().weight();
+        let others: Vec<_> = (1..fitting).map(compile).collect();
+        assert!(first.upgrade().is_some(), "there is room so far");
+        let last = compile(fitting);
+        assert!(others.iter().chain([&first]).all(|acl| acl.upgrade().is_none()));
+        assert!(last.upgrade().is_some(), "what is in use is not compiled for each request");
+    }
+
+    #[test]
+    fn the_heaviest_namespace_makes_room() {
+        let compiled = |weight| Compiled { revision: 7, weight, ..Compiled::default() };
+        let [light, heavy] = [1, 2].map(|number| NamespaceId([number; 16]));
+        let mut newest = BTreeMap::from([(light, compiled(1)), (heavy, compiled(WEIGHT_MAX))]);
+        make_room(&mut newest);
+        assert_eq!((newest[&light].weight, newest[&heavy].weight), (1, 0));
+        assert_eq!(newest[&heavy].revision, 7, "an older view must not fill it again");
+    }
+}

@@ -1,0 +1,144 @@
+//! The proof that a request was authorized.
+
+use std::sync::Arc;
+
+use conclave_audit::GrantingPolicy;
+use conclave_policy::{Acl, Capability, Factor, RuleId, Usage};
+
+use super::list_page::ListPage;
+use crate::acl_cache::TokenRights;
+use crate::canonical::CanonicalPath;
+use crate::identity::Identity;
+use crate::tokens::Caller;
+use crate::{Error, ErrorCode, Operation, Response, errors, namespaces, policy_store};
+
+/// Proof that a valid token's policies allow the request, or that its route is public. Only
+/// `authorization` can create one.
+pub struct Permit {
+    /// Absent where the route asks for no token.
+    pub caller: Option<Caller>,
+    /// Whether the caller has `sudo` here.
+    pub sudo: bool,
+    /// How many and which names of a list the caller is shown.
+    pub shown: ListPage,
+    /// Present if the caller's policies have usage conditions.
+    pub(crate) usage: Option<Arc<Usage>>,
+    /// Fields of the body that nothing reads.
+    pub(super) ignored: Vec<String>,
+    /// Whether the request takes none of its token's uses.
+    pub(super) is_free: bool,
+    pub(super) rights: TokenRights,
+    pub(super) basis: Basis,
+}
+
+/// Why a request was let through.
+pub(super) enum Basis {
+    /// Its route asks for no token.
+    Open,
+    /// The rule of `acl` that decided; none for the policy `root`.
+    Policy { capability: Capability, acl: Arc<Acl>, rule: Option<RuleId> },
+    /// It may have run before, and may have that answer alone. Where there is none it is told `refusal`.
+    Replay { refusal: String },
+    /// It lacks only these approvals, so it is stored instead of run.
+    Held(Vec<Factor>),
+}
+
+impl Permit {
+    pub(super) fn bare(rights: TokenRights, basis: Basis) -> Self {
+        let (shown, ignored) = (ListPage::default(), Vec::new());
+        Self {
+            caller: None,
+            sudo: false,
+            shown,
+            usage: None,
+            ignored,
+            is_free: false,
+            rights,
+            basis,
+        }
+    }
+
+    /// Whether a handler may run. For a retry, a stored response can replace this denial.
+    pub(crate) fn may_run(&self) -> Result<(), Error> {
+        match &self.basis {
+            Basis::Open | Basis::Policy { .. } => Ok(()),
+            Basis::Held(_) => Err(errors::permission_denied()),
+            Basis::Replay { refusal } => {
+                Err(Error::new(ErrorCode::PermissionDenied, refusal.clone()))
+            }
+        }
+    }
+
+    /// The approvals that the request must wait for.
+    pub(crate) fn awaited(&self) -> Option<&[Factor]> {
+        let Basis::Held(factors) = &self.basis else { return None };
+        Some(factors)
+    }
+
+    /// The caller's ACL, for handlers that check other paths.
+    pub fn acl(&self) -> &Arc<Acl> {
+        &self.rights.acl
+    }
+
+    /// The caller's identity, if the token has an entity.
+    pub fn identity(&self) -> Option<&Arc<Identity>> {
+        self.rights.identity.as_ref()
+    }
+
+    /// Applies pagination and the list filter to a response.
+    pub(crate) fn filter(
+        &self,
+        path: &CanonicalPath,
+        response: Response,
+    ) -> Result<Response, Error> {
+        self.shown.cut(self.acl(), path.as_str(), response)
+    }
+
+    /// Warns about request fields that were ignored.
+    pub(crate) fn add_warnings(&self, mut response: Response) -> Response {
+        if !self.ignored.is_empty() {
+            let names = self.ignored.join(" ");
+            let said = format!("Endpoint ignored these unrecognized parameters: [{names}]");
+            response.warnings.push(said);
+        }
+        response
+    }
+
+    /// Whether the answer may be wrapped for so long: what comes of a wish may be less than it.
+    pub(crate) fn may_wrap(&self, ttl_ms: u64) -> bool {
+        let Basis::Policy { acl, rule: Some(rule), .. } = &self.basis else { return true };
+        acl.rule(*rule).grant.may_wrap(ttl_ms)
+    }
+
+    /// The caller, if this request counts against its token's uses.
+    pub(crate) fn charged(&self) -> Option<&Caller> {
+        let Basis::Policy { .. } = self.basis else { return None };
+        self.caller.as_ref().filter(|caller| caller.record.uses_left > 0 && !self.is_free)
+    }
+
+    /// The policies that let the request through.
+    pub(crate) fn granting(&self) -> Vec<GrantingPolicy> {
+        let Basis::Policy { capability, acl, rule } = &self.basis else { return Vec::new() };
+        let namespace_id = self
+            .caller
+            .as_ref()
+            .map_or_else(String::new, |caller| namespaces::display_id(&caller.record.namespace));
+        let granting = |name: &str| GrantingPolicy {
+            name: name.into(),
+            namespace_id: namespace_id.clone(),
+            kind: "acl",
+        };
+        let Some(rule) = rule else { return vec![granting(policy_store::ROOT_POLICY)] };
+        let sources = acl.rule(*rule).sources.iter();
+        let sources = sources.filter(|source| source.capabilities.contains(*capability));
+        sources.map(|source| granting(&source.policy)).collect()
+    }
+
+    /// What is asked for, in the words of the audit log.
+    pub(crate) fn operation_name(&self, operation: Operation) -> &'static str {
+        match &self.basis {
+            Basis::Policy { capability: Capability::Create, .. } => Capability::Create.name(),
+            _ => operation.name(),
+        }
+    }
+}

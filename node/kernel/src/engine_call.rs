@@ -1,0 +1,84 @@
+//! Runs an authorized call in a mounted engine.
+
+use conclave_barrier::Transaction;
+use conclave_barrier::ledger::LedgerError;
+
+use crate::call::Call;
+use crate::control_group::HeldRequest;
+use crate::engine_host::MountHost;
+use crate::expiration::index::JobId;
+use crate::leases::{self, PendingLease};
+use crate::login::{self, LoginAttempt, SecondFactor};
+use crate::routing::Target;
+use crate::{Error, Kernel, Response, errors};
+
+/// Runs the engine, then turns the login or lease that it returns into a token or a stored lease.
+pub(crate) async fn serve(
+    kernel: &Kernel,
+    second_factor: SecondFactor,
+    target: &Target,
+    call: &Call<'_>,
+    tx: &mut Transaction,
+    follow_up: &mut FollowUp,
+) -> Result<Response, Error> {
+    call.permit.may_run()?;
+    let Target::Mount { engine, mount, view, path, .. } = target else {
+        return Err(errors::unsupported_operation());
+    };
+    // A follower gets here with a GET to a mount that it had not loaded yet. What the handler does on
+    // other systems, such as exchanging a one-time code, would repeat on the leader.
+    if !engine.is_storage_only()
+        && target.writes_rows(call.request.operation)
+        && kernel.barrier.ledger().follows()
+    {
+        return Err(errors::from_ledger(LedgerError::NotLeader));
+    }
+    let request = call.engine_request(path, view);
+    let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
+    host.is_read = follow_up.is_read;
+    let cx = host.context(&request).with_headers(&call.request.headers);
+    let mut response = engine.serve(cx).await;
+    let (details, issue) = (host.login, host.issue);
+    follow_up.effect = host.effect.filter(|_| response.is_ok());
+    follow_up.commits_error = host.commits_on_error && response.is_err();
+    let keeps_writes = response.is_ok() || follow_up.commits_error;
+    follow_up.has_written =
+        host.wants_write || (keeps_writes && !tx.is_empty() && !engine.is_storage_only());
+    let lease = response.as_mut().ok().and_then(|response| response.lease.take());
+    let name = engine.login_name(&request);
+    let attempt = LoginAttempt { kernel, call, mount };
+    let response =
+        login::conclude(attempt, response, details, name.as_deref(), second_factor, tx).await;
+    match (response, lease) {
+        (Ok(mut response), Some(lease)) => {
+            let pending_lease =
+                leases::issue(kernel, *lease, (mount, path), call, tx, &mut response)?;
+            follow_up.pending_lease.insert(pending_lease).issue = issue;
+            Ok(response)
+        }
+        (response, _) => response,
+    }
+}
+
+/// The work that a handler leaves for the commit and after it.
+#[derive(Default)]
+pub(crate) struct FollowUp {
+    pub(crate) pending_lease: Option<PendingLease>,
+    /// The approved request that runs after the commit.
+    pub(crate) released: Option<Box<HeldRequest>>,
+    /// The job that runs after the commit.
+    pub(crate) effect: Option<JobId>,
+    /// Whether the writes are committed although the engine failed.
+    pub(crate) commits_error: bool,
+    /// Whether an engine with a route table has writes to commit.
+    pub(crate) has_written: bool,
+    /// Whether this attempt runs as a read.
+    pub(crate) is_read: bool,
+}
+
+impl FollowUp {
+    /// Whether the response's data comes from the lease's effect.
+    pub(crate) fn awaits_data(&self) -> bool {
+        self.pending_lease.as_ref().is_some_and(|pending_lease| pending_lease.issue.is_some())
+    }
+}

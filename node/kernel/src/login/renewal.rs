@@ -1,0 +1,99 @@
+//! Checks a token against its current role or user before renewal.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_barrier::Transaction;
+use conclave_mount::{IssuedLogin, TokenFields};
+
+use super::entity;
+use crate::authorization::token_issuer::{auth_mount_of, fields_of, gives_policies};
+use crate::call::Call;
+use crate::engine_host::MountHost;
+use crate::mounts::MountRecord;
+use crate::tokens::{self, TokenRecord, tighter};
+use crate::{Error, ErrorCode, Kernel};
+
+/// How long an auth method's renewal hook may take.
+const RENEWAL_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// Updates a token's TTL limits before renewal, and fails if it would no longer be issued. For a
+/// login's token, returns the TTL that a new one would get.
+pub async fn refresh_token(
+    kernel: &Kernel,
+    call: &Call<'_>,
+    tx: &mut Transaction,
+    token: &mut TokenRecord,
+) -> Result<Option<u64>, Error> {
+    let here = tx.namespace();
+    kernel.enter(tx, token.namespace()?)?;
+    let refreshed = refresh_here(kernel, call, tx, token).await;
+    kernel.enter(tx, here)?;
+    refreshed
+}
+
+async fn refresh_here(
+    kernel: &Kernel,
+    call: &Call<'_>,
+    tx: &mut Transaction,
+    token: &mut TokenRecord,
+) -> Result<Option<u64>, Error> {
+    let table = kernel.mounts.at(tx)?;
+    if let Some(mount) = auth_mount_of(&table, token) {
+        let fields = renewed_fields(kernel, call, tx, mount, token).await?;
+        let fields = fields.ok_or_else(|| not_renewed("its user or role was deleted"))?;
+        if !gives_policies(&fields, token) {
+            return Err(not_renewed("policies have changed"));
+        }
+        token.period_ms = fields.period_ms;
+        token.max_ttl_ms = tighter(fields.max_ttl_ms, mount.max_ttl_ms(&kernel.settings));
+        token.explicit_max_ttl_ms = tighter(token.explicit_max_ttl_ms, fields.explicit_max_ttl_ms);
+        let default_ms = mount.default_ttl_ms(&kernel.settings).min(token.max_ttl_ms);
+        return Ok(Some(if fields.ttl_ms > 0 { fields.ttl_ms } else { default_ms }));
+    }
+    token.max_ttl_ms = table.of_tokens().max_ttl_ms(&kernel.settings);
+    if !token.role.is_empty() {
+        let role = tokens::load_role(tx, &token.role)?.filter(|role| !role.fixed);
+        let role =
+            role.ok_or_else(|| not_renewed("its role was deleted or does not allow renewal"))?;
+        if !token.policies.iter().all(|policy| role.gives(policy)) {
+            return Err(not_renewed("policies have changed"));
+        }
+        token.period_ms = role.period_ms;
+        token.explicit_max_ttl_ms = tighter(token.explicit_max_ttl_ms, role.explicit_max_ttl_ms);
+    }
+    Ok(None)
+}
+
+/// Calls the auth method's renewal hook, or reads the role if it has none.
+async fn renewed_fields(
+    kernel: &Kernel,
+    call: &Call<'_>,
+    tx: &mut Transaction,
+    mount: &MountRecord,
+    token: &TokenRecord,
+) -> Result<Option<TokenFields>, Error> {
+    let path = token.path.get(token.mount_path_bytes as usize..).unwrap_or_default();
+    let mut request = call.engine_request(path, &Arc::new(mount.view(&kernel.settings)));
+    // It may hold the token, which engines never see.
+    request.body.clear();
+    let login =
+        IssuedLogin { metadata: token.metadata.clone(), private: token.login_private.clone() };
+    let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
+    let cx = host.context(&request).with_headers(&call.request.headers);
+    let Some(hook) = kernel.engines.of(mount)?.renew_login(cx, &login) else {
+        return fields_of(kernel, tx, mount, token);
+    };
+    let timed_out =
+        |_| Error::new(ErrorCode::Unavailable, "the auth method timed out; retry the renewal");
+    let renewal = kernel.ports.within(RENEWAL_TIME_MAX, hook).await.map_err(timed_out)??;
+    if let Some(groups) = &renewal.groups {
+        entity::renew_groups(tx, &token.entity_id, &mount.accessor, groups)?;
+    }
+    let policies = tokens::derive_policies(&renewal.fields.policies, false);
+    Ok(Some(TokenFields { policies, ..renewal.fields }))
+}
+
+fn not_renewed(why: &str) -> Error {
+    Error::invalid(format!("the token cannot be renewed: {why}; get a new one"))
+}

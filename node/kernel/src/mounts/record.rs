@@ -1,0 +1,175 @@
+//! The stored settings of a mount.
+
+use std::collections::BTreeMap;
+
+use conclave_barrier::MountId;
+use conclave_mount::{Engine, MountView};
+use conclave_ports::Ports;
+use prost::Message;
+
+use super::lockout::LockoutSettings;
+use super::{AUTH_PREFIX, CUBBYHOLE_ID};
+use crate::{Error, Settings};
+
+/// One mount.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct MountRecord {
+    /// With a slash at its end: `secret/`.
+    #[prost(string, tag = "1")]
+    pub path: String,
+    /// The engine: `kv`.
+    #[prost(string, tag = "2")]
+    pub kind: String,
+    /// 16 bytes, never reused: where its rows are.
+    #[prost(bytes = "vec", tag = "3")]
+    pub id: Vec<u8>,
+    /// What users call it where its path may change.
+    #[prost(string, tag = "4")]
+    pub accessor: String,
+    /// For people.
+    #[prost(string, tag = "5")]
+    pub description: String,
+    /// What clients ask about: `version` of a KV mount.
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub options: BTreeMap<String, String>,
+    /// 0: the system's.
+    #[prost(uint64, tag = "7")]
+    pub default_lease_ttl_ms: u64,
+    /// 0: the system's.
+    #[prost(uint64, tag = "8")]
+    pub max_lease_ttl_ms: u64,
+    /// `unauth` where everybody may see that it is there; else empty or `hidden`.
+    #[prost(string, tag = "9")]
+    pub listing_visibility: String,
+    /// Keys of requests that audit shows in clear.
+    #[prost(string, repeated, tag = "10")]
+    pub audit_non_hmac_request_keys: Vec<String>,
+    /// Keys of responses that audit shows in clear.
+    #[prost(string, repeated, tag = "11")]
+    pub audit_non_hmac_response_keys: Vec<String>,
+    /// Headers that an engine would be given; kept for clients that ask for it back.
+    #[prost(string, repeated, tag = "12")]
+    pub passthrough_request_headers: Vec<String>,
+    /// Headers that an engine could set; likewise.
+    #[prost(string, repeated, tag = "13")]
+    pub allowed_response_headers: Vec<String>,
+    /// Kept for clients that ask for it back; every mount is replicated.
+    #[prost(bool, tag = "14")]
+    pub local: bool,
+    /// Kept for clients that ask for it back; every value is sealed.
+    #[prost(bool, tag = "15")]
+    pub seal_wrap: bool,
+    /// What kind of token an auth method's logins yield; empty: what it says itself.
+    #[prost(string, tag = "16")]
+    pub token_type: String,
+    /// When failed logins lock a name out.
+    #[prost(message, optional, tag = "17")]
+    pub lock_out: Option<LockoutSettings>,
+    /// The engine has not yet taken over all that it kept before its version changed: it serves nothing
+    /// until then.
+    #[prost(bool, tag = "18")]
+    pub upgrading: bool,
+    /// What the tokens of an auth method hang on: see `tokens/auth_mount.rs`.
+    #[prost(bytes = "vec", tag = "19")]
+    pub token_parent: Vec<u8>,
+    /// Kept for clients that ask for it back; no cache here is ever stale.
+    #[prost(bool, tag = "20")]
+    pub force_no_cache: bool,
+    /// Whether it was enabled as [`GENERIC`]. A tool that read another type back would mount it anew.
+    #[prost(bool, tag = "21")]
+    pub is_generic: bool,
+}
+
+/// The only [`Engine::former_kind`] that a mount can record.
+pub const GENERIC: &str = "generic";
+
+impl MountRecord {
+    /// Its `type` in the table of mounts.
+    pub fn shown_kind(&self) -> &str {
+        if self.is_generic { GENERIC } else { &self.kind }
+    }
+
+    /// Whether it is there in every cluster and cannot be moved or disabled.
+    pub fn is_built_in(&self) -> bool {
+        self.id == CUBBYHOLE_ID
+    }
+
+    /// Whether it is an auth method's.
+    pub fn is_auth(&self) -> bool {
+        self.path.starts_with(AUTH_PREFIX)
+    }
+
+    /// Limits the size of fields, because all mounts share one row.
+    pub fn check_sizes(&self) -> Result<(), Error> {
+        let list = |texts: &[String]| -> usize { texts.iter().map(String::len).sum() };
+        let options: usize =
+            self.options.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let fields = [
+            ("description", self.description.len()),
+            ("options", options),
+            ("audit_non_hmac_request_keys", list(&self.audit_non_hmac_request_keys)),
+            ("audit_non_hmac_response_keys", list(&self.audit_non_hmac_response_keys)),
+            ("passthrough_request_headers", list(&self.passthrough_request_headers)),
+            ("allowed_response_headers", list(&self.allowed_response_headers)),
+        ];
+        match fields.into_iter().find(|(_, bytes)| *bytes > FIELD_BYTES_MAX) {
+            Some((field, bytes)) => Err(Error::invalid(format!(
+                "'{field}' of the mount has {bytes} bytes, the limit is {FIELD_BYTES_MAX}; shorten it"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// The option `version`, or the engine's default. `None` if the engine has no versions.
+    pub fn version(&self, engine: &dyn Engine) -> Option<&str> {
+        let default = *engine.versions().first()?;
+        Some(self.options.get("version").map_or(default, String::as_str))
+    }
+
+    /// The settings that its engine can see.
+    pub fn view(&self, settings: &Settings) -> MountView {
+        MountView {
+            path: self.path.clone(),
+            accessor: self.accessor.clone(),
+            options: self.options.clone(),
+            default_lease_ttl_ms: self.default_ttl_ms(settings),
+            max_lease_ttl_ms: self.max_ttl_ms(settings),
+        }
+    }
+
+    /// The default TTL of its leases and tokens.
+    pub fn default_ttl_ms(&self, settings: &Settings) -> u64 {
+        or(self.default_lease_ttl_ms, settings.default_ttl_ms()).min(self.max_ttl_ms(settings))
+    }
+
+    /// The maximum TTL of its leases and tokens.
+    pub fn max_ttl_ms(&self, settings: &Settings) -> u64 {
+        or(self.max_lease_ttl_ms, settings.max_ttl_ms())
+    }
+
+    /// The place of its rows. `MountTable::decode` has checked the length.
+    pub fn id(&self) -> MountId {
+        let id = self.id.as_slice().try_into().expect("a decoded mount's id has 16 bytes");
+        MountId(id)
+    }
+}
+
+pub(super) fn or(own: u64, default: u64) -> u64 {
+    if own == 0 { default } else { own }
+}
+
+impl MountRecord {
+    /// A mount of this type with an id and accessor of its own, still without a path.
+    pub fn make(ports: &Ports, kind: &str, auth: bool) -> Self {
+        let class = if auth { "auth_" } else { "" };
+        Self {
+            kind: kind.into(),
+            id: ports.random::<16>().to_vec(),
+            accessor: format!("{class}{kind}_{}", hex::encode(ports.random::<4>())),
+            ..Self::default()
+        }
+    }
+}
+
+/// The bytes that a mount may have in each field which its maker chooses.
+const FIELD_BYTES_MAX: usize = 2048;

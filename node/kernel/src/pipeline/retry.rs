@@ -1,0 +1,80 @@
+//! Repeats a request until an attempt ends without a conflict.
+
+use conclave_mount::Access;
+
+use super::commit::Outcome;
+use super::speculation::Start;
+use super::{Execution, attempt};
+use crate::locks::PathGuard;
+use crate::routing::Target;
+use crate::transaction::ATTEMPTS_MAX;
+use crate::{Error, errors};
+
+/// Why an attempt ended without an outcome.
+pub(super) enum Interrupt {
+    /// The request must run again on a newer view.
+    Retry,
+    Failed(Error),
+}
+
+impl From<Error> for Interrupt {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// Runs attempts until one has an outcome: a speculative one if possible, then behind a read barrier.
+pub(super) async fn until_done(run: &Execution<'_>) -> Result<Outcome, Error> {
+    let mut lock = WriteLock(None);
+    if let Some(start) = Start::speculate(run)
+        && let Some(outcome) = finished(attempt(run, start, &mut lock).await)?
+    {
+        return Ok(outcome);
+    }
+    let point = run.kernel.barrier.ledger().read_barrier().await.map_err(errors::from_ledger)?;
+    for _ in 0..ATTEMPTS_MAX {
+        if let Some(outcome) = finished(attempt(run, Start::Confirmed(point), &mut lock).await)? {
+            return Ok(outcome);
+        }
+        // After a conflict, even a concurrent route takes the lock.
+        lock.acquire(run).await?;
+    }
+    Err(errors::lost_too_many_races())
+}
+
+/// `None` if the request must run again.
+pub(super) fn finished<T>(result: Result<T, Interrupt>) -> Result<Option<T>, Error> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(Interrupt::Retry) => Ok(None),
+        Err(Interrupt::Failed(error)) => Err(error),
+    }
+}
+
+/// The lock on the request's path. Once taken, it is held across attempts.
+pub(super) struct WriteLock<'a>(Option<PathGuard<'a>>);
+
+impl<'a> WriteLock<'a> {
+    /// Takes the lock if `target` needs it. Waiting outdates the view, so it restarts the attempt.
+    pub(super) async fn acquire_for(
+        &mut self,
+        run: &Execution<'a>,
+        target: &Target,
+    ) -> Result<(), Interrupt> {
+        let is_needed =
+            target.access(run.request.operation) == Access::Write && !target.is_concurrent();
+        if is_needed && self.acquire(run).await? { Err(Interrupt::Retry) } else { Ok(()) }
+    }
+
+    pub(super) fn release(&mut self) {
+        self.0 = None;
+    }
+
+    /// Returns whether it had to wait.
+    async fn acquire(&mut self, run: &Execution<'a>) -> Result<bool, Error> {
+        if self.0.is_some() {
+            return Ok(false);
+        }
+        Ok(self.0.insert(run.kernel.path_locks.lock(run.path).await?).was_contended())
+    }
+}

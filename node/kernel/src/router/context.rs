@@ -1,0 +1,74 @@
+//! The argument of a system handler.
+
+use std::sync::Arc;
+
+use conclave_barrier::Transaction;
+use conclave_mount::{Route, pattern};
+use conclave_policy::Acl;
+
+use crate::call::Call;
+use crate::control_group::HeldRequest;
+use crate::login::SecondFactor;
+use crate::namespaces::NamespaceRecord;
+use crate::quotas::Quotas;
+use crate::tokens::Caller;
+use crate::{Error, Kernel, Token, authorization, errors};
+
+/// An authorized request to a system route, and its transaction.
+pub struct Context<'a> {
+    /// The node's shared state.
+    pub kernel: &'a Kernel,
+    /// The original request, its namespace and its permit.
+    pub call: &'a Call<'a>,
+    /// The request's parameters, and its path in the namespace.
+    pub request: &'a conclave_mount::Request,
+    /// The pipeline commits it if the handler succeeds.
+    pub tx: &'a mut Transaction,
+    /// The route that matched.
+    pub route: &'a Route,
+    /// Set by an unwrap: the approved request that runs after the commit.
+    pub released: &'a mut Option<Box<HeldRequest>>,
+    // For transactions, whose operations pass through the stages again.
+    pub(crate) quotas: &'a Quotas,
+    pub(crate) second_factor: SecondFactor,
+}
+
+impl<'a> Context<'a> {
+    /// The last parameter in the path, or an empty string if the route has none.
+    pub fn name(&self) -> &'a str {
+        pattern::last_parameter(self.route.pattern, &self.request.path).unwrap_or_default()
+    }
+
+    /// [`Self::name`] in the letter case that the client sent, for a name that ends the path.
+    pub fn name_as_sent(&self) -> &str {
+        let (name, sent) = (self.name(), self.call.request.path.as_str());
+        let start = sent.rmatch_indices('/').nth(name.matches('/').count());
+        let spelled = start.map(|(slash, _)| &sent[slash + 1..]);
+        spelled.filter(|spelled| spelled.to_lowercase() == name).unwrap_or(name)
+    }
+
+    /// The authenticated caller. Fails on a public route.
+    pub fn caller(&self) -> Result<&'a Caller, Error> {
+        self.call.permit.caller.as_ref().ok_or_else(errors::permission_denied)
+    }
+
+    /// The authenticated caller's token. Fails on a public route.
+    pub fn token(&self) -> Result<&'a Token, Error> {
+        self.caller()?;
+        self.call.request.token.as_ref().ok_or_else(errors::permission_denied)
+    }
+
+    /// The authenticated caller's ACL. It allows nothing on a public route.
+    pub fn acl(&self) -> &'a Arc<Acl> {
+        self.call.permit.acl()
+    }
+
+    /// For public routes: checks the token, if one was sent, and returns its ACL in `namespace`.
+    pub fn sent_token_acl(&mut self, namespace: &NamespaceRecord) -> Result<Arc<Acl>, Error> {
+        let &Call { request, now_ms, .. } = self.call;
+        match &request.token {
+            Some(_) => authorization::request_acl(self.kernel, request, namespace, now_ms, self.tx),
+            None => Ok(Arc::new(Acl::compile(&[], None, now_ms))),
+        }
+    }
+}

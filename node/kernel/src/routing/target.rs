@@ -1,0 +1,195 @@
+//! The system route or engine that serves a path.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use conclave_mount::{Access, Engine, MountView, Operation, Route, RouteTable, pattern};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::canonical::CanonicalPath;
+use crate::mounts::{MountRecord, MountTable};
+use crate::system_route::{self, Effect, SystemRoute};
+use crate::{Error, Kernel, Request, errors};
+
+/// The system route or engine that serves a request.
+pub enum Target {
+    /// To the core itself.
+    System {
+        /// Which of its routes.
+        route: SystemRoute,
+        /// Whether the route serves the operation that was asked for.
+        serves: bool,
+        /// The whole path.
+        path: String,
+    },
+    /// To an engine.
+    Mount {
+        /// Serves it.
+        engine: Arc<dyn Engine>,
+        /// Whose rows it may touch.
+        mount: Arc<MountRecord>,
+        /// What it may know of that.
+        view: Arc<MountView>,
+        /// Which of its routes serves the operation that was asked for, if any does.
+        route: Option<&'static Route>,
+        /// Relative to the mount.
+        path: String,
+    },
+}
+
+impl Target {
+    /// Finds what serves `path` in the namespace that has these mounts.
+    pub fn find(
+        kernel: &Kernel,
+        mounts: &MountTable,
+        path: &CanonicalPath,
+        operation: Operation,
+    ) -> Result<Self, Error> {
+        let path = path.as_str();
+        let no_handler = || errors::no_handler(path);
+        if system_route::is_system_path(path) {
+            let route =
+                *system_route::find(&kernel.routes, operation, path).ok_or_else(no_handler)?;
+            let serves = route.operations.contains(&operation);
+            return Ok(Self::System { route, serves, path: path.to_owned() });
+        }
+        let (mount, view) = mounts.find_with_view(path).ok_or_else(no_handler)?;
+        if mount.upgrading {
+            return Err(errors::upgrading());
+        }
+        let engine = kernel.engines.of(mount)?;
+        let path = &path[mount.path.len()..];
+        Ok(Self::Mount {
+            engine: engine.clone(),
+            mount: mount.clone(),
+            view: view.clone(),
+            route: engine.routes(&mount.options).find_route(operation, path),
+            path: path.to_owned(),
+        })
+    }
+
+    fn route(&self) -> Option<&Route> {
+        match self {
+            Self::System { route, .. } => Some(route),
+            Self::Mount { route, .. } => *route,
+        }
+    }
+
+    /// Where the operation must run.
+    pub fn access(&self, operation: Operation) -> Access {
+        match self {
+            Self::System { route, serves: true, .. } => route.access(),
+            Self::System { .. } => Access::Read,
+            Self::Mount { engine, mount, path, .. } => {
+                engine.access(&mount.options, operation, path)
+            }
+        }
+    }
+
+    /// Whether a read has the same result on every node.
+    pub(crate) fn reads_anywhere(&self) -> bool {
+        match self {
+            Self::System { route, .. } => route.effect == Effect::Read,
+            Self::Mount { .. } => true,
+        }
+    }
+
+    /// Whether it is served only in the root namespace.
+    pub(crate) fn is_root_only(&self) -> bool {
+        matches!(self, Self::System { route, .. } if route.is_root_only())
+    }
+
+    /// Whether only the node that was asked can serve it.
+    pub fn is_for_this_node(&self) -> bool {
+        matches!(self, Self::System { route, .. } if route.is_for_this_node())
+    }
+
+    /// Whether it has an effect outside the request's transaction.
+    pub(crate) fn acts_outside(&self) -> bool {
+        matches!(self, Self::System { route, .. } if route.acts_outside())
+    }
+
+    /// Whether the operation ends in a log entry of its own.
+    pub(crate) fn writes_rows(&self, operation: Operation) -> bool {
+        match self {
+            Self::System { route, serves, .. } => *serves && route.effect == Effect::Write,
+            Self::Mount { .. } => self.access(operation) == Access::Write,
+        }
+    }
+
+    /// Whether an engine answers from its rows alone, with no effect anywhere.
+    pub(crate) fn only_reads_rows(&self, operation: Operation) -> bool {
+        matches!(self, Self::Mount { .. }) && self.access(operation) == Access::Read
+    }
+
+    /// Whether the request is served without a token. `open`: whether the cluster lets anybody begin
+    /// key ceremonies.
+    pub fn needs_no_token(&self, request: &Request, open: bool) -> bool {
+        match self {
+            Self::System { route, serves, .. } => {
+                *serves && route.needs_no_token(request.token.is_some(), open)
+            }
+            Self::Mount { route, .. } => route.is_some_and(|route| route.public),
+        }
+    }
+
+    /// Whether writes to its path touch rows of their own, so that none waits for another.
+    pub(crate) fn is_concurrent(&self) -> bool {
+        self.route().is_some_and(|route| route.apart)
+    }
+
+    /// Whether it needs `sudo` beside the operation's own capability.
+    pub fn needs_sudo(&self) -> bool {
+        match self {
+            Self::System { route, serves, .. } => *serves && route.sudo,
+            Self::Mount { route, .. } => route.is_some_and(|route| route.sudo),
+        }
+    }
+
+    /// The fields of a body that nothing reads. Clients repeat there what stands in the path, and send
+    /// settings that their callers left out.
+    pub(crate) fn ignored(&self, body: &[u8]) -> Vec<String> {
+        let Some(&Route { pattern, bodies, .. }) = self.route() else { return Vec::new() };
+        if body.is_empty() || bodies.is_empty() {
+            return Vec::new();
+        }
+        let is_read = |name: &str| {
+            bodies.iter().any(|body| body.reads(name))
+                || pattern::parameters(pattern).any(|known| known == name)
+        };
+        // Values stay as they were sent: hardly any body has a field that nothing reads.
+        let mut sent: BTreeMap<String, &RawValue> =
+            serde_json::from_slice(body).unwrap_or_default();
+        sent.retain(|name, value| !is_read(name) && !is_left_out(value));
+        sent.into_keys().take(IGNORED_MAX).collect()
+    }
+
+    /// The route without any name in it.
+    pub(crate) fn template(&self) -> Cow<'static, str> {
+        match self {
+            Self::System { route, .. } => route.pattern.into(),
+            Self::Mount { engine, mount, path, .. } => {
+                let route = engine.routes(&mount.options).find_path(path);
+                let pattern = route.map_or("unknown", |route| route.pattern);
+                format!("{}:{pattern}", engine.kind()).into()
+            }
+        }
+    }
+}
+
+/// Whether a field has the value that programs in Go give it by themselves.
+fn is_left_out(value: &RawValue) -> bool {
+    match serde_json::from_str(value.get()) {
+        Ok(Value::Null | Value::Bool(false)) => true,
+        Ok(Value::Number(number)) => number.as_f64() == Some(0.0),
+        Ok(Value::String(text)) => text.is_empty(),
+        Ok(Value::Array(values)) => values.is_empty(),
+        Ok(Value::Object(fields)) => fields.is_empty(),
+        Ok(Value::Bool(true)) | Err(_) => false,
+    }
+}
+
+/// Ignored fields that a caller is told of.
+const IGNORED_MAX: usize = 16;

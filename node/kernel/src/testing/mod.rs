@@ -1,0 +1,122 @@
+//! An in-memory ledger and deterministic ports for tests.
+
+mod ledger;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use conclave_barrier::{Barrier, NewBarrier, NewRecipient, SealKey};
+use conclave_memory::SecretKey;
+use conclave_ports::{Clock, Ports, Rng, Spawn};
+use futures::FutureExt;
+use futures::future::{BoxFuture, pending, ready};
+
+pub use ledger::{MemoryLedger, SESSIONS_MAX};
+
+const START_MS: u64 = 1_521_685_466_945;
+
+/// Time that passes only when a test says so, randomness from a counter.
+#[derive(Default)]
+pub struct World {
+    counter: AtomicU64,
+    pub out_of_time: AtomicBool,
+    /// What [`Clock::monotonic`] tells.
+    pub monotonic_ms: AtomicU64,
+    /// The wall clock follows the time of this ledger.
+    ledger: Option<Arc<MemoryLedger>>,
+    /// How far the wall clock is behind the cluster's time.
+    pub wall_behind_ms: AtomicU64,
+    /// Tasks that were started and wait for [`World::run_tasks`].
+    tasks: Mutex<Vec<BoxFuture<'static, ()>>>,
+}
+
+impl World {
+    /// A world whose wall clock follows the ledger's time.
+    pub fn following(ledger: &Arc<MemoryLedger>) -> Self {
+        Self { ledger: Some(ledger.clone()), ..Self::default() }
+    }
+
+    /// The clock, randomness and tasks of this world.
+    pub fn ports(self: &Arc<Self>) -> Ports {
+        Ports { clock: self.clone(), rng: self.clone(), spawn: self.clone() }
+    }
+
+    /// Runs whatever was started since, as far as it comes without waiting. False where nothing was.
+    pub fn run_tasks(&self) -> bool {
+        let tasks = std::mem::take(&mut *self.tasks.lock().unwrap());
+        let any = !tasks.is_empty();
+        for task in tasks {
+            let _ = task.now_or_never();
+        }
+        any
+    }
+}
+
+impl Clock for World {
+    fn wall_ms(&self) -> u64 {
+        let ledger = self.ledger.as_ref();
+        let cluster_ms = ledger.map_or(START_MS, |ledger| ledger.now_ms.load(Ordering::Relaxed));
+        cluster_ms - self.wall_behind_ms.load(Ordering::Relaxed)
+    }
+
+    fn monotonic(&self) -> Duration {
+        Duration::from_millis(self.monotonic_ms.load(Ordering::Relaxed))
+    }
+
+    fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
+        if self.out_of_time.load(Ordering::Relaxed) {
+            Box::pin(ready(()))
+        } else {
+            Box::pin(pending())
+        }
+    }
+}
+
+impl Rng for World {
+    fn fill(&self, out: &mut [u8]) {
+        for chunk in out.chunks_mut(32) {
+            let counter = self.counter.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+            let digest = ring::digest::digest(&ring::digest::SHA256, &counter);
+            chunk.copy_from_slice(&digest.as_ref()[..chunk.len()]);
+        }
+    }
+}
+
+impl Spawn for World {
+    fn spawn(&self, _: &'static str, task: BoxFuture<'static, ()>) {
+        self.tasks.lock().unwrap().push(task);
+    }
+}
+
+/// The keys of a cluster that is not made yet.
+pub fn new_barrier(ledger: &Arc<MemoryLedger>, ports: &Ports) -> NewBarrier {
+    let key = SealKey::new(SecretKey::fill_with(|key| *key = [7; 32]));
+    let recipient = NewRecipient { kind: "static".into(), shares: 1, threshold: 1, key };
+    NewBarrier::make(ledger.clone(), ports.clone(), [1; 16], "test", vec![recipient])
+        .unwrap_or_else(|error| panic!("{error}"))
+}
+
+/// Runs what needs no waiting here.
+pub fn finish<F: Future>(future: F) -> F::Output {
+    future.now_or_never().expect("nothing in these tests waits for ever")
+}
+
+/// An open barrier on an empty ledger.
+pub struct Fixture {
+    /// Encrypted storage.
+    pub barrier: Arc<Barrier>,
+    /// Deterministic ports.
+    pub ports: Ports,
+}
+
+impl Default for Fixture {
+    fn default() -> Self {
+        let ledger = Arc::new(MemoryLedger::new());
+        let ports = Arc::new(World::following(&ledger)).ports();
+        let new = new_barrier(&ledger, &ports);
+        let tx = new.transaction();
+        let barrier = finish(new.commit(tx)).unwrap_or_else(|error| panic!("{error}"));
+        Self { barrier, ports }
+    }
+}

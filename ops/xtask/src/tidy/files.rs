@@ -1,5 +1,6 @@
-//! Limits of source files.
+//! Size limits of source files and crates.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -7,29 +8,50 @@ use anyhow::Context;
 /// Lines of a file, its tests not counted. A longer one says why in its first comment.
 const LINES_MAX: usize = 600;
 
+/// Lines of a crate, its tests not counted.
+const CRATE_LINES_MAX: usize = 20_000;
+
 const FOLDERS: &[&str] = &["proto", "node", "client", "jepsen", "benches", "ops"];
 
-/// Reports files that are too long, or that lack their opening doc.
+/// Reports files and crates that are too long, and files that lack their opening doc.
 pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<()> {
     let mut files = Vec::new();
     for folder in FOLDERS {
         collect(&root.join(folder), &mut files)?;
     }
+    let mut crates = BTreeMap::<String, usize>::new();
     for file in files {
         let text = std::fs::read_to_string(&file)
             .with_context(|| format!("reading {}", file.display()))?;
         let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
-        let lines = text.lines().take_while(|line| *line != "#[cfg(test)]").count();
-        let is_test = name.contains("/tests/") || name.ends_with("tests.rs");
+        let lines = without_tests(&name, &text).lines().count();
+        if let Some((directory, _)) = name.split_once("/src/") {
+            *crates.entry(directory.to_owned()).or_default() += lines;
+        }
         let explains = text.lines().next().is_some_and(|line| line.contains("long because"));
-        if lines > LINES_MAX && !is_test && !explains {
+        if lines > LINES_MAX && !explains {
             breaches.push(format!("{name} has {lines} lines, at most {LINES_MAX}"));
         }
-        if !text.starts_with("//!") && !is_test {
+        if !text.starts_with("//!") && !is_test(&name) {
             breaches.push(format!("{name} does not open with a doc comment"));
         }
     }
+    for (name, lines) in crates.into_iter().filter(|(_, lines)| *lines > CRATE_LINES_MAX) {
+        breaches.push(format!("{name} has {lines} lines without tests, at most {CRATE_LINES_MAX}"));
+    }
     Ok(())
+}
+
+/// A file's text up to its test module; empty for a file of tests.
+pub(super) fn without_tests<'a>(name: &str, text: &'a str) -> &'a str {
+    if is_test(name) {
+        return "";
+    }
+    text.split_once("#[cfg(test)]\nmod tests {").map_or(text, |(code, _)| code)
+}
+
+fn is_test(name: &str) -> bool {
+    name.contains("/tests/") || name.ends_with("tests.rs")
 }
 
 /// Adds the Rust files below a folder.

@@ -5,6 +5,7 @@ mod architecture;
 mod dependencies;
 mod files;
 mod imports;
+mod layers;
 mod links;
 mod secrets;
 
@@ -24,6 +25,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     imports::check(&metadata, &mut breaches);
     dependencies::check(&metadata, &mut breaches);
     files::check(&step::root(), &mut breaches)?;
+    layers::check(&step::root(), &mut breaches)?;
     secrets::check(&step::root(), &mut breaches)?;
     architecture::check(&step::root(), &metadata, &mut breaches)?;
     links::check(&step::root(), &mut breaches)?;

@@ -167,7 +167,8 @@ fn the_routes_tell_of_the_fields_that_are_read() {
             }
             body.insert(name.to_owned(), json!([[{}]]));
             let error = bench.call(operation, &path, &body.into()).err()?;
-            names_the_field(&error, name).then_some(())
+            let names_an_item = error.message.starts_with(&format!("{name}[0]"));
+            (names_an_item || names_the_field(&error, name)).then_some(())
         };
         if fields.is_empty() {
             continue;

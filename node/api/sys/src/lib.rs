@@ -19,10 +19,10 @@ mod leases;
 mod limit_routes;
 mod locked_users;
 mod members;
-mod metrics;
 mod mounts;
 pub mod name_rotation;
 mod namespaces;
+mod node;
 mod password_policies;
 mod plugins;
 mod policies;
@@ -31,9 +31,7 @@ mod raft_configuration;
 mod rekey;
 mod rekey_backup;
 mod rotate;
-mod seal;
 mod sessions;
-mod step_down;
 mod tools;
 mod user_interface;
 mod version_history;
@@ -81,8 +79,8 @@ pub fn routes() -> Vec<Endpoint> {
 
 fn cluster_routes() -> Vec<Endpoint> {
     vec![
-        post("sys/seal", "Seal this node.", seal::seal).node_action().sudo(),
-        post("sys/step-down", "Transfer leadership to another voter.", step_down::step_down)
+        post("sys/seal", "Seal this node.", node::seal).node_action().sudo(),
+        post("sys/step-down", "Transfer leadership to another voter.", node::step_down)
             .cluster_action()
             .sudo(),
         get(
@@ -110,7 +108,7 @@ fn cluster_routes() -> Vec<Endpoint> {
         .streams(),
         post("sys/storage/raft/join-token", "Create a single-use join token.", join_token::create)
             .takes(&[join_token::JOIN_TOKEN]),
-        get("sys/metrics", "Read this node's metrics.", metrics::read).node_read(),
+        get("sys/metrics", "Read this node's metrics.", node::metrics).node_read(),
     ]
 }
 

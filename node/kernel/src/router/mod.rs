@@ -20,58 +20,32 @@ pub struct Endpoint {
     pub(crate) handler: Box<dyn for<'a> Fn(&'a mut Context<'a>) -> Handling<'a> + Send + Sync>,
 }
 
-/// GET, served by any node.
-pub fn get<Form>(
-    pattern: &'static str,
-    help: &'static str,
-    handler: impl for<'a> Handler<'a, Form>,
-) -> Endpoint {
-    Endpoint::new(Route::new(pattern, &[Operation::Read], help), handler)
+macro_rules! constructors {
+    ($($(#[$doc:meta])* $name:ident: $operation:ident;)*) => {$(
+        $(#[$doc])*
+        pub fn $name<Form>(
+            pattern: &'static str,
+            help: &'static str,
+            handler: impl for<'a> Handler<'a, Form>,
+        ) -> Endpoint {
+            Endpoint::new(Route::new(pattern, &[Operation::$operation], help), handler)
+        }
+    )*};
 }
 
-/// LIST, served by any node. The pattern has no slash at its end.
-pub fn list<Form>(
-    pattern: &'static str,
-    help: &'static str,
-    handler: impl for<'a> Handler<'a, Form>,
-) -> Endpoint {
-    Endpoint::new(Route::new(pattern, &[Operation::List], help), handler)
-}
-
-/// SCAN, a recursive LIST.
-pub fn scan<Form>(
-    pattern: &'static str,
-    help: &'static str,
-    handler: impl for<'a> Handler<'a, Form>,
-) -> Endpoint {
-    Endpoint::new(Route::new(pattern, &[Operation::Scan], help), handler)
-}
-
-/// POST or PUT, served by the leader.
-pub fn post<Form>(
-    pattern: &'static str,
-    help: &'static str,
-    handler: impl for<'a> Handler<'a, Form>,
-) -> Endpoint {
-    Endpoint::new(Route::new(pattern, &[Operation::Write], help), handler)
-}
-
-/// PATCH, served by the leader.
-pub fn patch<Form>(
-    pattern: &'static str,
-    help: &'static str,
-    handler: impl for<'a> Handler<'a, Form>,
-) -> Endpoint {
-    Endpoint::new(Route::new(pattern, &[Operation::Patch], help), handler)
-}
-
-/// DELETE, served by the leader.
-pub fn delete<Form>(
-    pattern: &'static str,
-    help: &'static str,
-    handler: impl for<'a> Handler<'a, Form>,
-) -> Endpoint {
-    Endpoint::new(Route::new(pattern, &[Operation::Delete], help), handler)
+constructors! {
+    /// GET, served by any node.
+    get: Read;
+    /// LIST, served by any node. The pattern has no slash at its end.
+    list: List;
+    /// SCAN, a recursive LIST.
+    scan: Scan;
+    /// POST or PUT, served by the leader.
+    post: Write;
+    /// PATCH, served by the leader.
+    patch: Patch;
+    /// DELETE, served by the leader.
+    delete: Delete;
 }
 
 impl Endpoint {
@@ -132,7 +106,7 @@ impl Endpoint {
     }
 
     /// Serves it without a token if the node allows that for key ceremonies.
-    pub fn public_if_ceremonies_are(mut self) -> Self {
+    pub fn public_if_configured(mut self) -> Self {
         self.route.token = TokenRule::UnlessCeremoniesArePublic;
         self
     }

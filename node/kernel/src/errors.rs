@@ -68,6 +68,15 @@ pub(crate) fn outcome_unknown() -> Error {
     )
 }
 
+/// Translates a replication error of a request that has already committed an entry.
+pub fn after_commit(error: Error) -> Error {
+    use ErrorCode::{Busy, DiskFull, NoLeader, Sealed, Unavailable};
+    match error.code {
+        Busy | DiskFull | NoLeader | Sealed | Unavailable => outcome_unknown(),
+        _ => error,
+    }
+}
+
 pub(crate) fn lost_too_many_races() -> Error {
     Error::new(ErrorCode::Busy, "too many concurrent changes to the same data; try again")
 }

@@ -230,8 +230,14 @@ pub(super) fn retry_ms(failures: u32) -> u64 {
 /// Tries one ended lease at once, whenever its next time is.
 pub async fn try_now(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
     let name = id.name().to_owned();
-    let failed = revoke_batch(kernel, &outbox::mount_of(lease)?, &[name]).await?;
-    failed.into_iter().next().map_or(Ok(()), Err)
+    let failed = revoke_batch(kernel, &outbox::mount_of(lease)?, &[name]).await;
+    // The lease has ended, so no error may claim that nothing was executed.
+    let Some(error) = failed.map_err(errors::after_commit)?.pop() else { return Ok(()) };
+    let message = format!(
+        "failed to revoke the lease: {}; it has ended, and the revocation will be retried",
+        error.message
+    );
+    Err(Error { message, ..error })
 }
 
 /// Tries every ended lease whose id begins with the segments of `path` at once; with `forced`, none

@@ -55,6 +55,7 @@ async fn run_handler(
     let mut cx = Context {
         kernel,
         call,
+        progress: run.progress,
         request,
         tx,
         route,

@@ -6,7 +6,7 @@ use conclave_barrier::Transaction;
 use conclave_mount::{Route, pattern};
 use conclave_policy::Acl;
 
-use crate::call::Call;
+use crate::call::{Call, Progress};
 use crate::control_group::HeldRequest;
 use crate::login::SecondFactor;
 use crate::namespaces::NamespaceRecord;
@@ -20,6 +20,8 @@ pub struct Context<'a> {
     pub kernel: &'a Kernel,
     /// The original request, its namespace and its permit.
     pub call: &'a Call<'a>,
+    /// A handler that commits entries of its own marks the outcome as unknown first.
+    pub progress: &'a Progress,
     /// The request's parameters, and its path in the namespace.
     pub request: &'a conclave_mount::Request,
     /// The pipeline commits it if the handler succeeds.

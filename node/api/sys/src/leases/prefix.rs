@@ -1,5 +1,6 @@
 //! Revokes the leases and tokens below a prefix.
 
+use conclave_kernel::errors::after_commit;
 use conclave_kernel::leases::{self, BulkRevocation};
 use conclave_kernel::router::Context;
 use conclave_kernel::transaction::update;
@@ -38,10 +39,13 @@ async fn end_below(cx: &Context<'_>, waits: bool, forced: bool) -> Result<(), Er
         return Ok(());
     }
     if sweeps {
-        cleanup::finish_token_sweep(kernel).await?;
+        cleanup::finish_token_sweep(kernel).await.map_err(after_commit)?;
     }
-    leases::finish(kernel, &ending).await?;
-    match leases::try_below(kernel, &expiration::lease_prefix(namespace, below), forced).await? {
+    leases::finish(kernel, &ending).await.map_err(after_commit)?;
+    match leases::try_below(kernel, &expiration::lease_prefix(namespace, below), forced)
+        .await
+        .map_err(after_commit)?
+    {
         failed if failed > 0 && !forced => Err(Error::new(
             ErrorCode::Unavailable,
             format!(

@@ -24,24 +24,17 @@ pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
     match (leases::load(cx.tx, &id)?, waits) {
         (Some(lease), false) => leases::end(cx.tx, &id, lease, false)?,
         (Some(lease), true) => {
-            leases::revoke_now(cx.kernel, cx.tx, &id, &lease, now_ms).await.map_err(failed)?;
+            cx.progress.begin();
+            leases::revoke_now(cx.kernel, cx.tx, &id, &lease, now_ms).await?;
         }
         (None, false) => {}
         (None, true) => {
             if let Some(outgoing) = leases::load_ended(cx.kernel, cx.tx, &id)? {
-                leases::try_now(cx.kernel, &id, &outgoing.lease).await.map_err(failed)?;
+                leases::try_now(cx.kernel, &id, &outgoing.lease).await?;
             }
         }
     }
     Ok(done())
-}
-
-fn failed(error: Error) -> Error {
-    let message = format!(
-        "failed to revoke the lease: {}; it has ended, and the revocation will be retried",
-        error.message
-    );
-    Error { message, ..error }
 }
 
 /// Whether the answer is to wait until what was lent is back.

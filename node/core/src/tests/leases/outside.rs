@@ -123,6 +123,28 @@ fn an_effect_that_comes_too_late_is_taken_back() {
 }
 
 #[test]
+fn a_failed_revocation_reports_whether_it_took_effect() {
+    use conclave_barrier::ledger::LedgerError;
+    for path in ["sys/leases/revoke", "sys/leases/revoke-prefix/secret"] {
+        let (bench, _door) = desk::with_door();
+        let id = ask(&bench).unwrap();
+        let revoke = || bench.write(path, &json!({"lease_id": id, "sync": true})).unwrap_err();
+
+        bench.ledger.faults.lock().unwrap().commit = Some(LedgerError::DiskFull);
+        let refused = revoke();
+        assert_eq!(refused.code, ErrorCode::DiskFull);
+        assert!(bench.is_lent(&id) && !refused.message.contains("ended"), "{}", refused.message);
+
+        // The first entry commits, and the next one fails.
+        let ledger = bench.ledger.clone();
+        *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+            ledger.faults.lock().unwrap().commit = Some(LedgerError::NotLeader);
+        }));
+        assert_eq!(revoke().code, ErrorCode::OutcomeUnknown, "{path}");
+    }
+}
+
+#[test]
 fn what_cannot_be_taken_back_is_shown_and_tried_until_it_can() {
     let (bench, door) = desk::with_door();
     let ids: Vec<_> = (0..3).map(|_| ask(&bench).unwrap()).collect();

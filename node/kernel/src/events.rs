@@ -138,7 +138,7 @@ pub(crate) fn decode(
 pub(crate) const PAGE_BYTES: usize = 32 << 10;
 
 /// The feature level that introduced the change history.
-pub(crate) const LEVEL: u32 = 1;
+pub(crate) const LEVEL: u32 = 2;
 
 #[cfg(test)]
 mod tests {

@@ -86,9 +86,9 @@ fn records<'a>(batch: &'a WatchBatch, prefix: &'a str) -> impl Iterator<Item = V
 
 fn line(format: Format, record: &Value) -> String {
     match format {
-        Format::Json => format!("{record}\n"),
+        Format::Json | Format::Raw => format!("{record}\n"),
         Format::Yaml => format!("---\n{}", yaml::document(record)),
-        _ => {
+        Format::Table => {
             let [revision, operation, version, path] = ["revision", "operation", "version", "path"]
                 .map(|name| output::plain(&record[name]));
             format!("{revision:<8} {operation:<16} {version:<4} {path}\n")

@@ -60,6 +60,7 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/namespaces.md",
     "docs/oidc-provider.md",
     "docs/point-in-time.md",
+    "docs/transactions.md",
     "docs/policies.md",
     "docs/quotas.md",
     "docs/response-wrapping.md",

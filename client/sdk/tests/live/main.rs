@@ -1,6 +1,7 @@
 //! The SDK and its examples against a real node. Build `conclaved` first.
 #![expect(clippy::disallowed_methods, reason = "real processes run in real time")]
 
+mod changes;
 #[path = "../../examples/database.rs"]
 #[expect(dead_code, reason = "its main function reads the environment")]
 mod database_example;

@@ -11,6 +11,7 @@ mod proxy;
 mod rotation;
 mod safety;
 mod templates;
+mod watch;
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;

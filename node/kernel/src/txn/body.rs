@@ -72,7 +72,7 @@ impl Step {
     fn parse(text: &RawValue) -> Result<Self, Error> {
         let Object::<Self>(step) = serde_json::from_str(text.get()).map_err(|_| {
             Error::invalid(
-                "expected an object with the strings 'op' and 'path', and no other fields than \
+                "items of 'operations' have the strings 'op' and 'path', and no other fields than \
                  'data' and a non-negative integer 'cas'",
             )
         })?;

@@ -282,7 +282,7 @@ impl Section {
             Value::Number(number) => {
                 number.as_i64().and_then(|seconds| seconds.try_into().ok()).map(Duration::from_secs)
             }
-            Value::String(text) => parse_duration(text.trim()),
+            Value::String(text) => conclave_duration::parse(text.trim()),
             _ => None,
         };
         match duration.filter(|duration| *duration <= DURATION_MAX) {
@@ -462,34 +462,6 @@ fn nearest<'a>(key: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'
     let edits = |name: &&str| strsim::damerau_levenshtein(&key.to_ascii_lowercase(), name);
     let is_close = |name: &&str| edits(name) <= (name.len() / 4).min(EDITS_MAX);
     names.into_iter().filter(is_close).min_by_key(edits)
-}
-
-/// Numbers with units, such as `1h30m` or `1.5h`. A number alone is in seconds.
-fn parse_duration(text: &str) -> Option<Duration> {
-    if let Ok(seconds) = text.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let mut sum = Duration::ZERO;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|c| !is_numeric(c))?);
-        let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
-        let unit_seconds = match unit {
-            "ns" => 1e-9,
-            "us" | "µs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            "d" => 86_400.0,
-            _ => return None,
-        };
-        let part = Duration::try_from_secs_f64(number.parse::<f64>().ok()? * unit_seconds);
-        sum = sum.checked_add(part.ok()?)?;
-        rest = after;
-    }
-    (!text.is_empty()).then_some(sum)
 }
 
 const OBJECTS: &str = "an object or an array of objects";

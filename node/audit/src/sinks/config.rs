@@ -354,15 +354,9 @@ impl Options {
 
     fn duration(&mut self, name: &'static str) -> Result<Option<Duration>, DeviceConfigError> {
         let Some(text) = self.take(name) else { return Ok(None) };
-        let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let ms = match &text[digits.len()..] {
-            "ms" => digits.parse().ok(),
-            "" | "s" => digits.parse::<u64>().ok().and_then(|seconds| seconds.checked_mul(1000)),
-            _ => None,
-        };
-        let good = ms.filter(|ms| (1..=WRITE_TIMEOUT_MS_MAX).contains(ms));
-        let ms = good.ok_or_else(|| wrong(name, "set it to 1ms to 60s"))?;
-        Ok(Some(Duration::from_millis(ms)))
+        let allowed = Duration::from_millis(1)..=Duration::from_millis(WRITE_TIMEOUT_MS_MAX);
+        let duration = conclave_duration::parse(&text).filter(|value| allowed.contains(value));
+        duration.map(Some).ok_or_else(|| wrong(name, "set it to 1ms to 60s"))
     }
 }
 

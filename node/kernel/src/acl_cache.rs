@@ -14,20 +14,20 @@ use crate::identity::{self, Identity};
 use crate::policy_store::{PolicyRevision, ROOT_POLICY, load, load_parsed};
 use crate::{Error, errors, rows};
 
-/// Standings of a namespace that are kept; at the bound all are dropped.
+/// Cache entries per namespace. Reaching the limit clears them all.
 const COMPILED_MAX: usize = 4096;
 
-/// What is kept may weigh so much in all namespaces; above it the heaviest loses all that it has.
+/// Memory limit in bytes for all namespaces. Above it, the largest namespace is evicted.
 const WEIGHT_MAX: usize = 128 << 20;
 
-/// Namespaces of which any are kept; at the bound all are dropped.
+/// Cached namespaces. Reaching the limit clears the cache.
 const NAMESPACES_MAX: usize = 1024;
 
 /// A token's compiled policies and identity.
 #[derive(Clone)]
 pub(crate) struct TokenRights {
     pub(crate) acl: Arc<Acl>,
-    /// Who holds it; none where it stands for nobody.
+    /// The token's entity, if it has one and it was resolved.
     pub(crate) identity: Option<Arc<Identity>>,
 }
 
@@ -36,16 +36,16 @@ pub(crate) struct ChildNamespace<'a> {
     pub(crate) id: NamespaceId,
     /// Its path from the token's namespace, with its slash.
     pub(crate) path: &'a str,
-    /// Policies written until then give nothing in it; what they keep back holds.
+    /// Policies written up to this revision grant nothing in it; their restrictions still apply.
     pub(crate) made_after: u64,
 }
 
-/// What was worked out at one revision of the authority row of a namespace.
+/// A namespace's cache entries at one revision of its `authority` row.
 #[derive(Default)]
 struct Compiled {
     revision: u64,
     count: usize,
-    /// Of all that was put in, in bytes.
+    /// The approximate size of all entries, in bytes.
     weight: usize,
     /// By the namespace where a token is used.
     places: BTreeMap<NamespaceId, Entries>,
@@ -55,7 +55,7 @@ struct Compiled {
 struct Entries {
     /// By entity, and by the policies that the token has itself.
     rights: BTreeMap<String, BTreeMap<Vec<String>, TokenRights>>,
-    /// Policies that say the same whoever asks, by all the names that count.
+    /// ACLs without templates, by the names of all their policies.
     acls: BTreeMap<Vec<String>, Arc<Acl>>,
 }
 
@@ -67,9 +67,8 @@ pub struct AclCache {
 }
 
 impl AclCache {
-    /// What a token with these policies and this entity may do, in this transaction's view and
-    /// namespace. Names without a policy add nothing. The token of an entity that is gone or disabled is
-    /// refused.
+    /// Compiles a token's policies and those of its entity, in the transaction's view and
+    /// namespace. Unknown policies are ignored. Fails if the entity is deleted or disabled.
     pub(crate) fn rights(
         &self,
         tx: &mut Transaction,
@@ -80,7 +79,7 @@ impl AclCache {
         self.rights_below(tx, None, names, entity_id, now_ms)
     }
 
-    /// The same in a namespace below, by the policies of the one that the transaction is in.
+    /// Like [`Self::rights`], for a token that is used in a child namespace.
     pub(crate) fn rights_below(
         &self,
         tx: &mut Transaction,
@@ -104,7 +103,7 @@ impl AclCache {
             None => self.compile(tx, (revision, below), &all, identity.as_ref(), now_ms)?,
         };
         let rights = TokenRights { acl, identity: identity.map(Arc::new) };
-        // One that says the same to everybody was weighed when it was compiled.
+        // The size of a shared ACL was counted when it was compiled.
         let is_shared = self.find_shared(place, revision, &all, now_ms);
         let is_shared = is_shared.is_some_and(|acl| Arc::ptr_eq(&acl, &rights.acl));
         let of_acl = if is_shared { 0 } else { rights.acl.weight() };
@@ -176,8 +175,8 @@ impl AclCache {
         is_current(acl, now_ms).then(|| acl.clone())
     }
 
-    /// `weight`: of what `put` adds. Room is made before, so that what is heavier than the bound
-    /// by itself is kept until the next comes.
+    /// `weight` is the size that `put` adds. Eviction runs first, so an oversized entry stays
+    /// cached until the next insertion.
     fn keep(
         &self,
         (of, used_in): (NamespaceId, NamespaceId),
@@ -203,7 +202,7 @@ impl AclCache {
     }
 }
 
-/// Who fills the cache does not make other namespaces compile anew.
+/// Evicts the largest namespace, so that one tenant cannot flush the entries of others.
 fn make_room(newest: &mut BTreeMap<NamespaceId, Compiled>) {
     while newest.values().map(|compiled| compiled.weight).sum::<usize>() > WEIGHT_MAX
         && let Some(heaviest) = newest.values_mut().max_by_key(|compiled| compiled.weight)
@@ -212,7 +211,7 @@ fn make_room(newest: &mut BTreeMap<NamespaceId, Compiled>) {
     }
 }
 
-/// Whether none of its rules has ended since.
+/// Whether no rule has expired since the ACL was compiled.
 fn is_current(acl: &Acl, now_ms: u64) -> bool {
     acl.valid_until_ms().is_none_or(|end_ms| now_ms < end_ms)
 }

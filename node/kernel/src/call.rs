@@ -15,7 +15,7 @@ use crate::{Error, ErrorCode, Kernel, Request, errors};
 
 /// An authorized request.
 pub struct Call<'a> {
-    /// As the client sent it.
+    /// The original request.
     pub request: &'a Request,
     /// Its namespace and canonical path.
     pub location: &'a Location<'a>,
@@ -25,7 +25,7 @@ pub struct Call<'a> {
     pub now_ms: u64,
     /// Random, the same in every attempt.
     pub unique: [u8; 16],
-    /// What was computed for it, shared by all attempts.
+    /// Results of expensive work, shared by all attempts.
     pub computed: &'a Computed,
     /// Its audit context.
     pub(crate) audit: &'a AuditContext<'a>,
@@ -122,7 +122,7 @@ impl Progress {
         self.under_way.store(false, Ordering::Relaxed);
     }
 
-    /// What the caller is told when time runs out now.
+    /// The error for a timeout at this point.
     pub(crate) fn out_of_time(&self) -> Error {
         if self.under_way.load(Ordering::Relaxed) {
             return errors::outcome_unknown();

@@ -4,18 +4,17 @@ use conclave_policy::fold::fold_path;
 
 use crate::{Error, Operation};
 
-/// A path with exactly one spelling: segments that are not empty, `.` or `..`, joined by single
-/// slashes, without one in front; one at the end if and only if the operation is LIST or SCAN.
+/// A normalized path: no leading slash, and no empty, `.` or `..` segments. It has a trailing slash
+/// if and only if the operation is LIST or SCAN.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CanonicalPath(String);
 
 impl CanonicalPath {
-    /// Takes a path that was percent-decoded once. Folds only what clients rely on: a LIST gets its
-    /// slash, the path of a mount loses its own, and names that mean the same in every case are in
-    /// lower case from here on, so that no other spelling of a name goes past a policy.
+    /// Normalizes a path that was percent-decoded once. A LIST gains a trailing slash, a mount path
+    /// loses it, and case-insensitive names become lowercase so that they cannot bypass a policy.
     ///
     /// # Errors
-    /// `InvalidRequest`, naming the rule.
+    /// `InvalidRequest`, naming the violated rule.
     pub fn new(path: &str, operation: Operation) -> Result<Self, Error> {
         let list = operation.lists();
         let inner =
@@ -27,7 +26,7 @@ impl CanonicalPath {
         Ok(Self([inner, slash].concat()))
     }
 
-    /// The path's one spelling.
+    /// The normalized path.
     pub fn as_str(&self) -> &str {
         &self.0
     }

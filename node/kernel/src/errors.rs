@@ -22,7 +22,7 @@ pub(crate) fn invalid_credentials() -> Error {
     Error::invalid("invalid username or password")
 }
 
-/// [`permission_denied`] for a caller who may know why. Holds what stands in policies, nothing that the caller sent.
+/// [`permission_denied`] with a reason. The reason may quote policies, but never request data.
 pub(crate) fn permission_denied_because(because: &dyn std::fmt::Display) -> Error {
     Error::new(ErrorCode::PermissionDenied, format!("permission denied: {because}"))
 }
@@ -34,7 +34,7 @@ pub(crate) fn no_handler(path: &str) -> Error {
     )
 }
 
-/// For a mount that is not ready, in the words that clients know.
+/// For a mount that is being upgraded. Clients compare the text.
 pub(crate) fn upgrading() -> Error {
     Error::invalid(
         "Upgrading from non-versioned to versioned data. This backend will be unavailable for a brief \
@@ -42,7 +42,7 @@ pub(crate) fn upgrading() -> Error {
     )
 }
 
-/// For what is the cluster's, asked of a tenant.
+/// For a cluster-wide route that is requested in a child namespace.
 pub(crate) fn only_in_root() -> Error {
     Error::invalid("operation only available in root namespace")
 }
@@ -125,7 +125,7 @@ pub fn from_ledger(error: LedgerError) -> Error {
     Error::new(code, message)
 }
 
-/// For an engine that reads or writes its rows: it tells the rest by itself.
+/// Translates a transaction error for an engine's storage interface.
 pub(crate) fn into_storage_error(error: BarrierError) -> StorageError {
     match error {
         BarrierError::Ledger(LedgerError::ViewExpired | LedgerError::Busy) => StorageError::Busy,
@@ -151,7 +151,7 @@ fn too_large(bytes: usize, bytes_max: usize) -> Error {
     )
 }
 
-/// Faults of ours and alarms are logged here, once: who gets the error next has nothing left to log.
+/// Logs internal errors and alarms once, so that callers need not log them.
 pub(crate) fn log_internal(request_id: &str, mut error: Error) -> Error {
     if let Some(alarm) = error.alarm.take() {
         metrics::counter!("conclave_alarms_total", "alarm" => alarm).increment(1);

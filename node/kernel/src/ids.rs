@@ -23,7 +23,7 @@ const RANDOM_CHARACTERS: usize = 24;
 
 const BASE62: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
-/// The text of a service token: `hvs.` and 24 characters, as log redactors know it.
+/// Generates a service token: `hvs.` and 24 characters, the format that log redactors recognize.
 pub fn make_token(ports: &Ports) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(4 + RANDOM_CHARACTERS));
     text.push_str("hvs.");
@@ -31,7 +31,7 @@ pub fn make_token(ports: &Ports) -> Zeroizing<String> {
     text
 }
 
-/// 24 characters, each uniform over 62: the six bits of a byte that are above 61 are drawn again.
+/// Generates 24 uniform base62 characters by rejection sampling.
 pub fn make_base62(ports: &Ports) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(RANDOM_CHARACTERS));
     while text.len() < RANDOM_CHARACTERS {

@@ -16,61 +16,59 @@ use crate::operator::MemberList;
 use crate::transaction::{self, update};
 use crate::{Error, ErrorCode, Kernel, errors, rows};
 
-/// How long a join token lives at most, and where nobody says.
+/// The default and maximum TTL of a join token.
 pub const TTL_MAX: Duration = Duration::from_secs(600);
 
-/// The longest id that is looked up.
 const ID_BYTES_MAX: usize = 64;
 
-/// A join token just made. It has no `Debug`, and its secret is wiped on drop.
+/// A new join token. It has no `Debug`, and its secret is zeroed on drop.
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}
 /// printable::<conclave_kernel::join_tokens::JoinToken>();
 /// ```
 pub struct JoinToken {
-    /// Names it.
+    /// The public identifier.
     pub id: [u8; 16],
-    /// Proves it.
+    /// The HMAC key for the join handshake.
     pub secret: Zeroizing<[u8; 32]>,
 }
 
-/// What is stored under the id. Tags are never reused.
+/// The stored form. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct JoinTokenRecord {
     #[prost(bytes = "vec", tag = "1")]
     secret: Vec<u8>,
     #[prost(uint64, tag = "2")]
     expires_ms: u64,
-    /// The cluster's epoch when it was made: a restore may bring a used token back, or take the use
-    /// of one away, so it is good in no other.
+    /// The token is valid only in this epoch, because a restore can undo its use.
     #[prost(uint64, tag = "3")]
     epoch: u64,
 }
 
-/// Makes a join token that lives for `ttl`, at most ten minutes.
+/// Creates a join token.
 ///
 /// # Errors
-/// As a write; `InvalidRequest` for a longer life.
+/// `InvalidRequest` if `ttl` is zero or above ten minutes, or any error of a write.
 pub async fn create(kernel: &Kernel, ttl: Duration) -> Result<JoinToken, Error> {
     let token = JoinToken::make(&kernel.ports);
     update(&kernel.barrier, |tx, now_ms| token.store(tx, ttl, now_ms)).await?;
     Ok(token)
 }
 
-/// The secret of a join token that is neither used nor over.
+/// Reads the secret of a join token.
 ///
 /// # Errors
-/// `PermissionDenied` for any other.
+/// `PermissionDenied` if the token is unknown, used or expired.
 pub async fn load_secret(kernel: &Kernel, id: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
     let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
     read(&mut tx, id, now_ms)
 }
 
-/// Uses a join token up: of several that try, exactly one succeeds.
+/// Consumes a join token. Exactly one of several concurrent calls succeeds.
 ///
 /// # Errors
-/// `PermissionDenied` where it was used or is over; otherwise as a write.
+/// `PermissionDenied` if the token is used or expired, or any error of a write.
 pub async fn consume(kernel: &Kernel, id: &[u8]) -> Result<(), Error> {
     update(&kernel.barrier, |tx, now_ms| {
         read(tx, id, now_ms)?;

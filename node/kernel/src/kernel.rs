@@ -22,11 +22,11 @@ use crate::tokens::TokenCache;
 use crate::wall_time::WallTime;
 use crate::{Error, Settings};
 
-/// What a core is built of.
+/// The dependencies of a core.
 pub struct CoreParts {
-    /// Open.
+    /// The unsealed barrier.
     pub barrier: Arc<Barrier>,
-    /// Every engine that a mount may name.
+    /// The engines that can be mounted.
     pub engines: EngineRegistry,
     /// The node and its cluster.
     pub operator: Arc<dyn Operator>,
@@ -34,7 +34,7 @@ pub struct CoreParts {
     pub audit_places: Arc<dyn AuditPlaces>,
     /// Time, randomness and tasks.
     pub ports: Ports,
-    /// Threads for what computes long.
+    /// Threads for CPU-heavy work.
     pub workers: Arc<dyn Workers>,
 }
 

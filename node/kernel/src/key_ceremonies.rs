@@ -1,155 +1,155 @@
-//! The port through which `sys/` routes reach the holders of the seal's shares.
+//! The port for root token generation and rekeying.
 //!
-//! An attempt is the cluster's: its steps arrive at any node and run on the leader, which holds what
-//! was given. It ends with that leadership; its holders then begin again.
+//! Any node accepts a step, and the leader runs it and holds the submitted shares. A leader change
+//! cancels the attempt.
 
 use conclave_mount::EngineError as Error;
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
-/// A share as it was handed out, or is to be.
+/// A key share.
 pub type Share = Zeroizing<Vec<u8>>;
 
-/// A step of an attempt at a root token.
+/// A step of root token generation.
 pub enum RootStep {
-    /// Only tells how far it is.
+    /// Reads the progress.
     Look,
-    /// Begins one, whose token will be hidden by this one-time pad.
+    /// Starts an attempt.
     Start {
-        /// As long as a token.
+        /// The one-time pad that encodes the token, of the same length.
         otp: Zeroizing<String>,
     },
-    /// Ends it; with a nonce, only the attempt that has it.
+    /// Cancels the attempt, if it matches the optional nonce.
     Cancel {
-        /// Of the attempt.
+        /// The attempt's nonce.
         nonce: Option<String>,
     },
-    /// One more share.
+    /// Submits a key share.
     Give {
-        /// Of the attempt.
+        /// The attempt's nonce.
         nonce: String,
-        /// Of the set in force.
+        /// One of the current shares.
         share: Share,
     },
-    /// The token was made.
+    /// Ends the attempt after the token was created.
     End {
-        /// Of the attempt.
+        /// The attempt's nonce.
         nonce: String,
     },
 }
 
-/// How far an attempt at a root token is.
+/// The progress of root token generation.
 #[derive(Default)]
 pub struct RootProgress {
-    /// Of the attempt; empty where none is under way.
+    /// The attempt's nonce, or empty if none is in progress.
     pub nonce: String,
-    /// Shares given.
+    /// The number of submitted shares.
     pub given: u8,
-    /// How many are needed.
+    /// The number of required shares.
     pub required: u8,
-    /// The one-time pad, once enough were given: a root token may be made.
+    /// The one-time pad. Set once the threshold is reached, which authorizes a root token.
     pub granted: Option<Zeroizing<String>>,
 }
 
-/// A step of an attempt at new shares.
+/// A step of a rekey.
 pub enum RekeyStep {
-    /// Only tells how far it is.
+    /// Reads the progress.
     Look,
-    /// Begins one.
+    /// Starts an attempt.
     Start(RekeyPlan),
-    /// Ends it; with a nonce, only the attempt that has it.
+    /// Cancels the attempt, if it matches the optional nonce.
     Cancel {
-        /// Of the attempt.
+        /// The attempt's nonce.
         nonce: Option<String>,
     },
-    /// One more share of the set in force.
+    /// Submits a key share.
     Give {
-        /// Of the attempt.
+        /// The attempt's nonce.
         nonce: String,
-        /// Of the set in force.
+        /// One of the current shares.
         share: Share,
     },
-    /// Begins the verification over.
+    /// Restarts verification.
     RestartVerification,
-    /// One more of the new shares.
+    /// Submits a new share for verification.
     Verify {
-        /// Of the verification.
+        /// The verification nonce.
         nonce: String,
-        /// Of the new set.
+        /// One of the new shares.
         share: Share,
     },
 }
 
-/// What a new set of shares is to be.
+/// The parameters of the rekey.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RekeyPlan {
-    /// How many shares are handed out.
+    /// The number of new shares.
     pub shares: u8,
-    /// How many of them are needed.
+    /// The number of required shares.
     pub threshold: u8,
-    /// Whether the new set waits until enough of its shares came back.
+    /// Whether the new shares must be verified before they take effect.
     pub verify: bool,
 }
 
-/// How far an attempt at new shares is.
+/// The progress of a rekey.
 #[derive(Default)]
 pub struct RekeyProgress {
-    /// Of the attempt; empty where none is under way.
+    /// The attempt's nonce, or empty if none is in progress.
     pub nonce: String,
-    /// Shares given.
+    /// The number of submitted shares.
     pub given: u8,
-    /// How many are needed.
+    /// The number of required shares.
     pub required: u8,
-    /// Of the attempt.
+    /// The parameters of the rekey.
     pub plan: RekeyPlan,
-    /// Of the verification; empty where none is under way.
+    /// The verification nonce, or empty if no verification is in progress.
     pub verification_nonce: String,
-    /// New shares that came back.
+    /// The number of new shares submitted for verification.
     pub verified: u8,
-    /// The new shares, in the one answer that hands them out.
+    /// The new shares. Only one response contains them.
     pub new_shares: Vec<Share>,
-    /// The new set has taken the place of the old one.
+    /// Whether the new shares have taken effect.
     pub replaced: bool,
 }
 
-/// Whose shares an attempt is about.
+/// The kind of shares that a rekey replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShareSet {
-    /// They unseal the nodes.
+    /// Unseal keys.
     Unseal,
-    /// They decide, and unseal only where the nodes cannot do it by themselves.
+    /// Recovery keys. They authorize ceremonies, and unseal only if auto-unseal fails.
     Recovery,
 }
 
-/// What `sys/` routes may ask of the node about shares. The steps run on the leader.
+/// The node's operations on key shares. Ceremony steps run on the leader.
 pub trait KeyCeremonies: Send + Sync + 'static {
     /// Whether this cluster lets callers without a token begin and cancel attempts, as Vault once
     /// did.
     fn are_open(&self) -> bool;
 
-    /// Cuts a secret into shares, of which any `threshold` give it back.
+    /// Splits a secret into shares, any `threshold` of which reconstruct it.
     ///
     /// # Errors
-    /// `InvalidRequest` where the numbers do not fit together.
+    /// `InvalidRequest` if the count or threshold is invalid.
     fn split(&self, secret: &[u8], shares: u8, threshold: u8) -> Result<Vec<Share>, Error>;
 
-    /// What these shares give. Any give something: whether it is what was split is to be checked.
+    /// Reconstructs a secret. Wrong shares yield a wrong secret, so the caller must verify it.
     ///
     /// # Errors
-    /// `InvalidRequest` where they cannot be of one set.
+    /// `InvalidRequest` if the shares cannot belong to one set.
     fn combine(&self, shares: &[Share]) -> Result<Share, Error>;
 
-    /// Takes a step towards a root token.
+    /// Runs a step of root token generation.
     ///
     /// # Errors
-    /// `InvalidRequest` says what is wrong with the step; `NoLeader` where this node does not lead.
+    /// `InvalidRequest` for an invalid step; `NoLeader` if this node is not the leader.
     fn root_step(&self, step: RootStep) -> Result<RootProgress, Error>;
 
-    /// Takes a step towards new shares, which bring a new root key.
+    /// Runs a step of a rekey, which also replaces the root key.
     ///
     /// # Errors
-    /// As [`Self::root_step`]; `OutcomeUnknown` where either set may be in force: the last share may
-    /// be given again.
+    /// As [`Self::root_step`]. After `OutcomeUnknown`, either set may be current, and the last
+    /// share can be submitted again.
     fn rekey_step(
         &self,
         set: ShareSet,
@@ -167,6 +167,6 @@ pub trait KeyCeremonies: Send + Sync + 'static {
     /// Replaces the root key of a cluster that has no shares.
     ///
     /// # Errors
-    /// `InvalidRequest` where it has some, which would open nothing afterwards; else as a write.
+    /// `InvalidRequest` if it has shares, which would become useless, or any error of a write.
     fn rotate_root_key(&self) -> BoxFuture<'_, Result<(), Error>>;
 }

@@ -12,7 +12,6 @@ use crate::canonical::CanonicalPath;
 use crate::expiration::index::JobId;
 use crate::{Error, ErrorCode};
 
-/// How many requests may stand in one queue.
 const WAITING_MAX: usize = 1024;
 
 /// The locks that are held or awaited, by path.
@@ -23,7 +22,7 @@ pub struct PathLocks {
 
 struct Queue {
     semaphore: Arc<Semaphore>,
-    /// Those who wait and the one whose turn it is.
+    /// The lock's owner and its waiters.
     members: usize,
 }
 
@@ -36,14 +35,14 @@ struct Waiter<'a> {
 
 /// Releases its path when it is dropped.
 pub struct PathGuard<'a> {
-    // Dropped in this order: the next one is called before the place is given up.
+    // Field order matters: the permit is released before the queue is left.
     _permit: OwnedSemaphorePermit,
     _waiter: Waiter<'a>,
     waited: bool,
 }
 
 impl PathGuard<'_> {
-    /// Whether somebody else wrote to the path meanwhile.
+    /// Whether another request held the lock first.
     pub(crate) fn was_contended(&self) -> bool {
         self.waited
     }

@@ -10,40 +10,38 @@ use prost::Message;
 
 use crate::{Error, errors, rows};
 
-/// The policy that may do everything.
+/// The policy that allows everything.
 pub const ROOT_POLICY: &str = "root";
 
-/// The policy that every token has unless it was made without.
+/// The policy that tokens receive unless they opt out.
 pub const DEFAULT_POLICY: &str = "default";
 
 /// The policy of wrapping tokens, which no other token can have.
 pub const WRAPPING_POLICY: &str = "response-wrapping";
 
-/// The longest name.
+/// The maximum length of a policy name.
 pub const NAME_BYTES_MAX: usize = 512;
 
-/// The most segments of a name.
 const NAME_SEGMENTS_MAX: usize = 16;
 
-/// Names in one answer.
 const NAMES_MAX: usize = 100_000;
 
 /// A policy as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct PolicyRecord {
-    /// As it was written.
+    /// The source text.
     #[prost(string, tag = "1")]
     pub text: String,
-    /// When.
+    /// The time of the last write.
     #[prost(uint64, tag = "2")]
     pub modified_ms: u64,
-    /// Counts the writes under this name.
+    /// Incremented by every write.
     #[prost(uint64, tag = "3")]
     pub version: u64,
     /// Whether the next write must name this version.
     #[prost(bool, tag = "4")]
     pub cas_required: bool,
-    /// From when on it is as if it were not there; 0: never.
+    /// The expiry time; 0 for never.
     #[prost(uint64, tag = "5")]
     pub expires_ms: u64,
     /// Whether it applies in namespaces that are created after it. Not set by version 0.1.0, whose
@@ -58,13 +56,12 @@ impl PolicyRecord {
     }
 }
 
-/// The revision at which a policy was written last; 0 for what is built in.
+/// The revision of a policy's last write; 0 for a built-in policy.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct PolicyRevision(u64);
 
 impl PolicyRevision {
-    /// Of the policy with this name. `root` and a policy that covers later namespaces count as newer
-    /// than everything.
+    /// `root` and policies that cover later namespaces count as newer than every namespace.
     pub(crate) fn of(tx: &mut Transaction, name: &str) -> Result<Self, Error> {
         if name == ROOT_POLICY
             || load_with_expired(tx, name)?.is_some_and(|record| record.covers_later_namespaces)
@@ -80,7 +77,7 @@ impl PolicyRevision {
     }
 }
 
-/// The policy with this name. `default` is there until somebody writes another.
+/// Loads a policy. `default` has a built-in text until it is overwritten.
 pub fn load(tx: &mut Transaction, name: &str, now_ms: u64) -> Result<Option<PolicyRecord>, Error> {
     Ok(load_with_expired(tx, name)?.filter(|record| record.lives(now_ms)))
 }
@@ -96,7 +93,7 @@ fn load_with_expired(tx: &mut Transaction, name: &str) -> Result<Option<PolicyRe
     Ok(rows::read(tx, &rows::policy(name))?.or_else(|| (name == DEFAULT_POLICY).then(built_in)))
 }
 
-/// Its rules end with it, so that what is compiled of them knows when it must be compiled anew.
+/// The rules inherit the policy's expiry, so that cached ACLs are recompiled in time.
 pub(crate) fn load_parsed(tx: &mut Transaction, name: &str) -> Result<Option<Policy>, Error> {
     if name == ROOT_POLICY {
         return Ok(Some(Policy::root()));
@@ -114,7 +111,7 @@ pub fn is_name(name: &str) -> bool {
         && conclave_mount::path::check(name).is_ok()
 }
 
-/// Stores a policy, under the next version. `parsed`: its text.
+/// Stores the next version of a policy. `parsed` must match its text.
 pub fn put(
     tx: &mut Transaction,
     name: &str,
@@ -131,7 +128,7 @@ pub fn put(
     invalidate_acls(tx)
 }
 
-/// Removes a policy; no error where it is not there.
+/// Deletes a policy if it exists.
 pub fn delete(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     if !is_name(name) {
         return Ok(());
@@ -140,8 +137,7 @@ pub fn delete(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     invalidate_acls(tx)
 }
 
-/// The names of all policies, `root` and `default` among them, sorted. One that has ended keeps its
-/// name until it is written or removed.
+/// All policy names, sorted, including `root`, `default` and expired policies.
 pub fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
     let mut names = vec![ROOT_POLICY.to_owned(), DEFAULT_POLICY.to_owned()];
     collect_names(tx, &rows::policies(), "", &mut names)?;
@@ -150,7 +146,7 @@ pub fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
     Ok(names)
 }
 
-/// The depth is bounded where names are made.
+/// Name validation bounds the recursion depth.
 fn collect_names(
     tx: &mut Transaction,
     directory: &Path,
@@ -176,8 +172,8 @@ fn collect_names(
     Ok(())
 }
 
-/// Whether any policy was ever written whose paths depend on what auth methods tell at logins. Where none
-/// was, a login with other words changes nobody's rights.
+/// Whether any policy has ever used alias metadata in a template. If not, a login that changes this
+/// metadata need not invalidate ACLs.
 pub(crate) fn depend_on_logins(tx: &mut Transaction) -> Result<bool, Error> {
     Ok(tx.get(&rows::policies_on_logins()).map_err(errors::from_barrier)?.is_some())
 }
@@ -187,7 +183,7 @@ pub fn invalidate_acls(tx: &mut Transaction) -> Result<(), Error> {
     tx.put(&rows::authority(), Bytes::new()).map_err(errors::from_barrier)
 }
 
-/// What every token may do: look after itself, its own cubbyhole, and what it was wrapped.
+/// Lets a token manage itself, use its cubbyhole and unwrap responses.
 const DEFAULT_TEXT: &str = r#"# What every token may do unless it is made without this policy.
 
 # Look after itself.
@@ -265,8 +261,8 @@ path "sys/tools/random/*" {
 }
 "#;
 
-/// What a wrapping token may do, which nobody can change: open what it wraps. Who could `rewrap` could keep it
-/// for ever, and it would look untouched.
+/// Immutable, and allows only unwrapping. With `rewrap`, an interceptor could keep a response
+/// indefinitely without detection.
 const WRAPPING_TEXT: &str = r#"path "cubbyhole/response" {
   capabilities = ["read"]
 }

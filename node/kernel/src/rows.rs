@@ -1,51 +1,51 @@
-//! Where the core's own rows are, under the mount id of the core.
+//! The storage layout of the core, below its own mount ID.
 //!
-//! Each namespace has these of its own:
+//! Per namespace:
 //!
 //! ```text
 //! mounts                        the mount table
 //! token-roles/<name>            a token role
-//! policies/<name…>              an ACL policy; a name with slashes is as deep
-//! policies-on-logins            some policy's paths depend on what auth methods tell at logins
-//! authority                     rewritten by whatever can change the rights of a token that is there
+//! policies/<name…>              an ACL policy; slashes in a name form directories
+//! policies-on-logins            set once a policy template uses alias metadata
+//! authority                     rewritten by every change to the rights of existing tokens
 //! removed-mounts/<id>           a disabled mount whose rows are being swept
-//! password-policies/<name>      what generated passwords look like
+//! password-policies/<name>      a password policy
 //! identity/…                    entities, aliases and groups; see `identity/mod.rs`
 //! oidc/…                        identity tokens and the provider, see `conclave-oidc`
-//! namespace-secrets/<id>        what the keys of a namespace below this one derive from
+//! namespace-secrets/<id>        the secret from which a child namespace's keys derive
 //! ```
 //!
-//! These are the cluster's, and the same from every namespace:
+//! Cluster-wide:
 //!
 //! ```text
-//! namespaces                    all of them
+//! namespaces                    the namespace table
 //! cluster-secrets/<name>        a secret of the cluster itself
 //! tokens/<hash>       flat      a token, under the keyed hash of its text
-//! accessors/<hash>    flat      which token an accessor stands for
-//! token-tidy                    somebody wants ended tokens to be swept
-//! rotation                      when the data key is replaced by itself
+//! accessors/<hash>    flat      the hash of an accessor's token
+//! token-tidy                    a requested token sweep
+//! rotation                      the automatic key rotation settings
 //! join-tokens/<id>    flat      a join token that was not used yet
-//! lock-outs/<bucket>  flat      names whose logins failed lately, some of them locked out
+//! lock-outs/<bucket>  flat      failed login counts and lockouts
 //! quotas                        rate quotas, and how they are applied
-//! versions                      which versions have led, and since when
+//! versions                      the version history
 //! rekey-backups/<kind>          PGP-encrypted shares of the last rekey that requested a backup
 //! autopilot                     the autopilot configuration
-//! cors                          which origins of web pages may call
-//! audit-anchors/<name>  flat    where the chains of a node's audit devices were
-//! spent-codes/<salt>  flat      an authorization code, or a login that waited, that was redeemed
+//! cors                          the CORS configuration
+//! audit-anchors/<name>  flat    the committed heads of a node's audit logs
+//! spent-codes/<salt>  flat      a redeemed authorization code or MFA request
 //! audit                         devices enabled by API, and headers that may be logged
-//! leases/<path…>/<name>         what is lent
-//! lease-wheel/<a>/<b>/<c>/<…>   which leases end in a second, and which tokens that hold some
-//! lease-holders/<token>         a token that holds leases, or holders are below it
-//! lease-holders/<token>/<…>     what it holds, and those below it
-//! lease-endings/<name>          many leases that are to end: of a path, a mount, a token
-//! lease-outbox/<mount>/<name>   an ended lease whose engine has yet to take back what it lent
-//! lease-tidy                    when somebody asked to try all of these again
-//! jobs/<hash>                   a scheduled job of an engine; the wheel holds it too
-//! lease-quotas                  how many leases there may be
+//! leases/<path…>/<name>         a lease
+//! lease-wheel/<a>/<b>/<c>/<…>   the expiry index
+//! lease-holders/<token>         a token with leases, or an ancestor of one
+//! lease-holders/<token>/<…>     its leases and indexed children
+//! lease-endings/<name>          a queued revocation by prefix, mount or token
+//! lease-outbox/<mount>/<name>   an ended lease that awaits revocation by its engine
+//! lease-tidy                    the last request to retry failed revocations
+//! jobs/<hash>                   a scheduled job of an engine, also in the expiry index
+//! lease-quotas                  lease count quotas
 //! ```
 //!
-//! Flat directories keep no revision: what comes and goes in them disturbs nobody.
+//! Flat directories have no revision, so insertions and deletions in them do not conflict.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -85,7 +85,7 @@ pub fn tokens() -> Path {
     cluster(&["tokens"], true)
 }
 
-/// The hash that a row below `tokens` is named by.
+/// Decodes the name of a row below `tokens`.
 pub fn decode_hash(name: &str) -> Option<[u8; 32]> {
     URL_SAFE_NO_PAD.decode(name).ok()?.try_into().ok()
 }
@@ -103,12 +103,11 @@ pub fn held_request(accessor: &str) -> Path {
     path(&["held-requests", accessor], false)
 }
 
-/// All namespaces.
 pub(crate) fn namespaces() -> Path {
     cluster(&["namespaces"], false)
 }
 
-/// In the parent of the namespace with this id.
+/// A namespace's secret, stored in its parent.
 pub fn namespace_secret(id: NamespaceId) -> Path {
     path(&["namespace-secrets", &hex::encode(id.0)], false)
 }
@@ -161,12 +160,11 @@ pub(crate) fn join_token(id: &[u8]) -> Path {
     cluster(&["join-tokens", &encode(id)], true)
 }
 
-/// Devices enabled by API, and headers that may be logged.
 pub(crate) fn audit() -> Path {
     cluster(&["audit"], false)
 }
 
-/// Which versions have led.
+/// The version history.
 pub fn versions() -> Path {
     cluster(&["versions"], false)
 }
@@ -181,12 +179,11 @@ pub fn cors() -> Path {
     cluster(&["cors"], false)
 }
 
-/// Where the chains of a node's audit devices were.
 pub(crate) fn audit_anchors(node: &str) -> Path {
     audit_anchors_at(&encode(node.as_bytes()))
 }
 
-/// The same by what a row below them is named.
+/// Takes the encoded row name from a listing.
 pub(crate) fn audit_anchors_at(name: &str) -> Path {
     cluster(&["audit-anchors", name], true)
 }
@@ -221,22 +218,22 @@ pub(crate) fn password_policies() -> Path {
     path(&["password-policies"], false)
 }
 
-/// A place of `identity/`.
+/// A path below `identity/`.
 pub fn identity(below: &[&str]) -> Path {
     path(&[&["identity"], below].concat(), false)
 }
 
-/// Of identity tokens and the provider.
+/// A path below `oidc/`.
 pub fn oidc(segments: &[&str]) -> Path {
     path(&[&["oidc"], segments].concat(), false)
 }
 
-/// Remembers that the code with this salt was redeemed.
+/// Marks the code with this salt as redeemed.
 pub(crate) fn spent_code(salt: &[u8; 32]) -> Path {
     spent_code_at(&encode(salt))
 }
 
-/// The same by what a row below them is named.
+/// Takes the encoded row name from a listing.
 pub(crate) fn spent_code_at(name: &str) -> Path {
     cluster(&["spent-codes", name], true)
 }
@@ -257,17 +254,17 @@ pub fn leases() -> Path {
     cluster(&["leases"], false)
 }
 
-/// A part of the wheel: all of it, then narrower ones.
+/// A level or slot of the expiry index.
 pub(crate) fn lease_wheel(parts: &[&str]) -> Path {
     cluster(&[&["lease-wheel"], parts].concat(), false)
 }
 
-/// A token that holds leases. It is also the directory of what it holds.
+/// A token's index record, and the directory of its leases and children.
 pub(crate) fn lease_holder(token: &[u8; 32]) -> Path {
     cluster(&["lease-holders", &encode(token)], false)
 }
 
-/// What a token holds: a lease, or a token below it.
+/// A lease or child of an indexed token.
 pub(crate) fn lease_held(token: &[u8; 32], name: &str) -> Path {
     cluster(&["lease-holders", &encode(token), name], false)
 }
@@ -306,18 +303,18 @@ pub(crate) fn lease_quotas() -> Path {
     cluster(&["lease-quotas"], false)
 }
 
-/// Everything of a mount of the namespace that the transaction is in.
+/// The root directory of a mount in the transaction's namespace.
 pub fn of_mount(mount: MountId) -> Path {
     Path { owner: Owner::Namespace, mount, segments: Vec::new(), flat: false }
 }
 
-/// Every flat directory, since no walk over the others meets them.
+/// All flat directories, which a directory walk does not reach.
 pub fn flat_directories() -> [Path; 6] {
     let names = ["tokens", "accessors", "join-tokens", "lock-outs", "audit-anchors", "spent-codes"];
     names.map(|name| cluster(&[name], true))
 }
 
-/// Bytes as text for names and tokens.
+/// Encodes bytes for row names and tokens.
 pub fn encode(bytes: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }

@@ -9,7 +9,7 @@ use prost::Message;
 use crate::transaction::update;
 use crate::{Error, Kernel, errors, rows};
 
-/// Says that a code was redeemed, until it would have ended. Tags are never reused.
+/// Marks a code as redeemed until it expires. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct SpentRecord {
     #[prost(uint64, tag = "1")]
@@ -26,7 +26,7 @@ pub fn spend(tx: &mut Transaction, salt: &[u8; 32], expires_ms: u64) -> Result<(
     rows::write(tx, &rows::spent_code(salt), &SpentRecord { expires_ms })
 }
 
-/// Names that one step looks at.
+/// Records per sweep step.
 const PIECE_NAMES: usize = 128;
 
 /// How often a step is taken.

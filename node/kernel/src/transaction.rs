@@ -7,11 +7,11 @@ use conclave_barrier::{Barrier, CommitOutcome, Path, Transaction};
 
 use crate::{Error, errors};
 
-/// How often a request is run again after its commit lost a race. The one bound for all.
+/// The maximum number of attempts for any transaction whose commit conflicts.
 pub const ATTEMPTS_MAX: usize = 8;
 
-/// Runs `change` in a transaction behind a read barrier and commits it. `change` is given the
-/// cluster's time and runs again where the commit lost a race.
+/// Runs `change` with the cluster time behind a read barrier, and commits it. A conflict runs it
+/// again.
 pub async fn update<T>(
     barrier: &Arc<Barrier>,
     mut change: impl FnMut(&mut Transaction, u64) -> Result<T, Error>,
@@ -58,11 +58,10 @@ pub fn now_ms(point: &ReadPoint, tx: &Transaction) -> u64 {
     point.leader_ms.max(tx.view().stamped_ms())
 }
 
-/// Rows that one entry takes away.
+/// Rows deleted per log entry.
 pub(crate) const ROWS_MAX: usize = 256;
 
-/// Rows in and below `directory`, as many as one entry takes away. Only names of a mount's own rows
-/// nest, and their depth is bounded where they are made.
+/// Collects one batch of rows below `directory`. Path validation bounds the recursion depth.
 pub(crate) fn collect_rows(
     tx: &mut Transaction,
     directory: &Path,

@@ -14,25 +14,22 @@ use super::AuditDevices;
 use crate::transaction::update;
 use crate::{Error, errors, rows};
 
-/// The most anchors that are kept of one device.
+/// Anchors per device.
 const ANCHORS_MAX: usize = 16;
 
-/// The most devices of one node, those that were disabled among them: the longest unchanged goes
-/// first.
+/// Devices per node, including disabled ones. The least recently updated is dropped first.
 const DEVICES_MAX: usize = 32;
 
-/// The longest name of a device.
 const PATH_BYTES_MAX: usize = 1024;
 
-/// The most nodes that are told of.
 const NODES_MAX: usize = 1000;
 
-/// The chain of one device as its node says it: a line that no power failure takes.
+/// The durable head of a device's hash chain, as its node reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditHead {
-    /// Of the device.
+    /// The device ID.
     pub device: [u8; 16],
-    /// Its name, with a slash at its end.
+    /// The device path with a trailing slash, such as `file/`.
     pub path: String,
     /// The newest durable line.
     pub head: Head,
@@ -41,7 +38,7 @@ pub struct AuditHead {
 /// The anchors of one node. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct NodeAnchors {
-    /// Its name.
+    /// The node name.
     #[prost(string, tag = "1")]
     pub node: String,
     /// One entry for each device.
@@ -55,7 +52,7 @@ pub struct DeviceAnchors {
     /// 16 bytes.
     #[prost(bytes = "vec", tag = "1")]
     pub id: Vec<u8>,
-    /// With a slash at its end.
+    /// The device path with a trailing slash, such as `file/`.
     #[prost(string, tag = "2")]
     pub path: String,
     /// Ascending.
@@ -74,7 +71,7 @@ pub struct Anchor {
     /// The cluster's time, milliseconds since the Unix epoch.
     #[prost(uint64, tag = "3")]
     pub time_ms: u64,
-    /// Of the cluster's history: a restore begins another one.
+    /// The cluster epoch, which a restore increments.
     #[prost(uint64, tag = "4")]
     pub epoch: u64,
 }
@@ -87,14 +84,11 @@ impl Anchor {
     }
 }
 
-/// What became of a head.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Taken {
-    /// It is an anchor now.
     New,
-    /// It was one already.
     Known,
-    /// It stands before an anchor, or contradicts it.
+    /// The head is behind an anchor or contradicts it.
     Refused,
 }
 
@@ -106,7 +100,7 @@ impl DeviceAnchors {
             return Taken::Known;
         }
         if restored {
-            // What a backup knew of another history says nothing of this log.
+            // Anchors that were restored from another epoch do not constrain this log.
             self.anchors.retain(|known| known.seq < anchor.seq);
         }
         if self.anchors.last().is_some_and(|newest| newest.seq >= anchor.seq) {
@@ -131,7 +125,7 @@ impl DeviceAnchors {
 }
 
 impl NodeAnchors {
-    /// Takes what is new; tells whether anything was, and names the devices that were refused.
+    /// Records new heads. Returns whether anything changed, and the rejected devices.
     fn take(&mut self, heads: &[AuditHead], time_ms: u64, epoch: u64) -> (bool, Vec<String>) {
         let (mut changed, mut refused) = (false, Vec::new());
         for AuditHead { device, path, head } in heads {
@@ -152,7 +146,7 @@ impl NodeAnchors {
         (changed, refused)
     }
 
-    /// The newest head that the cluster has of a device.
+    /// The newest committed head of a device.
     pub fn newest(&self, id: &[u8; 16]) -> Result<Option<Head>, Error> {
         let device = self.devices.iter().find(|device| device.id == id);
         let newest = device.and_then(|device| device.anchors.last());
@@ -208,7 +202,7 @@ impl super::AuditDevices {
 }
 
 impl AuditDevices {
-    /// What the cluster has of this node's devices, in this view.
+    /// This node's committed anchors in `view`.
     pub(crate) fn known(&self, view: &Arc<dyn LedgerView>) -> Result<NodeAnchors, Error> {
         let Some(node) = self.places.node() else { return Ok(NodeAnchors::default()) };
         read_row(&mut self.barrier.transaction(view.clone()), node)

@@ -30,14 +30,14 @@ pub struct AuditDevices {
     /// Opens devices.
     pub places: Arc<dyn AuditPlaces>,
     newest: RwLock<Option<Arc<OpenDevices>>>,
-    /// The core's revision when [`Self::applied`] looked last.
+    /// The core revision that [`Self::applied`] last checked.
     looked_at: AtomicU64,
 }
 
 /// The devices at one revision of the table.
 pub struct OpenDevices {
     at: Version,
-    /// Of its devices, in their order.
+    /// Device IDs, in the order of the devices.
     ids: Vec<[u8; 16]>,
     /// Writes records to all devices.
     pub audit: Audit,
@@ -84,7 +84,7 @@ impl AuditDevices {
         let ledger = self.barrier.ledger();
         if self.looked_at.load(Ordering::Acquire) != ledger.core_revision() {
             let mut tx = self.barrier.transaction(ledger.view());
-            // What keeps the row from being read fails the request, too.
+            // A read error also fails the request, which reports it.
             if self.at(&mut tx).is_ok() {
                 self.looked_at.store(tx.view().core_revision(), Ordering::Release);
             }
@@ -92,12 +92,12 @@ impl AuditDevices {
         self.newest()
     }
 
-    /// The newest that any request has seen.
+    /// The most recently loaded devices.
     pub fn newest(&self) -> Option<Arc<OpenDevices>> {
         self.newest.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Goes on with the devices that are open, begins the others, ends those that are no more.
+    /// Reuses open devices, opens new ones and closes those that were disabled.
     fn open(
         &self,
         at: Version,

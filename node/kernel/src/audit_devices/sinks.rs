@@ -9,20 +9,20 @@ use ring::digest::{Context, SHA256, digest};
 
 use crate::Error;
 
-/// A device that is to be open, as whoever enabled it wrote it down.
+/// The configuration of an enabled audit device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WantedDevice {
     /// The same for as long as the device is enabled, never reused.
     pub id: [u8; 16],
-    /// Its name, with a slash at its end: `file/`.
+    /// The device path with a trailing slash, such as `file/`.
     pub path: String,
     /// `file`, `syslog` or `socket`.
     pub kind: String,
-    /// For people.
+    /// A human-readable description.
     pub description: String,
-    /// Whether the cluster keeps only its own of it; shown to clients that ask for it back.
+    /// Only reported back to clients: every device is replicated.
     pub local: bool,
-    /// Where and how it writes.
+    /// The device's options, such as its destination.
     pub options: BTreeMap<String, String>,
 }
 
@@ -47,35 +47,33 @@ impl WantedDevice {
     }
 }
 
-/// Where the devices of a node write. Devices belong to the node: they outlive the core.
+/// Opens a node's audit devices. The node owns them, so they outlive the core.
 pub trait AuditPlaces: Send + Sync + 'static {
-    /// The name of this node in its cluster: under it the cluster keeps the anchors of its devices.
-    /// `None`: it keeps none.
+    /// The node name under which anchors are stored. `None` disables anchoring.
     fn node(&self) -> Option<&str>;
 
     /// The devices that the node's own configuration names.
     fn configured(&self) -> Vec<WantedDevice>;
 
-    /// The open device of this id; one is begun where there is none. Where the place cannot be
-    /// opened, or may not, the device takes nothing. `known` is the newest head that the cluster
-    /// has of it.
+    /// Returns the device with this ID, opening it if needed. If its sink is unavailable or not
+    /// allowed, the device rejects all records. `known` is its newest committed head.
     fn device(&self, wanted: &WantedDevice, known: Option<Head>) -> Arc<Device>;
 
-    /// Whether this node may open such a device beside the `others`, and can.
+    /// Checks that this node can open the device alongside `others`.
     ///
     /// # Errors
-    /// `InvalidRequest`, with what to change.
+    /// `InvalidRequest`, naming the setting to change.
     fn probe<'a>(
         &'a self,
         wanted: &'a WantedDevice,
         others: &'a [WantedDevice],
     ) -> BoxFuture<'a, Result<(), Error>>;
 
-    /// Ends the devices whose ids are not among these.
+    /// Closes all devices that are not in `ids`.
     fn retain(&self, ids: &[[u8; 16]]);
 }
 
-/// A node without any place: nothing is logged, and no device can be enabled.
+/// A node without audit sinks: nothing is logged, and no device can be enabled.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoAuditPlaces;
 

@@ -1,4 +1,4 @@
-//! The row that says which devices were enabled by API, and which headers may be logged.
+//! The stored audit devices and audited headers.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,11 @@ use prost::Message;
 use super::sinks::WantedDevice;
 use crate::{Error, rows};
 
-/// The most devices that can be enabled by API.
 const DEVICES_MAX: usize = 16;
 
-/// The bytes that a device may have in each field which its maker chooses: room for the longest filter.
+/// The size limit of each user-supplied field. The longest filter fits.
 const FIELD_BYTES_MAX: usize = 8192;
 
-/// The most headers that can be named.
 const HEADERS_MAX: usize = 128;
 
 /// The stored audit configuration. Tags are never reused.
@@ -32,25 +30,25 @@ pub struct AuditTable {
 /// A device that was enabled by API.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct DeviceRecord {
-    /// With a slash at its end.
+    /// The device path with a trailing slash, such as `file/`.
     #[prost(string, tag = "1")]
     pub path: String,
     /// `file`, `syslog` or `socket`.
     #[prost(string, tag = "2")]
     pub kind: String,
-    /// For people.
+    /// A human-readable description.
     #[prost(string, tag = "3")]
     pub description: String,
-    /// As they were given.
+    /// The device's options, such as its destination.
     #[prost(btree_map = "string, string", tag = "4")]
     pub options: BTreeMap<String, String>,
     /// 16 bytes, never reused.
     #[prost(bytes = "vec", tag = "5")]
     pub id: Vec<u8>,
-    /// 32 bytes, new with every enabling: what is logged later looks different from what was.
+    /// 32 bytes, regenerated whenever the device is enabled, which changes its HMACs.
     #[prost(bytes = "vec", tag = "6")]
     pub salt: Vec<u8>,
-    /// Kept for clients that ask for it back; every device is the whole cluster's.
+    /// Only reported back to clients: every device is replicated.
     #[prost(bool, tag = "7")]
     pub local: bool,
 }
@@ -61,7 +59,7 @@ pub struct HeaderRecord {
     /// In lower case.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Whether its values are hidden.
+    /// Whether values are logged as HMACs.
     #[prost(bool, tag = "2")]
     pub hmac: bool,
 }
@@ -80,7 +78,7 @@ impl DeviceRecord {
         }
     }
 
-    /// As the node opens it.
+    /// The configuration with which the node opens the device.
     pub fn wanted(&self) -> Result<WantedDevice, Error> {
         Ok(WantedDevice {
             id: self.id.as_slice().try_into().map_err(|_| damaged())?,
@@ -92,7 +90,7 @@ impl DeviceRecord {
         })
     }
 
-    /// Of the key that hides values in its log.
+    /// The salt of the device's HMAC key.
     pub(crate) fn salt(&self) -> Result<[u8; 32], Error> {
         self.salt.as_slice().try_into().map_err(|_| damaged())
     }

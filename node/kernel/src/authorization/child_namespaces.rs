@@ -13,16 +13,16 @@ use crate::namespaces::NamespaceTable;
 use crate::policy_store::PolicyRevision;
 use crate::{Error, ErrorCode, Kernel};
 
-/// Any token may ask, and nothing else runs on its thread meanwhile.
+/// Bounds work that any token can request and that blocks its thread.
 const RULES_NARROWED_MAX: usize = 50_000;
 
 /// A token's ACL with the revisions of its policies.
 pub struct ChildAccess {
     acl: Arc<Acl>,
     table: Arc<NamespaceTable>,
-    /// The path of the token's own namespace, where those of its rules begin.
+    /// The path of the token's namespace, to which its rules are relative.
     home: String,
-    /// Of each policy that has a rule.
+    /// The revision of each policy that has a rule.
     written: BTreeMap<Arc<str>, PolicyRevision>,
 }
 
@@ -62,7 +62,7 @@ impl ChildAccess {
     /// The sorted paths, relative to `here`, of the namespaces in which the token has any access.
     /// Fails with `TooLarge` if that needs too many rules to be examined.
     pub fn namespaces(&self, here: &str) -> Result<Vec<&str>, Error> {
-        // Policies drop out in the order of their age, so how many are too old says which.
+        // Policies stop applying oldest first, so their count identifies the set.
         let mut by_too_old: BTreeMap<usize, (u64, Vec<&str>)> = BTreeMap::new();
         for namespace in self.table.listed_below(here) {
             let made_after = namespace.made_after;

@@ -18,7 +18,7 @@ pub struct ListPage {
 
 impl ListPage {
     /// # Errors
-    /// `InvalidRequest` where `limit` is no number.
+    /// `InvalidRequest` if `limit` is not a number.
     pub(crate) fn new(request: &Request, decision: &Decision<'_>) -> Result<Self, Error> {
         if !request.operation.lists() {
             return Ok(Self::default());
@@ -29,17 +29,16 @@ impl ListPage {
         Ok(Self { page, filter: decision.list_filter.cloned() })
     }
 
-    /// Where names are hidden the handler is asked for all: where a page of its own begins and ends would tell
-    /// of them.
+    /// With a filter, the handler lists all keys: its page boundaries would reveal hidden ones.
     pub(crate) fn page_of_handler(&self) -> Page {
         if self.filter.is_some() { Page::default() } else { self.page.clone() }
     }
 
-    /// The answer to a LIST of `path` with those names alone that the caller wants and may know.
+    /// Reduces a list response to the requested page of keys that the caller may see.
     ///
     /// # Errors
-    /// `NotFound` where none is left, as where none is there. `TooLarge` where names are to be hidden of more
-    /// than the handler tells at once.
+    /// `NotFound` if no key remains, as for an empty list. `TooLarge` if the filter would apply to
+    /// more keys than the handler returns at once.
     pub(crate) fn cut(&self, acl: &Acl, path: &str, response: Response) -> Result<Response, Error> {
         if self.filter.is_some() && response.has_more {
             return Err(too_many_to_filter());
@@ -86,7 +85,7 @@ impl ListPage {
     }
 }
 
-/// Leaves of a list of `all` what is about these names. Some lists have them twice, and some tell of them by ids.
+/// Retains only the entries for `names`. Some responses repeat the keys or index details by ID.
 fn keep(data: &mut Map<String, Value>, names: &BTreeSet<&str>, all: &BTreeSet<&str>) {
     let is_kept = |key: &String, about: &mut Value| {
         let name = if all.contains(key.as_str()) {

@@ -129,7 +129,7 @@ fn authorize(
     Ok(Permit { caller: Some(caller), sudo, shown, usage, ignored, is_free, rights, basis })
 }
 
-/// What usage conditions test, for this request with this token.
+/// The values that usage conditions are evaluated against.
 pub fn usage(
     kernel: &Kernel,
     request: &Request,
@@ -236,7 +236,7 @@ fn rights_of(
     })
 }
 
-/// What a denied request asked for, in the words of the audit log.
+/// The audit log's operation name for a denied request.
 pub(crate) fn denied_operation_name(
     kernel: &Kernel,
     request: &Request,
@@ -254,7 +254,7 @@ pub(crate) fn denied_operation_name(
     }
 }
 
-/// What the operation needs. A write to what is not there yet needs `create`.
+/// The required capability. A write to a path that does not exist needs `create`.
 fn capability(
     request: &Request,
     target: Result<&Target, &Error>,
@@ -287,8 +287,8 @@ fn can_be_held(request: &Request, target: &Target) -> bool {
         && !matches!(target, Target::System { route, .. } if TYPED.contains(&route.pattern))
 }
 
-/// Whether what is there may be what this very request made, when it was sent first. It needed `create` then,
-/// and needs no more to be told so again.
+/// Whether this may be a retry of the request that created the resource. Replaying its response
+/// needs only `create`.
 fn may_have_created(request: &Request, target: Result<&Target, &Error>, needs: Capability) -> bool {
     needs == Capability::Update
         && request.idempotency.is_some()
@@ -314,8 +314,7 @@ fn exists(
     engine.exists(&asked, &mut mounts::MountStorage::new(tx, mount))
 }
 
-/// Who may ask for explanations of policies is told right away what was missing; nobody else learns
-/// more than that it was denied.
+/// Includes the reason only for callers with access to [`EXPLAIN_PATH`].
 fn denied(acl: &Acl, decision: &Decision<'_>) -> Error {
     let explains = AccessRequest::new(EXPLAIN_PATH, Capability::Update);
     match &decision.denied_because {
@@ -326,14 +325,13 @@ fn denied(acl: &Acl, decision: &Decision<'_>) -> Error {
     }
 }
 
-/// Whether the route is free, and this request too. Nothing but its uses bounds the answers that a token
-/// has wrapped, and a wrapping token is good for one request of any kind.
+/// Whether the request is exempt from the use count. Wrapped requests are not, because only the
+/// count limits stored responses. A wrapping token is valid for one request of any kind.
 fn is_free(request: &Request, target: Result<&Target, &Error>, caller: &Caller) -> bool {
     let Ok(Target::System { route, .. }) = target else { return false };
     route.is_uncounted && request.wrap.is_none() && !caller.record.wraps()
 }
 
-/// How many names a LIST asks for.
 fn limit(request: &Request) -> PageLimit {
     match request.query.get(Page::LIMIT) {
         Some(limit) if request.operation.lists() => {
@@ -343,7 +341,7 @@ fn limit(request: &Request) -> PageLimit {
     }
 }
 
-/// What the handler will see.
+/// The parameters as the handler receives them.
 fn parameters(request: &Request) -> Result<Map<String, Value>, Error> {
     let (body, query) = request.parameters();
     if !body.is_empty() {
@@ -355,7 +353,7 @@ fn parameters(request: &Request) -> Result<Map<String, Value>, Error> {
 /// Callers with access to this path also get the reason for each denial.
 pub const EXPLAIN_PATH: &str = "sys/policies/explain";
 
-/// The view stands behind a read barrier: no acknowledged revision is above it.
+/// The view follows a read barrier, so it includes every acknowledged revision.
 fn check_read_level(level: ReadLevel, tx: &Transaction) -> Result<(), Error> {
     match level {
         ReadLevel::AtRevision(revision) if revision > tx.view().revision() => {

@@ -7,11 +7,11 @@ use conclave_policy::{AccessRequest, Acl, Capability, Usage};
 
 use crate::Operation;
 
-/// What a caller may do below one mount.
+/// A caller's capabilities within one mount.
 pub(crate) struct MountRights {
     pub(crate) acl: Arc<Acl>,
     pub(crate) usage: Option<Arc<Usage>>,
-    /// With its slash.
+    /// The mount path with a trailing slash.
     pub(crate) mount: String,
 }
 

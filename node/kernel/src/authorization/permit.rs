@@ -15,29 +15,30 @@ use crate::{Error, ErrorCode, Operation, Response, errors, namespaces, policy_st
 /// Proof that a valid token's policies allow the request, or that its route is public. Only
 /// `authorization` can create one.
 pub struct Permit {
-    /// Absent where the route asks for no token.
+    /// `None` on a public route.
     pub caller: Option<Caller>,
     /// Whether the caller has `sudo` here.
     pub sudo: bool,
-    /// How many and which names of a list the caller is shown.
+    /// Pagination and the list filter.
     pub shown: ListPage,
     /// Present if the caller's policies have usage conditions.
     pub(crate) usage: Option<Arc<Usage>>,
-    /// Fields of the body that nothing reads.
+    /// Unrecognized body fields.
     pub(super) ignored: Vec<String>,
-    /// Whether the request takes none of its token's uses.
+    /// Whether the request is exempt from the token's use count.
     pub(super) is_free: bool,
     pub(super) rights: TokenRights,
     pub(super) basis: Basis,
 }
 
-/// Why a request was let through.
+/// Why a request was authorized.
 pub(super) enum Basis {
-    /// Its route asks for no token.
+    /// The route is public.
     Open,
     /// The rule of `acl` that decided; none for the policy `root`.
     Policy { capability: Capability, acl: Arc<Acl>, rule: Option<RuleId> },
-    /// It may have run before, and may have that answer alone. Where there is none it is told `refusal`.
+    /// A possible retry, which may only receive its stored response. Otherwise it fails with
+    /// `refusal`.
     Replay { refusal: String },
     /// It lacks only these approvals, so it is stored instead of run.
     Held(Vec<Factor>),
@@ -104,7 +105,7 @@ impl Permit {
         response
     }
 
-    /// Whether the answer may be wrapped for so long: what comes of a wish may be less than it.
+    /// Whether policy allows this wrapping TTL, which can be shorter than the requested one.
     pub(crate) fn may_wrap(&self, ttl_ms: u64) -> bool {
         let Basis::Policy { acl, rule: Some(rule), .. } = &self.basis else { return true };
         acl.rule(*rule).grant.may_wrap(ttl_ms)
@@ -116,7 +117,7 @@ impl Permit {
         self.caller.as_ref().filter(|caller| caller.record.uses_left > 0 && !self.is_free)
     }
 
-    /// The policies that let the request through.
+    /// The policies that allowed the request.
     pub(crate) fn granting(&self) -> Vec<GrantingPolicy> {
         let Basis::Policy { capability, acl, rule } = &self.basis else { return Vec::new() };
         let namespace_id = self
@@ -134,7 +135,7 @@ impl Permit {
         sources.map(|source| granting(&source.policy)).collect()
     }
 
-    /// What is asked for, in the words of the audit log.
+    /// The operation name for the audit log.
     pub(crate) fn operation_name(&self, operation: Operation) -> &'static str {
         match &self.basis {
             Basis::Policy { capability: Capability::Create, .. } => Capability::Create.name(),

@@ -13,7 +13,7 @@ use crate::policy_store::DEFAULT_POLICY;
 use crate::tokens::{self, TokenRecord, check_address};
 use crate::{Error, Kernel};
 
-/// Refuses a use from where the token's role or user lets no token work any more.
+/// Rejects a client outside the current bound CIDRs of the token's role or user.
 pub(super) fn check_networks(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -34,7 +34,7 @@ pub(super) fn check_networks(
     check_address(&networks.unwrap_or_default(), address)
 }
 
-/// Whether the user or role of a login is there, and gives all of its policies.
+/// Whether the login's user or role still exists and grants all of the token's policies.
 pub fn is_still_granted(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -51,7 +51,7 @@ pub(crate) fn gives_policies(fields: &TokenFields, token: &TokenRecord) -> bool 
     })
 }
 
-/// The auth method at which a login gave the token.
+/// The auth mount that issued the token.
 pub(crate) fn auth_mount_of<'t>(
     table: &'t MountTable,
     token: &TokenRecord,

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use crate::{Error, ErrorCode};
 
-/// A fixed table: an attacker allocates nothing. Who shares a bucket with one waits as well, but
-/// for beginning alone: a right share costs nothing.
+/// The table is fixed, so an attacker cannot grow it. Clients that share a bucket share its limit,
+/// but a valid key share is never charged.
 const BUCKETS: usize = 256;
-/// At once.
+/// The burst size.
 const STEPS_MAX: u32 = 60;
-/// One more after each.
+/// The time to regain one step.
 const REFILL: Duration = Duration::from_secs(1);
 
 /// Counts the steps of each address.
@@ -20,7 +20,7 @@ pub struct CeremonyLimiter(Mutex<[Bucket; BUCKETS]>);
 #[derive(Clone, Copy, Default)]
 struct Bucket {
     used: u32,
-    /// When `used` was right last, on the monotonic clock.
+    /// When `used` was last updated, on the monotonic clock.
     at: Duration,
 }
 
@@ -31,10 +31,10 @@ impl Default for CeremonyLimiter {
 }
 
 impl CeremonyLimiter {
-    /// Takes one step of this address, at this time.
+    /// Charges one step to the client's address.
     ///
     /// # Errors
-    /// `Busy` where it has none left.
+    /// `Busy` if the rate limit is exceeded.
     pub fn charge(&self, client: Option<IpAddr>, now: Duration) -> Result<(), Error> {
         let mut buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let bucket = &mut buckets[bucket_index(client)];
@@ -63,12 +63,12 @@ impl Bucket {
     }
 }
 
-/// FNV-1a over the address (draft-eastlake-fnv): it spreads, and hides nothing.
+/// FNV-1a (draft-eastlake-fnv). The hash only distributes addresses, so it needs no key.
 fn bucket_index(client: Option<IpAddr>) -> usize {
     let octets = match client.map(|client| client.to_canonical()) {
         None => Vec::new(),
         Some(IpAddr::V4(address)) => address.octets().to_vec(),
-        // Whoever has one address of a network has all of it.
+        // An IPv6 client controls its whole /64.
         Some(IpAddr::V6(address)) => address.octets()[..8].to_vec(),
     };
     let hash = octets.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, octet| {

@@ -9,7 +9,7 @@ use crate::mounts::{MountRecord, MountStorage};
 use crate::transaction::{ROWS_MAX, collect_rows, update};
 use crate::{Error, ErrorCode, Kernel, errors, leases, rows};
 
-/// Entries by which one round goes on with the upgrade of a mount.
+/// Log entries per round of a mount upgrade.
 const UPGRADE_ENTRIES: usize = 64;
 
 /// Runs one sweep or upgrade step for each mount of a namespace.
@@ -48,7 +48,7 @@ async fn sweep_engine(
     update(&kernel.barrier, sweep).await
 }
 
-/// Upgrades a mount, in small entries, to its end or that of the round.
+/// Upgrades a mount in small entries until it is done or the round ends.
 async fn continue_upgrade(kernel: &Kernel, namespace: NamespaceId, id: &[u8]) -> Result<(), Error> {
     let mut names = SWEEP_ROWS_MAX;
     for _ in 0..UPGRADE_ENTRIES {
@@ -60,7 +60,7 @@ async fn continue_upgrade(kernel: &Kernel, namespace: NamespaceId, id: &[u8]) ->
         names = match step {
             Ok(true) => return Ok(()),
             Ok(false) => SWEEP_ROWS_MAX,
-            // There is always room for one, however long the names are.
+            // A single secret always fits into an entry.
             Err(error) if error.code == ErrorCode::TooLarge && names > 1 => 1,
             Err(error) => return Err(error),
         };
@@ -78,7 +78,7 @@ fn upgrade_some(
 ) -> Result<bool, Error> {
     let table = kernel.mounts.at(tx)?;
     let Some(mount) = table.by_id(id).filter(|mount| mount.upgrading) else { return Ok(true) };
-    // The table goes in an entry of its own: beside the longest secret it may find no room.
+    // The mount table gets its own entry, because it may not fit beside the largest secret.
     let done = upgrade(kernel, mount, names, now_ms, tx)? && tx.is_empty();
     if done {
         table.rewrite(tx, |mounts| {
@@ -127,7 +127,7 @@ pub async fn sweep_disabled_mounts(kernel: &Kernel, namespace: NamespaceId) -> R
     .await
 }
 
-/// The id of a disabled mount that may still have rows, and whose engine needs them no more.
+/// The ID of a disabled mount whose rows are no longer needed for revocations.
 fn first(tx: &mut Transaction) -> Result<Option<[u8; 16]>, Error> {
     for id in ids(tx)? {
         if !leases::has_bulk_revocations(tx, &id)? && !leases::has_outgoing(tx, &id)? {

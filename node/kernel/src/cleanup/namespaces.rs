@@ -35,7 +35,7 @@ pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
     .await
 }
 
-/// Whether engines have yet to take back what they lent there. They need their rows for that.
+/// Whether the namespace has leases to revoke, for which engines need their rows.
 fn has_pending_revocations(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -46,11 +46,11 @@ fn has_pending_revocations(
         return Ok(true);
     }
     match kernel.enter(tx, id) {
-        // What nobody can open can take nothing back.
+        // A sealed namespace cannot revoke anything.
         Err(error) if error.code == ErrorCode::Sealed => return Ok(false),
         entered => entered?,
     }
-    // The table is among the first rows that go.
+    // The mount table may already be deleted.
     let table = kernel.mounts.at(tx).ok();
     let mounts = table.iter().flat_map(|table| MountTable::mounts(table));
     let mut ids: Vec<_> = mounts.map(|mount| mount.id().0).collect();

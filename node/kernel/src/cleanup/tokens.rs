@@ -17,10 +17,10 @@ use crate::tokens::{self, TokenRecord, is_valid};
 use crate::transaction::{self, update};
 use crate::{Error, Kernel, errors, mounts, rows};
 
-/// Names that one step looks at: with its accessor, each may cost an entry two rows.
+/// Tokens per step. Each can delete two rows: its record and its accessor.
 const PIECE_NAMES: usize = 128;
 
-/// How long after the last pass the next one begins by itself.
+/// The interval between automatic passes.
 const PASS_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The progress of the token sweep on this node.
@@ -31,10 +31,10 @@ pub struct TokenSweep {
 
 #[derive(Clone, Default)]
 struct State {
-    /// When the next pass begins by itself; none before the first step.
+    /// When the next automatic pass starts; `None` before the first step.
     due: Option<Duration>,
     pass: Option<Pass>,
-    /// Where the last pass that came to its end had begun.
+    /// The start of the last completed pass.
     settled: Option<Position>,
 }
 
@@ -45,14 +45,12 @@ struct Pass {
     removed: u64,
 }
 
-/// A moment of this history.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Position {
     epoch: u64,
     revision: u64,
 }
 
-/// What was looked at last.
 #[derive(Clone)]
 enum Cursor {
     Tokens(Option<SurveyMark>),
@@ -60,11 +58,10 @@ enum Cursor {
     End,
 }
 
-/// What is to be done about a row.
 enum Verdict {
     Keep,
     Remove(TokenRecord),
-    /// What it hung on was revoked alone.
+    /// Its parent was revoked without its children.
     Orphan(TokenRecord),
 }
 
@@ -90,7 +87,6 @@ pub async fn sweep_tokens(kernel: &Kernel, progress: &TokenSweep) -> Result<(), 
 }
 
 impl State {
-    /// Whether there is a pass to go on with.
     fn begin(&mut self, kernel: &Kernel) -> Result<bool, Error> {
         let mut tx = kernel.transaction();
         let now = Position { epoch: tx.view().epoch(), revision: tx.view().revision() };
@@ -129,7 +125,7 @@ impl State {
     }
 }
 
-/// What was asked for before the pass began is done.
+/// Deletes the tidy request if it predates the pass.
 async fn conclude(kernel: &Kernel, pass: &Pass) -> Result<(), Error> {
     tracing::info!(rows = pass.removed, "removed expired and revoked tokens from storage");
     let mut tx = kernel.transaction();
@@ -147,7 +143,7 @@ async fn conclude(kernel: &Kernel, pass: &Pass) -> Result<(), Error> {
     .await
 }
 
-/// One piece of the tokens. `settled`: where the last whole pass began.
+/// Sweeps one batch of tokens. `settled` is the start of the last completed pass.
 async fn sweep_records(
     kernel: &Kernel,
     after: Option<&SurveyMark>,
@@ -212,7 +208,6 @@ fn judge(
     }
 }
 
-/// Whether the namespace that a token was made in is still there.
 fn has_namespace(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -238,7 +233,7 @@ fn execute(
     }
 }
 
-/// One piece of the cubbyholes, or as much of it as fits into one entry: then it is looked at again.
+/// Sweeps one batch of cubbyholes. A batch that exceeds one log entry is visited again.
 async fn sweep_cubbyholes(
     kernel: &Kernel,
     after: Option<SurveyMark>,
@@ -275,7 +270,7 @@ async fn sweep_cubbyholes(
     Ok((removed, if is_whole { next } else { Cursor::Cubbyholes(after) }))
 }
 
-/// Whether the token that a cubbyhole is named by lives.
+/// Whether the cubbyhole's token is still valid.
 fn has_token(
     kernel: &Kernel,
     tx: &mut Transaction,

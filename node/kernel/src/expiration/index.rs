@@ -12,27 +12,26 @@ use conclave_barrier::{Path, Transaction};
 use super::lease_id::LeaseId;
 use crate::{Error, errors, rows};
 
-/// Parts of a ring that are looked at in one round.
+/// Slots per level that one round examines.
 const PARTS_MAX: usize = 256;
 
-/// An item that expires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Entry {
     Lease(LeaseId),
-    /// By the keyed hash of its text.
+    /// The keyed hash of a token.
     Token([u8; 32]),
     /// An engine's job.
     Job(JobId),
 }
 
-/// An entry that is due, and the second that it stands in.
+/// A due entry and its slot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Due {
     pub(crate) second: u64,
     pub(crate) entry: Entry,
 }
 
-/// The second in which something that ends at `ms` is looked at: never before its end.
+/// The slot for an expiry at `ms`, rounded up so that nothing expires early.
 pub(crate) fn second_of(ms: u64) -> u64 {
     ms.div_ceil(1000)
 }
@@ -69,7 +68,7 @@ pub(crate) fn due(tx: &mut Transaction, now_ms: u64, limit: usize) -> Result<Vec
     Ok(found)
 }
 
-/// The names in a part of a ring up to `until`, the first ones.
+/// The earliest slot names of one level, up to `until`.
 fn names(tx: &mut Transaction, ring: &[&str], until: &str) -> Result<Vec<String>, Error> {
     let page = tx.list(&rows::lease_wheel(ring), None, PARTS_MAX).map_err(errors::from_barrier)?;
     let names = page.names.into_iter().map(|mut name| {
@@ -79,7 +78,7 @@ fn names(tx: &mut Transaction, ring: &[&str], until: &str) -> Result<Vec<String>
     Ok(names.take_while(|name| name.as_str() <= until).collect())
 }
 
-/// What stands in one second.
+/// Collects the entries of one second.
 fn collect(
     tx: &mut Transaction,
     parts: [&str; 3],
@@ -117,7 +116,7 @@ fn row(second: u64, entry: &Entry) -> Path {
     rows::lease_wheel(&[&far, &near, &last, &name])
 }
 
-/// A second's names, from the widest ring to the narrowest.
+/// The slot names of a second, from the coarsest level to the finest.
 fn parts(second: u64) -> [String; 3] {
     let ring = |shift: u32| format!("{:02x}", (second >> shift) & 0xff);
     [format!("{:012x}", second >> 16), ring(8), ring(0)]
@@ -135,7 +134,7 @@ fn damaged() -> Error {
 /// No lease name or token hash contains a period.
 const JOB_PREFIX: &str = "job.";
 
-/// The last name of the inner rings.
+/// The last slot of the inner levels.
 const LAST: &str = "ff";
 
 /// SHA-256 of the mount's id and the job's name.

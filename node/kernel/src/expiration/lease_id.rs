@@ -14,7 +14,7 @@ const NAME_CHARACTERS: usize = 24;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LeaseId(String);
 
-/// What stands before the id of a namespace. No canonical path has it.
+/// Marks the namespace prefix. No canonical path contains it.
 const OF_NAMESPACE: char = '\u{1}';
 
 /// The stored form of a path in a namespace. An empty path covers the whole namespace.
@@ -26,7 +26,7 @@ pub fn lease_prefix(namespace: NamespaceId, path: &str) -> String {
     }
 }
 
-/// The namespace and what stands behind it.
+/// Splits a stored ID into its namespace and the rest.
 fn split(text: &str) -> Option<(NamespaceId, &str)> {
     let Some(text) = text.strip_prefix(OF_NAMESPACE) else {
         return Some((NamespaceId::ROOT, text));

@@ -5,13 +5,13 @@ use prost::Message;
 
 use crate::{Error, rows};
 
-/// A token that holds leases or is above one that does. Tags are never reused.
+/// A token with leases, or an ancestor of one. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct TokenIndexRecord {
-    /// The next one above it; empty: none.
+    /// The parent's hash, or empty.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) above: Vec<u8>,
-    /// Where it stands in the wheel; 0: nowhere, or an earlier version did not note it.
+    /// Its slot in the expiry index; 0 if it has none or an earlier version did not record it.
     #[prost(uint64, tag = "2")]
     pub(crate) second: u64,
 }
@@ -19,16 +19,16 @@ pub(crate) struct TokenIndexRecord {
 /// A set of leases to revoke. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct RevocationRecord {
-    /// Those of a token and of all below it.
+    /// Selects the leases of this token and its descendants.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) token: Vec<u8>,
-    /// Those whose ids begin with these segments, where no token is named.
+    /// Selects leases by ID prefix if `token` is empty.
     #[prost(string, tag = "2")]
     pub(crate) path: String,
-    /// Of them, those of this mount alone; empty: all.
+    /// Restricts the prefix to this mount, unless empty.
     #[prost(bytes = "vec", tag = "3")]
     pub(crate) mount: Vec<u8>,
-    /// When that was ordered: what was lent later stays.
+    /// The time of the request. Leases issued later are not revoked.
     #[prost(uint64, tag = "4")]
     pub(crate) ordered_ms: u64,
     /// Whether each revocation is tried only once.

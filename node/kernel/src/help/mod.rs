@@ -23,13 +23,13 @@ use openapi::{Described, MOUNT_PATH};
 
 pub use node_routes::NODE_ROUTES;
 
-/// Whether a request asks what its path is for.
+/// Whether the request has the `help` parameter.
 pub(crate) fn is_requested(request: &Request) -> bool {
     let value = request.query.get("help");
     request.operation == Operation::Read && value.is_some_and(|value| !value.is_empty())
 }
 
-/// What a path is for. Every token that lives may ask.
+/// Serves path help to any valid token.
 pub(crate) async fn respond(
     kernel: &Kernel,
     request: &Request,
@@ -48,8 +48,7 @@ pub(crate) async fn respond(
     Ok(Response::json(&help)?.at(tx.view().revision()))
 }
 
-/// The operations of the route that a path has; every route's where the path is the mount
-/// itself, or leads to several routes.
+/// The operations of the matching route, or of all routes below a mount path or prefix.
 fn matching_routes(kernel: &Kernel, table: &MountTable, acl: &Acl, path: &str) -> Vec<Described> {
     let path = path.trim_end_matches('/');
     let below = [path, "/"].concat();
@@ -67,7 +66,7 @@ fn matching_routes(kernel: &Kernel, table: &MountTable, acl: &Acl, path: &str) -
     if relative.is_empty() { all.collect() } else { of_first_route(all, &mount.path, relative) }
 }
 
-/// What is there whatever is mounted.
+/// The routes that exist regardless of mounts.
 fn system_routes(kernel: &Kernel) -> impl Iterator<Item = Described> {
     let open = kernel.operator.are_open();
     let system = kernel
@@ -146,7 +145,7 @@ pub fn is_visible(mount: &MountRecord, acl: Option<&Acl>) -> bool {
     mount.listing_visibility == "unauth" || acl.is_some_and(|acl| acl.shows_mount(&mount.path))
 }
 
-/// For a reader. Writing to a String does not fail.
+/// Renders the help as plain text.
 fn text(path: &str, found: &[Described]) -> String {
     let mut out = String::new();
     let patterns: BTreeSet<_> = found.iter().map(|one| one.pattern.as_str()).collect();
@@ -212,8 +211,7 @@ pub fn openapi(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&openapi::document(described))
 }
 
-/// What stands for any mount of its type in clients that are made of the document; none for one
-/// that there is only once.
+/// The mount path parameter for generated clients. `None` for a singleton mount.
 fn generic_name(kernel: &Kernel, mount: &MountRecord) -> Option<String> {
     let kind = mount.kind.replace('-', "_");
     match kernel.engines.of(mount).ok().and_then(|engine| mount.version(&**engine)) {

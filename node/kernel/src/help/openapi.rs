@@ -17,19 +17,19 @@ pub(crate) struct Described {
     pub(crate) sudo: bool,
     /// Served without a token.
     pub(crate) public: bool,
-    /// Whether a write may make what is not there yet.
+    /// Whether a write can create the resource.
     pub(crate) creates: bool,
-    /// What its body may hold.
+    /// The fields of the request body.
     pub(crate) fields: Vec<Field>,
     /// The schema of the response's `data`.
     pub(crate) response: Option<Value>,
     /// `system`, `auth` or `secrets`.
     pub(crate) tag: &'static str,
-    /// Where the pattern stands for any mount of a type: where this one is.
+    /// The actual mount path, if the pattern has a parameter in its place.
     pub(crate) mounted_at: Option<String>,
 }
 
-/// The document about these. What is said twice, because two mounts share it, stands there once.
+/// Builds the document. An operation that several mounts share appears once.
 pub(super) fn document(described: impl IntoIterator<Item = Described>) -> Value {
     let mut document = Document::default();
     for one in described {
@@ -117,7 +117,7 @@ impl Document {
         made
     }
 
-    /// Unique, and the same each time.
+    /// A unique, deterministic operation ID.
     fn id(&mut self, one: &Described) -> String {
         let verb = match one.operation {
             Operation::Write => "write",
@@ -136,7 +136,6 @@ impl Document {
     }
 }
 
-/// What all operations on a path share.
 fn head(one: &Described) -> Map<String, Value> {
     let mut entry = Map::new();
     entry.insert("description".into(), one.help.into());
@@ -191,7 +190,7 @@ fn kind(kind: Kind) -> Value {
     }
 }
 
-/// A path that can be read and listed has one GET whose parameter tells which is meant.
+/// Read and list share one GET, with a query parameter that selects between them.
 fn merge(there: &mut Value, one: &Described) {
     let mut parameters = there["parameters"].take().as_array().cloned().unwrap_or_default();
     parameters.extend(flag(one.operation).map(|flag| query(flag, true)));
@@ -204,7 +203,7 @@ fn merge(there: &mut Value, one: &Described) {
     }
 }
 
-/// What every list takes, once.
+/// Adds the pagination parameters unless they are present.
 fn add_paging(operation: &mut Value) {
     let Some(parameters) = operation["parameters"].as_array_mut() else { return };
     for (name, kind) in [(Page::AFTER, "string"), (Page::LIMIT, "integer")] {
@@ -261,7 +260,7 @@ fn parameters(pattern: &str) -> impl Iterator<Item = &str> {
     pattern.split('/').filter_map(|segment| segment.strip_prefix([':', '*']))
 }
 
-/// How the parameter ends that stands for a mount.
+/// The suffix of a mount path parameter.
 pub(super) const MOUNT_PATH: &str = "_mount_path";
 
 #[cfg(test)]

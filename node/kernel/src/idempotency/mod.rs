@@ -1,4 +1,4 @@
-//! Requests that may be sent again: what is remembered of them, and what a second run is told.
+//! Idempotent requests: a retry receives the stored response instead of running again.
 //!
 //! ```text
 //! session as stored = HMAC(session key, 1 ‖ len ‖ session ‖ len ‖ token)[..16]
@@ -8,18 +8,16 @@
 //! fingerprint       = HMAC(fingerprint key, operation ‖ len ‖ path ‖ len ‖ query ‖ len ‖ body)
 //! ```
 //!
-//! Lengths are 64 bits, big-endian. Where the answer is to be wrapped, `‖ len ‖ "wrapped"` follows: a
-//! secret that was told as it is cannot come again to a request that wants it wrapped. A session is worth
-//! nothing without the token it was opened with: another token makes another stored id of it. The same
-//! holds for a key, so no token can learn what another one was answered, or whether its key was used at
-//! all.
+//! Lengths are 64-bit big-endian. The fingerprint of a wrapped request ends in `‖ len ‖ "wrapped"`,
+//! so an unwrapped response is never replayed to it. Sessions and keys are bound to their token:
+//! another token can neither read a response nor learn that a key was used.
 //!
-//! A key is a session of one request, which the pipeline opens for it. It is remembered for
-//! [`KEY_TTL_MS`] of stamped time after it was sent last, and a request that carries one is given up
-//! long before: what was sent again may not meet a first run that is still under way and whose key
-//! has ended. The share is the first byte of the key's session modulo [`KEY_SHARES`]: keys of a
-//! token are counted by shares, as the state machine bounds the sessions of one owner. Sessions
-//! are spread in the same way over [`SESSION_SHARES`] owners.
+//! An idempotency key is a session with one request, which the pipeline opens. It expires
+//! [`KEY_TTL_MS`] of cluster time after its last use. Its request times out much earlier, so a key
+//! never expires while the first attempt is running.
+//!
+//! The state machine limits sessions per owner, so a token's keys are spread over [`KEY_SHARES`]
+//! owners by the first byte of their session, and its sessions over [`SESSION_SHARES`].
 
 mod stored_response;
 
@@ -37,11 +35,11 @@ use crate::{Error, ErrorCode, Request, Response, Token, errors};
 
 type Answer = Result<Response, Error>;
 
-/// How long a key is remembered after it was sent last, in stamped time.
+/// How long a key is stored after its last use, in cluster time.
 const KEY_TTL_MS: u64 = 120_000;
 
-/// How long a request with a key may take. With what it may spend before it reaches the core, that
-/// is still well below a key's life.
+/// The time limit of a keyed request. With the time spent before it reaches the core, it stays well
+/// below the key's TTL.
 const KEYED_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// How many owners the keys of one token are counted under. Each may have 64, so a token has about
@@ -52,7 +50,7 @@ const KEY_SHARES: u8 = 32;
 /// to 8,192 sessions. An SDK client holds up to three, because it replaces its session early.
 pub const SESSION_SHARES: u8 = 128;
 
-/// Checks what a request's id says without any state.
+/// Validates the idempotency ID without reading storage.
 pub(crate) fn check(request: &Request) -> Result<(), Error> {
     match &request.idempotency {
         Some(Idempotency::Numbered(id)) if id.low_water > id.sequence => {
@@ -62,9 +60,9 @@ pub(crate) fn check(request: &Request) -> Result<(), Error> {
     }
 }
 
-/// Refuses a key where nothing remembers it: who sends one relies on running once. Keys are counted by their
-/// token, so one that nobody has checked gets none. A number is refused where the effect is no row, with data by
-/// which a client knows to send the request once, without it.
+/// Rejects an ID if at-most-once execution cannot be guaranteed. Keys are counted per token, so
+/// they require an authenticated caller. A request number is rejected for effects outside storage,
+/// with error data that tells the client to send the request once without it.
 pub(crate) fn check_target(
     request: &Request,
     target: &Target,
@@ -89,7 +87,7 @@ pub(crate) fn check_target(
 /// Part of the gRPC contract, where it is `ErrorCode::ID_NOT_KEPT`.
 const NUMBER_NOT_KEPT: &[u8] = br#"{"request_id_kept":false}"#;
 
-/// What is said where a key would mean nothing.
+/// The error for a path that does not support idempotency keys.
 pub const KEY_NOT_KEPT: &str = "this path does not support Idempotency-Key; omit the header";
 
 /// How long the request may take.
@@ -100,8 +98,8 @@ pub fn time_limit(request: &Request) -> Duration {
     }
 }
 
-/// What goes into the log with the request. `None` where the client named no id, or where the
-/// answer is a fault or a refusal that says nothing about the state: that one may be tried again.
+/// The idempotency record for the log entry. `None` if the request has no ID, or its error does not
+/// depend on stored state and may be retried.
 pub(crate) fn tag(barrier: &Barrier, call: &Call<'_>, response: &Answer) -> Option<RequestTag> {
     let request = call.request;
     let (id, token) = (request.idempotency.as_ref()?, request.token.as_ref()?);
@@ -123,9 +121,8 @@ pub(crate) fn tag(barrier: &Barrier, call: &Call<'_>, response: &Answer) -> Opti
     })
 }
 
-/// Opens the session that the request's key stands for, where it has one; one that is open already
-/// lives on from now. False where that lost a race. Nothing of the request itself is executed here,
-/// whatever becomes of it.
+/// Opens or extends the session of the request's idempotency key, if any. Returns `false` on a
+/// conflict. It never executes the request itself.
 pub(crate) async fn open_key(barrier: &Arc<Barrier>, request: &Request) -> Result<bool, Error> {
     let (Some(Idempotency::Keyed(key)), Some(token)) = (&request.idempotency, &request.token)
     else {
@@ -157,7 +154,7 @@ pub(crate) async fn open_key(barrier: &Arc<Barrier>, request: &Request) -> Resul
     }
 }
 
-/// What the caller is told. `None`: the commit lost a race.
+/// Turns the commit's outcome into the response. `None` on a conflict.
 pub(crate) fn conclude(
     outcome: CommitOutcome,
     request: &Request,
@@ -182,7 +179,7 @@ pub(crate) fn conclude(
                 "this request id was used for another request; use a new number for every request"
             },
         )),
-        // Its session was open a moment ago: a restore or a leap of time came between.
+        // The session was just opened, so a restore or a clock jump has removed it.
         CommitOutcome::SessionUnknown if keyed => Ok(None),
         CommitOutcome::SessionUnknown => Err(Error::new(
             ErrorCode::SessionUnknown,
@@ -212,7 +209,7 @@ fn session_limit(keyed: bool) -> Error {
 /// Part of the API: the SDK sends a write without a request ID if it cannot open a session.
 const SESSION_LIMIT: &[u8] = br#"{"session_limit":true}"#;
 
-/// The id under which a client's session is remembered.
+/// The stored ID of a client's session.
 pub fn stored_session(barrier: &Barrier, session: &[u8], token: &Token) -> Bytes {
     derive_session(barrier, 1, session, token)
 }
@@ -228,14 +225,14 @@ fn derive_session(barrier: &Barrier, purpose: u8, name: &[u8], token: &Token) ->
     Bytes::copy_from_slice(&hash[..16])
 }
 
-/// Whom a key is counted for.
+/// The owner whose session limit applies.
 fn key_owner(barrier: &Barrier, session: &[u8], token: &Token) -> [u8; 32] {
     let share = [session.first().copied().unwrap_or_default() % KEY_SHARES];
     let parts = [&share[..], token.expose().as_bytes()];
     barrier.keyed_hash(HashPurpose::Session, &frame(4, &parts))
 }
 
-/// Whom sessions are counted for.
+/// The owner whose session limit applies.
 pub fn session_owner(barrier: &Barrier, session: &[u8], token: &Token) -> [u8; 32] {
     let share = [session.first().copied().unwrap_or_default() % SESSION_SHARES];
     let parts = [&share[..], token.expose().as_bytes()];
@@ -267,7 +264,7 @@ fn frame(first: u8, parts: &[&[u8]]) -> zeroize::Zeroizing<Vec<u8>> {
     framed
 }
 
-/// Whether an error is an answer about the state, which must stay the answer.
+/// Whether an error depends on stored state, so that a retry must replay it.
 fn is_settled(code: ErrorCode) -> bool {
     match code {
         ErrorCode::InvalidRequest
@@ -276,8 +273,7 @@ fn is_settled(code: ErrorCode) -> bool {
         | ErrorCode::NotFound
         | ErrorCode::UnsupportedOperation
         | ErrorCode::Conflict => true,
-        // The request alone decides it, so a second run ends the same way, and what is refused for
-        // its size costs no entry.
+        // A retry fails in the same way, so an oversized request needs no log entry.
         ErrorCode::TooLarge
         | ErrorCode::Busy
         | ErrorCode::DiskFull

@@ -5,13 +5,13 @@ use prost::Message;
 
 use crate::{Error, ErrorCode, Response};
 
-/// The most that is kept: sealed, it has at most 4 KiB.
+/// The size limit, which is 4 KiB after encryption.
 const REPLY_BYTES_MAX: usize = 4096 - 64;
 
-/// An answer: of an engine, or its error. Tags are never reused.
+/// A response or an error. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct ReplyRecord {
-    /// JSON; absent where there is nothing to say.
+    /// JSON of `data`, if any.
     #[prost(bytes = "bytes", optional, tag = "1")]
     data: Option<Bytes>,
     #[prost(string, repeated, tag = "2")]
@@ -21,12 +21,12 @@ struct ReplyRecord {
     error_code: u32,
     #[prost(string, tag = "4")]
     error_message: String,
-    /// JSON of `auth`; absent where no token was made.
+    /// JSON of `auth`, if a token was created or renewed.
     #[prost(bytes = "bytes", optional, tag = "5")]
     auth: Option<Bytes>,
     #[prost(uint64, tag = "6")]
     lease_duration_s: u64,
-    /// JSON of `wrap_info`; absent where the answer is not wrapped.
+    /// JSON of `wrap_info`, if the response is wrapped.
     #[prost(bytes = "bytes", optional, tag = "9")]
     wrap_info: Option<Bytes>,
     #[prost(string, tag = "7")]
@@ -75,7 +75,7 @@ pub(super) fn encode(answer: &Result<Response, Error>) -> Bytes {
     record.encode_to_vec().into()
 }
 
-/// The first answer; the outer error is a fault of ours.
+/// Decodes the original result. The outer error means that the record is corrupt.
 pub(super) fn decode(bytes: Bytes) -> Result<Result<Response, Error>, Error> {
     let record = ReplyRecord::decode(bytes)
         .map_err(|error| Error::internal(format!("a kept reply cannot be read: {error}")))?;
@@ -100,7 +100,7 @@ pub(super) fn decode(bytes: Bytes) -> Result<Result<Response, Error>, Error> {
     Ok(Err(error))
 }
 
-/// The codes that can be the lasting answer to a request.
+/// The error codes that can be stored and replayed.
 const CODES: [ErrorCode; 7] = [
     ErrorCode::InvalidRequest,
     ErrorCode::CasMismatch,

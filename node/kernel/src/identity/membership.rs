@@ -1,14 +1,14 @@
-//! Who is in which group.
+//! Group membership.
 //!
 //! ```text
-//! identity/memberships/<member id>                         the lists that an entity or group is on
-//! identity/members/<group id>/<roster>/entities/<id>       the lists themselves, a row a member
+//! identity/memberships/<member id>                         the rosters of an entity or group
+//! identity/members/<group id>/<roster>/entities/<id>       a roster, with one row per member
 //! identity/members/<group id>/<roster>/groups/<id>
-//! identity/old-rosters/<group id>.<roster>                 a list out of force that is being swept
+//! identity/old-rosters/<group id>.<roster>                 an obsolete roster that is being swept
 //! ```
 //!
-//! A place on a list counts only while the group is there and has that list in force. So a group of
-//! any size ends, or comes to stand for something else, by one row.
+//! A membership is valid only while its group exists and its roster is current. Writing one row
+//! therefore deletes or empties a group of any size.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use super::record::{GroupRecord, Membership, MembershipsRecord};
 use super::table::GROUPS;
 use crate::{Error, errors, rows};
 
-/// What may be in a group.
+/// The kind of a group member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Member {
     /// An entity.
@@ -29,22 +29,21 @@ pub enum Member {
     Group,
 }
 
-/// Members in one answer.
 const MEMBERS_MAX: usize = 100_000;
 
-/// How many members one request may add and take away: all in one entry.
+/// Membership changes per request. They must fit into one log entry.
 const CHANGES_MAX: usize = 1000;
 
-/// The groups above somebody, each once.
+/// A member's groups, without duplicates.
 #[derive(Default)]
 pub struct Above {
-    /// That it is in itself.
+    /// The groups that contain the member directly.
     pub direct: Vec<GroupRecord>,
-    /// That those are in, and so on.
+    /// Their ancestors.
     pub inherited: Vec<GroupRecord>,
 }
 
-/// The groups above a member.
+/// Resolves a member's direct and inherited groups.
 pub fn above(tx: &mut Transaction, member_id: &str) -> Result<Above, Error> {
     let direct = direct(tx, member_id)?;
     let mut seen: BTreeSet<String> = direct.iter().map(|group| group.id.clone()).collect();
@@ -61,7 +60,7 @@ pub fn above(tx: &mut Transaction, member_id: &str) -> Result<Above, Error> {
     Ok(Above { direct, inherited })
 }
 
-/// The groups that a member is in itself.
+/// The groups that contain the member directly.
 pub fn direct(tx: &mut Transaction, member_id: &str) -> Result<Vec<GroupRecord>, Error> {
     let mut groups = Vec::new();
     for place in places(tx, member_id)? {
@@ -81,8 +80,8 @@ pub fn members(
     Ok(tx.list(&list, None, MEMBERS_MAX).map_err(errors::from_barrier)?.names)
 }
 
-/// Makes `wanted` a group's members of this kind. That they are there is for the caller to know.
-/// Tells whether anything changed.
+/// Replaces a group's members of this kind, and returns whether they changed. The caller must check
+/// that they exist.
 pub fn set_members(
     tx: &mut Transaction,
     group: &GroupRecord,
@@ -109,7 +108,7 @@ pub fn set_members(
     Ok(!joining.is_empty() || !leaving.is_empty())
 }
 
-/// A group that were in itself, however far round, would have no end.
+/// Rejects a group that would contain itself, directly or indirectly.
 fn refuse_cycle(
     tx: &mut Transaction,
     group: &GroupRecord,
@@ -125,7 +124,7 @@ fn refuse_cycle(
     }
 }
 
-/// Puts a member into a group.
+/// Adds a member to a group.
 pub fn join(
     tx: &mut Transaction,
     group: &GroupRecord,
@@ -141,7 +140,7 @@ pub fn join(
     tx.put(&row, Bytes::new()).map_err(errors::from_barrier)
 }
 
-/// Takes a member out of a group.
+/// Removes a member from a group.
 pub(crate) fn leave(
     tx: &mut Transaction,
     group: &GroupRecord,
@@ -155,7 +154,7 @@ pub(crate) fn leave(
     tx.delete(&row).map_err(errors::from_barrier)
 }
 
-/// Takes a member off every list.
+/// Removes a member from all groups.
 pub fn leave_all(tx: &mut Transaction, kind: Member, id: &str) -> Result<(), Error> {
     for place in places(tx, id)? {
         let row = member(&place.group_id, place.roster, kind, id);
@@ -164,13 +163,13 @@ pub fn leave_all(tx: &mut Transaction, kind: Member, id: &str) -> Result<(), Err
     put_places(tx, id, Vec::new())
 }
 
-/// Notes that a list is out of force, so that it is swept.
+/// Marks a group's roster as obsolete, for the sweep to delete.
 pub fn abandon(tx: &mut Transaction, group: &GroupRecord) -> Result<(), Error> {
     let name = format!("{}.{}", group.id, group.roster);
     tx.put(&rows::identity(&[OLD_ROSTERS, &name]), Bytes::new()).map_err(errors::from_barrier)
 }
 
-/// Takes up to `count` members off a list out of force. Tells whether there was one.
+/// Deletes up to `count` members of an obsolete roster. Returns whether one was found.
 pub fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     let Some(name) = first_abandoned(tx)? else { return Ok(false) };
     let (group_id, roster) = name
@@ -196,7 +195,7 @@ pub fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// The name of a list out of force that may still have rows.
+/// The name of an obsolete roster that may still have rows.
 pub fn first_abandoned(tx: &mut Transaction) -> Result<Option<String>, Error> {
     let page = tx.list(&rows::identity(&[OLD_ROSTERS]), None, 1).map_err(errors::from_barrier)?;
     Ok(page.names.into_iter().next())

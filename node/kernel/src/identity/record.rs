@@ -1,4 +1,4 @@
-//! What is stored about entities, their aliases and groups. Tags are never reused.
+//! The records of entities, aliases and groups. Tags are never reused.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ pub struct EntityRecord {
     /// A UUID.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// Unique whatever the case of its letters.
+    /// Unique, ignoring case.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// By an operator; templates of policies may name it.
+    /// Set by operators, and available to policy templates.
     #[prost(btree_map = "string, string", tag = "3")]
     pub metadata: BTreeMap<String, String>,
-    /// Sorted, each once, never `root`.
+    /// Sorted and deduplicated; never contains `root`.
     #[prost(string, repeated, tag = "4")]
     pub policies: Vec<String>,
     /// Its tokens are refused as long as this is set.
@@ -31,7 +31,7 @@ pub struct EntityRecord {
     /// At most one for each mount.
     #[prost(string, repeated, tag = "8")]
     pub alias_ids: Vec<String>,
-    /// Entities that became part of this one; their tokens are its own.
+    /// Entities that were merged into this one. Their tokens resolve to it.
     #[prost(string, repeated, tag = "9")]
     pub merged_ids: Vec<String>,
 }
@@ -42,7 +42,7 @@ pub struct AliasRecord {
     /// A UUID.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// As the method has it; unique on the mount whatever the case of its letters.
+    /// The name in the auth method. Unique within the mount, ignoring case.
     #[prost(string, tag = "2")]
     pub name: String,
     /// The accessor of the mount.
@@ -51,7 +51,7 @@ pub struct AliasRecord {
     /// The entity or group.
     #[prost(string, tag = "4")]
     pub owner_id: String,
-    /// By an operator. What the method says stands in a row of its own: see `alias_metadata.rs`.
+    /// Set by operators. For the auth method's metadata, see `alias_metadata.rs`.
     #[prost(btree_map = "string, string", tag = "6")]
     pub custom_metadata: BTreeMap<String, String>,
     /// When it was created, in cluster time.
@@ -60,7 +60,7 @@ pub struct AliasRecord {
     /// When it was last changed, in cluster time.
     #[prost(uint64, tag = "8")]
     pub updated_ms: u64,
-    /// Entities that it was taken over from.
+    /// The entities that owned it before a merge.
     #[prost(string, repeated, tag = "9")]
     pub merged_from_ids: Vec<String>,
 }
@@ -71,16 +71,16 @@ pub struct GroupRecord {
     /// A UUID.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// Unique whatever the case of its letters.
+    /// Unique, ignoring case.
     #[prost(string, tag = "2")]
     pub name: String,
     /// Available to policy templates.
     #[prost(btree_map = "string, string", tag = "3")]
     pub metadata: BTreeMap<String, String>,
-    /// Sorted, each once, never `root`.
+    /// Sorted and deduplicated; never contains `root`.
     #[prost(string, repeated, tag = "4")]
     pub policies: Vec<String>,
-    /// Who is in it is for logins to say, by its alias, and for nobody else.
+    /// Whether only logins determine its members, through its alias.
     #[prost(bool, tag = "5")]
     pub external: bool,
     /// When it was created, in cluster time.
@@ -89,26 +89,26 @@ pub struct GroupRecord {
     /// When it was last changed, in cluster time.
     #[prost(uint64, tag = "7")]
     pub updated_ms: u64,
-    /// Of an external group; empty: none.
+    /// The alias of an external group, or empty.
     #[prost(string, tag = "8")]
     pub alias_id: String,
-    /// Counts its writes.
+    /// Incremented by every write.
     #[prost(uint64, tag = "9")]
     pub version: u64,
-    /// Which of its lists of members is in force. Another one begins when an external group comes to
-    /// stand for something else: whoever was in it before is out at once.
+    /// The current member list. Changing an external group's alias starts a new roster, which
+    /// removes all members at once.
     #[prost(uint64, tag = "10")]
     pub roster: u64,
 }
 
-/// The groups that somebody is in directly.
+/// A member's direct groups.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct MembershipsRecord {
     #[prost(message, repeated, tag = "1")]
     pub(crate) groups: Vec<Membership>,
 }
 
-/// A place in one list of members. It counts while the group is there and has that list in force.
+/// A roster entry. It is valid while the group exists and the roster is current.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct Membership {
     #[prost(string, tag = "1")]

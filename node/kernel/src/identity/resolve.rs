@@ -17,9 +17,9 @@ use crate::{Error, errors, rows};
 /// An entity with its aliases, and its direct and inherited groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// What templates may name.
+    /// The values for policy templates.
     pub view: IdentityView,
-    /// Of the entity and of all its groups: sorted, each once, never `root`.
+    /// The policies of the entity and its groups, sorted and deduplicated, without `root`.
     pub policies: Vec<String>,
 }
 
@@ -62,7 +62,7 @@ pub fn resolve_without_metadata(
     entity.map(|entity| of_entity(tx, entity)).transpose()
 }
 
-/// The entity with this id, or the one that it became part of.
+/// Loads an entity, following merges.
 pub fn entity(tx: &mut Transaction, id: &str) -> Result<Option<EntityRecord>, Error> {
     if !is_uuid(id) {
         return Ok(None);
@@ -105,5 +105,5 @@ fn group_view(group: GroupRecord) -> GroupView {
     GroupView { id: group.id, name: group.name, metadata: group.metadata }
 }
 
-/// Leads from an entity that was merged to the one that it is part of.
+/// The directory that maps a merged entity to its successor.
 pub const MERGED: &str = "merged";

@@ -36,14 +36,13 @@ pub fn alias_key(accessor: &str, name: &str) -> Key {
     Key(vec![digest(accessor), digest(&fold_name(name))])
 }
 
-/// Whatever a text is, a row can have this name.
+/// Hashes any string to a valid row name.
 fn digest(text: &str) -> String {
     rows::encode(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
 }
 
 /// The records of one type.
 pub struct Table<T> {
-    /// What one is called in answers.
     what: &'static str,
     /// The directory of the rows, each under its id.
     rows: &'static str,
@@ -112,7 +111,7 @@ impl<T: Indexed> Table<T> {
 
     /// Finds a record by the name in a request path.
     pub fn by_name(&self, tx: &mut Transaction, name: &str) -> Result<Option<T>, Error> {
-        // Keys have no blanks around them, and policies have judged the name with its own.
+        // Index keys are trimmed, but the policy check saw the untrimmed name.
         validate::name(name)?;
         let key = name_key(name);
         self.find(tx, &key)
@@ -141,7 +140,7 @@ impl<T: Indexed> Table<T> {
             .map_err(errors::from_barrier)
     }
 
-    /// Ids behind `after`, sorted.
+    /// The sorted IDs that follow `after`.
     pub fn ids(
         &self,
         tx: &mut Transaction,

@@ -15,10 +15,10 @@ use crate::mounts::{MountRecord, MountStorage};
 use crate::transaction::update;
 use crate::{Error, Kernel, errors, rows};
 
-/// Leases that one entry ends: with long paths they still fit into one.
+/// Leases per log entry.
 pub(super) const PIECE_LEASES: usize = 512;
 
-/// Bytes of the ids that one entry ends.
+/// Bytes of lease IDs per log entry.
 const PIECE_ID_BYTES: usize = 64 << 10;
 
 /// A set of leases to revoke.
@@ -77,19 +77,18 @@ fn any_below(tx: &mut Transaction, place: &str) -> Result<bool, Error> {
     Ok(!any.names.is_empty())
 }
 
-/// Whether leases of this mount are still to end.
+/// Whether a bulk revocation is queued for this mount.
 pub(crate) fn has_bulk_revocations(tx: &mut Transaction, mount: &[u8; 16]) -> Result<bool, Error> {
     let prefix = of_mount(mount);
     let page = tx.list(&rows::lease_endings(), Some(&prefix), 1).map_err(errors::from_barrier)?;
     Ok(page.names.first().is_some_and(|name| name.starts_with(&prefix)))
 }
 
-/// What the names of a mount's endings begin with.
 fn of_mount(mount: &[u8]) -> String {
     format!("mount-{}-", hex::encode(mount))
 }
 
-/// Goes on with one of the endings. False where there is none.
+/// Advances one queued revocation. Returns `false` if the queue is empty.
 pub(super) async fn step(kernel: &Kernel) -> Result<bool, Error> {
     let mut tx = kernel.transaction();
     let page = tx.list(&rows::lease_endings(), None, 1).map_err(errors::from_barrier)?;
@@ -108,7 +107,7 @@ pub async fn finish(kernel: &Kernel, ending: &BulkRevocation) -> Result<(), Erro
     Ok(())
 }
 
-/// Ends some of the leases. False once none is left, and the row gone.
+/// Revokes one batch. Returns `false` once no lease remains and the queue row is deleted.
 async fn advance(kernel: &Kernel, ending: &BulkRevocation) -> Result<bool, Error> {
     match <[u8; 32]>::try_from(ending.record.token.as_slice()) {
         Ok(token) => end_of_token(kernel, &ending.name, &token).await,
@@ -162,7 +161,7 @@ async fn end_below(kernel: &Kernel, ending: &BulkRevocation) -> Result<bool, Err
     Ok(true)
 }
 
-/// Leases in and below `path`, as many as one entry ends.
+/// Collects one batch of the leases at or below `path`.
 fn collect(
     tx: &mut Transaction,
     path: &str,
@@ -192,7 +191,7 @@ fn collect(
     }
 }
 
-/// The next names, and the mark behind them where more may follow.
+/// The next page of names, with a cursor if more may follow.
 fn piece(
     tx: &Transaction,
     directory: &Path,
@@ -204,11 +203,10 @@ fn piece(
     Ok(names)
 }
 
-/// Ends those of `ids` that are still there and for which `is_due` holds, in entries of a bounded
-/// size.
+/// Revokes the leases in `ids` that still exist and satisfy `is_due`, in bounded log entries.
 ///
-/// Where an engine lends nothing outside, it takes back what it lent in the same entry. Everything
-/// else goes to the outbox, and so do those of a mount whose engine fails at that.
+/// A storage-only engine revokes its credential in the same entry. If it fails, and for all other
+/// engines, the lease moves to the outbox.
 pub(super) async fn end_all(
     kernel: &Kernel,
     ids: &[LeaseId],
@@ -235,7 +233,7 @@ async fn end_piece(
     forced: bool,
     is_due: &impl Fn(&LeaseRecord, u64) -> bool,
 ) -> Result<(), Error> {
-    // Mounts whose engines have failed: what they wrote until then must not be committed.
+    // Mounts whose engine failed. Their partial writes must not be committed.
     let mut failed = BTreeSet::<Vec<u8>>::new();
     loop {
         let known = failed.len();
@@ -287,7 +285,7 @@ pub async fn revoke_now(
     if let Some(issuer) = issuer.filter(|issuer| !issuer.engine.lends_outside()) {
         return revoke_inside(kernel, &issuer, tx, id, lease, now_ms);
     }
-    // The lease goes first: whatever happens between, none is left on what is there no more.
+    // End the lease first, so that a crash cannot leave a valid lease without its credential.
     update(&kernel.barrier, |tx, _| match store::load(tx, id)? {
         Some(lease) => store::end(tx, id, lease, false),
         None => Ok(()),
@@ -296,7 +294,7 @@ pub async fn revoke_now(
     revoke::try_now(kernel, id, lease).await
 }
 
-/// Takes back at once what an engine has lent of its own rows, and the lease with it.
+/// Revokes a storage-only engine's credential and deletes its lease in `tx`.
 fn revoke_inside(
     kernel: &Kernel,
     issuer: &Issuer,

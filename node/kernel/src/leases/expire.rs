@@ -9,7 +9,7 @@ use crate::expiration::index::{self, Entry};
 use crate::transaction::{self, update};
 use crate::{Error, Kernel, errors};
 
-/// Entries of the wheel that one round takes.
+/// Expiry index entries per round.
 const PIECE_ENTRIES: usize = bulk::PIECE_LEASES;
 
 /// Ends a batch of expired or revoked leases, and starts their revocation and due jobs. Returns
@@ -23,7 +23,7 @@ pub async fn expire(
     Ok(ended || ordered)
 }
 
-/// Ends leases whose time has come. False where none is left.
+/// Processes a batch of due entries. Returns `false` if none remain.
 async fn end_due(kernel: &Arc<Kernel>) -> Result<bool, Error> {
     let ledger = kernel.barrier.ledger();
     let point = match ledger.write_point() {

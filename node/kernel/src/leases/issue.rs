@@ -24,7 +24,7 @@ use crate::tokens::{Caller, TtlLimits};
 use crate::transaction::{self, update};
 use crate::{Error, ErrorCode, Kernel, Response};
 
-/// How long the entries around an effect may take, beside what the effect may.
+/// The time allowed for the commits before and after an effect.
 const ENTRIES_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// A lease whose effect, if it has one, runs after the commit.
@@ -88,12 +88,12 @@ pub(crate) fn issue(
     Ok(PendingLease { id, lease, effect, issue: None, planned: kernel.ports.clock.monotonic() })
 }
 
-/// How long a lease lives that is only intended.
+/// The TTL of a provisional lease.
 fn intent_ms(limit: Duration) -> u64 {
     u64::try_from((limit + 2 * ENTRIES_TIME_MAX).as_millis()).unwrap_or(u64::MAX)
 }
 
-/// How long a new lease lives, and until when at the latest. What a batch token is lent ends with it.
+/// A new lease's TTL and latest expiry. A lease cannot outlive its batch token.
 fn times(
     new: &NewLease,
     view: &conclave_mount::MountView,
@@ -115,7 +115,7 @@ fn times(
 }
 
 impl PendingLease {
-    /// Makes real what the request's entry intended, if it did more than write rows.
+    /// Runs the lease's external effect, if it has one.
     pub(crate) async fn fulfil(
         self,
         kernel: &Kernel,
@@ -158,7 +158,7 @@ impl PendingLease {
     }
 }
 
-/// Gives the lease its own time.
+/// Replaces the provisional TTL with the full one.
 async fn confirm(kernel: &Kernel, id: &LeaseId, issued: &LeaseRecord) -> Result<(), Error> {
     update(&kernel.barrier, |tx, now_ms| {
         let lease = store::load(tx, id)?.filter(|lease| lease.intended);
@@ -180,13 +180,13 @@ async fn confirm(kernel: &Kernel, id: &LeaseId, issued: &LeaseRecord) -> Result<
     .await
 }
 
-/// Has the engine take back what may be there. Where this fails, the lease ends by itself.
+/// Revokes whatever the effect created. If this fails, the provisional lease expires.
 async fn withdraw(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) {
     let outcome = update(&kernel.barrier, |tx, _| match store::load(tx, id)? {
         Some(stored) => {
             store::end(tx, id, LeaseRecord { private: lease.private.clone(), ..stored }, false)
         }
-        // It had ended by then, perhaps before the effect came.
+        // The lease has already expired, possibly before the effect ran.
         None => {
             let (id, lease) = (id.as_str().to_owned(), lease.clone());
             outbox::put(tx, &OutgoingRecord { id, lease, ..OutgoingRecord::default() })
@@ -198,7 +198,7 @@ async fn withdraw(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) {
     }
 }
 
-/// Whether the first answer to a request still holds what it lent, for whoever is told it again.
+/// Checks that the lease in a replayed response is still valid.
 pub(crate) async fn check_replay(
     kernel: &Kernel,
     namespace: NamespaceId,

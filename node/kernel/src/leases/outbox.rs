@@ -9,10 +9,10 @@ use super::record::{LeaseRecord, OutgoingRecord};
 use crate::expiration::LeaseId;
 use crate::{Error, Kernel, errors, rows};
 
-/// Names that are looked at in one view, and go in one entry.
+/// Leases per view and log entry.
 pub(super) const PIECE_NAMES: usize = 512;
 
-/// Who has failed this often counts as irrevocable.
+/// Failures after which a lease is reported as irrevocable.
 const FAILURES_TO_SHOW: u32 = 6;
 
 pub(super) fn put(tx: &mut Transaction, outgoing: &OutgoingRecord) -> Result<(), Error> {
@@ -35,13 +35,12 @@ pub fn load(
     Ok(outgoing.filter(|outgoing| outgoing.id == id.as_str()))
 }
 
-/// Whether ended leases of this mount have yet to come back.
+/// Whether the mount has pending revocations.
 pub(crate) fn has_outgoing(tx: &mut Transaction, mount: &[u8; 16]) -> Result<bool, Error> {
     let page = tx.list(&rows::lease_outbox_of(mount), None, 1).map_err(errors::from_barrier)?;
     Ok(!page.names.is_empty())
 }
 
-/// The mounts that have ended leases.
 pub(super) fn mounts(tx: &mut Transaction) -> Result<Vec<[u8; 16]>, Error> {
     let page = tx.list(&rows::lease_outbox(), None, usize::MAX).map_err(errors::from_barrier)?;
     let ids = page.names.iter().map(|name| {
@@ -51,13 +50,13 @@ pub(super) fn mounts(tx: &mut Transaction) -> Result<Vec<[u8; 16]>, Error> {
     ids.collect()
 }
 
-/// Ended leases by the names of their rows, and the mark behind them where more may follow.
+/// Pending revocations by row name, with a cursor if more may follow.
 type Piece = (Vec<(String, OutgoingRecord)>, Option<SurveyMark>);
 
-/// How many ended leases each mount has.
+/// Lease counts by mount ID.
 type Counts = BTreeMap<[u8; 16], u64>;
 
-/// Some of a mount's ended leases, those after `after`.
+/// The page of a mount's pending revocations that follows `after`.
 pub(super) fn piece(
     tx: &mut Transaction,
     mount: &[u8; 16],
@@ -74,8 +73,7 @@ pub(super) fn piece(
     Ok((found, end))
 }
 
-/// Ended leases of the transaction's namespace that fail again and again, at most `limit`, and how many
-/// there are of each mount.
+/// Up to `limit` irrevocable leases of the transaction's namespace, and their count per mount.
 pub fn irrevocable(
     tx: &mut Transaction,
     limit: usize,
@@ -109,7 +107,7 @@ pub fn tidy(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
     tx.put(&rows::lease_tidy(), at.into()).map_err(errors::from_barrier)
 }
 
-/// When somebody wanted that last.
+/// The time of the last tidy request.
 pub(super) fn tidied_ms(tx: &mut Transaction) -> Result<u64, Error> {
     let row = tx.get(&rows::lease_tidy()).map_err(errors::from_barrier)?;
     let at = row.and_then(|row| <[u8; 8]>::try_from(&*row.value).ok());

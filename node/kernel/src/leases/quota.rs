@@ -1,8 +1,7 @@
-//! How many leases there may be at a time: everywhere, of a mount, or at a path.
+//! Lease count quotas: global, per mount or per path.
 //!
-//! Nothing is counted twice over: a directory knows how many rows it has, so a path's leases are counted
-//! at the cost of the paths below it. Where the bound is near, what was counted is a condition of the
-//! entry, and of many requests at once none is one too many.
+//! There is no separate counter, because each directory stores its row count. Near the limit, the
+//! count becomes a condition of the commit, so concurrent requests cannot exceed it.
 
 use conclave_barrier::{NamespaceId, Path, Transaction};
 use prost::Message;
@@ -10,7 +9,7 @@ use prost::Message;
 use crate::expiration::{is_below, lease_prefix};
 use crate::{Error, ErrorCode, Kernel, errors, rows};
 
-/// Requests that may be under way together: with more room than this, none has to wait for another.
+/// The bound on concurrent requests. With more headroom than this, they need not conflict.
 const TOGETHER_MAX: u64 = 4096;
 
 /// All lease count quotas. Tags are never reused.
@@ -27,7 +26,7 @@ pub struct LeaseQuota {
     /// Unique among lease count quotas.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Whole segments from the root namespace on, without a slash at the end; empty: everywhere.
+    /// Relative to the root namespace, without a trailing slash. Empty for a global quota.
     #[prost(string, tag = "2")]
     pub path: String,
     /// The limit.
@@ -46,7 +45,7 @@ impl LeaseQuotas {
         rows::write(tx, &rows::lease_quotas(), self)
     }
 
-    /// The most specific one about `path`.
+    /// The most specific quota for `path`.
     fn about(&self, path: &str) -> Option<&LeaseQuota> {
         let about = self.quotas.iter().filter(|quota| is_below(path, &quota.path));
         about.max_by_key(|quota| quota.path.len())
@@ -54,7 +53,7 @@ impl LeaseQuotas {
 }
 
 impl LeaseQuota {
-    /// How many leases it is about.
+    /// The number of leases that count against this quota.
     pub fn count(
         &self,
         kernel: &Kernel,
@@ -68,7 +67,7 @@ impl LeaseQuota {
         Ok(count)
     }
 
-    /// Where they stand: with those of a namespace also those of all below it.
+    /// The lease directories that the quota covers, including those of child namespaces.
     fn directories(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Vec<Path>, Error> {
         if self.path.is_empty() {
             return Ok(vec![rows::leases()]);
@@ -84,7 +83,7 @@ impl LeaseQuota {
     }
 }
 
-/// Refuses a lease at `path`, from the root namespace on, that would be one too many.
+/// Rejects a lease that would exceed its quota. `path` starts at the root namespace.
 pub(super) fn check(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result<(), Error> {
     let quotas = LeaseQuotas::load(tx)?;
     let Some(quota) = quotas.about(path) else { return Ok(()) };
@@ -104,7 +103,7 @@ pub(super) fn check(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result
     ))
 }
 
-/// A mount has another path now, and its quotas with it; without one they are gone.
+/// Moves a mount's quotas to its new path, or deletes them if it has none.
 pub(crate) fn follow_mount(
     tx: &mut Transaction,
     from: &str,

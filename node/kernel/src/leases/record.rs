@@ -1,77 +1,78 @@
-//! What is stored about leases.
+//! Lease records.
 
 use conclave_barrier::NamespaceId;
 use prost::Message;
 
 use crate::expiration::LeaseId;
 
-/// A lease that lives, under its id. Tags are never reused.
+/// An active lease, stored under its ID. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct LeaseRecord {
-    /// Which mount lent it.
+    /// The ID of the issuing mount.
     #[prost(bytes = "vec", tag = "1")]
     pub mount: Vec<u8>,
-    /// How many bytes of the id were the mount's path.
+    /// The length of the mount path within the lease ID.
     #[prost(uint32, tag = "2")]
     pub mount_path_bytes: u32,
-    /// The engine's own.
+    /// The engine's private data.
     #[prost(bytes = "bytes", tag = "3")]
     pub private: bytes::Bytes,
-    /// The keyed hash of the token that it ends with; empty: none.
+    /// The keyed hash of the owning token, or empty.
     #[prost(bytes = "vec", tag = "4")]
     pub(crate) holder: Vec<u8>,
-    /// When it was made.
+    /// The issue time.
     #[prost(uint64, tag = "5")]
     pub issued_ms: u64,
-    /// When it ends.
+    /// The expiry time.
     #[prost(uint64, tag = "6")]
     pub expires_ms: u64,
     /// When it was last renewed; 0: never.
     #[prost(uint64, tag = "7")]
     pub renewed_ms: u64,
-    /// How long it was given.
+    /// The granted TTL.
     #[prost(uint64, tag = "8")]
     pub ttl_ms: u64,
-    /// When it ends at the latest, whatever is renewed.
+    /// The expiry that no renewal can exceed.
     #[prost(uint64, tag = "9")]
     pub(crate) latest_ms: u64,
     #[prost(bool, tag = "10")]
     pub renewable: bool,
-    /// What it stands for may not be there yet, and nobody was told of it.
+    /// Whether the lease is provisional: its credential may not exist, and no client has received
+    /// it.
     #[prost(bool, tag = "11")]
     pub(crate) intended: bool,
 }
 
-/// An ended lease, until its engine has taken back what it lent. Tags are never reused.
+/// An ended lease that awaits revocation by its engine. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct OutgoingRecord {
     #[prost(string, tag = "1")]
     pub id: String,
-    /// As it was when it ended.
+    /// The lease at the time it ended.
     #[prost(message, required, tag = "2")]
     pub lease: LeaseRecord,
-    /// How often the engine failed.
+    /// The number of failed attempts.
     #[prost(uint32, tag = "3")]
     pub failures: u32,
-    /// When it failed last.
+    /// The time of the last failure.
     #[prost(uint64, tag = "4")]
     pub failed_ms: u64,
-    /// When it is tried again; 0: now.
+    /// The time of the next attempt; 0 for immediately.
     #[prost(uint64, tag = "5")]
     pub next_ms: u64,
-    /// What the engine said last, for an operator.
+    /// The engine's last error message.
     #[prost(string, tag = "6")]
     pub error: String,
-    /// It is tried once, and given up whatever comes of that.
+    /// Whether the record is deleted after one attempt, even a failed one.
     #[prost(bool, tag = "7")]
     pub(crate) forced: bool,
-    /// The engine took back what was only intended, and is asked once more.
+    /// Whether this is the second revocation of a provisional lease.
     #[prost(bool, tag = "8")]
     pub(crate) again: bool,
 }
 
 impl OutgoingRecord {
-    /// The id, where it is that of a lease of this namespace.
+    /// The lease ID, if it belongs to this namespace.
     pub fn id_in(&self, namespace: NamespaceId) -> Option<LeaseId> {
         LeaseId::parse(&self.id).filter(|id| id.namespace() == namespace)
     }

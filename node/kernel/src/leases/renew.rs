@@ -13,7 +13,6 @@ use crate::expiration::LeaseId;
 use crate::tokens::TtlLimits;
 use crate::{Error, ErrorCode, Kernel};
 
-/// How long an engine may take.
 const RENEW_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Extends a lease up to its maximum TTL, and returns the new TTL. An `asked_ms` of 0 means the

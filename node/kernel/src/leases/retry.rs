@@ -11,10 +11,10 @@ use super::outbox;
 use super::revoke::{CONCURRENT_MAX, RETRY_MS_MAX, retry_ms, revoke_batch};
 use crate::{Error, Kernel, errors, rows, transaction};
 
-/// The longest rest of a mount of which nothing succeeds.
+/// The longest backoff of a mount whose revocations all fail.
 const REST_MAX: Duration = Duration::from_secs(60);
 
-/// Before the next try where there was no leader, quorum or space.
+/// The backoff after a commit failed for lack of a leader, quorum or disk space.
 const UNWRITTEN_REST: Duration = Duration::from_secs(5);
 
 /// The leader's backoff state for each mount with pending revocations.
@@ -29,36 +29,34 @@ impl RevocationRetries {
     }
 }
 
-/// One of these mounts.
 #[derive(Default)]
 struct MountState {
-    /// A task works on it.
     busy: bool,
-    /// When it is looked at again, whatever else happens.
+    /// The time of the next scheduled round.
     next: Duration,
-    /// How many rounds in a row came to nothing.
+    /// Consecutive rounds without a success.
     failures: u32,
     /// The directory's revision when the last round began.
     seen: u64,
-    /// The newest wish to try all again that a round has heard.
+    /// The revision of the last tidy request that a round has seen.
     tidied: u64,
 }
 
 impl MountState {
-    /// Whether there is something to do: something new, unless the mount rests, or something old.
+    /// Whether a round should start. New leases do not interrupt a backoff.
     fn is_due(&self, now: Duration, changed: u64, tidied: u64) -> bool {
         let is_new = changed > self.seen && self.failures == 0;
         !self.busy && (is_new || now >= self.next || tidied > self.tidied)
     }
 
-    /// When the next round begins by itself. `None` is one whose outcome could not be written: engines are
-    /// not to be asked again at once for what cannot be noted.
+    /// Schedules the next round. `None` means that the outcome could not be committed, so calling
+    /// the engine again immediately would be wasted.
     fn settle(&mut self, round: Option<&Round>, now: Duration) {
         let Some(round) = round else {
             self.next = now + UNWRITTEN_REST;
             return;
         };
-        // One lease that fails has times of its own; several are the mount's trouble.
+        // A single failing lease has its own backoff. Several indicate a problem with the mount.
         if round.failed > 1 && round.failed == round.tried {
             self.failures = self.failures.saturating_add(1);
             self.next = now + Duration::from_secs(1 << self.failures.min(6)).min(REST_MAX);
@@ -69,7 +67,7 @@ impl MountState {
     }
 }
 
-/// Begins to work on every mount that has something to do. The work goes on behind this.
+/// Starts a background task for each mount with due revocations.
 pub(super) fn begin(kernel: &Arc<Kernel>, rounds: &Arc<RevocationRetries>) -> Result<(), Error> {
     let mut tx = kernel.transaction();
     let mounts = outbox::mounts(&mut tx)?;
@@ -97,7 +95,7 @@ pub(super) fn begin(kernel: &Arc<Kernel>, rounds: &Arc<RevocationRetries>) -> Re
     Ok(())
 }
 
-/// A task that works on one mount. However it ends, another may begin then.
+/// The task of one mount. Dropping it allows the next to start.
 struct Work {
     kernel: Arc<Kernel>,
     rounds: Arc<RevocationRetries>,
@@ -108,7 +106,7 @@ impl Work {
     async fn run(self) {
         let outcome = round(&self.kernel, &self.mount).await;
         if let Err(error) = &outcome {
-            // Another node leads now, or there is no quorum or no space: nobody can do more here.
+            // Leadership, quorum or disk space was lost.
             tracing::info!(%error, "lease revocation is postponed");
         }
         let now = self.kernel.ports.clock.monotonic();
@@ -126,15 +124,14 @@ impl Drop for Work {
     }
 }
 
-/// What one round over a mount's ended leases came to.
 struct Round {
     tried: usize,
     failed: usize,
-    /// How long until the next one is to be tried again.
+    /// The time until the next retry is due.
     wait_ms: u64,
 }
 
-/// Tries every ended lease of a mount that is due, unless nothing succeeds.
+/// Attempts a mount's due revocations, and stops early if all fail.
 async fn round(kernel: &Kernel, mount: &[u8; 16]) -> Result<Round, Error> {
     let mut round = Round { tried: 0, failed: 0, wait_ms: RETRY_MS_MAX };
     let (mut after, mut together) = (None, CONCURRENT_MAX);
@@ -164,7 +161,7 @@ async fn round(kernel: &Kernel, mount: &[u8; 16]) -> Result<Round, Error> {
             if failed > 1 && failed == names.len() {
                 return Ok(round);
             }
-            // Few, until the engine has shown that it answers.
+            // Keep batches small until the engine succeeds.
             together = if failed == 0 { usize::MAX } else { CONCURRENT_MAX };
             rest = others;
         }

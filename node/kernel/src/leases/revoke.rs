@@ -21,19 +21,17 @@ use crate::mounts::{MountRecord, disabled};
 use crate::transaction::{self, ATTEMPTS_MAX, update};
 use crate::{Error, ErrorCode, Kernel, errors, rows};
 
-/// How long an engine may take for one lease.
 const REVOKE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Leases of one mount that its engine is asked about at a time.
+/// Concurrent revocations per mount.
 pub(super) const CONCURRENT_MAX: usize = 32;
 
-/// The longest wait between two tries of one lease.
 pub(super) const RETRY_MS_MAX: u64 = 3_600_000;
 
-/// How long a node may have stood still and yet leave nothing behind.
+/// The delay before a provisional lease's second revocation: the longest tolerated node pause.
 const AGAIN_MS: u64 = 600_000;
 
-/// What of an engine's words is kept.
+/// Stored error messages are truncated to this length.
 const ERROR_CHARACTERS_MAX: usize = 256;
 
 /// The engine and mount that issued a lease.
@@ -42,8 +40,8 @@ pub(crate) struct Issuer {
     pub(crate) mount: Arc<MountRecord>,
 }
 
-/// Who has lent this: a mount that is there or is being removed. The transaction is in the lease's
-/// namespace then. `None` where this version has no such engine, or the namespace is sealed.
+/// Finds the issuing mount, even a disabled one, and moves `tx` into the lease's namespace. `None`
+/// if this version lacks the engine or the namespace is sealed.
 pub(super) fn issuer(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -66,8 +64,7 @@ pub(super) fn issuer(
     Ok(engine.map(|engine| Issuer { engine, mount }))
 }
 
-/// Asks a mount's engine to take these ended leases back, some at a time. Those that failed, with what
-/// it said; they have another time then.
+/// Revokes leases with bounded concurrency. Reschedules those that fail and returns their errors.
 pub(super) async fn revoke_batch(
     kernel: &Kernel,
     mount: &[u8; 16],
@@ -82,14 +79,14 @@ pub(super) async fn revoke_batch(
     let asking = async move {
         let mut answers = stream::iter(asks).buffer_unordered(CONCURRENT_MAX);
         while let Some(response) = answers.next().await {
-            // Who is told is there until all is asked, or nothing can be written and this ends as well.
+            // The receiver is dropped early only if a commit fails, which also ends this future.
             drop(tell.unbounded_send(response));
         }
         Ok(())
     };
     let noting = async move {
         let mut failures = Vec::new();
-        // What comes back while an entry is written goes into the next one together.
+        // Results that arrive during a commit are batched into the next one.
         let mut told = told.ready_chunks(outbox::PIECE_NAMES);
         while let Some(answers) = told.next().await {
             failures.extend(note(kernel, mount, answers).await?);
@@ -99,7 +96,7 @@ pub(super) async fn revoke_batch(
     try_join(asking, noting).await.map(|((), failures)| failures)
 }
 
-/// Writes down what engines have answered; what those said that failed.
+/// Commits the results of revocations, and returns the engines' errors.
 async fn note(
     kernel: &Kernel,
     mount: &[u8; 16],
@@ -123,11 +120,10 @@ async fn note(
     Ok(failed.into_iter().map(|(_, error)| error).collect())
 }
 
-/// What came of asking about one lease.
 enum Revocation {
-    /// It is no more in the outbox.
+    /// The outbox row is already deleted.
     Gone,
-    /// The engine has taken back what it stood for.
+    /// The engine has revoked the credential.
     Back,
     Failed(Error),
 }
@@ -164,7 +160,7 @@ async fn revoke_one(
     Ok(Revocation::Failed(errors::lost_too_many_races()))
 }
 
-/// Has the engine take back what a lease stands for, in bounded time.
+/// Calls the engine's revocation hook with a timeout.
 async fn revoke(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -186,7 +182,7 @@ async fn revoke(
     }
 }
 
-/// Forgets a lease that is back, unless it was only intended and the engine must be asked again.
+/// Deletes a revoked lease, or schedules the second revocation of a provisional one.
 fn conclude(tx: &mut Transaction, mount: &[u8; 16], name: &str, now_ms: u64) -> Result<(), Error> {
     let row = rows::lease_outgoing(mount, name);
     let Some(outgoing) = rows::read::<OutgoingRecord>(tx, &row)? else { return Ok(()) };
@@ -197,7 +193,7 @@ fn conclude(tx: &mut Transaction, mount: &[u8; 16], name: &str, now_ms: u64) -> 
     outbox::put(tx, &OutgoingRecord { again: true, next_ms, failures: 0, ..outgoing })
 }
 
-/// Finds a failed lease its next time; one that is forced has had its chance.
+/// Reschedules a failed revocation, or drops it if it was forced.
 fn postpone(
     tx: &mut Transaction,
     mount: &[u8; 16],
@@ -222,12 +218,11 @@ fn postpone(
     rows::write(tx, &row, &outgoing)
 }
 
-/// How long after a failure the next try is.
 pub(super) fn retry_ms(failures: u32) -> u64 {
     (1000 << failures.min(20)).min(RETRY_MS_MAX)
 }
 
-/// Tries one ended lease at once, whenever its next time is.
+/// Attempts a pending revocation now, ignoring its backoff.
 pub async fn try_now(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
     let name = id.name().to_owned();
     let failed = revoke_batch(kernel, &outbox::mount_of(lease)?, &[name]).await;
@@ -240,8 +235,8 @@ pub async fn try_now(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) -> Resu
     Err(Error { message, ..error })
 }
 
-/// Tries every ended lease whose id begins with the segments of `path` at once; with `forced`, none
-/// is left then. How many have failed.
+/// Attempts all pending revocations below `path` now, and returns the number of failures. With
+/// `forced`, failed ones are dropped.
 pub async fn try_below(kernel: &Kernel, path: &str, forced: bool) -> Result<usize, Error> {
     let mut failed = 0;
     let (mut tx, _) = transaction::begin(&kernel.barrier).await?;
@@ -266,7 +261,7 @@ pub async fn try_below(kernel: &Kernel, path: &str, forced: bool) -> Result<usiz
     Ok(failed)
 }
 
-/// Notes that these are to be given up after their next try.
+/// Marks revocations to be dropped after their next attempt.
 async fn force(kernel: &Kernel, mount: &[u8; 16], names: &[String]) -> Result<(), Error> {
     update(&kernel.barrier, |tx, _| {
         for name in names {

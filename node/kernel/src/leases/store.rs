@@ -32,13 +32,13 @@ fn holder_lives(tx: &mut Transaction, lease: &LeaseRecord, now_ms: u64) -> Resul
     }
 }
 
-/// Writes a new lease and its place in the wheel.
+/// Stores a new lease and its entry in the expiry index.
 pub(super) fn put(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
     index::put(tx, index::second_of(lease.expires_ms), &Entry::Lease(id.clone()))?;
     rows::write(tx, &rows::lease(id.as_str()), lease)
 }
 
-/// Gives a lease another end.
+/// Changes a lease's expiry time.
 pub(super) fn prolong(
     tx: &mut Transaction,
     id: &LeaseId,
@@ -49,7 +49,7 @@ pub(super) fn prolong(
     put(tx, id, &LeaseRecord { expires_ms, ..lease })
 }
 
-/// Takes away a lease whose engine has taken back what it lent.
+/// Deletes a lease whose credential was revoked.
 pub(super) fn remove(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
     index::remove(tx, index::second_of(lease.expires_ms), &Entry::Lease(id.clone()))?;
     token_index::release(tx, id, lease)?;
@@ -70,7 +70,7 @@ pub fn end(
     )
 }
 
-/// The lease as its engine is shown it.
+/// The lease as its engine sees it.
 pub(super) fn view_for(
     kernel: &Kernel,
     id: &LeaseId,

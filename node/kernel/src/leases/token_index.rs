@@ -16,8 +16,8 @@ use crate::expiration::{LeaseId, TokenIndexRecord, has_leases, revoke_leases_of}
 use crate::tokens::{self, Caller, TokenRecord};
 use crate::{Error, errors, rows};
 
-/// The token whose end is the end of what the caller is lent. A batch token has no row: its leases
-/// end with its parent, and by time with itself.
+/// The token that owns the caller's leases. A batch token is not stored, so its parent owns them
+/// and its own expiry caps their TTL.
 pub(super) fn holder_of(caller: &Caller) -> Option<[u8; 32]> {
     match caller.record.is_batch() {
         true => <[u8; 32]>::try_from(caller.record.parent.as_slice()).ok(),
@@ -25,14 +25,13 @@ pub(super) fn holder_of(caller: &Caller) -> Option<[u8; 32]> {
     }
 }
 
-/// Notes a lease with its holder.
 pub(super) fn hold(tx: &mut Transaction, id: &LeaseId, holder: &[u8; 32]) -> Result<(), Error> {
     enter(tx, holder)?;
     let id_bytes = bytes::Bytes::copy_from_slice(id.as_str().as_bytes());
     tx.put(&rows::lease_held(holder, id.name()), id_bytes).map_err(errors::from_barrier)
 }
 
-/// Makes a token known as a holder, and those above it. Where one is known, all above it are.
+/// Indexes a token and its ancestors. The ancestors of an indexed token are always indexed.
 fn enter(tx: &mut Transaction, holder: &[u8; 32]) -> Result<(), Error> {
     let mut below = *holder;
     while !has_leases(tx, &below)? {
@@ -49,7 +48,7 @@ fn enter(tx: &mut Transaction, holder: &[u8; 32]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Writes a holder, with its one place in the wheel where it has an end.
+/// Stores an index record and, if the token expires, its single entry in the expiry index.
 fn put(
     tx: &mut Transaction,
     token: &[u8; 32],
@@ -64,7 +63,7 @@ fn put(
     rows::write(tx, &rows::lease_holder(token), &record)
 }
 
-/// Gives a token another place in the wheel, if it is a holder.
+/// Moves an indexed token's entry in the expiry index.
 fn move_to(tx: &mut Transaction, token: &[u8; 32], ends_ms: u64) -> Result<(), Error> {
     let Some(record) = rows::read(tx, &rows::lease_holder(token))? else { return Ok(()) };
     put(tx, token, record, ends_ms)
@@ -81,15 +80,14 @@ fn leave_wheel(
     }
 }
 
-/// The token whose end is this one's.
+/// The parent whose revocation also revokes this token.
 fn above(tx: &mut Transaction, token: &TokenRecord) -> Result<Option<[u8; 32]>, Error> {
     let Ok(above) = <[u8; 32]>::try_from(token.parent.as_slice()) else { return Ok(None) };
-    // One that was revoked alone ends nothing any more.
+    // A parent that was revoked without its children no longer affects them.
     let stands = tokens::load(tx, &above)?.is_some_and(|record| !record.revoked_alone);
     Ok(stands.then_some(above))
 }
 
-/// Forgets a lease that has ended.
 pub(super) fn release(
     tx: &mut Transaction,
     id: &LeaseId,
@@ -112,7 +110,7 @@ pub fn update_token_expiry(
     move_to(tx, token, new_ms)
 }
 
-/// Looks at a holder whose time may have come, and finds it another if not.
+/// Revokes the leases of an expired token, or reschedules a renewed one.
 pub(super) fn check_expiry(
     tx: &mut Transaction,
     token: &[u8; 32],
@@ -126,10 +124,10 @@ pub(super) fn check_expiry(
     }
 }
 
-/// What a piece of an ended holder came to.
+/// A batch of a revoked token's leases and children.
 pub(super) struct Held {
     pub(super) leases: Vec<LeaseId>,
-    /// Holders below it.
+    /// Its indexed children.
     pub(super) tokens: Vec<[u8; 32]>,
 }
 
@@ -139,7 +137,7 @@ impl Held {
     }
 }
 
-/// Some of what a holder holds.
+/// Reads a batch of a token's leases and indexed children.
 pub(super) fn held(tx: &mut Transaction, token: &[u8; 32], limit: usize) -> Result<Held, Error> {
     let piece = tx.survey_piece(&rows::lease_holder(token), None, limit);
     let (names, _) = piece.map_err(errors::from_barrier)?;
@@ -159,7 +157,7 @@ pub(super) fn held(tx: &mut Transaction, token: &[u8; 32], limit: usize) -> Resu
     Ok(held)
 }
 
-/// Lets go of a holder below one that has ended: it ends, too, unless it lives on as an orphan.
+/// Detaches a revoked token's child, and revokes its leases unless it survives as an orphan.
 pub(super) fn release_child(
     tx: &mut Transaction,
     token: &[u8; 32],
@@ -176,7 +174,7 @@ pub(super) fn release_child(
     tx.delete(&rows::lease_held(token, &rows::encode(below))).map_err(errors::from_barrier)
 }
 
-/// Forgets an ended holder if nothing is left with it. False where something is.
+/// Removes a token from the index. Returns `false` if it still has leases or children.
 pub(super) fn forget(tx: &mut Transaction, token: &[u8; 32]) -> Result<bool, Error> {
     let left = tx.list(&rows::lease_holder(token), None, 1).map_err(errors::from_barrier)?;
     if !left.names.is_empty() {

@@ -1,4 +1,4 @@
-//! User lock-out: too many failed logins of a name, and it may not log in for a while.
+//! User lockout after repeated failed logins.
 //!
 //! ```text
 //! hash   = HMAC(lock-out key, len ‖ mount accessor ‖ len ‖ folded name)
@@ -6,28 +6,23 @@
 //! key    = hash[16..32]               what a name is compared by
 //! ```
 //!
-//! Lengths are 64 bits, big-endian. The table is fixed, so whoever fails allocates nothing, and a
-//! name is counted whether anybody has it or not, so that a count tells nothing. It is part of the
-//! log: what failed at one node is known to all, and a leader that dies takes no count with it.
+//! Lengths are 64-bit big-endian. The table has a fixed size, so failures cannot grow it. Unknown
+//! names are counted too, so a count does not reveal whether a user exists. Counts are replicated
+//! and survive a leader change.
 //!
-//! **Folding.** The count knows a name without the spaces around it and without case. What shares a
-//! count may be two users of a method that tells them apart; what has two counts would be one user
-//! with twice the guesses.
+//! **Folding.** Names are trimmed and case-folded. Two users of a case-sensitive method may share a
+//! count, but no user has two counts, which would double an attacker's guesses.
 //!
-//! **Collisions.** Names of one bucket do not share a count; only their places are few. Where a
-//! bucket is full, the name with the fewest failures gives way, the oldest of them first. Who wants
-//! a count forgotten must fill the bucket with names that failed as often, and does not know which
-//! bucket it is: some 8192 names times as many failures, each of which costs a password hash, for a
-//! handful of guesses. Nobody is locked out for another's failures.
+//! **Collisions.** Names in one bucket have separate counts. A full bucket evicts the name with the
+//! fewest failures, oldest first. An attacker does not know the bucket, so evicting a count takes
+//! about 8192 names with as many failures each, and every failure costs a password hash.
 //!
-//! **What a failure costs.** One small entry while the name is below its threshold, none once it is
-//! locked out. A method has done the work of a whole password hash before, which is some hundred
-//! times as much.
+//! **Cost.** A failure writes one small log entry, or none once the name is locked out. The
+//! password hash before it costs a few hundred times as much.
 //!
-//! **What time tells.** The answer to a failure that is counted waits for its entry, and the answer
-//! to a name that is locked out does not. So who tries a name learns whether it is locked out, which
-//! whoever counts to five knows; neither tells whether anybody has the name, or which password is
-//! right.
+//! **Timing.** Only a counted failure waits for a commit. Response time thus reveals that a name is
+//! locked out, which counting attempts also does, but not whether the user exists or the password
+//! is right.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -41,46 +36,44 @@ use crate::mounts::{LockoutSettings, MountRecord};
 use crate::transaction::update;
 use crate::{Error, Kernel, Settings, errors, rows};
 
-/// Rows. A power of two, for ever: it is part of where a name is counted.
+/// A power of two. It determines where a name is stored, so it must never change.
 const BUCKETS: u16 = 1024;
 
-/// Names in a row.
 const NAMES_PER_BUCKET_MAX: usize = 8;
 
-/// What is shown of a longer name.
+/// Longer names are truncated for display.
 const NAME_BYTES_MAX: usize = 256;
 
-/// Failures before which a mount may lock out.
+/// The highest configurable lockout threshold.
 pub const THRESHOLD_MAX: u64 = 10_000;
 
 /// The longest that a lock or a count may last: 30 days.
 pub const DURATION_MS_MAX: u64 = 30 * 24 * 3600 * 1000;
 
-/// One row. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct BucketRecord {
     #[prost(message, repeated, tag = "1")]
     names: Vec<NameRecord>,
 }
 
-/// A name whose logins failed lately. Tags are never reused.
+/// A name with recent failed logins. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct NameRecord {
     /// 16 bytes.
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
-    /// Of the mount.
+    /// The mount accessor.
     #[prost(string, tag = "2")]
     accessor: String,
-    /// Folded, and cut where it is long: for those who look at whom is locked out.
+    /// Folded and truncated, for the list of locked users.
     #[prost(string, tag = "3")]
     name: String,
     #[prost(uint64, tag = "4")]
     failures: u64,
-    /// Of the last one.
+    /// The time of the last failure.
     #[prost(uint64, tag = "5")]
     failed_ms: u64,
-    /// When the count, or the lock that it has become, is over.
+    /// When the count or the lockout expires.
     #[prost(uint64, tag = "6")]
     until_ms: u64,
 }
@@ -95,7 +88,7 @@ pub struct LoginName {
 }
 
 impl LoginName {
-    /// The one with this name; none where the mount does not lock out.
+    /// Returns `None` if lockout is disabled for the mount.
     pub fn new(kernel: &Kernel, mount: &MountRecord, name: &str) -> Option<Self> {
         let (barrier, settings) = (&kernel.barrier, LockoutSettings::of(mount, &kernel.settings));
         if settings.disabled {
@@ -108,13 +101,13 @@ impl LoginName {
         Some(Self { bucket, key, accessor: mount.accessor.clone(), name: cut(name), settings })
     }
 
-    /// Whether it may not log in now.
+    /// Whether the name is currently locked out.
     pub(crate) fn is_locked_out(&self, tx: &mut Transaction, now_ms: u64) -> Result<bool, Error> {
         Ok(load(tx, self.bucket)?.is_locked_out(self, now_ms))
     }
 
-    /// Notes a failed login in an entry of its own: the login itself leaves none. Nothing is written
-    /// where the name is locked out already.
+    /// Commits a failure in a separate log entry, because a failed login has none. Writes nothing
+    /// if the name is already locked out.
     pub async fn count(&self, barrier: &Arc<Barrier>) -> Result<(), Error> {
         update(barrier, |tx, now_ms| {
             let mut bucket = load(tx, self.bucket)?;
@@ -123,7 +116,7 @@ impl LoginName {
         .await
     }
 
-    /// Forgets its failures: it has logged in, or somebody vouches for it.
+    /// Resets the failure count after a successful login or an unlock.
     pub fn forget(&self, tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
         let mut bucket = load(tx, self.bucket)?;
         if bucket.forget(self, now_ms) { store(tx, self.bucket, &bucket) } else { Ok(()) }
@@ -166,7 +159,7 @@ impl BucketRecord {
         true
     }
 
-    /// Whether there was anything to forget.
+    /// Returns whether the bucket changed.
     fn forget(&mut self, login_name: &LoginName, now_ms: u64) -> bool {
         let known = self.find(login_name, now_ms).is_some();
         if known {
@@ -175,19 +168,19 @@ impl BucketRecord {
         known
     }
 
-    /// Takes out this name, and every one that is over.
+    /// Removes this name and all expired ones.
     fn remove(&mut self, login_name: &LoginName, now_ms: u64) {
         self.names.retain(|name| name.key != login_name.key && now_ms < name.until_ms);
     }
 
-    /// Takes out the name that says least.
+    /// Evicts the name with the fewest failures, oldest first.
     fn give_way(&mut self) {
         self.names.sort_by_key(|name| Reverse((name.failures, name.failed_ms)));
         self.names.pop();
     }
 }
 
-/// The names that may not log in now, by the accessor of their mount.
+/// The locked-out names, by mount accessor.
 pub fn locked_out<'a>(
     tx: &mut Transaction,
     mounts: impl Iterator<Item = &'a MountRecord>,
@@ -212,7 +205,7 @@ pub fn locked_out<'a>(
     Ok(all)
 }
 
-/// Those that were ever written.
+/// The buckets that exist in storage.
 fn known_buckets(tx: &Transaction) -> Result<Vec<u16>, Error> {
     let names =
         tx.survey(&rows::lock_outs(), usize::from(BUCKETS)).map_err(errors::from_barrier)?;

@@ -66,7 +66,6 @@ pub(super) fn renew_groups(
     Ok(())
 }
 
-/// Makes an entity for a name that was never seen.
 fn create_entity(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -131,7 +130,7 @@ fn is_of_mount(tx: &mut Transaction, group: &GroupRecord, accessor: &str) -> Res
     Ok(alias.is_none_or(|alias| alias.accessor == accessor))
 }
 
-/// Keeps what is told now. Tells whether that is new.
+/// Stores the login's alias metadata, and returns whether it changed.
 fn store_metadata(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -139,7 +138,7 @@ fn store_metadata(
     metadata: &BTreeMap<String, String>,
     now_ms: u64,
 ) -> Result<bool, Error> {
-    // What a transaction reads it relies on, so another one looks.
+    // Read in a separate transaction, so that the row is not a condition of the commit.
     let mut aside = kernel.barrier.transaction(tx.view().clone());
     kernel.enter(&mut aside, tx.namespace())?;
     if load(&mut aside, alias_id)?.metadata == *metadata {

@@ -67,7 +67,7 @@ pub(crate) async fn conclude(
                 if let Some(login_name) = &login_name {
                     login_name.forget(tx, call.now_ms)?;
                 }
-                // Boxed, so that requests that are no logins need no room for it.
+                // Boxed to keep the future of other requests small.
                 Box::pin(grant(attempt, *login, details, answer, second_factor, tx)).await
             }
         },
@@ -81,9 +81,8 @@ pub(crate) async fn conclude(
     }
 }
 
-/// Looks twice: in the request's own view, which makes it a condition, and in the newest, because
-/// a login to a token without a row may commit nothing whose conditions anybody checks, and checking
-/// the secret took a while.
+/// Checks the request's view, which adds a commit condition, and the newest view: a batch token
+/// login may commit nothing, and verifying the credential takes time.
 fn is_locked_out(
     kernel: &Kernel,
     login_name: &LoginName,
@@ -145,7 +144,7 @@ async fn grant(
     response::token_response(&made.text, &made.record, identity.as_ref(), warnings, call.now_ms)
 }
 
-/// The user's own, unless the mount leaves no choice or the user has none.
+/// The user's token type, unless the mount forces one or the user specifies none.
 fn kind(user: TokenKind, mount: &str) -> Kind {
     match (mount, user) {
         ("batch", _) | ("default-batch", TokenKind::Default) | (_, TokenKind::Batch)
@@ -157,7 +156,7 @@ fn kind(user: TokenKind, mount: &str) -> Kind {
     }
 }
 
-/// The mount's name before the user's: `userpass-anna`.
+/// The user name prefixed with the mount path.
 fn display_name(mount: &MountRecord, name: &str) -> String {
     let mount = mount.path.trim_start_matches("auth/").trim_end_matches('/').replace('/', "-");
     if name.is_empty() { mount } else { format!("{mount}-{name}") }

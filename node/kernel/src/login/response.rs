@@ -25,7 +25,7 @@ pub fn token_type(record: &TokenRecord) -> &'static str {
     if record.is_batch() { "batch" } else { "service" }
 }
 
-/// `auth` of an answer that makes or renews a token.
+/// The `auth` object of a response.
 #[derive(Serialize)]
 struct AuthView<'a> {
     client_token: &'a str,

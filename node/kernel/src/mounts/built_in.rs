@@ -4,7 +4,7 @@ use super::record::MountRecord;
 
 /// A part of the system API that is listed as a mount.
 pub struct BuiltIn {
-    /// With a slash at its end.
+    /// The mount path with a trailing slash.
     pub path: &'static str,
     /// The mount type.
     pub kind: &'static str,
@@ -40,7 +40,7 @@ impl BuiltIn {
         description: "token based credentials",
     };
 
-    /// As a mount that nobody has tuned.
+    /// A mount record with default settings.
     pub fn record(&self) -> MountRecord {
         MountRecord {
             path: self.path.into(),
@@ -52,7 +52,7 @@ impl BuiltIn {
         }
     }
 
-    /// The one that serves a route of the core.
+    /// The built-in mount that contains a system path.
     pub fn at(path: &str) -> &'static Self {
         let mut others = [&Self::TOKEN, &Self::IDENTITY].into_iter();
         others.find(|other| path.starts_with(other.path)).unwrap_or(&Self::SYSTEM)

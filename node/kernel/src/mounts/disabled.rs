@@ -15,7 +15,7 @@ pub fn add(tx: &mut Transaction, mount: &MountRecord) -> Result<(), Error> {
 pub fn load(tx: &mut Transaction, id: &[u8]) -> Result<Option<MountRecord>, Error> {
     let Ok(id) = <[u8; 16]>::try_from(id) else { return Ok(None) };
     let record: Option<MountRecord> = rows::read(tx, &rows::removed_mount(&id))?;
-    // Older versions kept no more than the id, and lent nothing.
+    // Older versions stored only the ID, and issued no leases.
     Ok(record.filter(|mount| mount.id == id))
 }
 

@@ -10,28 +10,28 @@ const THRESHOLD_DEFAULT: u64 = 5;
 
 pub(crate) const DURATION_MS_DEFAULT: u64 = 15 * 60 * 1000;
 
-/// What a mount was tuned to; 0 stands for the default. Tags are never reused.
+/// A mount's lockout tuning; 0 selects the default. Tags are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct LockoutSettings {
-    /// This many failures lock out.
+    /// The number of failures that lock a user out.
     #[prost(uint64, tag = "1")]
     pub threshold: u64,
-    /// For so long from the last one.
+    /// The length of a lockout, from the last failure.
     #[prost(uint64, tag = "2")]
     pub duration_ms: u64,
-    /// Fewer are forgotten so long after the last one.
+    /// The time after the last failure at which the count resets.
     #[prost(uint64, tag = "3")]
     pub counter_reset_ms: u64,
-    /// Nobody is locked out.
+    /// Whether lockout is turned off.
     #[prost(bool, tag = "4")]
     pub disabled: bool,
-    /// The mount was tuned to lock out, whatever the server's configuration says.
+    /// Whether lockout is turned on, overriding the server configuration.
     #[prost(bool, tag = "5")]
     pub enabled: bool,
 }
 
 impl LockoutSettings {
-    /// The settings in force at a mount: its own, and the server's where it has none.
+    /// A mount's effective settings, with the server configuration as the fallback.
     pub fn of(mount: &MountRecord, settings: &Settings) -> Self {
         let (own, system) = (mount.lock_out.unwrap_or_default(), settings.lockout_of(&mount.kind));
         Self {

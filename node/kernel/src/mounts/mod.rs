@@ -38,7 +38,7 @@ struct MountTableRecord {
 pub struct MountTable {
     revision: u64,
     mounts: Vec<Arc<MountRecord>>,
-    /// What the engine of each may know of it.
+    /// The settings that each mount's engine can see.
     views: Vec<Arc<MountView>>,
     of_tokens: Option<MountRecord>,
 }
@@ -50,14 +50,13 @@ impl MountTable {
         Self { revision, mounts: mounts.into_iter().map(Arc::new).collect(), views, of_tokens }
     }
 
-    /// `auth/token/`. The core serves it and it has no rows, so it is none of [`Self::mounts`]; but it has
-    /// lifetimes as they do.
+    /// The tuning of `auth/token/`. It has no engine or rows, so it is not in [`Self::mounts`].
     pub fn of_tokens(&self) -> &MountRecord {
         static UNTUNED: LazyLock<MountRecord> = LazyLock::new(|| BuiltIn::TOKEN.record());
         self.of_tokens.as_ref().unwrap_or(&UNTUNED)
     }
 
-    /// What clients take for mounts: those that are, and the core's own three.
+    /// All mounts that clients see, including those of the system API.
     pub fn listed(&self) -> impl Iterator<Item = &MountRecord> {
         static OWN: LazyLock<[MountRecord; 2]> =
             LazyLock::new(|| [BuiltIn::IDENTITY.record(), BuiltIn::SYSTEM.record()]);
@@ -84,7 +83,7 @@ impl MountTable {
         Some((&method.path, &method.kind))
     }
 
-    /// The mount with this id, wherever it is.
+    /// Finds a mount by ID.
     pub fn by_id(&self, id: &[u8]) -> Option<&Arc<MountRecord>> {
         self.mounts.iter().find(|mount| mount.id == id)
     }
@@ -95,7 +94,7 @@ impl MountTable {
         mounts.find(|mount| path.starts_with(&mount.path) || mount.path.starts_with(path))
     }
 
-    /// Writes the table with its mounts changed, all but those that are always there.
+    /// Modifies and stores the table. Built-in mounts are excluded.
     pub fn rewrite(
         &self,
         tx: &mut Transaction,
@@ -111,7 +110,7 @@ impl MountTable {
         write_table(tx, &table)
     }
 
-    /// Writes the table with other settings of `auth/token/`.
+    /// Stores the tuning of `auth/token/`.
     pub fn tune_tokens(&self, tx: &mut Transaction, tuned: MountRecord) -> Result<(), Error> {
         write_table(tx, &MountTableRecord { of_tokens: Some(tuned), ..self.record() })
     }
@@ -121,7 +120,7 @@ impl MountTable {
         MountTableRecord { mounts, of_tokens: self.of_tokens.clone() }
     }
 
-    /// The mount that serves `path`: the longest whose own path it begins with.
+    /// The mount whose path is the longest prefix of `path`.
     pub fn find(&self, path: &str) -> Option<&Arc<MountRecord>> {
         self.find_with_view(path).map(|(mount, _)| mount)
     }
@@ -146,11 +145,10 @@ impl MountTable {
     }
 }
 
-/// The decoded tables, one of each namespace that was asked for, kept by their rows' revisions. A
-/// request asks for one with its own view, so that a follower never routes by an older table than the
-/// data it reads.
+/// Caches each namespace's mount table by revision. Lookups use the request's view, so a follower
+/// never routes with a table that is older than the data it reads.
 pub struct MountCache {
-    /// Bounded by [`TABLES_MAX`]; the root's is always there.
+    /// Bounded by [`TABLES_MAX`]. The root namespace is never evicted.
     newest: RwLock<BTreeMap<NamespaceId, Arc<MountTable>>>,
     settings: Settings,
 }
@@ -183,23 +181,24 @@ impl MountCache {
         Ok(table)
     }
 
-    /// The newest table of the root namespace that any request has seen: for what needs no authority.
+    /// The root namespace's cached table. It may be stale, so it must not be used for
+    /// authorization.
     pub fn current(&self) -> Arc<MountTable> {
         self.current_in(NamespaceId::ROOT).expect("the root's table is never forgotten")
     }
 
-    /// The same of any namespace; none where this node has not heard of it, or has forgotten it.
+    /// Like [`Self::current`] for any namespace. `None` if it is not cached.
     pub(crate) fn current_in(&self, namespace: NamespaceId) -> Option<Arc<MountTable>> {
         self.newest.read().unwrap_or_else(PoisonError::into_inner).get(&namespace).cloned()
     }
 }
 
-/// Writes the table of a new cluster or namespace: nothing but what is built in.
+/// Stores the initial table of a cluster or namespace.
 pub fn create_table(tx: &mut Transaction) -> Result<(), Error> {
     write_table(tx, &MountTableRecord::default())
 }
 
-/// What every token keeps to itself, in every cluster.
+/// The built-in mount for per-token storage.
 fn cubbyhole() -> MountRecord {
     MountRecord {
         path: "cubbyhole/".into(),
@@ -212,17 +211,17 @@ fn cubbyhole() -> MountRecord {
     }
 }
 
-/// Whether mounts of this kind are anybody's to make.
+/// Whether users can enable this mount type.
 pub fn is_mountable(kind: &str) -> bool {
     kind != cubbyhole().kind
 }
 
-/// Everything in cubbyholes.
+/// The root directory of the cubbyhole mount.
 pub fn cubbyhole_rows() -> conclave_barrier::Path {
     conclave_barrier::Path { segments: Vec::new(), ..cubbyholes() }
 }
 
-/// Where cubbyholes stand, each under its token's id.
+/// The directory of cubbyholes, by token ID.
 pub(crate) fn cubbyholes() -> conclave_barrier::Path {
     conclave_barrier::Path {
         owner: Owner::Cluster,
@@ -236,13 +235,13 @@ fn write_table(tx: &mut Transaction, table: &MountTableRecord) -> Result<(), Err
     rows::write(tx, &rows::mounts(), table)
 }
 
-/// What the paths of auth methods begin with.
+/// The path prefix of auth mounts.
 pub const AUTH_PREFIX: &str = "auth/";
 
-/// All in one row.
+/// All mounts must fit into one row.
 const MOUNTS_MAX: usize = 2048;
 
-/// Namespaces whose tables are kept.
+/// Cached mount tables.
 const TABLES_MAX: usize = 1024;
 
 const CUBBYHOLE_ID: [u8; 16] = *b"cubbyhole-mount\0";

@@ -14,31 +14,31 @@ use crate::{Error, Settings};
 /// One mount.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct MountRecord {
-    /// With a slash at its end: `secret/`.
+    /// The mount path with a trailing slash.
     #[prost(string, tag = "1")]
     pub path: String,
     /// The engine: `kv`.
     #[prost(string, tag = "2")]
     pub kind: String,
-    /// 16 bytes, never reused: where its rows are.
+    /// The storage prefix of its rows: 16 bytes, never reused.
     #[prost(bytes = "vec", tag = "3")]
     pub id: Vec<u8>,
-    /// What users call it where its path may change.
+    /// A public identifier that survives a remount.
     #[prost(string, tag = "4")]
     pub accessor: String,
-    /// For people.
+    /// A human-readable description.
     #[prost(string, tag = "5")]
     pub description: String,
-    /// What clients ask about: `version` of a KV mount.
+    /// Engine options, such as the `version` of a KV mount.
     #[prost(btree_map = "string, string", tag = "6")]
     pub options: BTreeMap<String, String>,
-    /// 0: the system's.
+    /// 0 selects the system setting.
     #[prost(uint64, tag = "7")]
     pub default_lease_ttl_ms: u64,
-    /// 0: the system's.
+    /// 0 selects the system setting.
     #[prost(uint64, tag = "8")]
     pub max_lease_ttl_ms: u64,
-    /// `unauth` where everybody may see that it is there; else empty or `hidden`.
+    /// `unauth` lists the mount to anonymous callers; otherwise empty or `hidden`.
     #[prost(string, tag = "9")]
     pub listing_visibility: String,
     /// Keys of requests that audit shows in clear.
@@ -47,35 +47,35 @@ pub struct MountRecord {
     /// Keys of responses that audit shows in clear.
     #[prost(string, repeated, tag = "11")]
     pub audit_non_hmac_response_keys: Vec<String>,
-    /// Headers that an engine would be given; kept for clients that ask for it back.
+    /// Only reported back to clients.
     #[prost(string, repeated, tag = "12")]
     pub passthrough_request_headers: Vec<String>,
-    /// Headers that an engine could set; likewise.
+    /// Only reported back to clients.
     #[prost(string, repeated, tag = "13")]
     pub allowed_response_headers: Vec<String>,
-    /// Kept for clients that ask for it back; every mount is replicated.
+    /// Only reported back to clients: every mount is replicated.
     #[prost(bool, tag = "14")]
     pub local: bool,
-    /// Kept for clients that ask for it back; every value is sealed.
+    /// Only reported back to clients: every value is encrypted.
     #[prost(bool, tag = "15")]
     pub seal_wrap: bool,
-    /// What kind of token an auth method's logins yield; empty: what it says itself.
+    /// The token type of logins. If empty, the auth method decides.
     #[prost(string, tag = "16")]
     pub token_type: String,
-    /// When failed logins lock a name out.
+    /// User lockout tuning.
     #[prost(message, optional, tag = "17")]
     pub lock_out: Option<LockoutSettings>,
-    /// The engine has not yet taken over all that it kept before its version changed: it serves nothing
-    /// until then.
+    /// Whether its data is being converted to a new engine version. It serves no requests
+    /// meanwhile.
     #[prost(bool, tag = "18")]
     pub upgrading: bool,
-    /// What the tokens of an auth method hang on: see `tokens/auth_mount.rs`.
+    /// The common parent of an auth mount's tokens; see `tokens/auth_mount.rs`.
     #[prost(bytes = "vec", tag = "19")]
     pub token_parent: Vec<u8>,
-    /// Kept for clients that ask for it back; no cache here is ever stale.
+    /// Only reported back to clients: caches are never stale.
     #[prost(bool, tag = "20")]
     pub force_no_cache: bool,
-    /// Whether it was enabled as [`GENERIC`]. A tool that read another type back would mount it anew.
+    /// Whether it was enabled as [`GENERIC`]. Reporting another type would make tools recreate it.
     #[prost(bool, tag = "21")]
     pub is_generic: bool,
 }
@@ -89,12 +89,12 @@ impl MountRecord {
         if self.is_generic { GENERIC } else { &self.kind }
     }
 
-    /// Whether it is there in every cluster and cannot be moved or disabled.
+    /// Whether it exists in every cluster and cannot be moved or disabled.
     pub fn is_built_in(&self) -> bool {
         self.id == CUBBYHOLE_ID
     }
 
-    /// Whether it is an auth method's.
+    /// Whether it is an auth mount.
     pub fn is_auth(&self) -> bool {
         self.path.starts_with(AUTH_PREFIX)
     }
@@ -147,7 +147,7 @@ impl MountRecord {
         or(self.max_lease_ttl_ms, settings.max_ttl_ms())
     }
 
-    /// The place of its rows. `MountTable::decode` has checked the length.
+    /// Its storage ID. `MountTable::decode` has checked the length.
     pub fn id(&self) -> MountId {
         let id = self.id.as_slice().try_into().expect("a decoded mount's id has 16 bytes");
         MountId(id)
@@ -159,7 +159,7 @@ pub(super) fn or(own: u64, default: u64) -> u64 {
 }
 
 impl MountRecord {
-    /// A mount of this type with an id and accessor of its own, still without a path.
+    /// Creates a record with a new ID and accessor, and an empty path.
     pub fn make(ports: &Ports, kind: &str, auth: bool) -> Self {
         let class = if auth { "auth_" } else { "" };
         Self {
@@ -171,5 +171,5 @@ impl MountRecord {
     }
 }
 
-/// The bytes that a mount may have in each field which its maker chooses.
+/// The size limit of each user-supplied field.
 const FIELD_BYTES_MAX: usize = 2048;

@@ -1,4 +1,4 @@
-//! The engines that mounts may name.
+//! The engines that can be mounted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

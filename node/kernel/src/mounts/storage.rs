@@ -7,8 +7,7 @@ use conclave_mount::{Entry, ListPage, Storage, StorageError};
 use super::record::MountRecord;
 use crate::errors::into_storage_error;
 
-/// The rows of one mount of the namespace that the transaction is in. There is no way from here to
-/// another mount's.
+/// Storage that is confined to one mount of the transaction's namespace.
 pub struct MountStorage<'a> {
     tx: &'a mut Transaction,
     mount: MountId,
@@ -18,7 +17,7 @@ pub struct MountStorage<'a> {
 impl<'a> MountStorage<'a> {
     /// Confines `tx` to `mount`.
     pub fn new(tx: &'a mut Transaction, mount: &MountRecord) -> Self {
-        // Cubbyholes are the tokens', which are the cluster's.
+        // Cubbyholes belong to tokens, which are stored cluster-wide.
         let owner = if mount.is_built_in() { Owner::Cluster } else { Owner::Namespace };
         Self { tx, mount: mount.id(), owner }
     }

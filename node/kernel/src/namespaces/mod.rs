@@ -24,47 +24,47 @@ use crate::{Error, ErrorCode, errors, rows};
 
 pub use record::{NamespaceRecord, NamespaceTable, ShareRecord};
 
-/// Namespaces whose keys are kept.
+/// Namespaces whose keys are cached.
 const KEYS_MAX: usize = 512;
 
-/// Namespaces that one round of upkeep looks at.
+/// Namespaces per maintenance round.
 const ROUND_NAMESPACES: usize = 16;
 
-/// What a node knows of the namespaces.
+/// This node's cached namespace table and keys.
 #[derive(Default)]
 pub struct Namespaces {
     /// The newest table that any request has seen.
     newest: RwLock<Arc<NamespaceTable>>,
-    /// By the revision of the row that their secret stands in. Bounded by [`KEYS_MAX`].
+    /// Cached with the revision of the secret's row. Bounded by [`KEYS_MAX`].
     keys: Mutex<BTreeMap<NamespaceId, (u64, Arc<NamespaceKeys>)>>,
-    /// Those whose keys this node has had since it last forgot them: it may know their names.
+    /// Namespaces whose decrypted names may be cached on this node.
     opened: Mutex<BTreeSet<NamespaceId>>,
-    /// What holders of shares are at: on the leader, as long as it leads.
+    /// Unseal and rekey attempts, held by the current leader.
     attempts: Mutex<BTreeMap<NamespaceId, Attempt>>,
-    /// Where the last round of upkeep ended.
+    /// The cursor of the maintenance rounds.
     looked_at: Mutex<Option<NamespaceId>>,
 }
 
-/// What holders of a namespace's shares are at.
+/// A namespace's unseal or rekey attempt.
 #[derive(Default)]
 struct Attempt {
-    /// The new shares that they want; none where they unseal it.
+    /// `None` for an unseal.
     new: Option<NewShares>,
     given: Vec<Share>,
 }
 
-/// New shares of a namespace on their way.
+/// A namespace rekey in progress.
 #[derive(Clone)]
 pub struct NewShares {
     /// Identifies the attempt.
     pub nonce: String,
     /// The requested shares and threshold.
     pub plan: RekeyPlan,
-    /// The set that they are to replace.
+    /// The shares being replaced.
     pub old: ShareRecord,
-    /// Where they were handed out and are to come back: the nonce of that, and what takes force then.
+    /// During verification: its nonce, and the shares that take effect afterwards.
     pub handed_out: Option<(String, ShareRecord)>,
-    /// Whether enough of them did: all that is left is the entry, which may have to be tried again.
+    /// Whether verification succeeded. Only the commit remains, which may need a retry.
     pub came_back: bool,
 }
 
@@ -73,7 +73,7 @@ impl Namespaces {
     pub fn at(&self, tx: &mut Transaction) -> Result<Arc<NamespaceTable>, Error> {
         let revision = tx.revision_of(&rows::namespaces()).map_err(errors::from_barrier)?;
         let newest = self.current();
-        // What this transaction has written itself has no revision yet.
+        // An uncommitted write has no revision, and must not be cached.
         if revision > 0 && newest.revision == revision {
             return Ok(newest);
         }
@@ -86,15 +86,15 @@ impl Namespaces {
         Ok(table)
     }
 
-    /// As far as this node has heard: for what needs no authority.
+    /// The cached table. It may be stale, so it must not be used for authorization.
     pub fn current(&self) -> Arc<NamespaceTable> {
         self.newest.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes the transaction into a namespace, by way of all above it.
+    /// Moves the transaction into a namespace, through all its ancestors.
     ///
     /// # Errors
-    /// `Sealed` where one of them is sealed; `NotFound` where there is no such namespace any more.
+    /// `Sealed` if any of them is sealed; `NotFound` if the namespace was deleted.
     pub fn enter(
         &self,
         barrier: &Barrier,
@@ -120,8 +120,8 @@ impl Namespaces {
         Ok(())
     }
 
-    /// Some of the namespaces below the root, others each time: what is done for each of them from time
-    /// to time costs the same however many there are.
+    /// The next batch of child namespaces in round-robin order, which bounds the cost of a
+    /// maintenance round.
     pub fn next_round(&self, barrier: &Arc<Barrier>) -> Result<Vec<NamespaceId>, Error> {
         let table = self.at(&mut barrier.transaction(barrier.ledger().view()))?;
         let mut last = self.looked_at.lock().unwrap_or_else(PoisonError::into_inner);
@@ -134,7 +134,7 @@ impl Namespaces {
         Ok(round)
     }
 
-    /// Forgets what the holders of a namespace's shares are at, and lets them begin to make new ones.
+    /// Discards a namespace's attempt, and starts a rekey if `new` is set.
     pub fn plan_shares(&self, id: NamespaceId, new: Option<NewShares>) {
         let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
         attempts.remove(&id);
@@ -143,14 +143,14 @@ impl Namespaces {
         }
     }
 
-    /// The new shares that are being made.
+    /// The namespace's rekey in progress.
     pub fn planned_shares(&self, id: NamespaceId) -> Option<NewShares> {
         let attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
         attempts.get(&id)?.new.clone()
     }
 
-    /// Keeps one more share of a namespace, each once, and shows all to `look`. Where that says so they are
-    /// forgotten; new shares on their way are not.
+    /// Adds a share unless it is a duplicate, and passes all submitted shares to the callback,
+    /// which decides whether to discard them. A rekey in progress is kept.
     pub fn give<T>(
         &self,
         id: NamespaceId,
@@ -210,9 +210,9 @@ impl Namespaces {
         self.opened.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Forgets the keys of a namespace, and what they have opened.
+    /// Drops a namespace's keys and the cached data that they decrypted.
     pub fn forget(&self, barrier: &Barrier, id: NamespaceId) {
-        // Who asks for a sealed namespace needs no token: there is nothing to do a second time.
+        // Unauthenticated requests to a sealed namespace get here, so repeated calls must be cheap.
         if self.opened().remove(&id) {
             self.keys.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
             barrier.forget_namespace(id);
@@ -220,17 +220,17 @@ impl Namespaces {
     }
 }
 
-/// The id as records have it: nothing for the root.
+/// The stored form of an ID: empty for the root namespace.
 pub fn stored_id(id: NamespaceId) -> Vec<u8> {
     if id == NamespaceId::ROOT { Vec::new() } else { id.0.to_vec() }
 }
 
-/// The id as people see it.
+/// The ID as the API shows it.
 pub fn display_id(id: &[u8]) -> String {
     if id.is_empty() { "root".to_owned() } else { hex::encode(id) }
 }
 
-/// The same whether it is gone or never was.
+/// The error for a deleted or unknown namespace.
 pub fn not_found() -> Error {
     Error::new(
         ErrorCode::NotFound,

@@ -1,4 +1,4 @@
-//! What is stored about namespaces.
+//! Namespace records and their table.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,39 +21,41 @@ pub struct NamespaceRecord {
     /// 16 random bytes.
     #[prost(bytes = "vec", tag = "1")]
     pub id: Vec<u8>,
-    /// From the root on, with a slash at its end: `team/build/`.
+    /// The full path with a trailing slash, such as `team/build/`.
     #[prost(string, tag = "2")]
     pub path: String,
-    /// Of the namespace above; empty: the root.
+    /// The parent's ID; empty for the root namespace.
     #[prost(bytes = "vec", tag = "3")]
     pub parent: Vec<u8>,
-    /// For people.
+    /// User-defined metadata.
     #[prost(btree_map = "string, string", tag = "4")]
     pub custom_metadata: BTreeMap<String, String>,
-    /// What its maker had seen: policies written until then do not reach into it.
+    /// The revision that its creation read. Policies that version 0.1.0 stored up to then grant
+    /// nothing in it.
     #[prost(uint64, tag = "5")]
     pub made_after: u64,
-    /// The keyed hash of what unlocks its API; empty: it is not locked.
+    /// The keyed hash of the API unlock key, or empty if it is not locked.
     #[prost(bytes = "vec", tag = "6")]
     pub lock: Vec<u8>,
-    /// Nobody reaches it any more, and what is left of it is being taken away.
+    /// Whether it is deleted: unreachable, and awaiting cleanup.
     #[prost(bool, tag = "7")]
     pub removed: bool,
-    /// Whose shares unseal it; none where it cannot be sealed.
+    /// Its unseal configuration, if it can be sealed.
     #[prost(message, optional, tag = "8")]
     pub seal: Option<ShareRecord>,
 }
 
-/// The shares that open a namespace's secret. While it is sealed, nothing else does. Tags are never reused.
+/// The key shares of a namespace. While it is sealed, only they can decrypt its secret. Tags are
+/// never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ShareRecord {
     /// The number of shares.
     #[prost(uint32, tag = "1")]
     pub shares: u32,
-    /// How many are enough.
+    /// The number of required shares.
     #[prost(uint32, tag = "2")]
     pub threshold: u32,
-    /// The secret, sealed by the key that they give.
+    /// The secret, encrypted with the key that the shares reconstruct.
     #[prost(bytes = "vec", tag = "4")]
     pub sealed: Vec<u8>,
 }
@@ -69,7 +71,7 @@ impl NamespaceRecord {
         id_of(&self.parent)
     }
 
-    /// Whether it is the one that every cluster has.
+    /// Whether it is the root namespace.
     pub fn is_root(&self) -> bool {
         self.path.is_empty()
     }
@@ -79,13 +81,13 @@ impl NamespaceRecord {
         !self.lock.is_empty()
     }
 
-    /// Its path relative to the namespace at `above`; none where it is not below that.
+    /// Its path relative to `above`, or `None` if it is not a descendant.
     pub fn below(&self, above: &str) -> Option<&str> {
         self.path.strip_prefix(above).filter(|rest| !rest.is_empty())
     }
 }
 
-/// Of no bytes at all: the root's.
+/// An empty ID is the root namespace.
 fn id_of(bytes: &[u8]) -> Result<NamespaceId, Error> {
     if bytes.is_empty() {
         return Ok(NamespaceId::ROOT);
@@ -98,9 +100,9 @@ fn id_of(bytes: &[u8]) -> Result<NamespaceId, Error> {
 #[derive(Default)]
 pub struct NamespaceTable {
     pub(crate) revision: u64,
-    /// Those that can be reached.
+    /// Excludes deleted namespaces.
     by_path: BTreeMap<String, Arc<NamespaceRecord>>,
-    /// All, also those that are being taken away.
+    /// Includes deleted namespaces.
     by_id: BTreeMap<NamespaceId, Arc<NamespaceRecord>>,
 }
 
@@ -119,7 +121,7 @@ impl NamespaceTable {
         Ok(decoded)
     }
 
-    /// Whether there is none below the root.
+    /// Whether only the root namespace exists.
     pub fn is_empty(&self) -> bool {
         self.by_path.is_empty()
     }
@@ -134,37 +136,37 @@ impl NamespaceTable {
         self.by_id.get(&id)
     }
 
-    /// Where the namespace with this id is, if it can be reached.
+    /// The path of a namespace, unless it is deleted.
     pub fn path_of(&self, id: NamespaceId) -> Option<&str> {
         let namespace = self.by_id.get(&id).filter(|namespace| !namespace.removed)?;
         Some(&namespace.path)
     }
 
-    /// Those below the namespace at `above`, at any depth, sorted.
+    /// All descendants of `above`, sorted.
     pub fn below(&self, above: &str) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
         let from = self.by_path.range(above.to_owned()..).map(|(_, namespace)| namespace);
         from.take_while(move |namespace| namespace.path.starts_with(above))
             .filter(move |namespace| namespace.path.len() > above.len())
     }
 
-    /// The same without those below a locked one: their names are that one's to tell.
+    /// Like [`Self::below`], but a locked namespace hides its descendants.
     pub fn listed_below(&self, above: &str) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
         self.below(above).filter(move |one| self.lock_on(one).is_none_or(|lock| lock.id == one.id))
     }
 
-    /// The uppermost that is locked, of a namespace and those above it.
+    /// The outermost locked namespace among this one and its ancestors.
     pub fn lock_on(&self, namespace: &NamespaceRecord) -> Option<&Arc<NamespaceRecord>> {
         let own = &namespace.path;
         let mut above = own.match_indices('/').filter_map(|(slash, _)| self.get(&own[..=slash]));
         above.find(|namespace| namespace.is_locked())
     }
 
-    /// All that can be reached.
+    /// All namespaces that are not deleted.
     pub fn all(&self) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
         self.by_path.values()
     }
 
-    /// One that is being taken away, and none below it.
+    /// A deleted namespace that has no children left.
     pub fn first_removed(&self) -> Option<&Arc<NamespaceRecord>> {
         let removed = self.by_id.values().filter(|namespace| namespace.removed);
         removed.max_by_key(|namespace| namespace.path.len())

@@ -22,51 +22,51 @@ pub struct Member {
     pub cluster_addr: String,
     /// URL of its public listener.
     pub api_addr: String,
-    /// Whether it leads now.
+    /// Whether it is the leader.
     pub leader: bool,
     /// Whether it votes.
     pub voter: bool,
-    /// What it answered just now; none where it did not.
+    /// Its current health, or `None` if it did not respond.
     pub health: Option<MemberHealth>,
 }
 
-/// How a member says that it is doing.
+/// The health that a member reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberHealth {
-    /// Whether it holds no keys.
+    /// Whether it is sealed.
     pub sealed: bool,
     /// The last entry it applied.
     pub applied_index: u64,
-    /// Its state hash there.
+    /// Its state hash at that index.
     pub state_hash: Vec<u8>,
     /// Its disk is at the reserve or too slow to lead.
     pub unfit: bool,
 }
 
-/// The membership in force.
+/// The current membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberList {
     /// Ascending by id.
     pub members: Vec<Member>,
     /// The log index that set it.
     pub index: u64,
-    /// Rises where history does not simply go on: a recovery, a restore.
+    /// Incremented by a recovery or restore.
     pub epoch: u64,
 }
 
-/// What `sys/` routes may ask of the node. The pipeline has authorised the caller before.
+/// The node operations behind `sys/` routes. The pipeline has authorized the caller.
 pub trait Operator: KeyCeremonies {
-    /// Seals this node and keeps it sealed until somebody unseals it.
+    /// Seals this node until it is explicitly unsealed.
     fn seal(&self) -> BoxFuture<'_, Result<(), Error>>;
 
     /// Hands leadership to another voter. Runs on the leader.
     fn step_down(&self) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// The membership in force, behind a read barrier.
+    /// The current membership, behind a read barrier.
     fn members(&self) -> BoxFuture<'_, Result<MemberList, Error>>;
 
-    /// URL by which clients find the cluster, where nobody has said another: the same on every node,
-    /// whoever leads. Empty where no member has one.
+    /// The cluster's default public URL, the same on every node regardless of the leader. Empty if
+    /// no member has one.
     fn api_addr(&self) -> String;
 
     /// Removes the member with this name or decimal id. Runs on the leader.

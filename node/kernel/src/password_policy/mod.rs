@@ -1,4 +1,4 @@
-//! What a generated password looks like, and generating one.
+//! Parses password policies and generates passwords.
 //!
 //! ```text
 //! length = 20
@@ -8,10 +8,9 @@
 //! }
 //! ```
 //!
-//! A password is drawn whole, each of its characters from all charsets together, until one keeps
-//! every rule. So all passwords that keep the rules are equally likely, which they would not be if
-//! each rule first put its own characters in. A policy that hardly any drawn password keeps is
-//! refused when it is written: generating ends in bounded time.
+//! Generation uses rejection sampling over the union of all charsets, so all valid passwords are
+//! equally likely. Placing each rule's characters first would bias them. A policy that few
+//! candidates satisfy is rejected when it is written, which bounds the generation time.
 
 mod store;
 
@@ -29,26 +28,26 @@ const LENGTH_MAX: usize = 100;
 const RULES_MAX: usize = 32;
 const CHARSET_CHARS_MAX: usize = 4096;
 
-/// How many are drawn to see how many keep the rules, and how many of those must.
+/// The sample size for validating a policy, and how many candidates must satisfy it.
 const TRIALS: u32 = 2048;
 const KEPT_MIN: u32 = 10;
 
-/// Where [`KEPT_MIN`] of [`TRIALS`] keep the rules, so many fail about once in 10^34 times.
+/// If [`KEPT_MIN`] of [`TRIALS`] candidates are valid, all attempts fail about once in 10^34.
 const ATTEMPTS_MAX: u32 = 16_384;
 
-/// A policy, read and checked.
+/// A parsed password policy.
 #[derive(Debug, PartialEq, Eq)]
 pub struct PasswordPolicy {
     length: usize,
-    /// All charsets together: sorted, each once.
+    /// The sorted union of all charsets.
     chars: Vec<char>,
-    /// For each character the rules that it counts for, as bits.
+    /// For each character, a bit set of the rules that contain it.
     rules: Vec<u32>,
-    /// For each rule how many characters it asks for.
+    /// Each rule's `min-chars`.
     minima: Vec<usize>,
 }
 
-/// What is wrong with a policy. It may repeat what stands in the text, which is no secret.
+/// Why a policy is invalid. It may quote the policy, which is not secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("failed to parse password policy: {0}")]
 pub struct PasswordPolicyError(String);
@@ -57,14 +56,13 @@ fn bad(message: impl Into<String>) -> PasswordPolicyError {
     PasswordPolicyError(message.into())
 }
 
-/// One rule as it is written.
 struct Charset {
     chars: Vec<char>,
     min: usize,
 }
 
 impl PasswordPolicy {
-    /// Reads HCL or JSON. Whatever is not understood is an error.
+    /// Parses HCL or JSON, and rejects unknown fields.
     pub fn parse(text: &str) -> Result<Self, PasswordPolicyError> {
         let body = conclave_hcl::parse(text).map_err(|error| bad(error.to_string()))?;
         let (mut length, mut charsets) = (None, Vec::new());
@@ -102,7 +100,7 @@ impl PasswordPolicy {
         Ok(Self { length, chars, rules, minima })
     }
 
-    /// Whether passwords can be made by it in bounded time.
+    /// Checks that passwords can be generated in bounded time.
     pub fn check(&self, rng: &dyn Rng) -> Result<(), PasswordPolicyError> {
         let mut draws = Draws::new(rng, self.chars.len());
         let mut drawn = Vec::with_capacity(self.length);
@@ -120,17 +118,17 @@ impl PasswordPolicy {
         Ok(())
     }
 
-    /// Makes a password.
+    /// Generates a password.
     ///
     /// # Errors
-    /// `Busy` in the case that never comes: none was found in bounded time.
+    /// `Busy` if no candidate satisfied the rules, which is negligibly rare.
     pub fn generate(&self, rng: &dyn Rng) -> Result<Zeroizing<String>, Error> {
         let mut draws = Draws::new(rng, self.chars.len());
         let mut drawn = Zeroizing::new(Vec::with_capacity(self.length));
         for _ in 0..ATTEMPTS_MAX {
             self.draw(&mut draws, &mut drawn);
             if self.keeps_rules(&drawn) {
-                // Of its final size from the start: growing would leave copies behind.
+                // Preallocate, because reallocation would leave copies in memory.
                 let mut password = Zeroizing::new(String::with_capacity(self.length * 4));
                 drawn.iter().for_each(|at| password.push(self.chars[*at]));
                 return Ok(password);
@@ -142,7 +140,7 @@ impl PasswordPolicy {
         ))
     }
 
-    /// Draws a password as places in `chars`.
+    /// Draws a candidate as indexes into `chars`.
     fn draw(&self, draws: &mut Draws<'_>, drawn: &mut Vec<usize>) {
         drawn.clear();
         drawn.extend((0..self.length).map(|_| draws.next()));
@@ -155,8 +153,7 @@ impl PasswordPolicy {
     }
 }
 
-/// Uniform numbers below a bound. A random number of 16 bits that is above the last whole multiple
-/// of the bound is thrown away: taking the rest of a division would favour the low ones.
+/// Uniform numbers below a bound. Rejection sampling of 16-bit values avoids modulo bias.
 struct Draws<'a> {
     rng: &'a dyn Rng,
     bound: u32,
@@ -210,7 +207,7 @@ fn rules(item: &Item, charsets: &mut Vec<Charset>) -> Result<(), PasswordPolicyE
     }
 }
 
-/// An object, or each of a list of them.
+/// Visits an object, or each object in a list.
 fn each(
     value: &Value,
     take: &mut dyn FnMut(&Body) -> Result<(), PasswordPolicyError>,
@@ -241,7 +238,7 @@ fn charset(body: &Body) -> Result<Charset, PasswordPolicyError> {
     let text = chars.ok_or_else(|| bad("a rule must have a 'charset'"))?;
     let mut chars: Vec<char> = text.chars().collect();
     let printable = |char: &char| !char.is_control() && is_plain(&char.to_string());
-    // A backslash is no part of a path, and of a password all the same.
+    // A backslash is invalid in a path, but valid in a password.
     if chars.iter().any(|char| *char != '\\' && !printable(char)) {
         return Err(bad("a charset contains a non-printable character"));
     }

@@ -1,4 +1,4 @@
-//! Stored password policies. They are handed to engines that make passwords for others.
+//! Stored password policies, with which engines generate passwords.
 
 use conclave_barrier::Transaction;
 use prost::Message;
@@ -6,16 +6,14 @@ use prost::Message;
 use super::PasswordPolicy;
 use crate::{Error, errors, rows};
 
-/// The longest text.
+/// The maximum size of a policy.
 pub const TEXT_BYTES_MAX: usize = 64 << 10;
 
-/// Names in one answer.
 const NAMES_MAX: usize = 100_000;
 
-/// Tags are never reused.
+/// The stored form. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct PasswordPolicyRecord {
-    /// As it was written.
     #[prost(string, tag = "1")]
     text: String,
 }
@@ -26,7 +24,7 @@ pub fn text(tx: &mut Transaction, name: &str) -> Result<Option<String>, Error> {
     Ok(record.map(|record| record.text))
 }
 
-/// The policy with this name, ready to make passwords.
+/// Loads and parses a policy.
 pub fn load(tx: &mut Transaction, name: &str) -> Result<Option<PasswordPolicy>, Error> {
     let Some(text) = text(tx, name)? else { return Ok(None) };
     let policy = PasswordPolicy::parse(&text)
@@ -40,12 +38,12 @@ pub fn put(tx: &mut Transaction, name: &str, text: String) -> Result<(), Error> 
     rows::write(tx, &rows::password_policy(name), &record)
 }
 
-/// No error where it is not there.
+/// Deletes a policy if it exists.
 pub fn delete(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     tx.delete(&rows::password_policy(name)).map_err(errors::from_barrier)
 }
 
-/// The names of all, sorted.
+/// All policy names, sorted.
 pub fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
     let page = tx.list(&rows::password_policies(), None, NAMES_MAX);
     Ok(page.map_err(errors::from_barrier)?.names)

@@ -2,10 +2,9 @@
 
 use crate::{Error, ErrorCode, Request, idempotency};
 
-/// The largest body. A value may have 1 MiB; a body is a little more than a value.
+/// Allows a 1 MiB value plus the rest of the request.
 const BODY_BYTES_MAX: usize = (1 << 20) + (256 << 10);
 
-/// Most bytes of query parameters.
 const QUERY_BYTES_MAX: usize = 8 << 10;
 
 /// Checks what needs no state.
@@ -21,7 +20,7 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
     check_body(&request.body)
 }
 
-/// Size alone: the doors let only JSON objects of fair shape through.
+/// Checks only the size: the HTTP and gRPC APIs have validated the JSON structure.
 fn check_body(body: &[u8]) -> Result<(), Error> {
     if body.len() <= BODY_BYTES_MAX {
         return Ok(());

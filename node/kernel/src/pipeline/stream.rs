@@ -19,16 +19,16 @@ pub struct Admitted {
 }
 
 impl Admitted {
-    /// Everything acknowledged before the caller was admitted is at or below it.
+    /// A revision that includes every write acknowledged before the admission.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Logs how the stream of this request ended.
+    /// Audits the result of the stream.
     ///
     /// # Errors
-    /// The answer itself; as of any request where no audit device takes its record.
+    /// The stream's own error, or an audit error if no device accepts the record.
     pub async fn conclude(
         self,
         request: &Request,

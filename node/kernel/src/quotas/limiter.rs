@@ -16,34 +16,34 @@ use super::{QuotaRecord, Standing};
 const SETS: usize = 4096;
 const PLACES_PER_SET: usize = 4;
 
-/// How fast one address may ask. Times are in microseconds.
+/// The allowed request rate of one client. Times are in microseconds.
 pub(super) struct Rate {
-    /// Requests at once.
+    /// Requests allowed at once.
     burst: u64,
-    /// Between two requests in the long run.
+    /// The sustained interval between requests.
     step_us: u64,
     block_us: u64,
 }
 
-/// Whose requests are counted together.
+/// The key by which requests are counted.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Subject<'a> {
     Address(Option<IpAddr>),
-    /// By its id.
+    /// An entity ID.
     Entity(&'a str),
 }
 
-/// What one address has used.
+/// One client's usage.
 #[derive(Clone, Copy, Default)]
 struct Slot {
-    /// 0 where it was never taken.
+    /// 0 for an unused slot.
     tag: u64,
-    /// When nothing is used any more, if nothing more comes.
+    /// When the full burst is available again.
     full_us: u64,
     blocked_until_us: u64,
 }
 
-/// All counts of a node. Nothing is allocated before the first quota is.
+/// This node's counters, allocated on first use.
 #[derive(Default)]
 pub(super) struct Limiter(Mutex<Option<Table>>);
 
@@ -68,12 +68,12 @@ impl Rate {
         }
     }
 
-    /// Counts a request at this place.
+    /// Counts a request in `slot`.
     fn charge(&self, slot: &mut Slot, now_us: u64) -> Standing {
         if now_us < slot.blocked_until_us {
             return self.refused(slot, now_us);
         }
-        // With nothing used, so many requests fit in before this.
+        // A full burst moves an idle slot to this time.
         let latest_us = now_us.saturating_add(self.step_us.saturating_mul(self.burst - 1));
         let full_us = slot.full_us.max(now_us);
         if full_us > latest_us {
@@ -146,7 +146,7 @@ impl Table {
         &mut slots[at]
     }
 
-    /// `SipHash(key ‖ quota ‖ address or entity)`: whoever has one IPv6 address has its whole network of 64 bits.
+    /// `SipHash(key ‖ quota ‖ address or entity)`. IPv6 addresses are grouped by /64.
     fn hash(&self, id: u64, who: Subject<'_>) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.key.hash(&mut hasher);

@@ -26,16 +26,16 @@ use crate::{Error, Kernel, Operation, Request, Token, leases, request, rows};
 use limiter::{Limiter, Subject};
 use rules::Rules;
 
-/// All quotas stand in one row.
+/// The maximum number of rate quotas. They must fit into one row.
 pub const QUOTAS_MAX: usize = 1000;
 
-/// Of a name, a path and a role.
+/// The maximum length of a name, path or role.
 pub const TEXT_BYTES_MAX: usize = 256;
 
-/// Paths that no quota counts.
+/// The maximum number of exempt paths.
 pub const EXEMPT_PATHS_MAX: usize = 256;
 
-/// What an operator needs to get a cluster going again.
+/// The paths that an operator needs to recover a cluster.
 const EXEMPT_PATHS_DEFAULT: [&str; 7] = [
     "sys/generate-recovery-token/attempt",
     "sys/generate-recovery-token/update",
@@ -77,11 +77,11 @@ pub struct QuotaRecord {
     /// Unique among rate quotas.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Empty for everything; a mount's with its slash; any other as it is asked for, or with a `*`
-    /// at its end.
+    /// Empty for a global quota, a mount path with its slash, an exact path, or a prefix ending in
+    /// `*`.
     #[prost(string, tag = "2")]
     pub path: String,
-    /// Empty, or the name that a login at the mount claims.
+    /// The login role or user name to which it applies, or empty.
     #[prost(string, tag = "3")]
     pub role: String,
     /// Requests in an interval; above zero.
@@ -90,13 +90,13 @@ pub struct QuotaRecord {
     /// The interval that `rate` refers to.
     #[prost(uint64, tag = "5")]
     pub interval_ms: u64,
-    /// How long whoever was above the rate is refused whatever it does; 0: not at all.
+    /// How long a client is blocked after exceeding the rate; 0 disables blocking.
     #[prost(uint64, tag = "6")]
     pub block_ms: u64,
     /// Reported back to clients.
     #[prost(bool, tag = "7")]
     pub inheritable: bool,
-    /// Whether it counts who holds the token, and addresses only where nobody does.
+    /// Whether it counts by entity, falling back to the address for callers without one.
     #[prost(bool, tag = "8")]
     pub by_entity: bool,
 }
@@ -140,27 +140,27 @@ pub fn follow_mount(tx: &mut Transaction, from: &str, to: Option<&str>) -> Resul
     table.store(tx)
 }
 
-/// Where a caller stands with the quota that its request falls under.
+/// A caller's rate limit status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Standing {
-    /// Whether the request may go on.
+    /// Whether the request is allowed.
     pub allowed: bool,
-    /// Whether callers are told the figures below.
+    /// Whether the response has rate limit headers.
     pub shown: bool,
     /// Requests in an interval.
     pub limit: u64,
-    /// How many more may come at once.
+    /// The remaining burst.
     pub remaining: u64,
-    /// Seconds until nothing is used.
+    /// Seconds until the full burst is available.
     pub reset_s: u64,
-    /// Seconds until another may come; 0 where one may now.
+    /// Seconds until the next request is allowed.
     pub retry_after_s: u64,
 }
 
 /// This node's cached quotas and counters.
 #[derive(Default)]
 pub struct Quotas {
-    /// With the core's revision in the newest view that they were looked for in; 0 before the first.
+    /// Cached with the core revision at which they were last checked; initially 0.
     rules: RwLock<(u64, Arc<Rules>)>,
     limiter: Limiter,
 }
@@ -200,7 +200,7 @@ impl Quotas {
         Some(Standing { shown: rules.shows_headers, ..pacing })
     }
 
-    /// Counts a login whose role stands in its body against the quota of that role.
+    /// Charges a login to the quota of the role in its body.
     ///
     /// # Errors
     /// `Busy` if that quota is exceeded.
@@ -221,7 +221,7 @@ impl Quotas {
         Err(refusals::exceeded(&request.path))
     }
 
-    /// The newest rules that this node has. What cannot be read leaves those that were known.
+    /// This node's newest rules. After a read error, the previous ones stay in effect.
     fn known_rules(&self, kernel: &Kernel) -> Arc<Rules> {
         let ledger = kernel.barrier.ledger();
         let held = &self.rules;
@@ -258,7 +258,7 @@ impl Quotas {
     }
 }
 
-/// The path from the root namespace on and the folded role of a login whose path names no role.
+/// The full path and folded role of a login that has its role in the body.
 fn login_role(kernel: &Kernel, request: &Request) -> Option<(String, String)> {
     let mut tx = kernel.transaction();
     let path = CanonicalPath::new(&request.path, request.operation).ok()?;
@@ -274,8 +274,7 @@ fn login_role(kernel: &Kernel, request: &Request) -> Option<(String, String)> {
     Some((location.full_path(location.path.as_str()), fold_name(&role)))
 }
 
-/// A path from the root namespace on, in the one spelling of all that lead to the same: a quota is about
-/// every one of them.
+/// Folds the case-insensitive names in a full path, so that no variant bypasses a quota.
 pub fn fold_whole_path<'p>(kernel: &Kernel, path: &'p str) -> Cow<'p, str> {
     if path.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase()) {
         return path.into();
@@ -293,7 +292,7 @@ pub fn fold_whole_path<'p>(kernel: &Kernel, path: &'p str) -> Cow<'p, str> {
     [namespace, &fold_path(inside)].concat().into()
 }
 
-/// Who holds a token, as far as this node has heard; none where it is no good, or stands for nobody.
+/// A valid token's entity ID, from this node's possibly stale state.
 fn holder_id(kernel: &Kernel, token: &Token, client: Option<IpAddr>) -> Option<String> {
     let mut tx = kernel.transaction();
     let now_ms = tx.view().stamped_ms();
@@ -302,7 +301,7 @@ fn holder_id(kernel: &Kernel, token: &Token, client: Option<IpAddr>) -> Option<S
     Some(caller.record.entity_id.clone()).filter(|id| !id.is_empty())
 }
 
-/// Whom a login says it is, where its path says so.
+/// The user name in a login path.
 fn login_name(kernel: &Kernel, path: &str) -> Option<String> {
     let (_, target) = routing::cached_target(kernel, "", path, Operation::Write).ok()?;
     let Ok(Target::Mount { engine, mount, path, .. }) = target else { return None };

@@ -1,4 +1,4 @@
-//! Which quota a request falls under.
+//! Matches requests to quotas.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use super::limiter::Rate;
 use super::{QuotaRecord, QuotaTable};
 use crate::system_route::{self, SystemRoute};
 
-/// Every quota, ready to be asked.
+/// The compiled quota table.
 #[derive(Default)]
 pub(super) struct Rules {
-    /// Of the row that they were read from.
+    /// The revision of the table's row.
     pub(super) revision: u64,
     pub(super) shows_headers: bool,
     pub(super) audits_refusals: bool,
@@ -20,17 +20,16 @@ pub(super) struct Rules {
     exempt: Vec<Scope>,
 }
 
-/// One quota.
 pub(super) struct Rule {
-    /// What its counts are kept under: another after a change of this quota, which begins its counts
-    /// anew and nobody else's.
+    /// The key of its counters. Changing a quota changes its ID, which resets only its own
+    /// counters.
     pub(super) id: u64,
     record: QuotaRecord,
     pub(super) pace: Rate,
     scope: Scope,
     /// Folded.
     role: Option<String>,
-    /// Whether it counts identities.
+    /// Whether it counts by entity.
     pub(super) by_entity: bool,
 }
 
@@ -40,11 +39,11 @@ impl Rule {
     }
 }
 
-/// The paths that a rule is about, those that are more specific last.
+/// The paths that a rule covers, from least to most specific.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Scope {
     Everything,
-    /// All below, with the slash at its end.
+    /// A mount path with its trailing slash.
     Mount(String),
     Prefix(String),
     Exact(String),
@@ -60,7 +59,7 @@ impl Scope {
         }
     }
 
-    /// Whether it is about this path. That of a list is both a name and the directory of that name.
+    /// A list path matches both with and without its trailing slash.
     fn contains(&self, path: &str) -> bool {
         match self {
             Self::Everything => true,
@@ -70,7 +69,7 @@ impl Scope {
         }
     }
 
-    /// Whether it names one of the core's own paths at which the core serves nothing.
+    /// Whether it is a system path without a route in the core.
     fn is_unserved(&self, routes: &[SystemRoute]) -> bool {
         matches!(self, Self::Exact(path)
             if system_route::is_system_path(path) && routes.find_path(path).is_none())
@@ -88,7 +87,7 @@ impl Scope {
 }
 
 impl Rules {
-    /// The rules of the row at this revision. Those that are as they were `before` keep their counts.
+    /// Compiles the table. Quotas that are unchanged since `before` keep their counters.
     pub(super) fn new(
         table: &QuotaTable,
         revision: u64,
@@ -123,7 +122,7 @@ impl Rules {
         self.rules.is_empty()
     }
 
-    /// Whether any rule is about the names of logins.
+    /// Whether any rule applies to a login role.
     pub(super) fn have_roles(&self) -> bool {
         self.rules.iter().any(Rule::has_role)
     }
@@ -133,8 +132,7 @@ impl Rules {
         self.exempt.iter().any(|scope| scope.contains(path))
     }
 
-    /// The most specific rule for a path, which ends in a slash where it is that of a list. `role` is the folded name that
-    /// a login claims.
+    /// The most specific rule for a path. A list path ends in a slash, and `role` is case-folded.
     pub(super) fn find(&self, path: &str, role: Option<&str>) -> Option<&Rule> {
         let is_about = |rule: &&Rule| {
             rule.scope.contains(path)

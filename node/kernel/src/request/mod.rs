@@ -37,18 +37,18 @@ pub use wrap::{Wrap, WrapFormat};
 pub struct Token(Zeroizing<String>);
 
 impl Token {
-    /// Takes the text of a token.
+    /// Wraps a token string.
     pub fn new(text: String) -> Self {
         Self(Zeroizing::new(text))
     }
 
-    /// The text, for hashing it and for handing the request to the leader.
+    /// The token string, for hashing and for forwarding to the leader.
     pub fn expose(&self) -> &str {
         &self.0
     }
 }
 
-/// How fresh data must be. Authority (token, policy) is always linearizable.
+/// The consistency level of a read. Authorization is always linearizable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ReadLevel {
     /// Sees every write that was acknowledged before the request.
@@ -56,71 +56,71 @@ pub enum ReadLevel {
     Linearizable,
     /// Sees at least this revision.
     AtRevision(u64),
-    /// Whatever this node has.
+    /// Allows stale data.
     Stale,
 }
 
-/// How a client names a request that it may send again.
+/// Identifies a request across retries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Idempotency {
-    /// By a number in a session.
+    /// A sequence number in a session.
     Numbered(RequestNumber),
-    /// By a key that stands for this request alone; only requests that change something keep it.
+    /// A key for one request. It is stored only for writes.
     Keyed(IdempotencyKey),
 }
 
-/// A request's place in a session.
+/// A request's sequence number in a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestNumber {
     /// The session that the client opened.
     pub session: Bytes,
     /// The request's number in it.
     pub sequence: u64,
-    /// The lowest number the client still asks about.
+    /// The lowest sequence number that the client may still retry.
     pub low_water: u64,
 }
 
 /// One request.
 pub struct Request {
-    /// For logs and audit, unique.
+    /// A unique ID for logs and audit records.
     pub id: String,
-    /// What is to be done.
+    /// The requested operation.
     pub operation: Operation,
     /// As the client sent it, percent-decoded once, without `/v1/`. The pipeline canonicalises it.
     pub path: String,
     /// As the client sent it; empty for the root namespace.
     pub namespace: String,
-    /// Absent where the client sent none.
+    /// The client token, if one was sent.
     pub token: Option<Token>,
-    /// A JSON object, or empty; the doors have checked its shape.
+    /// A JSON object that the gateway has validated, or empty.
     pub body: Bytes,
     /// Query parameters, percent-decoded.
     pub query: BTreeMap<String, String>,
-    /// Where the client connected from.
+    /// The client's address.
     pub client: Option<IpAddr>,
     /// Headers that the audit log may hold, by their names in lower case; see
     /// `Core::audited_headers`. Also the details of a [`Client`](conclave_mount::Client).
     pub headers: BTreeMap<String, Vec<String>>,
-    /// The node that handed the request on; empty where the client asked this one.
+    /// The node that forwarded the request, or empty.
     pub forwarded_from: String,
-    /// Set by clients that may send the request again.
+    /// Set by clients that may retry the request.
     pub idempotency: Option<Idempotency>,
-    /// How fresh data must be.
+    /// The requested consistency level.
     pub read_level: ReadLevel,
-    /// Set where the answer is not to be told, but what opens it.
+    /// Set if the response must be wrapped.
     pub wrap: Option<Wrap>,
-    /// Of second factors: what a login brings along.
+    /// The MFA codes of a login.
     pub codes: PassCodes,
-    /// Where the path was made for a KV mount of version 2: its beginning, up to the slash behind that mount.
-    /// Nothing else serves the request then. Empty where the client gave the whole path.
+    /// For a typed KV call, the prefix of `path` that must be a KV version 2 mount, with its slash.
+    /// Empty for other requests.
     pub kv_mount: String,
     /// How long the request may take, from its arrival.
     pub time_limit: Duration,
 }
 
 impl Request {
-    /// Body and query as policies judge them and handlers read them. One of them is empty, whatever a door let through:
-    /// else a rule could be met in the one and the other be used.
+    /// The body and query that policies and handlers see. One is always empty, so that a request
+    /// cannot satisfy a rule with one and act on the other.
     pub(crate) fn parameters(&self) -> (Bytes, BTreeMap<String, String>) {
         let are_in_body = match self.operation {
             Operation::Write | Operation::Patch => true,
@@ -135,60 +135,60 @@ impl Request {
     }
 }
 
-/// The answer to a request.
+/// The response to a request.
 #[derive(Clone, Default)]
 pub struct Response {
-    /// JSON of `data`; `None` where there is nothing to say (HTTP 204).
+    /// JSON of `data`; `None` for an empty response (HTTP 204).
     pub data: Option<Bytes>,
-    /// Hints for the caller.
+    /// Warnings for the caller.
     pub warnings: Vec<String>,
-    /// Of a handler's list: further names follow its last. The pipeline makes a warning of it.
+    /// Whether a list was truncated. The pipeline turns this into a warning.
     pub has_more: bool,
-    /// JSON of `auth`: a token that was made or renewed.
+    /// JSON of `auth`, if a token was created or renewed.
     pub auth: Option<Bytes>,
-    /// JSON of `wrap_info`: what opens the answer that stands in this one's place.
+    /// JSON of `wrap_info`, if the response is wrapped.
     pub wrap_info: Option<Bytes>,
-    /// What the data is lent by; empty where it is the caller's for good.
+    /// The lease ID, or empty if there is no lease.
     pub lease_id: String,
     /// Whether that lease can be renewed.
     pub renewable: bool,
-    /// For how long the caller may keep the data, in seconds; 0 where nothing is said.
+    /// The lease duration in seconds; 0 if unspecified.
     pub lease_duration_s: u64,
-    /// What was asked for goes on behind this answer.
+    /// Whether the operation continues in the background.
     pub goes_on: bool,
     /// An HTTP status other than 200 for a response with data, such as a partly failed batch.
     pub status: Option<u16>,
-    /// The type of the mount that answered; empty where the node itself did.
+    /// The type of the mount that responded, or empty if the node did.
     pub mount_type: Cow<'static, str>,
     /// The revision that was read at or written.
     pub revision: u64,
 }
 
 impl Response {
-    /// Nothing to say.
+    /// A response without content.
     pub fn empty() -> Self {
         Self::default()
     }
 
-    /// An answer whose `data` is `value`.
+    /// A response whose `data` is `value`.
     pub fn json(value: &impl serde::Serialize) -> Result<Self, Error> {
         conclave_mount::Response::json(value).map(Self::from)
     }
 
-    /// Whether there is nothing to say.
+    /// Whether the response has no content.
     pub fn is_empty(&self) -> bool {
         let Self { data, warnings, auth, wrap_info, lease_id, .. } = self;
         let says_nothing = data.is_none() && warnings.is_empty() && lease_id.is_empty();
         says_nothing && auth.is_none() && wrap_info.is_none()
     }
 
-    /// The same at this revision.
+    /// Sets the revision.
     pub fn at(self, revision: u64) -> Self {
         Self { revision, ..self }
     }
 }
 
-/// An engine's answer. A login that it grants and a lease are the pipeline's business.
+/// Drops the login and the lease, which the pipeline handles separately.
 impl From<conclave_mount::Response> for Response {
     fn from(response: conclave_mount::Response) -> Self {
         Self {
@@ -202,7 +202,7 @@ impl From<conclave_mount::Response> for Response {
     }
 }
 
-/// Tells the size of the data, which is secret.
+/// Prints only the size of the data, which is secret.
 impl fmt::Debug for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let data_bytes = self.data.as_ref().map(Bytes::len);
@@ -218,13 +218,13 @@ impl fmt::Debug for Response {
     }
 }
 
-/// The request with nothing said about who asks: enough to ask whether something is there.
+/// An engine request without a caller, for existence checks.
 pub(crate) fn without_caller(request: &Request, path: &str) -> conclave_mount::Request {
     let (body, query) = request.parameters();
     conclave_mount::Request { body, query, ..without_body(request.operation, path) }
 }
 
-/// A request of which no more is known than its head.
+/// An engine request with only an operation and a path.
 pub fn without_body(operation: Operation, path: &str) -> conclave_mount::Request {
     conclave_mount::Request {
         operation,
@@ -240,18 +240,17 @@ pub fn without_body(operation: Operation, path: &str) -> conclave_mount::Request
     }
 }
 
-/// The longest key.
 const KEY_BYTES_MAX: usize = 255;
 
-/// A client's own key for one request: visible ASCII.
+/// A client-chosen key for one request, in visible ASCII.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdempotencyKey(String);
 
 impl IdempotencyKey {
-    /// Takes what a client sent.
+    /// Validates a key.
     ///
     /// # Errors
-    /// `InvalidRequest` for what is empty, too long or no visible ASCII.
+    /// `InvalidRequest` if it is empty, too long or not visible ASCII.
     pub fn new(text: &str) -> Result<Self, Error> {
         let fits = (1..=KEY_BYTES_MAX).contains(&text.len());
         if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -263,7 +262,7 @@ impl IdempotencyKey {
         )))
     }
 
-    /// The text.
+    /// The key as it was sent.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -7,8 +7,8 @@ use zeroize::Zeroizing;
 
 use crate::Error;
 
-/// Codes of second factors, each behind the id or the name of its method: `phone:123456`. They have no
-/// `Debug` and are wiped on drop.
+/// MFA codes, each prefixed with its method's ID or name: `phone:123456`. They have no `Debug` and
+/// are zeroed on drop.
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}
@@ -18,10 +18,10 @@ use crate::Error;
 pub struct PassCodes(Vec<Zeroizing<String>>);
 
 impl PassCodes {
-    /// Takes what the headers `X-Vault-MFA` say. One that names a method alone brings no code.
+    /// Parses `X-Vault-MFA` headers. A header with only a method adds no code.
     ///
     /// # Errors
-    /// `InvalidRequest` where a code stands without its method, or nothing behind a colon.
+    /// `InvalidRequest` if the method before a colon or the code after it is missing.
     pub fn new<'a>(headers: impl IntoIterator<Item = &'a str>) -> Result<Self, Error> {
         let mut codes = Self::default();
         for header in headers {
@@ -34,18 +34,18 @@ impl PassCodes {
         Ok(codes)
     }
 
-    /// As [`PassCodes::new`] takes them.
+    /// The codes in the format of [`PassCodes::new`].
     pub fn expose(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|code| code.as_str())
     }
 
-    /// Whether there is none.
+    /// Whether no code was sent.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// As the body of a request has them: by method, of each the first, so that nobody has more guesses
-    /// than requests.
+    /// Takes the first code of each method from a request body, so that a request is a single
+    /// guess.
     pub fn of_body(body: BTreeMap<String, TextList>) -> Self {
         let code = |(method, TextList(codes)): (String, TextList)| {
             let code = Zeroizing::new(codes.into_iter().next()?);

@@ -8,31 +8,33 @@ use serde::{Deserialize, Serialize};
 
 use crate::Error;
 
-/// That the answer is to be wrapped.
+/// A request to wrap the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wrap {
-    /// For how long it can be opened; never 0.
+    /// The wrapping token's TTL; never 0.
     pub ttl_ms: u64,
-    /// What the token looks like.
+    /// The format of the wrapping token.
     pub format: WrapFormat,
 }
 
-/// What a wrapping token looks like.
+/// The format of the wrapping token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum WrapFormat {
-    /// Like any token.
+    /// An ordinary token.
     #[default]
     Token,
-    /// A JWT around such a token, which says where to go with it, and is signed for the cluster itself.
+    /// A JWT that contains the token and the address for unwrapping. The cluster signs and verifies
+    /// it.
     Jwt,
 }
 
 impl Wrap {
-    /// Reads `X-Vault-Wrap-TTL` and `X-Vault-Wrap-Format`, each empty where it was not sent. No time
-    /// is no wish.
+    /// Parses `X-Vault-Wrap-TTL` and `X-Vault-Wrap-Format`; an absent header is empty. Returns
+    /// `None` without a TTL.
     ///
     /// # Errors
-    /// `InvalidRequest` where the first is no duration: the caller relies on it.
+    /// `InvalidRequest` if the TTL is not a duration. Ignoring it would return the secret
+    /// unwrapped.
     pub fn parse(ttl: &str, format: &str) -> Result<Option<Self>, Error> {
         if ttl.is_empty() {
             return Ok(None);
@@ -45,7 +47,7 @@ impl Wrap {
     }
 }
 
-/// `wrap_info` of an answer.
+/// The `wrap_info` object of a response.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 pub(crate) struct WrapInfo<'a> {
@@ -54,15 +56,16 @@ pub(crate) struct WrapInfo<'a> {
     /// Seconds.
     pub(crate) ttl: u64,
     pub(crate) creation_time: Cow<'a, str>,
-    /// Whose answer it is.
+    /// The path of the original request.
     pub(crate) creation_path: Cow<'a, str>,
-    /// Of a token or secret id inside, which can be revoked before anybody opens it.
+    /// The accessor of a wrapped token or secret ID, which allows revoking it before it is
+    /// unwrapped.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(crate) wrapped_accessor: Cow<'a, str>,
 }
 
 impl WrapInfo<'_> {
-    /// The core wrote it.
+    /// Parses JSON that the core has produced.
     pub(crate) fn read(bytes: &Bytes) -> Self {
         serde_json::from_slice(bytes).unwrap_or_default()
     }

@@ -20,7 +20,7 @@ use crate::routing::{Location, Target};
 use crate::tokens::{Caller, TokenRecord};
 use crate::{Error, Request, Response};
 
-/// What both records of a request say of it.
+/// The fields that the request and response records share.
 pub(crate) struct Entry {
     namespace: Arc<NamespaceRecord>,
     namespace_id: String,
@@ -28,15 +28,15 @@ pub(crate) struct Entry {
     path: String,
     operation: &'static str,
     mount: Mounted,
-    /// Of a token that lives.
+    /// Set if the token is valid.
     caller: Option<Arc<TokenRecord>>,
-    /// What stands for that token.
+    /// The token's keyed hash.
     token_hash: Option<[u8; 32]>,
-    /// Who holds the token, where that was looked up.
+    /// The token's entity, if it has one and it was resolved.
     identity: Option<Arc<Identity>>,
-    /// The token's policies with its holder's, where those add any.
+    /// The token's and the entity's policies, if the entity adds any.
     all_policies: Option<Vec<String>>,
-    /// What policy decided, where it did.
+    /// The result of the policy check, if it ran.
     decision: Option<Decision>,
     remote_address: String,
     told: FieldCache,
@@ -54,7 +54,7 @@ enum Mounted {
 }
 
 impl Entry {
-    /// Of a request that policy let through.
+    /// The entry for an authorized request.
     pub(crate) fn permitted(
         request: &Request,
         location: &Location<'_>,
@@ -77,7 +77,7 @@ impl Entry {
         }
     }
 
-    /// Of a request that was refused.
+    /// The entry for a rejected request.
     pub(crate) fn refused(
         request: &Request,
         location: &Location<'_>,
@@ -91,7 +91,7 @@ impl Entry {
         Self { operation, decision, ..Self::new(request, location, target) }.by(caller)
     }
 
-    /// The same with who asked, where no permit says so.
+    /// Sets the caller of a request whose permit has none.
     pub(crate) fn by(self, caller: Option<Caller>) -> Self {
         let token_hash = caller.as_ref().and_then(hash_of);
         Self { caller: caller.map(|caller| caller.record), token_hash, ..self }
@@ -179,8 +179,8 @@ impl Entry {
     }
 }
 
-/// What stands for a token's text. A wrapping token may have come as a JWT, which has another text than
-/// what was hashed.
+/// The hash of the token as it was sent. A wrapping token may be a JWT, which differs from the
+/// hashed string.
 fn hash_of(caller: &Caller) -> Option<[u8; 32]> {
     (!caller.record.wraps()).then_some(caller.hash)
 }
@@ -208,14 +208,14 @@ impl From<&BuiltIn> for MountPart<'_> {
     }
 }
 
-/// Why a request came to nothing, where it did.
+/// Why a request failed.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Refusal<'a> {
     error: &'a str,
     alarm: &'a str,
 }
 
-/// What the caller is about to be told.
+/// The response that the caller is about to receive.
 pub(crate) struct AuditedResponse<'a> {
     told: &'a Result<Response, Error>,
     auth: Option<Granted<'a>>,
@@ -263,7 +263,7 @@ fn bytes(data: Option<&Bytes>) -> &[u8] {
     data.map_or(b"", |data| data.as_ref())
 }
 
-/// `auth` of an answer, read back.
+/// The `auth` object of a response.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Granted<'a> {
@@ -284,7 +284,7 @@ struct Granted<'a> {
 }
 
 impl<'a> Granted<'a> {
-    /// The core wrote it.
+    /// Parses JSON that the core has produced.
     fn read(auth: &'a Bytes) -> Self {
         serde_json::from_slice(auth).unwrap_or_default()
     }

@@ -32,24 +32,23 @@ pub(crate) struct AuditContext<'a> {
     nested: Mutex<Vec<nested::Nested>>,
 }
 
-/// How far the trail is.
 #[derive(Clone, Default)]
 enum State {
-    /// The request was not let through to anything that executes.
+    /// The request has not reached a handler.
     #[default]
     Unlogged,
-    /// Its record is in these devices' logs, or will be before its answer is given.
+    /// The request is logged to these devices, or will be before the response is returned.
     Logged(Arc<Logged>),
-    /// Its record is nowhere, and it was not executed.
+    /// No device accepted the record, so the request did not run.
     Blocked,
-    /// Nothing is logged on this node: it has no device, or the request is the leader's.
+    /// This node logs nothing: it has no device, or the leader will serve the request.
     Silent,
 }
 
 struct Logged {
     enabled: Arc<OpenDevices>,
     entry: Entry,
-    /// The request's record, where it waits for the answer's.
+    /// A request record that is written together with the response record.
     held: Mutex<DeferredLines>,
 }
 
@@ -84,12 +83,12 @@ impl<'a> AuditContext<'a> {
         self.is_write.load(Ordering::Relaxed)
     }
 
-    /// Logs the request: nothing of it may be executed before. What only reads rows is not held up:
-    /// its record is handed over with its answer's, which waits for both. In a later attempt that is
-    /// done already, unless devices were enabled meanwhile.
+    /// Logs the request before it runs. A pure read does not wait: its record is written with the
+    /// response's. A retry logs again only if devices were enabled meanwhile.
     ///
     /// # Errors
-    /// `Unavailable`: no device takes the record. `NoLeader`: the request is the leader's to serve and to log.
+    /// `Unavailable` if no device accepts the record. `NoLeader` if the leader must serve and log
+    /// the request.
     pub(crate) async fn request(
         &self,
         location: &Location<'_>,
@@ -110,9 +109,9 @@ impl<'a> AuditContext<'a> {
             return Ok(());
         }
         let mut entry = Entry::permitted(self.request, location, target, permit);
-        // The core's open routes may answer by a token that nothing had to allow.
+        // A public system route can use a token that authorization did not check.
         if permit.caller.is_none() && matches!(target, Target::System { .. }) {
-            // In a transaction apart: what is only told is no condition of the commit.
+            // A separate transaction, so that this lookup is not a condition of the commit.
             entry = entry.by(self.caller(&mut self.kernel.barrier.transaction(tx.view().clone())));
         }
         if self.writes(target, permit) {
@@ -125,8 +124,8 @@ impl<'a> AuditContext<'a> {
         Ok(())
     }
 
-    /// Whether the request costs its token a use, which only the leader can take, and has no record here yet.
-    /// No node knows that before it has looked at the token.
+    /// Whether a request that is not yet logged must go to the leader to count a token use. This is
+    /// known only after the token was read.
     fn is_for_leader(&self, target: &Target, permit: &Permit) -> bool {
         (permit.charged().is_some() || self.is_write())
             && !target.is_for_this_node()
@@ -134,7 +133,7 @@ impl<'a> AuditContext<'a> {
             && self.kernel.barrier.ledger().follows()
     }
 
-    /// Whether the request may come to more than an answer.
+    /// Whether the request can have side effects.
     fn writes(&self, target: &Target, permit: &Permit) -> bool {
         let Request { operation, wrap, .. } = self.request;
         !target.only_reads_rows(*operation)
@@ -143,10 +142,10 @@ impl<'a> AuditContext<'a> {
             || self.is_write()
     }
 
-    /// Logs the answer, and before it a request that was refused before it could be executed.
+    /// Logs the response, preceded by the request if it was rejected before being logged.
     ///
     /// # Errors
-    /// The answer itself; `Unavailable` or `OutcomeUnknown` where no device takes its record.
+    /// The response's own error; `Unavailable` or `OutcomeUnknown` if no device accepts the record.
     pub(crate) async fn conclude(
         &self,
         response: Result<Response, Error>,
@@ -170,7 +169,7 @@ impl<'a> AuditContext<'a> {
         }
     }
 
-    /// For a request whose end comes after the call that let it in.
+    /// Defers the response record, for a request that outlives its admission.
     pub(crate) fn leave_open(&self) -> PendingAudit {
         let logged = match self.state() {
             State::Logged(logged) => Some(logged),
@@ -200,8 +199,8 @@ impl<'a> AuditContext<'a> {
         self.set(State::Logged(Arc::new(Logged { enabled, entry, held })));
     }
 
-    /// Who asked is looked up once more, in the newest state this node has: it is told, not decided.
-    /// What is no path of ours is nobody's business.
+    /// Looks up the caller in this node's newest state, which is only reported and decides nothing.
+    /// Invalid paths are not logged.
     async fn log_refused(&self, response: &Result<Response, Error>) -> Result<(), Error> {
         let (kernel, Request { namespace, path, operation, .. }) = (self.kernel, self.request);
         let Ok((location, target)) = routing::cached_target(kernel, namespace, path, *operation)
@@ -234,7 +233,7 @@ impl<'a> AuditContext<'a> {
         self.log(enabled, entry, AuditedResponse::new(response).refusal()).await
     }
 
-    /// Whose token the request has, where that lives.
+    /// The request's caller, if its token is valid.
     fn caller(&self, tx: &mut Transaction) -> Option<Caller> {
         let (sent, now_ms) = (self.request.token.as_ref()?, tx.view().stamped_ms());
         tokens::authenticate(&self.kernel.barrier, tx, sent, now_ms, self.request.client).ok()
@@ -256,10 +255,10 @@ pub(crate) struct PendingAudit {
 }
 
 impl PendingAudit {
-    /// Logs the answer.
+    /// Logs the response.
     ///
     /// # Errors
-    /// The answer itself; `Unavailable` or `OutcomeUnknown` where no device takes its record.
+    /// The response's own error; `Unavailable` or `OutcomeUnknown` if no device accepts the record.
     pub(crate) async fn conclude(
         &self,
         request: &Request,
@@ -279,7 +278,7 @@ impl PendingAudit {
     }
 }
 
-/// What is said in place of an answer whose record no device takes.
+/// The error that replaces a response which could not be audited.
 fn withheld(operation: Operation, response: &Result<Response, Error>) -> Error {
     let executed = match response {
         Ok(_) => true,
@@ -295,7 +294,8 @@ fn withheld(operation: Operation, response: &Result<Response, Error>) -> Error {
     )
 }
 
-/// Nothing was executed: another node may do better.
+/// The error for a request that could not be audited. It did not run, so it can be retried on
+/// another node.
 pub fn blocked() -> Error {
     Error::new(ErrorCode::Unavailable, Blocked.to_string())
 }

@@ -11,7 +11,7 @@ use crate::ids::format_uuid;
 use crate::request::{PassCodes, ReadLevel};
 use crate::{Error, Kernel, Operation, Request, routing};
 
-/// Stands in place of the operation: a quota knows only the path and the caller's address.
+/// Replaces the operation name, because a quota sees only the path and the client's address.
 const OPERATION: &str = "rate-limited";
 
 /// Writes one request record in the background. `path` begins at the root namespace.

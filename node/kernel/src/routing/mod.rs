@@ -25,18 +25,18 @@ pub struct Location<'a> {
     pub namespace: Arc<NamespaceRecord>,
     /// Relative to the namespace.
     pub path: Cow<'a, CanonicalPath>,
-    /// The request names a namespace that is not there. Its whole path stands in the root then, where
-    /// policy decides who may know that.
+    /// Whether the namespace does not exist. The full path is then authorized in the root
+    /// namespace, whose policies decide who may learn that.
     is_nowhere: bool,
-    /// The mounts there, where the place was found among them.
+    /// The mount table, if locating the request has already read it.
     mounts: Option<Arc<MountTable>>,
 }
 
-/// Takes the name of a namespace as clients write it: empty, `/` and `root` for the root; any other with
-/// or without a slash at either end.
+/// Normalizes a namespace name. Empty, `/` and `root` mean the root namespace; leading and trailing
+/// slashes are optional.
 ///
 /// # Errors
-/// `InvalidRequest` where it is not canonical, naming the rule.
+/// `InvalidRequest` if it is not canonical, naming the violated rule.
 pub fn check_name(text: &str) -> Result<String, Error> {
     let bare = text.strip_prefix('/').unwrap_or(text);
     let bare = bare.strip_suffix('/').unwrap_or(bare);
@@ -59,7 +59,7 @@ impl<'a> Location<'a> {
         [self.namespace.path.as_str(), path].concat()
     }
 
-    /// The namespace that a path leads into from this one, which may be this one, and the rest of the path.
+    /// Splits a relative path into its namespace, which may be this one, and the rest.
     pub fn follow<'p>(
         &self,
         table: &NamespaceTable,
@@ -73,7 +73,7 @@ impl<'a> Location<'a> {
         }
     }
 
-    /// Where `path` leads, as one of these namespaces knows it.
+    /// Resolves `path` in the namespace table.
     fn find(
         table: &NamespaceTable,
         named: &str,
@@ -178,7 +178,7 @@ pub(crate) fn cached_target(
     Ok((location, target))
 }
 
-/// Refuses a path of a namespace that is locked, or is below one that is. What ends a lock goes through.
+/// Rejects every path but the unlock path in a locked namespace and its descendants.
 pub fn check_unlocked(
     table: &NamespaceTable,
     namespace: &NamespaceRecord,
@@ -198,7 +198,7 @@ pub fn check_unlocked(
     ))
 }
 
-/// Ends the lock of the namespace that it stands in, or of one below.
+/// The route that unlocks the current namespace or a descendant.
 pub const UNLOCK_PATH: &str = "sys/namespaces/api-lock/unlock";
 
 #[cfg(test)]

@@ -15,24 +15,24 @@ use crate::{Error, Kernel, Request, errors};
 
 /// The system route or engine that serves a request.
 pub enum Target {
-    /// To the core itself.
+    /// A route of the system API.
     System {
-        /// Which of its routes.
+        /// The matching route.
         route: SystemRoute,
-        /// Whether the route serves the operation that was asked for.
+        /// Whether the route supports the requested operation.
         serves: bool,
         /// The whole path.
         path: String,
     },
-    /// To an engine.
+    /// A mounted engine.
     Mount {
-        /// Serves it.
+        /// The engine that serves the mount.
         engine: Arc<dyn Engine>,
-        /// Whose rows it may touch.
+        /// The mount to which it is confined.
         mount: Arc<MountRecord>,
-        /// What it may know of that.
+        /// The mount settings that it can see.
         view: Arc<MountView>,
-        /// Which of its routes serves the operation that was asked for, if any does.
+        /// The route for the requested operation, if any.
         route: Option<&'static Route>,
         /// Relative to the mount.
         path: String,
@@ -101,7 +101,7 @@ impl Target {
         matches!(self, Self::System { route, .. } if route.is_root_only())
     }
 
-    /// Whether only the node that was asked can serve it.
+    /// Whether only the node that received the request can serve it.
     pub fn is_for_this_node(&self) -> bool {
         matches!(self, Self::System { route, .. } if route.is_for_this_node())
     }
@@ -119,13 +119,12 @@ impl Target {
         }
     }
 
-    /// Whether an engine answers from its rows alone, with no effect anywhere.
+    /// Whether an engine only reads storage, without side effects.
     pub(crate) fn only_reads_rows(&self, operation: Operation) -> bool {
         matches!(self, Self::Mount { .. }) && self.access(operation) == Access::Read
     }
 
-    /// Whether the request is served without a token. `open`: whether the cluster lets anybody begin
-    /// key ceremonies.
+    /// Whether the request is served without a token. `open` is whether key ceremonies are public.
     pub fn needs_no_token(&self, request: &Request, open: bool) -> bool {
         match self {
             Self::System { route, serves, .. } => {
@@ -135,7 +134,7 @@ impl Target {
         }
     }
 
-    /// Whether writes to its path touch rows of their own, so that none waits for another.
+    /// Whether writes to its path touch separate rows, and so need no path lock.
     pub(crate) fn is_concurrent(&self) -> bool {
         self.route().is_some_and(|route| route.apart)
     }
@@ -148,8 +147,8 @@ impl Target {
         }
     }
 
-    /// The fields of a body that nothing reads. Clients repeat there what stands in the path, and send
-    /// settings that their callers left out.
+    /// Unrecognized body fields. Path parameters and zero values are excluded, because clients send
+    /// them routinely.
     pub(crate) fn ignored(&self, body: &[u8]) -> Vec<String> {
         let Some(&Route { pattern, bodies, .. }) = self.route() else { return Vec::new() };
         if body.is_empty() || bodies.is_empty() {
@@ -159,14 +158,14 @@ impl Target {
             bodies.iter().any(|body| body.reads(name))
                 || pattern::parameters(pattern).any(|known| known == name)
         };
-        // Values stay as they were sent: hardly any body has a field that nothing reads.
+        // Values stay unparsed, because unrecognized fields are rare.
         let mut sent: BTreeMap<String, &RawValue> =
             serde_json::from_slice(body).unwrap_or_default();
         sent.retain(|name, value| !is_read(name) && !is_left_out(value));
         sent.into_keys().take(IGNORED_MAX).collect()
     }
 
-    /// The route without any name in it.
+    /// The route pattern, without parameter values.
     pub(crate) fn template(&self) -> Cow<'static, str> {
         match self {
             Self::System { route, .. } => route.pattern.into(),
@@ -179,7 +178,7 @@ impl Target {
     }
 }
 
-/// Whether a field has the value that programs in Go give it by themselves.
+/// Whether the value is a Go zero value, which clients send for unset fields.
 fn is_left_out(value: &RawValue) -> bool {
     match serde_json::from_str(value.get()) {
         Ok(Value::Null | Value::Bool(false)) => true,
@@ -191,5 +190,5 @@ fn is_left_out(value: &RawValue) -> bool {
     }
 }
 
-/// Ignored fields that a caller is told of.
+/// Ignored fields that a warning lists.
 const IGNORED_MAX: usize = 16;

@@ -14,7 +14,7 @@ use crate::{Error, Token, errors, rows};
 pub struct Caller {
     /// The keyed hash of the token's text.
     pub hash: [u8; 32],
-    /// Its row.
+    /// The token's record.
     pub record: Arc<TokenRecord>,
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn authenticate(
     Ok(Caller { hash, record: Arc::new(record) })
 }
 
-/// Whether a token that is bound to these networks may be used from there.
+/// Checks the client's address against a token's bound CIDRs.
 pub(crate) fn check_address(cidrs: &[String], address: Option<IpAddr>) -> Result<(), Error> {
     let networks =
         Networks::parse(cidrs).map_err(|_| Error::internal("a token has an invalid bound CIDR"))?;
@@ -54,16 +54,16 @@ pub fn is_valid(tx: &mut Transaction, record: &TokenRecord, now_ms: u64) -> Resu
     Ok(opens && depth(tx, record, now_ms)?.is_some())
 }
 
-/// How many ancestors a token has; `None` where one of them ended. A batch token cannot become an
-/// orphan when its parent is revoked alone, for nobody can write that into it, so it ends. Nothing
-/// hangs on a token that is younger: that is another one, made with the text of one that ended.
+/// The number of ancestors, or `None` if one is expired or revoked. A batch token cannot be
+/// rewritten as an orphan, so it never survives its parent. A parent that is younger than its child
+/// is a different token that reuses a revoked token's ID.
 pub(super) fn depth(
     tx: &mut Transaction,
     record: &TokenRecord,
     now_ms: u64,
 ) -> Result<Option<usize>, Error> {
     let (mut parent, mut made_ms) = (record.parent.clone(), record.created_ms);
-    // One more than there may be, so that a token that would have too many is told from a damaged one.
+    // One extra step distinguishes a chain that is too long from a corrupt one.
     for depth in 0..=ANCESTORS_MAX + 1 {
         if parent.is_empty() {
             return Ok(Some(depth));
@@ -83,13 +83,14 @@ pub(super) fn depth(
     Err(Error::internal("a token has too many ancestors"))
 }
 
-/// Whether its parent was revoked alone. Its own row says so only after the next sweep.
+/// Whether the parent was revoked without its children. The record reflects that only after the
+/// next sweep.
 pub fn has_lost_parent(tx: &mut Transaction, record: &TokenRecord) -> Result<bool, Error> {
     let Ok(hash) = record.parent.as_slice().try_into() else { return Ok(false) };
     Ok(store::load(tx, hash)?.is_some_and(|parent| parent.revoked_alone))
 }
 
-/// Takes one use of a token with a count of them; the last one ends it.
+/// Decrements the token's use count, and revokes it after the last use.
 pub(crate) fn charge_use(
     barrier: &Barrier,
     tx: &mut Transaction,
@@ -98,7 +99,7 @@ pub(crate) fn charge_use(
     if caller.record.uses_left == 0 {
         return Ok(());
     }
-    // The request itself may have renewed or ended it.
+    // The request itself may have renewed or revoked the token.
     let Some(record) = store::load(tx, &caller.hash)? else { return Ok(()) };
     match record.uses_left {
         0 => Ok(()),
@@ -111,8 +112,8 @@ pub(crate) fn charge_use(
     }
 }
 
-/// Ends a wrapping token whose answer is told: the answer goes, and what stays until the token's time
-/// is over is a mark, by which a second use is known.
+/// Consumes a wrapping token: deletes its response, and leaves a tombstone until it expires to
+/// detect a second use.
 pub(crate) fn mark_opened(
     barrier: &Barrier,
     tx: &mut Transaction,
@@ -130,7 +131,7 @@ pub(crate) fn mark_opened(
     store::put(tx, hash, &mark)
 }
 
-/// What stands for the caller's token; empty for one without a row, which can keep nothing.
+/// The caller's storage ID. Empty for a batch token, which has no cubbyhole.
 pub(crate) fn token_id(caller: &Caller) -> String {
     if caller.record.is_batch() { String::new() } else { rows::encode(&caller.hash) }
 }

@@ -10,10 +10,9 @@ use super::{BATCH_TEXT_BYTES_MAX, stateless};
 use crate::Error;
 
 const PREFIX: &str = "hvb.";
-/// Part of what is authenticated: another format would have another name.
+/// Authenticated with the token. A new format needs a new value.
 const FORMAT: &[u8] = b"conclave batch token 1";
 
-/// The text that carries this record.
 pub(super) fn seal(
     barrier: &Barrier,
     ports: &Ports,
@@ -31,7 +30,7 @@ pub(super) fn seal(
     Ok(text)
 }
 
-/// The record in a text; `None` for whatever this cluster has not sealed.
+/// Decrypts a batch token. `None` unless this cluster issued it.
 pub(super) fn open(barrier: &Barrier, text: &str) -> Option<TokenRecord> {
     let opened = stateless::open(barrier, FORMAT, text.strip_prefix(PREFIX)?)?;
     let record = TokenRecord::decode(opened.record.as_slice()).ok()?;

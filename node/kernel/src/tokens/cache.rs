@@ -12,7 +12,7 @@ use super::record::TokenRecord;
 use super::store;
 use crate::{Error, Token, errors, rows};
 
-/// At this bound all are dropped.
+/// Reaching the limit clears the cache.
 const TOKENS_MAX: usize = 4096;
 
 /// Validated tokens by their keyed hashes.
@@ -21,9 +21,9 @@ pub(crate) struct TokenCache(RwLock<BTreeMap<[u8; 32], Arc<CachedToken>>>);
 
 struct CachedToken {
     record: Arc<TokenRecord>,
-    /// Its own row and that of every token above it, with their revisions.
+    /// The rows of the token and its ancestors, with their revisions.
     rows: Vec<(Path, u64)>,
-    /// When the first of them ends.
+    /// The earliest expiry among them.
     end_ms: u64,
 }
 
@@ -37,7 +37,7 @@ impl TokenCache {
         now_ms: u64,
         address: Option<IpAddr>,
     ) -> Result<Caller, Error> {
-        // Long ones carry their record, and are read each time.
+        // Long tokens carry their own record and are not cached.
         let Some(hash) = store::hash(barrier, token.expose()) else {
             return authenticate(barrier, tx, token, now_ms, address);
         };
@@ -66,8 +66,7 @@ impl TokenCache {
         Ok(Some(known.record.clone()))
     }
 
-    /// Keeps a token that was just found to live. Not one whose uses are counted: each of them writes its
-    /// row.
+    /// Caches a validated token, unless it has a use limit: every use rewrites that record.
     fn keep(&self, tx: &mut Transaction, caller: &Caller) -> Result<(), Error> {
         let Caller { hash, record } = caller;
         if record.uses_left > 0 {
@@ -79,7 +78,7 @@ impl TokenCache {
             let Some(record) = store::load(tx, hash)? else { return Ok(()) };
             let row = rows::token(hash);
             let revision = tx.revision_of(&row).map_err(errors::from_barrier)?;
-            // What this transaction has written itself may never come to be.
+            // An uncommitted write has no revision, and must not be cached.
             if revision == 0 {
                 return Ok(());
             }

@@ -14,7 +14,6 @@ use crate::mounts::MountRecord;
 use crate::policy_store::{DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY};
 use crate::{Error, Settings, errors, expiration, ids, namespaces};
 
-/// Metadata of one token.
 const METADATA_KEYS_MAX: usize = 64;
 const METADATA_BYTES_MAX: usize = 16 << 10;
 const POLICIES_MAX: usize = 256;
@@ -23,23 +22,23 @@ const CIDRS_MAX: usize = 64;
 /// The parameters of a new token.
 #[derive(Default)]
 pub struct NewToken {
-    /// Chosen by its maker; `None`: made here.
+    /// A caller-specified token ID; `None` generates one.
     pub text: Option<Zeroizing<String>>,
     /// Shown in lookups and the audit log.
     pub display_name: String,
-    /// As they were asked for, in any order; `default` comes along unless `no_default_policy`.
+    /// The requested policies, in any order. `default` is added unless `no_default_policy` is set.
     pub policies: Vec<String>,
     /// Whether `default` is omitted.
     pub no_default_policy: bool,
-    /// What it is to hang on; empty: nothing.
+    /// The parent's hash; empty for an orphan.
     pub parent: Vec<u8>,
-    /// Where it is made.
+    /// The creation path, such as `auth/token/create`.
     pub path: String,
-    /// How much of that is the mount's of an auth method; 0: it is made by no login.
+    /// The length of the auth mount's path within `path`; 0 unless a login issued the token.
     pub mount_path_bytes: u32,
     /// Shown in lookups and the audit log.
     pub metadata: BTreeMap<String, String>,
-    /// 0: the default; a root token's lives for ever then.
+    /// 0 selects the default, which is unlimited for a root token.
     pub ttl_ms: u64,
     /// The maximum of the role, the mount or the system; 0: the built-in one.
     pub max_ttl_ms: u64,
@@ -57,9 +56,9 @@ pub struct NewToken {
     pub renewable: bool,
     /// Service or batch.
     pub kind: Kind,
-    /// Who holds it; empty: it stands for nobody.
+    /// The entity ID, or empty.
     pub entity_id: String,
-    /// Whether it is to open a wrapped answer.
+    /// Whether it is a wrapping token.
     pub wraps: bool,
     /// The auth method's data for renewals.
     pub login_private: bytes::Bytes,
@@ -78,7 +77,7 @@ impl NewToken {
 
 /// A token that becomes valid with the commit.
 pub struct CreatedToken {
-    /// The only time that anybody sees it.
+    /// The token string. It cannot be recovered later.
     pub text: Zeroizing<String>,
     pub record: TokenRecord,
     pub warnings: Vec<String>,
@@ -163,7 +162,7 @@ pub fn create(
     Ok(CreatedToken { text, record, warnings })
 }
 
-/// Refuses a token that would hang on too many, or on one that has ended.
+/// Rejects a token with too many ancestors or an invalid one.
 fn check_ancestors(tx: &mut Transaction, record: &TokenRecord, now_ms: u64) -> Result<(), Error> {
     match depth(tx, record, now_ms)? {
         Some(..=ANCESTORS_MAX) => Ok(()),
@@ -174,7 +173,7 @@ fn check_ancestors(tx: &mut Transaction, record: &TokenRecord, now_ms: u64) -> R
     }
 }
 
-/// Makes the root token of a new cluster.
+/// Creates a root token.
 pub fn create_root(
     barrier: &Barrier,
     ports: &Ports,
@@ -210,7 +209,7 @@ fn write(
     Ok(hash)
 }
 
-/// Sorted, each once; `root` stands alone.
+/// Sorts and deduplicates policy names. `root` replaces all others.
 pub fn derive_policies(names: &[String], adds_default: bool) -> Vec<String> {
     let mut policies: Vec<String> =
         names.iter().map(|policy| policy.trim().to_lowercase()).collect();
@@ -226,7 +225,7 @@ pub fn derive_policies(names: &[String], adds_default: bool) -> Vec<String> {
     policies
 }
 
-/// What needs a row cannot be asked of a token without one.
+/// Rejects options that need a stored record.
 fn check_batch(new: &NewToken, is_root: bool) -> Result<(), Error> {
     let asked = if is_root {
         "be root tokens"
@@ -259,12 +258,12 @@ fn check_sizes(new: &NewToken) -> Result<(), Error> {
     Ok(())
 }
 
-/// When a token made at `from_ms` ends whatever is renewed; `None` where it has no such bound.
+/// The expiry that an explicit maximum TTL imposes on a token created at `from_ms`, if any.
 pub fn explicit_end(from_ms: u64, explicit_max_ttl_ms: u64) -> Option<u64> {
     (explicit_max_ttl_ms > 0).then(|| from_ms.saturating_add(explicit_max_ttl_ms))
 }
 
-/// The smaller of two bounds, where 0 is none.
+/// The smaller of two limits, where 0 means unlimited.
 pub fn tighter(one: u64, other: u64) -> u64 {
     match (one, other) {
         (0, bound) | (bound, 0) => bound,
@@ -274,16 +273,16 @@ pub fn tighter(one: u64, other: u64) -> u64 {
 
 /// The limits on a token's or lease's TTL.
 pub struct TtlLimits {
-    /// By role, mount or system.
+    /// The maximum TTL of the role, mount or system.
     pub max_ttl_ms: u64,
-    /// By its maker.
+    /// The expiry that the explicit maximum TTL imposes.
     pub explicit_end_ms: Option<u64>,
-    /// When a token that is not periodic ends at the latest: set for a renewal.
+    /// For a renewal, the latest expiry of a token that is not periodic.
     pub end_ms: Option<u64>,
 }
 
 impl TtlLimits {
-    /// How long it may live from now on. `ttl_ms` 0 asks for the maximum.
+    /// The TTL to grant from now. A `ttl_ms` of 0 requests the maximum.
     pub fn cap(&self, ttl_ms: u64, period_ms: u64, now_ms: u64, warnings: &mut Vec<String>) -> u64 {
         let asked = match (period_ms, ttl_ms) {
             (0, 0) => self.max_ttl_ms,

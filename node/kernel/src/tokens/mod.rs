@@ -41,10 +41,10 @@ pub(crate) use wrapping_jwt::{Claims as JwtClaims, seal as seal_jwt};
 /// The longest token or accessor that is looked up.
 const TEXT_BYTES_MAX: usize = 512;
 
-/// Where the root tokens of `init` and `generate-root` are said to be made.
+/// The creation path of root tokens from `init` and `generate-root`.
 pub const CEREMONY_PATH: &str = "auth/token/root";
 
-/// The longest batch token: with other headers it still fits into what proxies let through.
+/// The longest batch token. It must fit within the header limits of proxies.
 const BATCH_TEXT_BYTES_MAX: usize = 4096;
 
 /// The longest stateless credential. A pending MFA login carries all its policies and metadata.

@@ -1,4 +1,4 @@
-//! What is stored about a token.
+//! Token records.
 
 use std::collections::BTreeMap;
 
@@ -7,75 +7,75 @@ use prost::Message;
 
 use crate::{Error, policy_store};
 
-/// Which kind of token it is.
+/// The token type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Kind {
     /// Stored; can be renewed, revoked, and have children.
     Service = 0,
-    /// Carries its own record; ends by time or with its parent, and can do none of that.
+    /// Not stored, and cannot be renewed or have children. Valid until it or its parent expires, or
+    /// the parent is revoked.
     Batch = 1,
 }
 
-/// What a token has to do with a wrapped answer.
+/// The state of a wrapping token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum Wrapping {
-    /// Nothing.
     None = 0,
-    /// It opens one, which nobody has seen.
+    /// Not yet unwrapped.
     Closed = 1,
-    /// It has opened one. It is no token any more, but the mark of one.
+    /// Unwrapped. The record is only a tombstone.
     Opened = 2,
 }
 
 /// A token, under the keyed hash of its text. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct TokenRecord {
-    /// When it was made.
+    /// The creation time.
     #[prost(uint64, tag = "1")]
     pub created_ms: u64,
-    /// For people: `root`, `token-build`.
+    /// A human-readable name, such as `token-build`.
     #[prost(string, tag = "2")]
     pub display_name: String,
-    /// The names of its policies, sorted, each once.
+    /// Policy names, sorted and deduplicated.
     #[prost(string, repeated, tag = "3")]
     pub policies: Vec<String>,
-    /// The handle by which it can be looked up and revoked without being known.
+    /// Identifies the token for lookup and revocation without revealing it.
     #[prost(string, tag = "4")]
     pub accessor: String,
-    /// What it hangs on: the token that made it, by the keyed hash of its text, or the row that stands for
-    /// the auth method that gave it (see `auth_mount.rs`). Empty: nothing.
+    /// The keyed hash of the parent token or the auth mount's record (see `auth_mount.rs`), or
+    /// empty.
     #[prost(bytes = "vec", tag = "5")]
     pub parent: Vec<u8>,
-    /// Where it was made: `auth/token/create`.
+    /// The creation path, such as `auth/token/create`.
     #[prost(string, tag = "6")]
     pub path: String,
-    /// Given by its maker, shown to whoever looks it up.
+    /// User-defined metadata.
     #[prost(btree_map = "string, string", tag = "7")]
     pub metadata: BTreeMap<String, String>,
-    /// How long it was given; 0: for ever.
+    /// The granted TTL; 0 for unlimited.
     #[prost(uint64, tag = "8")]
     pub ttl_ms: u64,
-    /// When it ends, in stamped time; 0: never.
+    /// The expiry in cluster time; 0 for never.
     #[prost(uint64, tag = "9")]
     pub expires_ms: u64,
-    /// The longest it may live from its making on, whatever is renewed; 0: no such bound.
+    /// A limit on the total lifetime that no renewal exceeds; 0 for none.
     #[prost(uint64, tag = "10")]
     pub explicit_max_ttl_ms: u64,
-    /// Not 0: each renewal is for this long, for ever.
+    /// The TTL of each renewal of a periodic token; 0 if not periodic.
     #[prost(uint64, tag = "11")]
     pub period_ms: u64,
-    /// How often it can still be used; 0: as often as it likes.
+    /// The remaining uses; 0 for unlimited.
     #[prost(uint64, tag = "12")]
     pub uses_left: u64,
-    /// Its kind.
+    /// The token type.
     #[prost(enumeration = "Kind", tag = "13")]
     pub kind: i32,
-    /// Networks it works from; empty: from everywhere.
+    /// The allowed client networks; empty for all.
     #[prost(string, repeated, tag = "14")]
     pub bound_cidrs: Vec<String>,
-    /// The role that made it; empty: none.
+    /// The token role that created it, or empty.
     #[prost(string, tag = "15")]
     pub role: String,
     /// Whether it can be renewed.
@@ -84,25 +84,25 @@ pub struct TokenRecord {
     /// When it was last renewed; 0: never.
     #[prost(uint64, tag = "17")]
     pub renewed_ms: u64,
-    /// It was revoked alone: it opens nothing, but its children live on as orphans.
+    /// Whether it was revoked without its children, which become orphans.
     #[prost(bool, tag = "18")]
     pub revoked_alone: bool,
-    /// The longest it may live in all by its role or mount, from its making on; 0: the system's.
+    /// The maximum TTL of its role or mount; 0 selects the system's.
     #[prost(uint64, tag = "19")]
     pub max_ttl_ms: u64,
-    /// Who holds it; empty: it stands for nobody.
+    /// The entity ID, or empty.
     #[prost(string, tag = "20")]
     pub entity_id: String,
-    /// Whether it opens a wrapped answer. Nothing but [`crate::wrapping`] makes such a token.
+    /// Its wrapping state. Only [`crate::wrapping`] creates wrapping tokens.
     #[prost(enumeration = "Wrapping", tag = "21")]
     pub wrapping: i32,
-    /// The namespace that it was made in; empty: the root.
+    /// The namespace ID; empty for the root namespace.
     #[prost(bytes = "vec", tag = "22")]
     pub namespace: Vec<u8>,
-    /// The cluster's epoch in which its uses are counted; 0 where they are not.
+    /// The cluster epoch in which its use count is valid; 0 without a use limit.
     #[prost(uint64, tag = "24")]
     pub uses_epoch: u64,
-    /// How many bytes of `path` are the mount's of the auth method that gave it; 0: no login did.
+    /// The length of the auth mount's path within `path`; 0 unless a login issued the token.
     #[prost(uint32, tag = "25")]
     pub mount_path_bytes: u32,
     /// The auth method's data for renewals. It is never shown.
@@ -111,33 +111,32 @@ pub struct TokenRecord {
 }
 
 impl TokenRecord {
-    /// Whether it may still stand above its children at this time.
+    /// Whether its children are still valid, as far as this record is concerned.
     pub(crate) fn stands(&self, now_ms: u64) -> bool {
         self.revoked_alone || self.expires_ms == 0 || now_ms < self.expires_ms
     }
 
-    /// Whether it opens anything at this time, as far as its own row tells.
+    /// Whether the token is valid, ignoring its ancestors.
     pub fn lives(&self, now_ms: u64) -> bool {
         !self.revoked_alone && self.wrapping() != Wrapping::Opened && self.stands(now_ms)
     }
 
-    /// Whether it opens a wrapped answer that nobody has seen.
+    /// Whether it is an unused wrapping token.
     pub fn wraps(&self) -> bool {
         self.wrapping() == Wrapping::Closed
     }
 
-    /// Whether it has opened one, and its time is not over.
+    /// Whether it is the unexpired tombstone of a wrapping token.
     pub(crate) fn was_opened(&self, now_ms: u64) -> bool {
         self.wrapping() == Wrapping::Opened && self.stands(now_ms)
     }
 
-    /// Whether the count of its uses may be wrong: the state went back in time since it was made, and
-    /// some that were taken may be there again.
+    /// Whether a restore or recovery may have undone some of its uses.
     pub(crate) fn is_miscounted(&self, epoch: u64) -> bool {
         self.uses_left > 0 && self.uses_epoch != epoch
     }
 
-    /// The namespace that it was made in: it counts there and in those below.
+    /// The token's namespace. It is valid there and in all descendants.
     pub fn namespace(&self) -> Result<NamespaceId, Error> {
         if self.namespace.is_empty() {
             return Ok(NamespaceId::ROOT);
@@ -146,12 +145,12 @@ impl TokenRecord {
         id.map_err(|_| Error::internal("a token has an invalid namespace"))
     }
 
-    /// Whether it was made in the namespace that the transaction is in.
+    /// Whether it belongs to the transaction's namespace.
     pub fn is_of(&self, tx: &Transaction) -> bool {
         self.namespace().is_ok_and(|namespace| namespace == tx.namespace())
     }
 
-    /// Whether no token made it that still stands above it.
+    /// Whether it has no parent token.
     pub fn is_orphan(&self) -> bool {
         self.parent.is_empty() || self.mount_path_bytes > 0
     }
@@ -161,23 +160,23 @@ impl TokenRecord {
         !self.accessor.is_empty()
     }
 
-    /// Seconds until it ends; 0 where it never does.
+    /// The remaining TTL in seconds; 0 if it never expires.
     pub fn ttl_s(&self, now_ms: u64) -> u64 {
         self.expires_ms.saturating_sub(now_ms).div_ceil(1000)
     }
 
-    /// Whether it is stored nowhere, so that it cannot be changed, found by accessor or be a parent.
+    /// Whether it is a batch token, which is immutable and has no accessor or children.
     pub fn is_batch(&self) -> bool {
         self.kind() == Kind::Batch
     }
 
-    /// Whether it may do everything.
+    /// Whether it has the `root` policy.
     pub fn is_root(&self) -> bool {
         self.policies.iter().any(|policy| policy == policy_store::ROOT_POLICY)
     }
 }
 
-/// What is stored under the keyed hash of an accessor.
+/// Maps an accessor's keyed hash to its token.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct AccessorRecord {
     /// The keyed hash of the token's text.

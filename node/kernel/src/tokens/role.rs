@@ -1,4 +1,4 @@
-//! Token roles: what tokens made by `auth/token/create/:role` are like.
+//! Token roles: the settings of tokens from `auth/token/create/:role`.
 
 use conclave_mount::pattern::matches_glob;
 use conclave_policy::fold::one_sigma;
@@ -27,19 +27,19 @@ pub struct RoleRecord {
     /// Its tokens cannot be renewed.
     #[prost(bool, tag = "6")]
     pub fixed: bool,
-    /// Appended to the path its tokens are made at, so that they can be revoked by prefix.
+    /// Appended to its tokens' creation path, so that they can be revoked by prefix.
     #[prost(string, tag = "7")]
     pub path_suffix: String,
-    /// 0: none.
+    /// A limit on the total lifetime that no renewal exceeds; 0 for none.
     #[prost(uint64, tag = "8")]
     pub explicit_max_ttl_ms: u64,
-    /// 0: none.
+    /// The TTL of each renewal of a periodic token; 0 if not periodic.
     #[prost(uint64, tag = "9")]
     pub period_ms: u64,
-    /// 0: as often as they like.
+    /// The use limit; 0 for unlimited.
     #[prost(uint64, tag = "10")]
     pub num_uses: u64,
-    /// Networks its tokens work from.
+    /// The allowed client networks; empty for all.
     #[prost(string, repeated, tag = "11")]
     pub bound_cidrs: Vec<String>,
     /// Whether `default` is left out.
@@ -54,7 +54,7 @@ pub struct RoleRecord {
 }
 
 impl RoleRecord {
-    /// Whether it says anything about policies. One that does not gives what its caller could give anyway.
+    /// Whether it has any policy lists. Without them, it grants only what the caller could.
     pub fn names_policies(&self) -> bool {
         self.allows_by_name()
             || !self.disallowed_policies.is_empty()
@@ -66,7 +66,7 @@ impl RoleRecord {
         !self.allowed_policies.is_empty() || !self.allowed_policies_glob.is_empty()
     }
 
-    /// Whether the policy is among those, where there are any.
+    /// Whether the allow lists are empty or match the policy.
     pub fn allows(&self, policy: &str) -> bool {
         !self.allows_by_name()
             || policy == DEFAULT_POLICY
@@ -80,13 +80,13 @@ impl RoleRecord {
             || globs.any(|glob| matches_glob(&one_sigma(glob), &one_sigma(policy)))
     }
 
-    /// Whether a new token of it can have the policy.
+    /// Whether the role can grant the policy to a new token.
     pub(crate) fn gives(&self, policy: &str) -> bool {
         let is_withheld = self.no_default_policy && policy == DEFAULT_POLICY;
         self.allows(policy) && !self.disallows(policy) && !is_withheld
     }
 
-    /// Whether its tokens may stand for this alias, in its one spelling.
+    /// Whether its tokens may use this case-folded entity alias.
     pub fn allows_alias(&self, alias: &str) -> bool {
         is_among(&[], &self.allowed_entity_aliases, alias)
     }

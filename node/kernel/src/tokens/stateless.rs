@@ -21,7 +21,7 @@ const SALT_BYTES: usize = 32;
 
 /// A decrypted credential.
 pub struct Opened {
-    /// No other text has it.
+    /// Unique to this credential.
     pub salt: [u8; SALT_BYTES],
     /// The record.
     pub record: Zeroizing<Vec<u8>>,

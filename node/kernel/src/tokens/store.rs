@@ -8,13 +8,13 @@ use super::role::RoleRecord;
 use super::{TEXT_BYTES_MAX, batch, wrapping_jwt};
 use crate::{Error, errors, expiration, rows};
 
-/// The keyed hash under which a token is stored. `None` for what no token can be.
+/// The keyed hash under which a token is stored. `None` if the string cannot be a stored token.
 pub fn hash(barrier: &Barrier, text: &str) -> Option<[u8; 32]> {
     let fits = !text.is_empty() && text.len() <= TEXT_BYTES_MAX;
     fits.then(|| barrier.keyed_hash(HashPurpose::Token, text.as_bytes()))
 }
 
-/// The token with this text and the hash that stands for it, whether it still lives or not.
+/// Finds a token's hash and record, even if it is no longer valid.
 pub fn find(
     barrier: &Barrier,
     tx: &mut Transaction,
@@ -39,7 +39,7 @@ pub fn put(tx: &mut Transaction, hash: &[u8; 32], record: &TokenRecord) -> Resul
     rows::write(tx, &rows::token(hash), record)
 }
 
-/// The token that an accessor stands for, with its hash, whether it still lives or not.
+/// Finds a token's hash and record by accessor, even if it is no longer valid.
 pub fn find_by_accessor(
     barrier: &Barrier,
     tx: &mut Transaction,
@@ -58,7 +58,6 @@ pub fn find_by_accessor(
     Ok(load(tx, &hash)?.map(|record| (hash, record)))
 }
 
-/// Writes which token an accessor stands for.
 pub(super) fn put_accessor(
     barrier: &Barrier,
     tx: &mut Transaction,
@@ -105,7 +104,7 @@ pub fn put_role(tx: &mut Transaction, name: &str, role: &RoleRecord) -> Result<(
     rows::write(tx, &rows::token_role(name), role)
 }
 
-/// Removes the role with this name; its tokens live on.
+/// Deletes a role. Its tokens stay valid.
 pub fn delete_role(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     tx.delete(&rows::token_role(name)).map_err(errors::from_barrier)
 }
@@ -114,7 +113,7 @@ fn accessor_row(barrier: &Barrier, accessor: &str) -> Path {
     rows::accessor(&barrier.keyed_hash(HashPurpose::Accessor, accessor.as_bytes()))
 }
 
-/// Tokens that one list looks at.
+/// Tokens that one listing examines.
 const SURVEY_MAX: usize = 100_000;
 
 /// Visits the valid tokens of the namespace. Returns a warning if there were too many.

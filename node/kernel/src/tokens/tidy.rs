@@ -9,13 +9,13 @@ use crate::{Error, errors, expiration, mounts, rows, transaction};
 /// Selects the tokens that were created below a path until a time. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct PrefixRevocation {
-    /// Of the namespace that they were made in; empty: the root.
+    /// The namespace ID; empty for the root namespace.
     #[prost(bytes = "vec", tag = "1")]
     pub namespace: Vec<u8>,
-    /// What the tokens of the auth method hang on that gave them; empty: no login did.
+    /// The common parent of the auth mount's tokens; empty for tokens that no login issued.
     #[prost(bytes = "vec", tag = "2")]
     pub method: Vec<u8>,
-    /// Whole segments; of logins relative to the mount, which may move meanwhile.
+    /// A prefix of whole segments. For logins it is relative to the mount, which can be moved.
     #[prost(string, tag = "3")]
     pub path: String,
     /// Tokens that were created later stay valid.
@@ -24,7 +24,7 @@ pub struct PrefixRevocation {
 }
 
 impl PrefixRevocation {
-    /// Whether this is one of them. A token that lives for ever is nobody's lease, and stays.
+    /// Whether it selects this token. A token without an expiry has no lease and is never selected.
     pub(crate) fn is_about(&self, token: &TokenRecord) -> bool {
         let method: &[u8] = if token.mount_path_bytes > 0 { &token.parent } else { &[] };
         let path = token.path.get(token.mount_path_bytes as usize..).unwrap_or_default();
@@ -60,7 +60,7 @@ pub fn store(tx: &mut Transaction, asked: &TidyRequest) -> Result<(), Error> {
     rows::write(tx, &rows::token_tidy(), asked)
 }
 
-/// Takes away what an earlier token of the same text has kept.
+/// Deletes the cubbyhole of an earlier token with the same ID.
 pub(super) fn empty_cubbyhole(tx: &mut Transaction, hash: &[u8; 32]) -> Result<(), Error> {
     let (mut rows, mut directory) = (Vec::new(), mounts::cubbyholes());
     directory.segments.push(rows::encode(hash));

@@ -1,12 +1,9 @@
-//! Wrapping tokens as JWTs: a token in claims that say where to go with it and until when.
+//! Wrapping tokens as JWTs, signed with ES256 (RFC 7518 §3.4). The key is the cluster secret
+//! `wrapping-jwt`, created on first use.
 //!
-//! ```text
-//! ES256 (RFC 7518 §3.4) under the cluster secret "wrapping-jwt", which the first of them brings
-//! ```
-//!
-//! The token in `jti` is what counts; the signature keeps others from changing where its holder is sent.
-//! Randomness is the library's own here, which takes no other: a simulated run with a seed would sign
-//! with other keys each time.
+//! The token in `jti` is the credential; the signature protects the address to which it is sent.
+//! The library accepts only its own random generator, so keys are not reproducible in a seeded
+//! simulation.
 
 use std::borrow::Cow;
 
@@ -20,32 +17,30 @@ use zeroize::Zeroizing;
 
 use crate::{Error, cluster_secrets};
 
-/// The only header that is written or taken, so that no algorithm is anybody's choice.
+/// The only accepted header, which prevents algorithm confusion.
 const HEADER: &str = r#"{"alg":"ES256","typ":"JWT"}"#;
 
 /// The private key's name among the secrets of the cluster.
 const KEY: &str = "wrapping-jwt";
 
-/// What its type claim says.
+/// The value of the type claim.
 const KIND: &str = "wrapping";
 
-/// The longest that is looked at.
 const TEXT_BYTES_MAX: usize = 2048;
 
-/// What the holder can read.
+/// The JWT's payload, which is not encrypted.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Claims<'a> {
-    /// Of a token inside the answer.
+    /// The accessor of a wrapped token.
     pub(crate) accessor: Cow<'a, str>,
-    /// The node to open it at.
+    /// The address for unwrapping.
     pub(crate) addr: Cow<'a, str>,
-    /// When it ends, in seconds since the Unix epoch.
+    /// The expiry, in seconds since the Unix epoch.
     pub(crate) exp: u64,
-    /// When it was made.
+    /// The creation time.
     pub(crate) iat: u64,
     /// The wrapping token.
     pub(crate) jti: Cow<'a, str>,
-    /// Always the same.
     #[serde(rename = "type")]
     pub(crate) kind: Cow<'a, str>,
 }
@@ -57,7 +52,7 @@ impl Default for Claims<'_> {
     }
 }
 
-/// The signed text.
+/// Signs the claims.
 pub(crate) fn seal(tx: &mut Transaction, claims: &Claims<'_>) -> Result<Zeroizing<String>, Error> {
     let claims = serde_json::to_vec(claims)
         .map(Zeroizing::new)
@@ -69,7 +64,7 @@ pub(crate) fn seal(tx: &mut Transaction, claims: &Claims<'_>) -> Result<Zeroizin
     Ok(Zeroizing::new(format!("{}.{}", *text, encode(signature.as_ref()))))
 }
 
-/// The wrapping token in a text that this cluster signed.
+/// Verifies a JWT and returns its wrapping token.
 pub(super) fn open(tx: &mut Transaction, text: &str) -> Result<Option<Zeroizing<String>>, Error> {
     let Some(signed) = Signed::parse(text) else { return Ok(None) };
     let Some(key) = key(tx)? else { return Ok(None) };
@@ -80,7 +75,7 @@ pub(super) fn open(tx: &mut Transaction, text: &str) -> Result<Option<Zeroizing<
     Ok(claims.map(|claims| Zeroizing::new(claims.jti.into_owned())))
 }
 
-/// What looks like one of ours.
+/// A parsed JWT whose signature is not yet verified.
 struct Signed<'a> {
     message: &'a str,
     claims: Zeroizing<Vec<u8>>,
@@ -104,7 +99,7 @@ fn key(tx: &mut Transaction) -> Result<Option<EcdsaKeyPair>, Error> {
     kept.map(|kept| read_key(&kept)).transpose()
 }
 
-/// The key; the first time, the commit keeps a new one.
+/// Loads the signing key, or creates it in `tx`.
 fn make_key(tx: &mut Transaction) -> Result<EcdsaKeyPair, Error> {
     if let Some(key) = key(tx)? {
         return Ok(key);

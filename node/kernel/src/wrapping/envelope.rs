@@ -22,7 +22,7 @@ struct Envelope<'a> {
     auth: Option<&'a RawValue>,
 }
 
-/// The answer to the request with this id.
+/// Serializes a response.
 pub(super) fn write(request_id: &str, response: &Response) -> Result<String, Error> {
     let envelope = Envelope {
         request_id,
@@ -37,7 +37,7 @@ pub(super) fn write(request_id: &str, response: &Response) -> Result<String, Err
     serde_json::to_string(&envelope).map_err(|_| damaged())
 }
 
-/// What [`write()`] wrote.
+/// The inverse of [`write()`].
 pub(super) fn read(text: &str) -> Result<Response, Error> {
     let envelope: Envelope<'_> = serde_json::from_str(text).map_err(|_| damaged())?;
     let bytes = |part: &RawValue| Bytes::copy_from_slice(part.get().as_bytes());

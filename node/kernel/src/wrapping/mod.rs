@@ -28,8 +28,7 @@ pub(crate) use wrap::{check_target, placeholder, wrap_if_requested};
 /// Wraps what a client sends.
 const WRAP_PATH: &str = "sys/wrapping/wrap";
 
-/// Asks the engine of cubbyholes about the wrapped answer of the token with this hash, where that
-/// token itself would find it.
+/// Runs an operation on `cubbyhole/response` of the token with this hash.
 async fn cubbyhole(
     kernel: &Kernel,
     hash: &[u8; 32],

@@ -69,7 +69,7 @@ pub(crate) fn map_unwrap_error(request: &Request, error: Error) -> Error {
     Error { alarm: error.alarm, ..not_valid() }
 }
 
-/// Whether the body says what is to be opened.
+/// Whether the body specifies the token to unwrap.
 fn names_token(body: &Bytes) -> bool {
     let body: Option<serde_json::Value> = serde_json::from_slice(body).ok();
     body.is_some_and(|body| body.get("token").is_some_and(|token| token != ""))

@@ -13,20 +13,19 @@ use crate::routing::Target;
 use crate::tokens::{self, JwtClaims, NewToken};
 use crate::{Error, ErrorCode, Kernel, Operation, Request, Response, errors};
 
-/// What is to be wrapped.
 struct Wrapping<'a> {
     wrap: Wrap,
-    /// Whose answer it is.
+    /// The path of the original request.
     path: &'a str,
     wrapped_accessor: &'a str,
-    /// Of the answer, for a replay, which asks whether the lease still holds. The caller is not told it.
+    /// Lets a replay check that the lease is still valid. It is not returned to the caller.
     lease_id: &'a str,
-    /// In its envelope.
+    /// The serialized envelope.
     response: &'a str,
 }
 
-/// Refuses a wish where the effect is no row: an answer that could not be wrapped would be lost, and
-/// could not be withheld.
+/// Rejects wrapping for effects outside storage: if wrapping failed, the response would be lost and
+/// the effect could not be undone.
 pub(crate) fn check_target(request: &Request, target: &Target) -> Result<(), Error> {
     if request.wrap.is_some() && (target.acts_outside() || target.is_for_this_node()) {
         return Err(cannot_be_wrapped());
@@ -38,8 +37,7 @@ fn cannot_be_wrapped() -> Error {
     Error::invalid("this path's response cannot be wrapped; omit the wrap TTL")
 }
 
-/// The answer, or where the caller wants it wrapped, what opens it. An answer without a word has
-/// nothing to hide.
+/// Replaces the response with a wrapping token if requested. An empty response is not wrapped.
 pub(crate) async fn wrap_if_requested(
     kernel: &Kernel,
     call: &Call<'_>,
@@ -47,8 +45,8 @@ pub(crate) async fn wrap_if_requested(
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
     let Some(mut wrap) = call.request.wrap else { return response };
-    // What is told of a secret that is deleted is not told in the open either. Data that is `null`
-    // tells nothing: it comes with the warning that a path lacks its `data/`.
+    // Do not return a deleted secret's metadata unwrapped. `null` data reveals nothing: it
+    // accompanies the warning about a missing `data/` segment.
     let response = response.map_err(|error| match error.code {
         ErrorCode::NotFound => Error { data: error.data.filter(|data| data == "null"), ..error },
         _ => error,
@@ -56,7 +54,7 @@ pub(crate) async fn wrap_if_requested(
     if response.is_empty() || response.wrap_info.is_some() {
         return Ok(response);
     }
-    // It would be kept for as long as the caller likes, and anybody could ask for any number.
+    // Anonymous callers could otherwise fill storage with wrapped responses.
     if call.permit.caller.is_none()
         && response.auth.is_none()
         && !call.has_reusable_token(kernel, tx)
@@ -65,7 +63,7 @@ pub(crate) async fn wrap_if_requested(
     }
     let path = call.location.path.as_str();
     if path == WRAP_PATH {
-        // A signature would say that the cluster made what a client sent.
+        // A signature would make client data look as if the cluster had produced it.
         wrap.format = WrapFormat::Token;
     }
     let sealing = Wrapping {
@@ -75,12 +73,11 @@ pub(crate) async fn wrap_if_requested(
         lease_id: &response.lease_id,
         response: &envelope::write(&call.request.id, &response)?,
     };
-    // Boxed, so that answers that are not wrapped need no room for it.
+    // Boxed to keep the future of unwrapped requests small.
     Box::pin(store(kernel, call, sealing, tx)).await
 }
 
-/// Puts another token in the place of this one: the same answer, for as long again, or shorter where
-/// the caller says so.
+/// Moves a response to a new wrapping token, with the original TTL or a shorter requested one.
 pub async fn rewrap(
     kernel: &Kernel,
     call: &Call<'_>,
@@ -178,14 +175,14 @@ async fn store(
     })
 }
 
-/// Where the answer can be opened.
+/// The address for unwrapping.
 async fn leader_address(kernel: &Kernel) -> Result<String, Error> {
     let members = kernel.operator.members().await?.members;
     let leader = members.into_iter().find(|member| member.leader);
     Ok(leader.map(|leader| leader.api_addr).unwrap_or_default())
 }
 
-/// The accessor of a token in the answer, or of the secret id that an auth method made.
+/// The accessor of the token or secret ID in a response.
 fn accessor_in(response: &Response) -> String {
     let field = |part: &Option<Bytes>, name: &str| {
         let part: Value = serde_json::from_slice(part.as_ref()?).ok()?;

@@ -8,10 +8,10 @@ use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows};
 
 use crate::{entity_aliases, group_aliases};
 
-/// Members that one entry takes off a list out of force.
+/// Obsolete memberships deleted per log entry.
 const MEMBERS_MAX: usize = 256;
 
-/// Aliases that one entry takes away, each of which may stand in several rows.
+/// Aliases deleted per log entry. Each may have several rows.
 const ALIASES_MAX: usize = 64;
 
 const DISABLED: &str = "disabled-mounts";
@@ -39,14 +39,13 @@ pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error>
             sweep_aliases(tx, count.min(ALIASES_MAX), now_ms)
         };
         match update(&kernel.barrier, step).await {
-            // Each has a record written again, which may be long.
+            // Each deletion rewrites a record, which may be large.
             Err(error) if error.code == ErrorCode::TooLarge && count > 1 => count /= 2,
             done => return done,
         }
     }
 }
 
-/// Up to `count` aliases of one disabled method.
 fn sweep_aliases(tx: &mut Transaction, count: usize, now_ms: u64) -> Result<(), Error> {
     let Some(accessor) = first_disabled(tx)? else { return Ok(()) };
     let of_entities = ENTITY_ALIASES.of_mount(tx, &accessor, count)?;

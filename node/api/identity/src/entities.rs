@@ -13,10 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::views;
 
-/// Entities that one request may delete: all in one entry.
+/// A batch must fit in one log entry.
 const BATCH_MAX: usize = 500;
 
-/// Makes an entity, or changes the one that the body names.
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     update(cx, body)
@@ -30,13 +29,13 @@ pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(crate) fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
-    // The path is in lower case; templates have the name as it was given.
+    // The path is lowercased, but policy templates need the original case.
     let name = Some(
         ENTITIES
             .by_name(cx.tx, cx.name())?
             .map_or_else(|| cx.name_as_sent().to_owned(), |entity| entity.name),
     );
-    // Policies have judged the path: no id in the body leads to another one.
+    // Policies authorized the path, so an ID in the body must not override it.
     update(cx, Body { id: None, name, ..body })
 }
 
@@ -58,7 +57,7 @@ fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     Response::json(&MadeView { aliases: None, id: &entity.id, name: &entity.name })
 }
 
-/// Adds an entity, under a name of its own where it was given none. Nobody's rights change.
+/// Generates a name if there is none. Cached ACLs stay valid.
 pub(crate) fn add(cx: &mut Context<'_>, mut entity: EntityRecord) -> Result<EntityRecord, Error> {
     if entity.name.is_empty() {
         entity.name = format!("entity_{}", entity.id);
@@ -89,7 +88,7 @@ pub(crate) fn delete_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
     delete(cx, entity.as_slice())
 }
 
-/// Those in the body, as far as they are there.
+/// Ignores unknown IDs.
 pub(crate) fn delete_batch(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Batch { entity_ids }) = cx.request.parse()?;
     let TextList(mut ids) = entity_ids.unwrap_or_default();
@@ -108,7 +107,7 @@ pub(crate) fn delete_batch(cx: &mut Context<'_>) -> Result<Response, Error> {
     delete(cx, &entities)
 }
 
-/// Takes entities away. Their tokens are refused from then on.
+/// Tokens of a deleted entity are rejected.
 fn delete(cx: &mut Context<'_>, entities: &[EntityRecord]) -> Result<Response, Error> {
     for entity in entities {
         for id in &entity.alias_ids {

@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use crate::{entities, views};
 
-/// Makes an alias, or changes the one that the body names by id, or by mount and name.
+/// Creates an alias, or updates the one identified by ID or by mount and name.
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     update(cx, body)
@@ -48,7 +48,7 @@ fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     }
 }
 
-/// The entity is the one that the body names, or a new one.
+/// Also creates an entity unless the body specifies one.
 fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let known = match &body.canonical_id {
         Some(id) => {
@@ -114,7 +114,7 @@ fn change(cx: &mut Context<'_>, before: AliasRecord, body: Body) -> Result<Respo
         .ok_or_else(|| Error::invalid("given 'canonical_id' is not associated with an entity"))?;
     refuse_second(cx, &owner, &alias.accessor, &alias.id)?;
     if renamed {
-        // The method said it of the name that it was.
+        // The login metadata belonged to the old name.
         alias_metadata::delete(cx.tx, &alias.id)?;
     }
     if renamed || moves {
@@ -130,7 +130,7 @@ fn change(cx: &mut Context<'_>, before: AliasRecord, body: Body) -> Result<Respo
     views::written_alias(&alias)
 }
 
-/// An entity has one alias on a mount: of two, nobody could tell which one a template means.
+/// An entity has at most one alias per mount, or templates would be ambiguous.
 fn refuse_second(
     cx: &mut Context<'_>,
     entity: &EntityRecord,
@@ -155,7 +155,6 @@ fn give(cx: &mut Context<'_>, before: EntityRecord, alias_id: &str) -> Result<()
     ENTITIES.replace(cx.tx, &before, &entity)
 }
 
-/// Takes an alias from the entity that has it.
 fn take(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
     let Some(before) = ENTITIES.load(tx, &alias.owner_id)? else { return Ok(()) };
     let mut entity = before.clone();
@@ -175,8 +174,7 @@ pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Takes an alias away, and its entity out of the groups that came with it. Whoever logs in by that
-/// name next is somebody new.
+/// Deletes an alias and the memberships it granted. Its next login creates a new entity.
 pub(crate) fn remove(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
     refresh_groups(tx, &alias.owner_id, &alias.accessor, &[])?;
     take(tx, alias)?;
@@ -204,7 +202,7 @@ struct Body {
 }
 
 impl Body {
-    /// Clients send empty texts for what they leave as it is.
+    /// Clients send empty strings for unchanged fields.
     fn without_empty(self) -> Self {
         let said = |text: Option<String>| text.filter(|text| !text.is_empty());
         Self {

@@ -13,7 +13,6 @@ use serde::Deserialize;
 
 use crate::{groups, views};
 
-/// Makes an alias, or changes the one that the body names.
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     update(cx, body)
@@ -53,7 +52,7 @@ fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     put(cx, before, alias)
 }
 
-/// Whoever was in the group by what its alias was before is out of it.
+/// Removes the memberships granted through the previous alias.
 fn put(
     cx: &mut Context<'_>,
     before: Option<AliasRecord>,
@@ -98,8 +97,7 @@ fn put(
     views::written_alias(&alias)
 }
 
-/// Gives a group another alias, or the same that means something else now, and a new list of members
-/// with it.
+/// Sets a group's alias and starts an empty member list.
 fn point(
     tx: &mut Transaction,
     group: &GroupRecord,
@@ -124,7 +122,7 @@ pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Takes an alias away, and everybody out of its group.
+/// Deletes an alias and empties its group.
 pub(crate) fn remove(tx: &mut Transaction, alias: &AliasRecord, now_ms: u64) -> Result<(), Error> {
     if let Some(group) = GROUPS.load(tx, &alias.owner_id)? {
         point(tx, &group, "", now_ms)?;

@@ -1,4 +1,4 @@
-//! `identity/group…`: entities and groups that share policies.
+//! `identity/group`: entities and groups that share policies.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::views;
 
-/// Makes a group, or changes the one that the body names.
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     update(cx, body)
@@ -30,13 +29,13 @@ pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(crate) fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
-    // The path is in lower case; templates have the name as it was given.
+    // The path is lowercased, but policy templates need the original case.
     let name = Some(
         GROUPS
             .by_name(cx.tx, cx.name())?
             .map_or_else(|| cx.name_as_sent().to_owned(), |group| group.name),
     );
-    // Policies have judged the path: no id in the body leads to another one.
+    // Policies authorized the path, so an ID in the body must not override it.
     update(cx, Body { id: None, name, ..body })
 }
 
@@ -66,7 +65,7 @@ fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Adds a group, under a name of its own where it was given none.
+/// Generates a name if there is none.
 pub(crate) fn add(cx: &mut Context<'_>, mut group: GroupRecord) -> Result<GroupRecord, Error> {
     if group.name.is_empty() {
         group.name = format!("group_{}", group.id);
@@ -172,7 +171,7 @@ struct Body {
 }
 
 impl Body {
-    /// Changes the group, and tells whose members are to be set.
+    /// Updates the group and returns the member lists to replace.
     fn apply(
         self,
         is_new: bool,

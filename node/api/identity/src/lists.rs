@@ -12,7 +12,7 @@ use conclave_kernel::{Error, Response};
 use serde::Serialize;
 use serde_json::json;
 
-/// What one answer shows, and what is looked at to sort it by name.
+/// Limits both a response and the records loaded to sort by name.
 const SHOWN_MAX: usize = 20_000;
 
 pub(crate) fn entities_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -39,16 +39,15 @@ pub(crate) fn group_aliases(cx: &mut Context<'_>) -> Result<Response, Error> {
     by_id(cx, &GROUP_ALIASES, alias_info)
 }
 
-/// How many entities there are.
+/// Counts the entities of the namespace.
 pub fn count_entities(cx: &mut Context<'_>) -> Result<Response, Error> {
     let total = ENTITIES.ids(cx.tx, None, usize::MAX)?.len();
     Response::json(&json!({"counters": {"entities": {"total": total}}}))
 }
 
-/// A few words about one.
+/// Builds a record's `key_info`.
 type About<T> = fn(&mut Context<'_>, &MountTable, &T) -> Result<Info, Error>;
 
-/// A page of a shelf.
 fn by_id<T: Indexed>(
     cx: &mut Context<'_>,
     shelf: &Table<T>,
@@ -62,7 +61,7 @@ fn by_id<T: Indexed>(
     show(cx, &found, Indexed::id, about)
 }
 
-/// The same, sorted by name: all are looked at for any page.
+/// Every page loads all records in order to sort them.
 fn by_name<T: Indexed>(
     cx: &mut Context<'_>,
     shelf: &Table<T>,
@@ -89,7 +88,7 @@ fn few(ids: Vec<String>) -> Result<Vec<String>, Error> {
     )))
 }
 
-/// With one more than is asked for: the page is cut behind the handler, which then knows that more follow.
+/// Includes one extra item, so the pipeline can detect a next page when it truncates.
 fn page(cx: &Context<'_>) -> (String, usize) {
     let page = &cx.request.page;
     let limit = page.names(usize::MAX);

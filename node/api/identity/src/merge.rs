@@ -14,11 +14,11 @@ use conclave_mount::fields::{Flag, Object, TextList};
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
-/// Entities that one request may merge: all in one entry.
+/// A merge must fit in one log entry.
 const FROM_MAX: usize = 100;
 
-/// Makes entities part of another one, which takes over their aliases, groups, tokens and keys for second
-/// factors. It keeps its own name, metadata and policies.
+/// The target takes over aliases, groups, tokens and MFA keys, but keeps its own name, metadata and
+/// policies.
 pub(crate) fn merge(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     let id = body.to_entity_id.filter(|id| !id.is_empty());
@@ -84,7 +84,7 @@ fn absorb(
     Ok(())
 }
 
-/// An entity has one alias on a mount: of two, the request must say which one stays.
+/// If both entities have an alias on one mount, the request must choose which to keep.
 fn take_over(
     tx: &mut Transaction,
     into: &mut EntityRecord,
@@ -116,7 +116,7 @@ fn take_over(
     Ok(())
 }
 
-/// Takes an alias away, and whoever had it out of the groups that came with it.
+/// Deletes an alias and the memberships it granted.
 fn forget(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
     refresh_groups(tx, &alias.owner_id, &alias.accessor, &[])?;
     alias_metadata::remove_alias(tx, alias)

@@ -1,4 +1,4 @@
-//! Entities, groups and their aliases as clients see them.
+//! Response bodies for entities, groups and aliases.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use conclave_kernel::{Error, Response};
 use conclave_mount::format_time;
 use serde::Serialize;
 
-/// Where some lists and all maps are empty, clients know `null`.
+/// Clients expect `null` for all empty maps and some empty lists.
 type Texts<'a> = Option<&'a [String]>;
 type Pairs<'a> = Option<&'a BTreeMap<String, String>>;
 
@@ -30,7 +30,6 @@ fn ids(groups: &[GroupRecord]) -> Vec<&str> {
     groups.iter().map(|group| group.id.as_str()).collect()
 }
 
-/// An entity with its aliases and the groups that it is in.
 pub(crate) fn entity(cx: &mut Context<'_>, entity: &EntityRecord) -> Result<Response, Error> {
     let Above { direct, inherited } = membership::above(cx.tx, &entity.id)?;
     let mut aliases = Vec::with_capacity(entity.alias_ids.len());
@@ -61,7 +60,6 @@ pub(crate) fn entity(cx: &mut Context<'_>, entity: &EntityRecord) -> Result<Resp
     })
 }
 
-/// A group with its members and those that it is in itself.
 pub(crate) fn group(cx: &mut Context<'_>, group: &GroupRecord) -> Result<Response, Error> {
     let entities = membership::members(cx.tx, group, Member::Entity)?;
     let groups = membership::members(cx.tx, group, Member::Group)?;
@@ -89,14 +87,12 @@ pub(crate) fn group(cx: &mut Context<'_>, group: &GroupRecord) -> Result<Respons
     })
 }
 
-/// An alias of an entity or a group.
 pub(crate) fn alias(cx: &mut Context<'_>, alias: &AliasRecord) -> Result<Response, Error> {
     let (told, table) = (alias_metadata::load(cx.tx, &alias.id)?, cx.kernel.mounts.at(cx.tx)?);
     let namespace = display_id(&cx.call.location.namespace.id);
     Response::json(&AliasView::new(alias, &told, &table, &namespace))
 }
 
-/// What is told of an alias that was made or changed.
 pub(crate) fn written_alias(alias: &AliasRecord) -> Result<Response, Error> {
     #[derive(Serialize)]
     struct WrittenView<'a> {
@@ -106,7 +102,6 @@ pub(crate) fn written_alias(alias: &AliasRecord) -> Result<Response, Error> {
     Response::json(&WrittenView { canonical_id: &alias.owner_id, id: &alias.id })
 }
 
-/// Refuses an accessor that no auth method has.
 pub(crate) fn check_accessor(cx: &mut Context<'_>, accessor: &str) -> Result<(), Error> {
     match cx.kernel.mounts.at(cx.tx)?.by_accessor(accessor) {
         Some(_) => Ok(()),
@@ -149,7 +144,7 @@ struct GroupView<'a> {
     kind: &'a str,
 }
 
-/// No alias is an empty object.
+/// A missing alias is serialized as `{}`.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum AliasOrNone<'a> {
@@ -198,7 +193,7 @@ impl<'a> AliasView<'a> {
     }
 }
 
-/// Absent where the mount is gone.
+/// Absent if the mount was disabled.
 #[derive(Serialize)]
 pub(crate) struct MountName<'a> {
     mount_path: &'a str,

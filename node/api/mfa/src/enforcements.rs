@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::record::{EnforcementRecord, SettingsRecord};
 use crate::settings;
 
-/// Of each of the lists in one.
+/// The limit for each list in an enforcement.
 const NAMED_MAX: usize = 256;
 
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -59,7 +59,7 @@ fn check(settings: &SettingsRecord, rule: &EnforcementRecord) -> Result<(), Erro
     Ok(())
 }
 
-/// What a rule names from now on must be there: whom a misspelt one means would log in without a code.
+/// New references must exist, because a typo would let users log in without MFA.
 fn check_new(
     cx: &mut Context<'_>,
     known: &EnforcementRecord,

@@ -15,26 +15,23 @@ use zeroize::Zeroizing;
 use crate::record::{KeyRecord, KeysRecord, MethodRecord};
 use crate::settings;
 
-/// The directory of them.
 pub(crate) const KEYS: &str = "mfa-keys";
 
-/// For so long after too many wrong codes none is looked at: longer than any code is taken.
+/// The lockout after too many failures. It outlasts the validity of any code.
 const LOCKED_MS: u64 = 20 * 60 * 1000;
 
-/// Makes the key of whoever holds the caller's token.
 pub(crate) fn make_own(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(OwnBody { method_id }) = cx.request.parse()?;
     let entity_id = cx.call.permit.identity().map(|identity| identity.id().to_owned());
     add(cx, &method_id, &entity_id.unwrap_or_default())
 }
 
-/// Makes the key of any entity.
 pub(crate) fn make(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Body { method_id, entity_id }) = cx.request.parse()?;
     add(cx, &method_id, &entity_id)
 }
 
-/// Nobody's key is replaced: whoever has lost one is given another after it was destroyed.
+/// Never replaces a key: a lost one must be destroyed first.
 fn add(cx: &mut Context<'_>, method_id: &str, entity_id: &str) -> Result<Response, Error> {
     let entity = entity(cx.tx, entity_id)?.ok_or_else(no_entity)?;
     let settings = settings::in_force(cx.kernel, cx.tx)?;
@@ -77,7 +74,7 @@ fn add(cx: &mut Context<'_>, method_id: &str, entity_id: &str) -> Result<Respons
     Response::json(&json!({ "barcode": *barcode, "url": *url }))
 }
 
-/// Takes a key away. The answer is the same where there is none.
+/// Succeeds even if it does not exist.
 pub(crate) fn destroy(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Body { method_id, entity_id }) = cx.request.parse()?;
     let entity = entity(cx.tx, &entity_id)?.ok_or_else(no_entity)?;
@@ -132,7 +129,7 @@ pub fn merge_keys(
     forget_keys(tx, from_id)
 }
 
-/// Whether a code is right and was not used yet; it is used with the commit.
+/// Returns whether a code is valid and unused. The commit marks it as used.
 pub(crate) fn use_code(
     tx: &mut Transaction,
     method: &MethodRecord,
@@ -154,8 +151,8 @@ pub(crate) fn use_code(
     Ok(true)
 }
 
-/// Notes that codes were not taken, in an entry of their own: the login itself leaves none. Nothing is
-/// written where none would have been looked at.
+/// Counts a failure in a separate log entry, because a failed login commits nothing. Skips keys
+/// that are locked out.
 pub(crate) async fn count_failure(
     kernel: &Kernel,
     namespace: NamespaceId,
@@ -194,7 +191,6 @@ impl KeyRecord {
         self.failures >= method.attempts_max && !self.is_over(now_ms)
     }
 
-    /// Whether what failed is forgotten.
     fn is_over(&self, now_ms: u64) -> bool {
         now_ms >= self.failed_ms.saturating_add(LOCKED_MS)
     }

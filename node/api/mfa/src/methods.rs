@@ -73,7 +73,7 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({ "keys": keys, "key_info": about.collect::<BTreeMap<_, _>>() }))
 }
 
-/// The keys for it open nothing any more.
+/// Invalidates all keys of the method.
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (mut settings, id) = (settings::load(cx.tx)?, cx.name().to_owned());
     let mut users = settings.enforcements.iter();

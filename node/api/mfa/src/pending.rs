@@ -13,36 +13,33 @@ use zeroize::Zeroizing;
 
 use crate::requirement::Requirement;
 
-/// For how long a second factor may come.
 const TTL_MS: u64 = 5 * 60 * 1000;
 
-/// Part of what is authenticated.
+/// Authenticated as associated data.
 const FORMAT: &[u8] = b"conclave login 1";
 
-/// What the id carries. Tags are never reused.
+/// The contents of a request ID. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct PendingRecord {
-    /// Of the auth method's mount.
+    /// The auth mount's accessor.
     #[prost(string, tag = "1")]
     accessor: String,
-    /// What the token is to be. It is none yet, and this is no row of one.
+    /// The token to create.
     #[prost(message, required, tag = "2")]
     token: TokenRecord,
-    /// It ends then.
     #[prost(uint64, tag = "3")]
     expires_ms: u64,
-    /// The cluster's epoch: a restore may forget that a token was given for it, so it is good in no other.
+    /// Valid only in this cluster epoch, because a restore may lose the record of its use.
     #[prost(uint64, tag = "4")]
     epoch: u64,
-    /// Whether its policies were a user's or role's: then they must be so still.
+    /// Whether a user or role granted the policies. If so, it must still grant them.
     #[prost(bool, tag = "5")]
     is_of_user: bool,
-    /// The name by which it came to its entity, which must have it still.
+    /// The login's alias name, which the entity must still have.
     #[prost(string, tag = "6")]
     alias: String,
 }
 
-/// The answer to a login that needs a second factor and brought none.
 pub(crate) fn challenge(
     kernel: &Kernel,
     call: &Call<'_>,
@@ -81,15 +78,14 @@ pub(crate) fn challenge(
     Ok(Response { auth, warnings: vec![warning.into()], ..Response::default() })
 }
 
-/// A login that came back with its second factor.
 pub(crate) struct Pending {
     record: PendingRecord,
     salt: [u8; 32],
 }
 
 impl Pending {
-    /// The login that an id carries; none where its time is over, or it has its token. That it has none
-    /// is a condition of the commit.
+    /// Decrypts a request ID. Returns `None` if it is invalid, expired or redeemed. A concurrent
+    /// redemption makes the commit conflict.
     pub(crate) fn open(
         kernel: &Kernel,
         tx: &mut Transaction,
@@ -106,17 +102,16 @@ impl Pending {
         Ok(Some(Self { record, salt: carried.salt }))
     }
 
-    /// Of the auth method's mount.
     pub(crate) fn accessor(&self) -> &str {
         &self.record.accessor
     }
 
-    /// Whoever logs in; empty where it is nobody.
+    /// Empty if the login has no entity.
     pub(crate) fn entity_id(&self) -> &str {
         &self.record.token.entity_id
     }
 
-    /// What the token is to be. With the commit no other is given for this login.
+    /// Returns the token to create. The commit marks the login as redeemed.
     pub(crate) fn redeem(
         self,
         kernel: &Kernel,
@@ -154,13 +149,12 @@ impl Pending {
     }
 }
 
-/// What an entity is called at a mount; empty where it has no name there.
+/// Empty if the entity has no alias on the mount.
 fn alias_name<'a>(identity: Option<&'a Identity>, accessor: &str) -> &'a str {
     let alias = identity.and_then(|identity| identity.view.aliases.get(accessor));
     alias.map_or("", |alias| alias.name.as_str())
 }
 
-/// All that a login says of its token.
 fn into_record(mut new: NewToken, namespace: &[u8]) -> TokenRecord {
     if !new.no_default_policy {
         new.policies.push(policy_store::DEFAULT_POLICY.into());

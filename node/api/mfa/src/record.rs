@@ -1,10 +1,10 @@
-//! What is stored about second factors. Tags are never reused.
+//! Stored MFA records. Tags are never reused.
 
 use conclave_otp::{Algorithm, Totp};
 use prost::Message;
 use zeroize::Zeroize;
 
-/// Everything that operators have set: one row, for every login reads it.
+/// All methods and enforcements share one row, because every login reads them.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct SettingsRecord {
     #[prost(message, repeated, tag = "1")]
@@ -13,7 +13,6 @@ pub(crate) struct SettingsRecord {
     pub(crate) enforcements: Vec<EnforcementRecord>,
 }
 
-/// How codes are made and taken.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct MethodRecord {
     #[prost(string, tag = "1")]
@@ -21,14 +20,14 @@ pub(crate) struct MethodRecord {
     /// May be empty; unique otherwise.
     #[prost(string, tag = "2")]
     pub(crate) name: String,
-    /// What apps show beside the code.
+    /// Shown by authenticator apps.
     #[prost(string, tag = "3")]
     pub(crate) issuer: String,
     #[prost(uint64, tag = "4")]
     pub(crate) period_s: u64,
     #[prost(uint64, tag = "5")]
     pub(crate) key_bytes: u64,
-    /// The width of the barcode; 0: none is drawn.
+    /// The QR code's width; 0 omits it.
     #[prost(uint64, tag = "6")]
     pub(crate) qr_pixels: u64,
     #[prost(enumeration = "Algorithm", tag = "7")]
@@ -37,12 +36,12 @@ pub(crate) struct MethodRecord {
     pub(crate) digits: u32,
     #[prost(uint64, tag = "9")]
     pub(crate) skew: u64,
-    /// Wrong codes in a row, before none is looked at for a while.
+    /// Consecutive failures before a lockout.
     #[prost(uint64, tag = "10")]
     pub(crate) attempts_max: u64,
 }
 
-/// Which logins need a second factor, and which ones will do.
+/// Selects the logins that require MFA, and the accepted methods.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct EnforcementRecord {
     #[prost(string, tag = "1")]
@@ -52,7 +51,7 @@ pub(crate) struct EnforcementRecord {
     /// One of them is enough.
     #[prost(string, repeated, tag = "3")]
     pub(crate) method_ids: Vec<String>,
-    // Whom it is about: whoever one of these names.
+    // The enforcement applies if any of the following lists matches.
     #[prost(string, repeated, tag = "4")]
     pub(crate) accessors: Vec<String>,
     /// Types of auth methods.
@@ -64,7 +63,7 @@ pub(crate) struct EnforcementRecord {
     pub(crate) entity_ids: Vec<String>,
 }
 
-/// The keys of an entity. One whose method is gone opens nothing, and falls away with the next write.
+/// An entity's keys. Those of deleted methods are unusable, and are pruned lazily.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub(crate) struct KeysRecord {
@@ -72,8 +71,8 @@ pub(crate) struct KeysRecord {
     pub(crate) keys: Vec<KeyRecord>,
 }
 
-/// The key of an entity for one method, and what was tried with it. It has no `Debug` and is wiped on
-/// drop. How it makes codes stays as its app was told, whatever becomes of the method.
+/// An entity's key for one method. It has no `Debug` and is zeroized on drop. Its TOTP parameters
+/// stay as enrolled, even if the method changes.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub(crate) struct KeyRecord {
@@ -81,13 +80,13 @@ pub(crate) struct KeyRecord {
     pub(crate) method_id: String,
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) key: Vec<u8>,
-    /// The newest step whose code was used: no code of it or before is taken again.
+    /// The latest used time step. Codes of this and earlier steps are rejected.
     #[prost(uint64, tag = "3")]
     pub(crate) step_used: u64,
-    /// Wrong codes since the last right one.
+    /// Consecutive failures.
     #[prost(uint64, tag = "4")]
     pub(crate) failures: u64,
-    /// Of the last one.
+    /// The time of the last failure.
     #[prost(uint64, tag = "5")]
     pub(crate) failed_ms: u64,
     #[prost(uint64, tag = "6")]
@@ -96,13 +95,12 @@ pub(crate) struct KeyRecord {
     pub(crate) algorithm: i32,
     #[prost(uint32, tag = "8")]
     pub(crate) digits: u32,
-    /// The last step that was used while the clocks were ahead. It stays used when its time comes.
+    /// The last step used while the clock was ahead. It stays used when the clock reaches it.
     #[prost(uint64, tag = "9")]
     pub(crate) step_used_ahead: u64,
 }
 
 impl KeyRecord {
-    /// How it makes codes, of which so many count around the current one.
     pub(crate) fn totp(&self, skew: u64) -> Totp {
         let (digits, period_s) = (self.digits, self.period_s.max(1));
         Totp { algorithm: self.algorithm(), digits, period_s, skew }

@@ -12,17 +12,17 @@ use serde_json::{Value, json};
 use crate::record::{EnforcementRecord, MethodRecord, SettingsRecord};
 use crate::{keys, settings};
 
-/// The rules that a login is subject to.
+/// The enforcements that apply to a login.
 pub(crate) struct Requirement {
     settings: SettingsRecord,
     /// Never empty.
     rules: Vec<EnforcementRecord>,
-    /// Empty: the login stands for nobody, who has no key.
+    /// Empty if the login has no entity, and so no key.
     entity_id: String,
 }
 
 impl Requirement {
-    /// What a login at the mount with this accessor and type needs; none where the first factor is enough.
+    /// Returns `None` if the login requires no MFA.
     pub(crate) fn of(
         kernel: &Kernel,
         tx: &mut Transaction,
@@ -33,7 +33,7 @@ impl Requirement {
         if settings.enforcements.is_empty() {
             return Ok(None);
         }
-        // Whoever was merged into this entity took its rules along.
+        // Enforcements on merged entities also apply.
         let entity = identity.map(|identity| entity(tx, identity.id())).transpose()?.flatten();
         let ids = entity.iter().flat_map(|entity| entity.merged_ids.iter().chain([&entity.id]));
         let ids: BTreeSet<&String> = ids.collect();
@@ -50,14 +50,11 @@ impl Requirement {
         Ok((!rules.is_empty()).then_some(Self { settings, rules, entity_id }))
     }
 
-    /// Lets a login through whose codes satisfy every rule, and uses them with its commit.
+    /// Checks that the codes satisfy every enforcement. The commit marks them as used.
     ///
-    /// An entity's codes are looked at one after the other, and the next not before a wrong one is
-    /// counted. A right one counts only if nothing was counted since its view, which is a condition of
-    /// its commit. So of many guesses at once none is granted that the count would have refused.
-    ///
-    /// # Errors
-    /// `PermissionDenied`, the same for every code that is not taken, whatever the reason.
+    /// Attempts are serialized per entity, and a failure is counted before the next one starts. A
+    /// success commits only if no failure was counted since its snapshot, so concurrent guesses
+    /// cannot bypass the lockout. Every rejected code gets the same `PermissionDenied`.
     pub(crate) async fn satisfy(
         &self,
         kernel: &Kernel,
@@ -82,12 +79,12 @@ impl Requirement {
         if self.rules.iter().all(|rule| rule.method_ids.iter().any(|id| right.contains(id))) {
             return Ok(());
         }
-        // Which of several was wrong is told to nobody.
+        // Do not reveal which code was wrong.
         keys::count_failure(kernel, tx.namespace(), &tried, &self.entity_id).await?;
         Err(refused())
     }
 
-    /// All that any rule names, each once.
+    /// The distinct methods of all enforcements.
     fn methods(&self) -> impl Iterator<Item = &MethodRecord> {
         let is_named = |method: &&MethodRecord| {
             self.rules.iter().any(|rule| rule.method_ids.contains(&method.id))
@@ -95,7 +92,7 @@ impl Requirement {
         self.settings.methods.iter().filter(is_named)
     }
 
-    /// The rules by name, as clients know them.
+    /// The `mfa_constraints` of a login response.
     pub(crate) fn constraints(&self) -> Value {
         let method = |id: &String| {
             let name = self.settings.method(id).map_or("", |method| &method.name);

@@ -13,8 +13,7 @@ pub(crate) fn load(tx: &mut Transaction) -> Result<SettingsRecord, Error> {
     Ok(rows::read(tx, &rows::identity(&[SETTINGS]))?.unwrap_or_default())
 }
 
-/// What holds in the transaction's namespace: its own, and that of every namespace above. It is to be looked at
-/// and never stored.
+/// Merges the settings of the namespace and its ancestors. The result must not be stored.
 pub(crate) fn in_force(kernel: &Kernel, tx: &mut Transaction) -> Result<SettingsRecord, Error> {
     let (mut all, own) = (load(tx)?, tx.namespace());
     let home = tx.enter(None);
@@ -23,7 +22,7 @@ pub(crate) fn in_force(kernel: &Kernel, tx: &mut Transaction) -> Result<Settings
     inherited.map(|()| all)
 }
 
-/// Leaves the transaction in any of the namespaces above `id`.
+/// Leaves the transaction in an ancestor of `id`.
 fn inherit(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -37,7 +36,7 @@ fn inherit(
         let above = load(tx)?;
         all.methods.extend(above.methods);
         for mut rule in above.enforcements {
-            // Clients are told rules by name, and must hear of both.
+            // Responses key enforcements by name, so names must be unique.
             if all.enforcement(&rule.name).is_some() {
                 rule.name = format!("{}-{}", rule.name, rule.id);
             }

@@ -1,4 +1,4 @@
-//! `sys/mfa/validate`: the second half of a login.
+//! `sys/mfa/validate`: completes a two-step login.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use serde::Deserialize;
 use crate::pending::Pending;
 use crate::requirement::Requirement;
 
-/// Gives the token of a login whose second factor is right. Who has lost its user, a policy, its entity, its alias
-/// or its mount since, or is subject to another rule now, is not let in by what was so before.
+/// Rechecks the user, policies, entity, alias, mount and enforcements, which may have changed since
+/// the first step.
 pub(crate) async fn validate(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (kernel, call, request, tx) = (cx.kernel, cx.call, cx.request, &mut *cx.tx);
     let Object(Body { mfa_request_id, mfa_payload }) = request.parse()?;

@@ -3,7 +3,7 @@
 use aws_lc_rs::digest::{self, digest};
 use conclave_kernel::rows;
 
-/// A name in `alg`. The numbers stand in records and are never reused.
+/// A JWS `alg`. The numbers are stored and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum Algorithm {

@@ -13,24 +13,22 @@ use conclave_mount::parse_duration;
 use conclave_policy::{AliasView, IdentityView};
 use serde_json::{Map, Value, json};
 
-/// What a token says by itself and no template may say.
+/// Standard claims, which templates cannot set.
 const RESERVED: [&str; 10] =
     ["iat", "aud", "exp", "iss", "sub", "namespace", "nonce", "auth_time", "at_hash", "c_hash"];
 
-/// The longest template.
 const TEMPLATE_BYTES_MAX: usize = 64 << 10;
 
-/// Begins the text that keeps a place open while the template is parsed. Where a template has such a
-/// text of its own, the places do not add up, and it is refused.
+/// Prefixes placeholders during parsing. A template's own strings cannot start with it.
 const MARK: char = '\0';
 
-/// The claims of a template, whose open places are [`MARK`] and a number.
+/// Parsed claims, in which a placeholder is [`MARK`] followed by a selector index.
 pub(crate) struct Template {
     claims: Map<String, Value>,
     selectors: Vec<Selector>,
 }
 
-/// What fills a place.
+/// The source of a placeholder's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Selector {
     Id,
@@ -42,7 +40,7 @@ enum Selector {
         accessor: String,
         field: AliasField,
     },
-    /// Seconds from now on, or back.
+    /// The offset from now, in seconds.
     Time(i64),
 }
 
@@ -54,7 +52,7 @@ enum AliasField {
     CustomMetadata(Option<String>),
 }
 
-/// A template as clients write it: as it is, or in base64.
+/// Validates a template, which may be base64-encoded.
 pub(crate) fn decode(text: String) -> Result<String, Error> {
     let decoded = STANDARD.decode(&text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let text = decoded.unwrap_or(text);
@@ -63,7 +61,7 @@ pub(crate) fn decode(text: String) -> Result<String, Error> {
 }
 
 impl Template {
-    /// Takes a template; an empty one has no claims.
+    /// An empty template has no claims.
     pub(crate) fn new(text: &str) -> Result<Self, Error> {
         if text.len() > TEMPLATE_BYTES_MAX {
             return Err(Error::invalid(format!(
@@ -100,12 +98,10 @@ impl Template {
         Ok(Self { claims, selectors })
     }
 
-    /// The names of its claims.
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
         self.claims.keys()
     }
 
-    /// The claims about this entity.
     pub(crate) fn fill(self, entity: &IdentityView, now_ms: u64) -> Map<String, Value> {
         let Self { mut claims, selectors } = self;
         claims.values_mut().for_each(|value| fill(value, &selectors, entity, now_ms));
@@ -113,7 +109,7 @@ impl Template {
     }
 }
 
-/// The template with a text that JSON can hold in each place, and what belongs there.
+/// Replaces each placeholder by a JSON string, and returns the selectors.
 fn mark(text: &str) -> Result<(String, Vec<Selector>), Error> {
     let (mut marked, mut selectors) = (String::with_capacity(text.len()), Vec::new());
     let mut rest = text;
@@ -134,7 +130,7 @@ fn mark(text: &str) -> Result<(String, Vec<Selector>), Error> {
     Ok((marked, selectors))
 }
 
-/// Notes the places at and below a member; false where one stands twice, or in a name.
+/// Records the placeholders in a member. Returns false if one is repeated or is a key.
 fn find_places(name: &str, value: &Value, open: &mut [bool]) -> bool {
     !name.starts_with(MARK)
         && match value {

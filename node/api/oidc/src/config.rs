@@ -11,7 +11,7 @@ use prost::Message;
 use serde::Deserialize;
 use serde_json::json;
 
-/// Settings of the tokens as they are stored. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct ConfigRecord {
     /// `https://host:port`; empty: the cluster's own address.
@@ -46,7 +46,7 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response { warnings, ..Response::empty() })
 }
 
-/// What `iss` begins with in tokens of all kinds: the configured origin, or else the default one.
+/// The prefix of every `iss`, from the configured or default origin.
 pub(crate) fn base(
     kernel: &Kernel,
     location: &Location<'_>,
@@ -104,7 +104,7 @@ pub(crate) fn store_default(kernel: &Kernel, tx: &mut Transaction) -> Result<(),
     rows::write(tx, &rows::oidc(&["config"]), &ConfigRecord { default_issuer, ..config })
 }
 
-/// Checks what is to stand in `iss`; what its writer should know comes back.
+/// Validates an issuer and returns warnings.
 pub(crate) fn check_issuer(issuer: &str) -> Result<Vec<String>, Error> {
     if issuer.is_empty() {
         return Ok(Vec::new());
@@ -123,7 +123,7 @@ pub(crate) fn check_issuer(issuer: &str) -> Result<Vec<String>, Error> {
     ])
 }
 
-/// Whether a text is `http://host` or `https://host`, with or without a port, and nothing more.
+/// Whether `text` is exactly `http[s]://host[:port]`.
 fn is_origin(text: &str) -> bool {
     let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
     let Some(rest) = rest else { return false };

@@ -11,10 +11,10 @@ use serde_json::{Map, Value, json};
 use crate::jws::Unverified;
 use crate::{config, well_known};
 
-/// What a clock of another machine may be off by.
+/// The tolerated clock skew.
 const LEEWAY_S: u64 = 60;
 
-/// Always an answer: a token that is not good is no error of who asks.
+/// An invalid token yields `active: false`, not an error.
 pub(crate) fn introspect(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Body { token, client_id }) = cx.request.parse()?;
     match find_fault(cx, &token, &client_id)? {

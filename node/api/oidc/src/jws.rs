@@ -14,7 +14,6 @@ use serde_json::{Map, Value};
 use crate::algorithm::Algorithm;
 use crate::signing_key::{KeyRecord, PairRecord};
 
-/// The longest text that is looked at.
 const TEXT_BYTES_MAX: usize = 128 << 10;
 
 #[derive(Serialize, Deserialize)]
@@ -24,7 +23,7 @@ struct Header {
     kid: String,
 }
 
-/// A text that has the form of a token: nothing about it is known to be true.
+/// A parsed token whose signature has not been checked.
 pub(crate) struct Unverified<'a> {
     header: Header,
     claims: Vec<u8>,
@@ -32,7 +31,7 @@ pub(crate) struct Unverified<'a> {
     signed: &'a str,
 }
 
-/// Signs claims with the pair of this key whose turn it is.
+/// Signs claims with the key's current pair.
 pub(crate) fn sign(
     tx: &mut Transaction,
     key: &KeyRecord,
@@ -52,7 +51,6 @@ fn encode(part: &impl Serialize) -> Result<String, Error> {
 }
 
 impl<'a> Unverified<'a> {
-    /// Takes a text apart; `None` where it is no token.
     pub(crate) fn parse(text: &'a str) -> Option<Self> {
         if text.len() > TEXT_BYTES_MAX {
             return None;
@@ -68,8 +66,7 @@ impl<'a> Unverified<'a> {
         })
     }
 
-    /// The claims, where one of these pairs signed them. The pair says by which algorithm, not the
-    /// token.
+    /// Returns the claims if one of `pairs` signed them. The pair determines the algorithm.
     pub(crate) fn verify<'p>(
         &self,
         pairs: impl IntoIterator<Item = &'p PairRecord>,

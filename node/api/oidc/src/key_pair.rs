@@ -1,7 +1,6 @@
-//! Key pairs: made, used to sign, and published.
+//! Key pair generation, signing and JWK encoding.
 //!
-//! Randomness is the library's own here: no RSA key can be made of a stream of bytes that is handed
-//! in. A simulated run with a seed therefore signs with other keys each time.
+//! RSA generation cannot use an injected RNG, so keys differ between seeded simulation runs.
 
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::rand::SystemRandom;
@@ -18,24 +17,23 @@ use zeroize::Zeroizing;
 
 use crate::algorithm::Algorithm;
 
-/// The half that everybody may know. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct PublicKey {
     /// RSA: the modulus; curves: the point, `04 ‖ x ‖ y`; Ed25519: its 32 bytes.
     #[prost(bytes = "vec", tag = "1")]
     value: Vec<u8>,
-    /// Of RSA.
+    /// RSA only.
     #[prost(bytes = "vec", tag = "2")]
     exponent: Vec<u8>,
 }
 
-/// Both halves. The private one is PKCS#8 (RFC 5208), and wiped on drop.
+/// The private key is PKCS#8 (RFC 5208), and is zeroized on drop.
 pub(crate) struct KeyPair {
     pub(crate) private: Zeroizing<Vec<u8>>,
     pub(crate) public: PublicKey,
 }
 
-/// What signs with an algorithm.
 enum Family {
     Rsa(&'static dyn RsaEncoding, &'static RsaParameters),
     Curve(&'static EcdsaSigningAlgorithm, &'static EcdsaVerificationAlgorithm, &'static str),
@@ -62,7 +60,7 @@ fn family(algorithm: Algorithm) -> Family {
 }
 
 impl KeyPair {
-    /// Makes a pair. **For RSA this computes for up to a second**: a matter for workers.
+    /// RSA takes up to a second, so call this on a worker thread.
     pub(crate) fn make(algorithm: Algorithm) -> Result<Self, Error> {
         Self::try_make(algorithm).map_err(|_| Error::internal("a key pair cannot be made"))
     }
@@ -95,8 +93,7 @@ impl KeyPair {
     }
 }
 
-/// The signature of `message` by a private key of this algorithm, as a JWS has it (RFC 7518 §3.3-3.4,
-/// RFC 8037 §3.1).
+/// Returns a signature in JWS format (RFC 7518 §3.3-3.4, RFC 8037 §3.1).
 pub(crate) fn sign(algorithm: Algorithm, private: &[u8], message: &[u8]) -> Result<Vec<u8>, Error> {
     let fault = || Error::internal("a private key for identity tokens cannot be used");
     let random = SystemRandom::new();
@@ -140,7 +137,6 @@ pub(crate) struct Jwk<'a> {
 }
 
 impl PublicKey {
-    /// Whether `signature` is of `message` and by the private half.
     pub(crate) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         let Self { value, exponent } = self;
         match family(algorithm) {
@@ -158,7 +154,6 @@ impl PublicKey {
         }
     }
 
-    /// For a key set.
     pub(crate) fn jwk<'a>(&self, algorithm: Algorithm, id: &'a str) -> Jwk<'a> {
         let jwk = Jwk {
             purpose: "sig",

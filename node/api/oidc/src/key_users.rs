@@ -1,4 +1,4 @@
-//! Who signs with a key: it cannot go while anybody does, and each key set holds the keys of its own.
+//! Indexes the roles and clients of each key, to block its deletion and to build key sets.
 //!
 //! ```text
 //! oidc/key-users/<key>/roles/<role>       written and removed with the role
@@ -11,12 +11,9 @@ use conclave_kernel::{Error, errors, rows};
 
 use crate::store;
 
-/// A kind of user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum User {
-    /// A role of identity tokens.
     Role,
-    /// A client of a provider.
     Client,
 }
 
@@ -31,7 +28,7 @@ impl User {
 
 const KEY_USERS: &str = "key-users";
 
-/// Moves a user from the key that it had, if any, to the key that it has now, if any.
+/// Moves a role or client from its previous key to its current one.
 pub(crate) fn note(
     tx: &mut Transaction,
     user: User,
@@ -56,7 +53,6 @@ pub(crate) fn of(tx: &mut Transaction, key: &str, user: User) -> Result<Vec<Stri
     store::below(tx, &[KEY_USERS, key, user.directory()])
 }
 
-/// Whether a key has users of this kind.
 pub(crate) fn are_there(tx: &mut Transaction, key: &str, user: User) -> Result<bool, Error> {
     store::has_any(tx, &[KEY_USERS, key, user.directory()])
 }

@@ -31,8 +31,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     })
 }
 
-/// Changes what the body names; makes the key where it is not there yet. Another algorithm means
-/// other pairs.
+/// Changing the algorithm generates new pairs.
 pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     store::check_name(&name)?;
@@ -75,8 +74,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Rotates a key now. A `verification_ttl` of the request counts for the pair that has signed so far:
-/// 0 takes it, and with it every token that it has signed.
+/// The request's `verification_ttl` applies to the retired pair: 0 invalidates all its tokens.
 pub(crate) async fn rotate(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     let Object(RotateBody { verification_ttl }) = cx.request.parse()?;
@@ -94,7 +92,7 @@ pub(crate) async fn rotate(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// The key with this name, ready to sign: the one that is built in gets its pairs with its first user.
+/// Loads a key for signing. The built-in key's pairs are generated on first use.
 pub(crate) async fn ready(cx: &mut Context<'_>, name: &str) -> Result<Option<KeyRecord>, Error> {
     let Some(mut key) = store::load::<KeyRecord>(cx.tx, name)? else { return Ok(None) };
     if key.signing.is_none() {
@@ -115,7 +113,7 @@ async fn begin(cx: &mut Context<'_>, key: &mut KeyRecord) -> Result<(), Error> {
     key.begin(cx.tx, &pairs, cx.call.now_ms)
 }
 
-/// Whoever signs with the key may give tokens no longer life than it is published for.
+/// No role or client may have a token TTL above the key's verification TTL.
 fn check_users(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Result<(), Error> {
     let refuse = |users: &str| {
         Err(Error::invalid(format!(

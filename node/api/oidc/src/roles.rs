@@ -12,19 +12,18 @@ use crate::signing_key::DAY_MS;
 use crate::store::{self, Named};
 use crate::{claims, keys};
 
-/// A role as it is stored. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct RoleRecord {
     /// The name of the key that signs.
     #[prost(string, tag = "1")]
     pub(crate) key: String,
-    /// Who the tokens are for.
+    /// The audience.
     #[prost(string, tag = "2")]
     pub(crate) client_id: String,
-    /// What they say beside; see [`crate::claims`].
+    /// Additional claims; see [`crate::claims`].
     #[prost(string, tag = "3")]
     pub(crate) template: String,
-    /// How long they live.
     #[prost(uint64, tag = "4")]
     pub(crate) ttl_ms: u64,
 }
@@ -48,7 +47,6 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     })
 }
 
-/// Changes what the body names; makes the role where it is not there yet.
 pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     store::check_name(&name)?;

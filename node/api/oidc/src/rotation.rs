@@ -12,7 +12,7 @@ use conclave_mount::Computed;
 use crate::signing_key::{KeyRecord, NewPair};
 use crate::{config, store};
 
-/// How often keys are looked at: the shortest rotation period is a minute.
+/// Well below the minimum rotation period of one minute.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// When this node next checks the keys of each namespace.
@@ -51,14 +51,14 @@ pub async fn rotate_due_key(
     let now_ms = transaction::now_ms(&point, &tx);
     if let Some((name, key)) = keys.iter().find(|(_, key)| key.is_due(now_ms)) {
         rotate(kernel, namespace, name, key).await?;
-        // There may be more.
+        // Other keys may be due.
         schedule.look_again(namespace, now);
     }
     Ok(())
 }
 
 impl RotationSchedule {
-    /// Whether it is time to look. What fails then is tried again only after a while.
+    /// Returns whether a check is due, and schedules the next so that failures back off.
     fn begin(&self, namespace: NamespaceId, now: Duration) -> bool {
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
         let due = due.entry(namespace).or_default();
@@ -74,7 +74,6 @@ impl RotationSchedule {
     }
 }
 
-/// The keys that sign, with their names.
 fn in_use(tx: &mut Transaction) -> Result<Vec<(String, KeyRecord)>, Error> {
     let mut keys = Vec::new();
     for name in store::names::<KeyRecord>(tx)? {
@@ -84,7 +83,7 @@ fn in_use(tx: &mut Transaction) -> Result<Vec<(String, KeyRecord)>, Error> {
     Ok(keys)
 }
 
-/// Decides again where it counts: somebody may have rotated the key meanwhile, or removed it.
+/// Rechecks in the transaction, because the key may have been rotated or deleted meanwhile.
 async fn rotate(
     kernel: &Kernel,
     namespace: NamespaceId,

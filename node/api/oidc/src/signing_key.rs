@@ -15,31 +15,30 @@ use crate::algorithm::Algorithm;
 use crate::key_pair::{self, KeyPair, PublicKey};
 use crate::store::Named;
 
-/// Pairs of one key that are published at a time.
 const RETIRED_MAX: usize = 256;
 
 pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// Stands for every client.
+/// The wildcard ID.
 pub(crate) const ANY: &str = "*";
 
-/// A key as it is stored. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct KeyRecord {
     #[prost(enumeration = "Algorithm", tag = "1")]
     pub(crate) algorithm: i32,
     #[prost(uint64, tag = "2")]
     pub(crate) rotation_period_ms: u64,
-    /// How long a pair is published after it has signed last; no token lives longer.
+    /// How long a retired pair stays published. It also caps token TTLs.
     #[prost(uint64, tag = "3")]
     pub(crate) verification_ttl_ms: u64,
-    /// Who may have tokens signed with it; `*` for everybody.
+    /// `*` allows all clients.
     #[prost(string, repeated, tag = "4")]
     pub(crate) allowed_client_ids: Vec<String>,
-    /// In stamped time.
+    /// In cluster time.
     #[prost(uint64, tag = "5")]
     pub(crate) next_rotation_ms: u64,
-    /// Absent, as is `next`, until somebody has a use for the key.
+    /// Absent, like `next`, until the key is first used.
     #[prost(message, optional, tag = "6")]
     pub(crate) signing: Option<PairRecord>,
     #[prost(message, optional, tag = "7")]
@@ -48,25 +47,24 @@ pub(crate) struct KeyRecord {
     retired: Vec<PairRecord>,
 }
 
-/// What is published of a pair. Tags are never reused.
+/// The public part of a pair. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct PairRecord {
-    /// The `kid`; the private half stands under it.
+    /// The `kid`, which also names the private key's row.
     #[prost(string, tag = "1")]
     pub(crate) id: String,
     #[prost(enumeration = "Algorithm", tag = "2")]
     pub(crate) algorithm: i32,
     #[prost(message, required, tag = "3")]
     pub(crate) public: PublicKey,
-    /// Of a retired pair: until when it is published.
+    /// When a retired pair stops being published.
     #[prost(uint64, tag = "4")]
     ends_ms: u64,
-    /// The longest life that a token signed with it may have been given under earlier settings.
+    /// The longest token TTL that earlier settings allowed for this pair.
     #[prost(uint64, tag = "5")]
     token_ttl_ms_max: u64,
 }
 
-/// A pair that was just made.
 pub(crate) struct NewPair {
     id: String,
     algorithm: Algorithm,
@@ -83,7 +81,7 @@ impl Named for KeyRecord {
 }
 
 impl NewPair {
-    /// Makes one beside the tasks that serve: the `nth` of a request, the same in all its attempts.
+    /// Generates a request's `nth` pair on a worker thread. Retries reuse it.
     pub(crate) async fn make(
         kernel: &Kernel,
         computed: &Computed,
@@ -95,7 +93,7 @@ impl NewPair {
         Ok(Self { id: format_uuid(&kernel.ports.random()), algorithm, pair })
     }
 
-    /// Puts the private half in its row.
+    /// Stores the private key.
     fn install(&self, tx: &mut Transaction) -> Result<PairRecord, Error> {
         let private = self.pair.private.to_vec().into();
         tx.put(&private_row(&self.id), private).map_err(errors::from_barrier)?;
@@ -109,28 +107,25 @@ impl NewPair {
 }
 
 impl KeyRecord {
-    /// One that nobody has said anything about.
     pub(crate) fn with_defaults() -> Self {
         Self { rotation_period_ms: DAY_MS, verification_ttl_ms: DAY_MS, ..Self::default() }
     }
 
-    /// Whether this client may have tokens signed with it.
     pub(crate) fn allows(&self, client_id: &str) -> bool {
         self.allowed_client_ids.iter().any(|allowed| allowed == ANY || allowed == client_id)
     }
 
-    /// The pairs that verify tokens at this time, the one that signs first.
+    /// The pairs that verify tokens, starting with the signing pair.
     pub(crate) fn published(&self, now_ms: u64) -> impl Iterator<Item = &PairRecord> {
         let retired = self.retired.iter().filter(move |pair| now_ms < pair.ends_ms);
         self.signing.iter().chain(&self.next).chain(retired)
     }
 
-    /// Whether another pair is to sign by now.
     pub(crate) fn is_due(&self, now_ms: u64) -> bool {
         self.signing.is_some() && self.next_rotation_ms <= now_ms
     }
 
-    /// Starts over with two new pairs: a key's first, or those of another algorithm.
+    /// Installs two new pairs, on first use or after a change of algorithm.
     pub(crate) fn begin(
         &mut self,
         tx: &mut Transaction,
@@ -146,8 +141,8 @@ impl KeyRecord {
         Ok(())
     }
 
-    /// Lets the next pair sign. The one that did is published for `ttl_ms` from now on, or, where
-    /// nobody says, until its last token has ended.
+    /// Promotes the next pair. The retired one stays published for `ttl_ms`, by default until its
+    /// last token expires.
     pub(crate) fn rotate(
         &mut self,
         tx: &mut Transaction,
@@ -162,7 +157,7 @@ impl KeyRecord {
         Ok(())
     }
 
-    /// Sets how long tokens may live; what was signed before may live as long as it was told.
+    /// Tokens that are already signed stay verifiable for their full TTL.
     pub(crate) fn set_verification_ttl(&mut self, ttl_ms: u64) {
         if let Some(signing) = &mut self.signing {
             signing.token_ttl_ms_max = signing.token_ttl_ms_max.max(self.verification_ttl_ms);
@@ -191,13 +186,11 @@ impl KeyRecord {
         Ok(())
     }
 
-    /// Takes the private halves with the key.
     pub(crate) fn forget(&self, tx: &mut Transaction) -> Result<(), Error> {
         let mut pairs = self.signing.iter().chain(&self.next);
         pairs.try_for_each(|pair| tx.delete(&private_row(&pair.id))).map_err(errors::from_barrier)
     }
 
-    /// The signature of `message` by the pair that signs.
     pub(crate) fn sign(&self, tx: &mut Transaction, message: &[u8]) -> Result<Vec<u8>, Error> {
         let missing = || Error::internal("a key has no signing key pair");
         let pair = self.signing.as_ref().ok_or_else(missing)?;
@@ -207,7 +200,7 @@ impl KeyRecord {
     }
 }
 
-/// PKCS#8, as it is.
+/// Holds raw PKCS#8.
 fn private_row(id: &str) -> conclave_barrier::Path {
     rows::oidc(&["private-keys", id])
 }

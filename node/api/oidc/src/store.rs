@@ -1,48 +1,40 @@
-//! Records under names: a directory for each kind.
+//! Storage for named records, with one directory per type.
 
 use conclave_barrier::Transaction;
 use conclave_kernel::{Error, Response, errors, rows};
 use prost::Message;
 use serde::Serialize;
 
-/// Names in one answer.
 const NAMES_MAX: usize = 100_000;
 
-/// The longest name.
 const NAME_BYTES_MAX: usize = 256;
 
-/// A kind of record that clients name.
 pub(crate) trait Named: Message + Default {
-    /// Where its rows are, below `oidc`.
+    /// The directory below `oidc`.
     const DIRECTORY: &'static str;
-    /// The one that is there until somebody writes another of the same name.
+    /// The name of a record that exists by default, until it is overwritten.
     const BUILT_IN: &'static str = "";
 
-    /// What stands under that name.
     fn built_in() -> Self {
         Self::default()
     }
 }
 
-/// The record with this name.
 pub(crate) fn load<T: Named>(tx: &mut Transaction, name: &str) -> Result<Option<T>, Error> {
     let record = rows::read(tx, &rows::oidc(&[T::DIRECTORY, name]))?;
     let built_in = || (!name.is_empty() && name == T::BUILT_IN).then(T::built_in);
     Ok(record.or_else(built_in))
 }
 
-/// Whether there is a record with this name.
 pub(crate) fn exists<T: Named>(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
     Ok(load::<T>(tx, name)?.is_some())
 }
 
-/// Writes the record with this name.
 pub(crate) fn put<T: Named>(tx: &mut Transaction, name: &str, record: &T) -> Result<(), Error> {
     check_name(name)?;
     rows::write(tx, &rows::oidc(&[T::DIRECTORY, name]), record)
 }
 
-/// Removes the record with this name.
 pub(crate) fn delete<T: Named>(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     tx.delete(&rows::oidc(&[T::DIRECTORY, name])).map_err(errors::from_barrier)
 }
@@ -58,7 +50,6 @@ pub(crate) fn names<T: Named>(tx: &mut Transaction) -> Result<Vec<String>, Error
     Ok(names)
 }
 
-/// The answer to a LIST of this kind.
 pub(crate) fn list<T: Named>(tx: &mut Transaction) -> Result<Response, Error> {
     #[derive(Serialize)]
     struct ListView {
@@ -74,13 +65,12 @@ pub(crate) fn below(tx: &mut Transaction, directory: &[&str]) -> Result<Vec<Stri
     Ok(page.names)
 }
 
-/// Whether there is any name below a directory.
 pub(crate) fn has_any(tx: &mut Transaction, directory: &[&str]) -> Result<bool, Error> {
     let page = tx.list(&rows::oidc(directory), None, 1).map_err(errors::from_barrier)?;
     Ok(!page.names.is_empty())
 }
 
-/// A name becomes part of URLs that others compare byte by byte, so it has one spelling there.
+/// Names appear in URLs that are compared bytewise, so they must need no escaping.
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
     let inside = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     let at_end = |c: char| c.is_ascii_alphanumeric() || c == '_';

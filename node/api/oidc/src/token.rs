@@ -28,7 +28,7 @@ pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
     let identity = identity.ok_or_else(|| {
         refuse("no entity associated with the request's token; log in with an auth method".into())
     })?;
-    // The key may have been told a shorter time since.
+    // The key's verification TTL may have been lowered.
     let ttl_ms = role.ttl_ms.min(key.verification_ttl_ms);
     let issuer = config::issuer(cx.call, cx.kernel, cx.tx)?;
     let wall_ms = cx.kernel.wall_ms();
@@ -39,7 +39,7 @@ pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"client_id": role.client_id, "token": token, "ttl": ttl}))
 }
 
-/// What every token says. It comes last, so that no template can say otherwise.
+/// Add these claims last, so that no template overrides them.
 pub(crate) fn standard(
     call: &Call<'_>,
     issuer: &str,

@@ -12,12 +12,10 @@ use crate::key_users::{self, User};
 use crate::signing_key::KeyRecord;
 use crate::{config, store};
 
-/// Where the tokens are from and where their keys are.
 pub(crate) fn discovery(cx: &mut Context<'_>) -> Result<Response, Error> {
     document(&config::issuer(cx.call, cx.kernel, cx.tx)?)
 }
 
-/// The discovery document of an issuer.
 pub(crate) fn document(issuer: &str) -> Result<Response, Error> {
     Response::json(&json!({
         "issuer": issuer,
@@ -33,7 +31,7 @@ pub(crate) fn keys(cx: &mut Context<'_>) -> Result<Response, Error> {
     key_set(&of_roles(cx.tx)?, cx.call.now_ms)
 }
 
-/// The keys that sign for a role: those of providers have key sets of their own.
+/// The keys that roles use. Providers have separate key sets.
 pub(crate) fn of_roles(tx: &mut Transaction) -> Result<Vec<KeyRecord>, Error> {
     let mut keys = Vec::new();
     for name in store::names::<KeyRecord>(tx)? {
@@ -44,7 +42,7 @@ pub(crate) fn of_roles(tx: &mut Transaction) -> Result<Vec<KeyRecord>, Error> {
     Ok(keys)
 }
 
-/// The set of all pairs of these keys that verify tokens at this time.
+/// The JWK set of all published pairs.
 pub(crate) fn key_set(keys: &[KeyRecord], now_ms: u64) -> Result<Response, Error> {
     #[derive(Serialize)]
     struct KeySet<'a> {

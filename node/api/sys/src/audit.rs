@@ -1,4 +1,4 @@
-//! `sys/audit`: which devices log, and what a value looks like in their logs.
+//! `sys/audit`: audit devices, hashes and anchors.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,13 @@ use conclave_mount::{BodyFields, format_time, word};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// The devices of the node that is asked: its own configuration's and the cluster's.
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let devices = devices(cx)?;
     let devices = devices.iter().map(|device| (device.path.as_str(), View::of(device)));
     Response::json(&devices.collect::<BTreeMap<_, _>>())
 }
 
-/// Those of this node's configuration, and those of the cluster.
+/// The devices from this node's configuration, and those enabled through the API.
 fn devices(cx: &mut Context<'_>) -> Result<Vec<WantedDevice>, Error> {
     let mut devices = cx.kernel.audit_devices.places.configured();
     for record in &read_table(cx.tx)?.devices {
@@ -42,7 +41,7 @@ pub(crate) async fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// No error where there is none.
+/// Succeeds even if it does not exist.
 pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = path(cx);
     let configured = cx.kernel.audit_devices.places.configured();
@@ -69,7 +68,7 @@ pub(crate) fn hash(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"hash": hash}))
 }
 
-/// Of every device of every node, those that are no more among them.
+/// Covers every device of every node, including removed ones.
 pub(crate) fn anchors(cx: &mut Context<'_>) -> Result<Response, Error> {
     let nodes = read_anchors(cx.tx)?;
     let mut anchors = Vec::new();
@@ -92,7 +91,6 @@ fn new_device(cx: &Context<'_>) -> Result<DeviceRecord, Error> {
     })
 }
 
-/// With a slash at its end.
 fn path(cx: &Context<'_>) -> String {
     [cx.name(), "/"].concat()
 }
@@ -138,7 +136,6 @@ struct Input {
     input: Option<String>,
 }
 
-/// A device as clients see it.
 #[derive(Serialize)]
 struct View<'a> {
     description: &'a str,
@@ -161,15 +158,15 @@ impl<'a> View<'a> {
     }
 }
 
-/// What the cluster committed of one log, the newest last.
+/// The committed anchors of one log, oldest first.
 #[derive(Serialize)]
 struct AnchorsView<'a> {
     node: &'a str,
     device: &'a str,
     device_id: String,
-    /// As `conclave audit verify --anchor` takes them.
+    /// In the format of `conclave audit verify --anchor`.
     anchors: Vec<String>,
-    /// Of the newest.
+    /// The time of the newest anchor.
     time: String,
 }
 

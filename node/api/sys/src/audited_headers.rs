@@ -1,4 +1,4 @@
-//! `sys/config/auditing/request-headers`: which headers of clients the audit log may hold.
+//! `sys/config/auditing/request-headers`: the request headers in the audit log.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,9 @@ use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// The longest name.
 const NAME_BYTES_MAX: usize = 256;
 
-/// Headers that hold a token or a code are in no log, not even hidden as other values are. A token has a
-/// field of its own.
+/// Never audited, even hashed. The token has its own audit field.
 const NEVER: [&str; 3] = ["x-vault-token", "authorization", "x-vault-mfa"];
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {

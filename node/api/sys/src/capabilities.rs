@@ -1,4 +1,4 @@
-//! `sys/capabilities…`: what a token may do at paths.
+//! `sys/capabilities`: a token's capabilities on paths.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,6 @@ use conclave_policy::fold::fold_path;
 use conclave_token_api::find_accessor;
 use serde::{Deserialize, Serialize};
 
-/// Of the token in the body.
 pub(crate) fn of_token(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Body { token, .. }) = cx.request.parse()?;
     let token = token.filter(|token| !token.is_empty());
@@ -25,7 +24,6 @@ pub(crate) fn of_token(cx: &mut Context<'_>) -> Result<Response, Error> {
     of_record(cx, &record)
 }
 
-/// Of the token of the accessor in the body.
 pub(crate) fn of_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Body { accessor, .. }) = cx.request.parse()?;
     let accessor = accessor.filter(|accessor| !accessor.is_empty());
@@ -34,13 +32,12 @@ pub(crate) fn of_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
     of_record(cx, &record)
 }
 
-/// Of the caller's token.
 pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
     let caller = cx.caller()?;
     of_record(cx, &caller.record)
 }
 
-/// One key a path; a single path's are at the top as well, where old clients look.
+/// Keyed by path. A single path's result is repeated in `capabilities` for older clients.
 fn of_record(cx: &mut Context<'_>, record: &TokenRecord) -> Result<Response, Error> {
     let Object(Body { paths, path, .. }) = cx.request.parse()?;
     let paths = paths.or(path).map(|TextList(paths)| paths).unwrap_or_default();
@@ -74,17 +71,16 @@ fn of_record(cx: &mut Context<'_>, record: &TokenRecord) -> Result<Response, Err
     Response::json(&View { capabilities, by_path })
 }
 
-/// Where a path of the request's namespace leads, if anywhere.
+/// Routes a path in the request's namespace.
 fn target_of(cx: &mut Context<'_>, path: &str) -> Result<Option<Target>, Error> {
     let Ok(path) = CanonicalPath::new(path, Operation::Read) else { return Ok(None) };
     let mounts = cx.kernel.mounts.at(cx.tx)?;
     Ok(Target::find(cx.kernel, &mounts, &path, Operation::Read).ok())
 }
 
-/// Paths in one request.
 const PATHS_MAX: usize = 1024;
 
-/// Namespaces that they lead into: policies are compiled for each.
+/// Limited because an ACL is compiled for each namespace.
 const NAMESPACES_MAX: usize = 32;
 
 pub(crate) const CAPABILITIES: BodyFields = BodyFields::of::<Body>(&[

@@ -12,22 +12,19 @@ use prost::Message;
 use serde::Deserialize;
 use serde_json::json;
 
-/// Origins that can be named.
+/// The maximum number of allowed origins.
 pub const ORIGINS_MAX: usize = 256;
 
-/// The longest origin.
 const ORIGIN_BYTES_MAX: usize = 512;
 
-/// Headers that can be named beside the standard ones.
+/// In addition to the standard headers.
 const HEADERS_MAX: usize = 128;
 
-/// The longest name of a header.
 const HEADER_BYTES_MAX: usize = 256;
 
-/// Every origin.
 const ANY: &str = "*";
 
-/// What clients of this API send, so that nobody has to name it.
+/// Request headers that are always allowed.
 pub const STANDARD_HEADERS: [&str; 12] = [
     "Content-Type",
     "X-Requested-With",
@@ -43,18 +40,18 @@ pub const STANDARD_HEADERS: [&str; 12] = [
     "Idempotency-Key",
 ];
 
-/// The rules as they are stored. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct CorsRecord {
-    /// Never empty; `*` stands alone.
+    /// Never empty. If present, `*` is the only entry.
     #[prost(string, repeated, tag = "1")]
     origins: Vec<String>,
-    /// Beside the standard ones.
+    /// In addition to the standard headers.
     #[prost(string, repeated, tag = "2")]
     headers: Vec<String>,
 }
 
-/// Which origins may call, and with which headers. Without rules nobody may.
+/// The allowed origins and headers. The default allows no origin.
 #[derive(Debug, Default)]
 pub struct CorsRules {
     origins: Vec<String>,
@@ -72,23 +69,23 @@ impl CorsRules {
         Self { origins: record.origins, headers }
     }
 
-    /// Whether there are any.
+    /// Whether CORS is enabled.
     pub fn are_enabled(&self) -> bool {
         !self.origins.is_empty()
     }
 
-    /// Whether pages of this origin, as the browser names it, may call.
+    /// Whether this `Origin` header value is allowed.
     pub fn allows(&self, origin: &str) -> bool {
         self.origins.iter().any(|known| known == ANY || known == origin)
     }
 
-    /// The headers that such a call may carry: valid names, each once.
+    /// The allowed request headers: valid names, without duplicates.
     pub fn allowed_headers(&self) -> &[String] {
         &self.headers
     }
 }
 
-/// The rules that this node read last.
+/// This node's cached CORS rules.
 #[derive(Default)]
 pub struct CorsCache {
     newest: RwLock<Seen>,
@@ -96,7 +93,7 @@ pub struct CorsCache {
 
 #[derive(Clone, Default)]
 struct Seen {
-    /// Epoch and revision of the view; none where nobody has looked yet.
+    /// The view's epoch and revision; `None` before the first read.
     at: Option<(u64, u64)>,
     rules: Arc<CorsRules>,
 }
@@ -197,7 +194,7 @@ pub(crate) const CORS: BodyFields = BodyFields::of::<Body>(&[
 
 #[derive(Deserialize)]
 struct Body {
-    /// False is another way to take the rules away.
+    /// `false` deletes the configuration.
     #[serde(alias = "enabled")]
     enable: Option<Flag>,
     #[serde(default, deserialize_with = "present")]

@@ -1,4 +1,4 @@
-//! Why policies allow or deny something.
+//! Explains ACL decisions.
 
 use conclave_kernel::canonical::CanonicalPath;
 use conclave_kernel::router::Context;
@@ -11,7 +11,7 @@ use conclave_policy::{AccessRequest, Capability, PageLimit, Usage};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// Decides a request that is not made, and names the rule that decided and those that lost.
+/// Evaluates a hypothetical request, and reports the deciding and the overridden rules.
 pub(crate) fn explain(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     let capability = capability(body.operation.as_deref().unwrap_or("read"))?;
@@ -38,7 +38,7 @@ pub(crate) fn explain(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&explanation)
 }
 
-/// The actual facts, replaced by those that the body specifies.
+/// Overrides the request's actual usage with the body's fields.
 fn usage(mut usage: Usage, body: &Body) -> Result<Usage, Error> {
     if let Some(address) = &body.source_address {
         let invalid = |_| Error::invalid("'source_address' must be an IP address");
@@ -55,7 +55,7 @@ fn usage(mut usage: Usage, body: &Body) -> Result<Usage, Error> {
     Ok(usage)
 }
 
-/// The token in the body, that of its accessor, or one of this namespace that has its policies.
+/// The token to evaluate: by value, by accessor, or synthesized from policies.
 fn whose(cx: &mut Context<'_>, body: &Body) -> Result<TokenRecord, Error> {
     match (&body.token, &body.accessor, &body.policies) {
         (Some(text), None, None) => {

@@ -1,7 +1,7 @@
-//! `sys/generate-root/{attempt,update}`: holders of shares make a root token together.
+//! `sys/generate-root`: generates a root token from key shares.
 //!
-//! The token is answered XORed with a one-time pad that only whoever began the attempt has, so the
-//! holder of the last share does not learn it. With `pgp_key` it is encrypted to that key instead.
+//! The token is XORed with the initiator's one-time password or encrypted to `pgp_key`, so the
+//! holder of the last share cannot read it.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
@@ -21,7 +21,6 @@ use crate::key_shares::{
     charge, given, may_know_nonce, nonce_to_cancel, secret_json, share_and_nonce,
 };
 
-/// How far the attempt is.
 pub(crate) fn look(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut progress = cx.kernel.operator.root_step(RootStep::Look)?;
     let started = !progress.nonce.is_empty();
@@ -32,7 +31,6 @@ pub(crate) fn look(cx: &mut Context<'_>) -> Result<Response, Error> {
     secret_json(&View { started, ..View::of(&progress, &encryption) })
 }
 
-/// Begins an attempt.
 pub(crate) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(StartBody { otp, pgp_key }) = cx.request.parse()?;
     charge(cx)?;
@@ -59,7 +57,6 @@ pub(crate) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
     secret_json(&View { otp: shown, ..View::of(&progress, &encryption) })
 }
 
-/// Ends the attempt.
 pub(crate) fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
     let nonce = nonce_to_cancel(cx)?;
     charge(cx)?;
@@ -67,7 +64,7 @@ pub(crate) fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Takes a share; the last one makes the token.
+/// The last share generates the token.
 pub(crate) async fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(cx.request)?;
     let operator = &cx.kernel.operator;
@@ -94,7 +91,7 @@ pub(crate) async fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
     })
 }
 
-/// As many characters of 62 as a token has: its random part, and some of another's.
+/// A random base62 string as long as a token.
 fn make_pad(ports: &Ports) -> Zeroizing<String> {
     let (one, other) = (ids::make_token(ports), ids::make_token(ports));
     let mut pad = Zeroizing::new(String::with_capacity(TOKEN_BYTES));
@@ -103,7 +100,7 @@ fn make_pad(ports: &Ports) -> Zeroizing<String> {
     pad
 }
 
-/// `base64(token XOR pad)`, without padding characters: as clients decode it.
+/// `base64(token XOR pad)`, unpadded as clients expect.
 fn encode(token: &str, pad: &str) -> Zeroizing<String> {
     let hidden = token.bytes().zip(pad.bytes()).map(|(token, pad)| token ^ pad);
     let hidden = Zeroizing::new(hidden.collect::<Vec<u8>>());
@@ -123,7 +120,7 @@ struct StartBody {
     pgp_key: Option<String>,
 }
 
-/// Every field is always there: clients read them without asking.
+/// Clients expect every field to be present.
 #[derive(Serialize)]
 struct View<'a> {
     nonce: &'a str,
@@ -155,9 +152,8 @@ impl<'a> View<'a> {
     }
 }
 
-/// Of `hvs.`.
+/// The length of `hvs.`.
 const PREFIX_BYTES: usize = 4;
-/// Of a token's text.
 const TOKEN_BYTES: usize = 28;
 
 #[cfg(test)]

@@ -23,6 +23,6 @@ struct Node<'a> {
     api_address: &'a str,
     cluster_address: &'a str,
     active_node: bool,
-    /// Nodes are not asked for their time.
+    /// Always `null`: nodes are not queried for their time.
     last_echo: Option<&'a str>,
 }

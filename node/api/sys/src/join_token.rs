@@ -1,4 +1,4 @@
-//! `sys/storage/raft/join-token`: a secret by which one new node may join.
+//! `sys/storage/raft/join-token`: single-use tokens for joining the cluster.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(crate) const JOIN_TOKEN: BodyFields = BodyFields::of::<Body>(&[
     word("ttl_ms", "TTL of the join token, in milliseconds."),
 ]);
 
-/// `ttl` in seconds or as a duration, or `ttl_ms`; 0 or neither for the longest.
+/// A TTL that is 0 or absent means the maximum.
 #[derive(Deserialize)]
 struct Body {
     #[serde(default, deserialize_with = "present")]

@@ -1,4 +1,4 @@
-//! What the steps of every key ceremony share: their fields, and who may take them.
+//! Request fields and access checks shared by the key ceremonies.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -11,13 +11,12 @@ use conclave_mount::{BodyFields, Request, word};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-/// Whether the caller may read the nonce of an attempt: who knows it takes part.
+/// The nonce is restricted because it suffices to take part in an attempt.
 pub(crate) fn may_know_nonce(cx: &Context<'_>) -> bool {
     cx.call.permit.caller.is_some() || cx.kernel.operator.are_open()
 }
 
-/// A step that anybody may take costs those without a token something, so that nobody keeps the one
-/// attempt there is busy for others.
+/// Rate-limits unauthenticated callers, so they cannot monopolize the single attempt.
 pub(crate) fn charge(cx: &Context<'_>) -> Result<(), Error> {
     if cx.call.permit.caller.is_some() {
         return Ok(());
@@ -26,7 +25,7 @@ pub(crate) fn charge(cx: &Context<'_>) -> Result<(), Error> {
     cx.kernel.ceremony_limiter.charge(cx.call.request.client, now)
 }
 
-/// What became of a share. A wrong one costs, a right one does not.
+/// Only invalid shares count against the rate limit.
 pub(crate) fn given<T>(cx: &Context<'_>, step: Result<T, Error>) -> Result<T, Error> {
     if let Err(error) = &step
         && error.code == ErrorCode::InvalidRequest
@@ -36,13 +35,11 @@ pub(crate) fn given<T>(cx: &Context<'_>, step: Result<T, Error>) -> Result<T, Er
     step
 }
 
-/// A share and the attempt it is for.
 pub(crate) fn share_and_nonce(request: &Request) -> Result<(Share, String), Error> {
     let Object(GiveBody { key, nonce }) = request.parse()?;
     Ok((decode_share(&Zeroizing::new(key))?, nonce))
 }
 
-/// Hex, else base64, as it was handed out.
 pub(crate) fn decode_share(text: &str) -> Result<Share, Error> {
     if text.is_empty() {
         return Err(Error::invalid("'key' must be specified in request body as JSON"));
@@ -53,15 +50,14 @@ pub(crate) fn decode_share(text: &str) -> Result<Share, Error> {
         .ok_or_else(|| Error::invalid("'key' must be a valid hex or base64 string"))
 }
 
-/// The nonce of the attempt to cancel, where the caller names one.
 pub(crate) fn nonce_to_cancel(cx: &Context<'_>) -> Result<Option<String>, Error> {
     let Object(CancelBody { nonce }) = cx.request.parse()?;
     Ok(Some(nonce).filter(|nonce| !nonce.is_empty()))
 }
 
-/// An answer that holds a secret, in memory that is wiped once it was sent.
+/// Builds a response in memory that is zeroized after sending.
 pub(crate) fn secret_json(value: &impl Serialize) -> Result<Response, Error> {
-    // Large enough for 255 shares of a 32-byte key, so that it never moves while it is written.
+    // Fits 255 shares of a 32-byte key, so that no reallocation leaves a copy.
     let mut out = Zeroizing::new(Vec::with_capacity(64 << 10));
     serde_json::to_writer(&mut *out, value)
         .map_err(|_| Error::internal("an answer cannot be written as JSON"))?;

@@ -1,4 +1,4 @@
-//! `sys/quotas/lease-count`: how many leases there may be.
+//! `sys/quotas/lease-count`: lease count quotas.
 
 use conclave_kernel::leases::{LeaseQuota, LeaseQuotas};
 use conclave_kernel::mounts::AUTH_PREFIX;
@@ -38,7 +38,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     }))
 }
 
-/// Writes a quota whole: what the body does not name is the default.
+/// Replaces the quota. Omitted fields take their defaults.
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     let name = cx.name().to_owned();
@@ -85,7 +85,7 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response { warnings, ..Response::empty() })
 }
 
-/// No error where it is not there.
+/// Succeeds even if it does not exist.
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut table = LeaseQuotas::load(cx.tx)?;
     let before = table.quotas.len();

@@ -50,7 +50,6 @@ pub use version_history::{VERSION, record_first_version, record_version};
 /// is the version of the API. Some of their parsers reject a dot after the `+`.
 pub const API_VERSION: &str = "1.17.0+conclave";
 
-/// Whether a text can name a header.
 fn is_header_name(text: &str) -> bool {
     let token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
     !text.is_empty() && text.chars().all(token)
@@ -264,7 +263,7 @@ fn audit_routes() -> Vec<Endpoint> {
     ]
 }
 
-/// For what a request cannot carry.
+/// Rejects a non-streaming request to a streaming route.
 fn not_a_stream(_: &mut Context<'_>) -> Result<Response, Error> {
     Err(errors::not_a_stream())
 }

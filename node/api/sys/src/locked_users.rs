@@ -1,4 +1,4 @@
-//! `sys/locked-users`: who is locked out, and letting them in again.
+//! `sys/locked-users`: lists and unlocks locked-out users.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,8 +12,7 @@ use conclave_kernel::router::Context;
 use conclave_kernel::{Error, ErrorCode, Response};
 use serde::Serialize;
 
-/// The names that may not log in now, whether anybody has them or not, here and in the namespaces
-/// below; of one mount where `mount_accessor` is asked for.
+/// Lists locked-out names, whether or not the users exist, in this namespace and its descendants.
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let tenants = tenants(cx)?;
     let mounts = tenants.iter().flat_map(|tenant| tenant.mounts.mounts());
@@ -28,15 +27,13 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&LockedView { by_namespace, total })
 }
 
-/// A namespace that can be looked into.
 struct Tenant {
     namespace: Arc<NamespaceRecord>,
     mounts: Arc<MountTable>,
 }
 
-/// The namespace of the request and those below. One that is sealed or under a lock shows nothing, nor does one
-/// where the caller is denied this path. A deny holds however old its policy is, so what was compiled for this
-/// namespace can tell.
+/// The request's namespace and its descendants, except sealed, locked and denied ones. The current
+/// ACL suffices, because a deny also covers namespaces newer than its policy.
 fn tenants(cx: &mut Context<'_>) -> Result<Vec<Tenant>, Error> {
     let (kernel, acl, here) = (cx.kernel, cx.acl(), &cx.call.location.namespace);
     let (table, mut tenants) = (kernel.namespaces.at(cx.tx)?, Vec::new());
@@ -56,7 +53,7 @@ fn tenants(cx: &mut Context<'_>) -> Result<Vec<Tenant>, Error> {
     Ok(tenants)
 }
 
-/// Forgets the failures of a name. The answer is the same where there are none.
+/// Clears a name's failed logins. Succeeds even if there are none.
 pub(crate) fn unlock(cx: &mut Context<'_>) -> Result<Response, Error> {
     let table = cx.kernel.mounts.at(cx.tx)?;
     let accessor = cx.request.path.split('/').nth(2).unwrap_or_default();

@@ -13,13 +13,11 @@ use conclave_mount::{BodyFields, format_time, word};
 use serde::Deserialize;
 use serde_json::json;
 
-/// Rows that one entry moves.
 const PIECE_ROWS: usize = 128;
 
-/// Entries of one round.
 const ROUND_ENTRIES: usize = 64;
 
-/// How long the old secret stays at least. No request and no entry of the core's own takes so long.
+/// The old key's minimum retention, longer than any request or background transaction.
 const KEPT_MS: u64 = 600_000;
 
 pub(crate) const BEGIN: BodyFields = BodyFields::of::<BeginBody>(&[
@@ -38,7 +36,6 @@ struct BeginBody {
     namespace: Option<String>,
 }
 
-/// Begins, unless a turn goes on.
 pub(crate) async fn begin(cx: &mut Context<'_>) -> Result<Response, Error> {
     let scope = scope(cx)?;
     match cx.kernel.barrier.begin_respelling(scope).await.map_err(errors::from_barrier)? {
@@ -53,7 +50,6 @@ pub(crate) async fn begin(cx: &mut Context<'_>) -> Result<Response, Error> {
     }
 }
 
-/// Whose names a request is about.
 fn scope(cx: &Context<'_>) -> Result<NameScope, Error> {
     let Object(body) = cx.request.parse::<Object<BeginBody>>()?;
     let (kernel, mut tx) = (cx.kernel, cx.kernel.barrier.transaction(cx.tx.view().clone()));
@@ -66,7 +62,7 @@ fn scope(cx: &Context<'_>) -> Result<NameScope, Error> {
                     "'namespace' must be an existing child namespace; see 'sys/namespaces'",
                 )
             })?;
-            // The turn of a sealed one would keep all others waiting.
+            // Rejects a sealed namespace, whose rotation would block all others.
             kernel.enter(&mut tx, found.id()?)?;
             Ok(NameScope::Namespace(tx.namespace()))
         }
@@ -87,7 +83,6 @@ fn scope(cx: &Context<'_>) -> Result<NameScope, Error> {
     }
 }
 
-/// Whether it goes on.
 pub(crate) fn status(cx: &mut Context<'_>) -> Result<Response, Error> {
     let rotation = current(cx.tx)?;
     let since = rotation.map(|rotation| format_time(rotation.since_ms.max(1))).unwrap_or_default();
@@ -132,8 +127,8 @@ async fn end(kernel: &Kernel, rotation: Respelling) -> Result<(), Error> {
 enum Remaining {
     Some,
     None(Respelling),
-    /// Nothing but what needs the old secret for a while: the names in a sealed namespace, and those in a
-    /// deleted one, by which engines find what they have yet to take back.
+    /// The old key is still needed by a sealed namespace, or by a deleted one with leases to
+    /// revoke.
     Waiting,
 }
 
@@ -159,7 +154,7 @@ fn move_some(kernel: &Kernel, tx: &mut Transaction) -> Result<Remaining, Error> 
             }
             entered => entered?,
         }
-        // A mount whose turn it is not has nothing to move.
+        // Mounts outside the scope have no rows to move.
         for directory in directories(kernel, tx)? {
             if tx.respell(&directory, PIECE_ROWS).map_err(errors::from_barrier)? > 0 {
                 return Ok(Remaining::Some);
@@ -169,8 +164,7 @@ fn move_some(kernel: &Kernel, tx: &mut Transaction) -> Result<Remaining, Error> 
     Ok(if waits { Remaining::Waiting } else { Remaining::None(rotation) })
 }
 
-/// Everything that has names in the namespace that the transaction is in, and with the root all that is
-/// the cluster's.
+/// The namespace's directories. Those of the root include the cluster's.
 fn directories(kernel: &Kernel, tx: &mut Transaction) -> Result<Vec<Path>, Error> {
     let table = kernel.mounts.at(tx)?;
     let mut mounts: Vec<_> = table.mounts().map(|mount| mount.id()).collect();

@@ -1,4 +1,4 @@
-//! `sys/policies/password`: what generated passwords look like.
+//! `sys/policies/password`: password policies.
 
 use conclave_kernel::password_policy::{self, PasswordPolicy, TEXT_BYTES_MAX};
 use conclave_kernel::policy_store::NAME_BYTES_MAX;
@@ -50,7 +50,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// A password that was never there before. It is nowhere kept.
+/// The password is not stored.
 pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     let policy = password_policy::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;

@@ -1,5 +1,4 @@
-//! `sys/plugins/catalog`: the engines and methods that mounts may name. All of them are part of the
-//! program; nothing can be registered, and nothing that the API names is ever executed.
+//! `sys/plugins/catalog`: the built-in engines. External plugins are never registered or executed.
 
 use conclave_kernel::mounts::is_mountable;
 use conclave_kernel::router::Context;
@@ -8,10 +7,9 @@ use conclave_mount::{Class, Engine};
 use serde::Serialize;
 use serde_json::json;
 
-/// What the versions of all parts of this program are.
 const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"), "+builtin");
 
-/// The types that clients ask for. Databases will be plugins of an engine.
+/// The plugin types that clients request.
 const TYPES: [&str; 3] = ["auth", "database", "secret"];
 
 #[derive(Serialize)]
@@ -66,7 +64,6 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     }))
 }
 
-/// Whatever would change the catalogue.
 pub(crate) fn refuse(_: &mut Context<'_>) -> Result<Response, Error> {
     Err(Error::invalid("external plugins are not supported: every engine is built in"))
 }

@@ -1,4 +1,4 @@
-//! `sys/policies/acl` and its old spelling `sys/policy`.
+//! `sys/policies/acl` and its legacy alias `sys/policy`.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use conclave_policy::{Policy, TEXT_BYTES_MAX};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// All texts in one answer.
+/// The total size of the policies in one response.
 const DETAILS_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -22,13 +22,12 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"keys": keys}))
 }
 
-/// Old clients look for `policies`.
+/// Older clients expect `policies`.
 pub(crate) fn list_old(cx: &mut Context<'_>) -> Result<Response, Error> {
     let keys = policy_store::names(cx.tx)?;
     Response::json(&json!({"keys": keys, "policies": keys}))
 }
 
-/// Every policy with its text.
 pub(crate) fn list_detailed(cx: &mut Context<'_>) -> Result<Response, Error> {
     let keys = policy_store::names(cx.tx)?;
     let (mut views, mut bytes) = (BTreeMap::new(), 0);
@@ -56,7 +55,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     show(cx, "policy")
 }
 
-/// Old clients look for `rules`.
+/// Older clients expect `rules`.
 pub(crate) fn read_old(cx: &mut Context<'_>) -> Result<Response, Error> {
     show(cx, "rules")
 }
@@ -70,7 +69,6 @@ fn show(cx: &mut Context<'_>, field: &str) -> Result<Response, Error> {
     Response::json(&View::new(&name, field, &record, cx.kernel.wall_time(cx.call.now_ms)).0)
 }
 
-/// A policy as it is shown.
 struct View(Value);
 
 impl View {
@@ -91,12 +89,11 @@ impl View {
     }
 }
 
-/// Writes a policy whole: what the body does not name is as it is for a new one.
+/// Replaces the policy. Omitted fields take their defaults.
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     change(cx, |_| Ok(PolicyRecord::default()))
 }
 
-/// Changes what the body names of a policy that is there.
 pub(crate) fn patch(cx: &mut Context<'_>) -> Result<Response, Error> {
     change(cx, |known| known.ok_or_else(Error::not_found))
 }
@@ -107,7 +104,7 @@ fn change(
 ) -> Result<Response, Error> {
     let name = changeable(cx, "update")?;
     let Object(mut body) = cx.request.parse::<Object<Body>>()?;
-    // Who writes a rule about `policy` at the new path does not think of it.
+    // On the current path, `rules` would bypass parameter constraints on `policy`.
     body.rules = body.rules.filter(|_| cx.route.pattern.starts_with("sys/policy/"));
     let now_ms = cx.call.now_ms;
     let known = policy_store::load(cx.tx, &name, now_ms)?;
@@ -130,7 +127,6 @@ fn change(
     Ok(Response::empty())
 }
 
-/// What is legal in a policy's text and yet hardly meant. Stores nothing.
 pub(crate) fn lint(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(LintBody { policy, rules }) = cx.request.parse()?;
     let text = text(policy.as_ref().or(rules.as_ref()))?;
@@ -160,7 +156,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// The name in the path, unless nobody may change it.
+/// The policy name in the path, unless it is invalid or immutable.
 fn changeable(cx: &Context<'_>, verb: &str) -> Result<String, Error> {
     let name = cx.name().to_owned();
     if [ROOT_POLICY, WRAPPING_POLICY].contains(&name.as_str()) {
@@ -175,7 +171,6 @@ fn changeable(cx: &Context<'_>, verb: &str) -> Result<String, Error> {
     Ok(name)
 }
 
-/// A policy's text as it was sent.
 fn text(text: Option<&String>) -> Result<String, Error> {
     let text = text
         .filter(|text| !text.trim().is_empty())
@@ -226,11 +221,11 @@ struct Body {
     expiration: Option<Nullable<String>>,
     ttl: Option<DurationMs>,
     cas: Option<Value>,
-    /// Here `null` is as if left out, or it would pass a rule that denies `false`.
+    /// `null` counts as omitted, or it would bypass a rule that denies `false`.
     cas_required: Option<Flag>,
 }
 
-/// In a patch `null` takes away what is stored (RFC 7396).
+/// In a patch, `null` removes the stored value (RFC 7396).
 type Nullable<T> = Option<T>;
 
 impl Body {
@@ -242,7 +237,7 @@ impl Body {
         text(self.policy.iter().chain(&self.rules).find(|text| !text.is_empty()))
     }
 
-    /// Whether the policy is still the one that the caller has seen, where one of them asks for that.
+    /// Enforces check-and-set, if the request or the stored policy requires it.
     fn check_version(&self, known: Option<&PolicyRecord>) -> Result<(), Error> {
         let is_required = matches!(self.cas_required, Some(Flag(true)))
             || known.is_some_and(|known| known.cas_required);
@@ -261,7 +256,7 @@ impl Body {
         }
     }
 
-    /// When it ends, 0 for never; none where nothing is said about that.
+    /// The expiry time: 0 for never, `None` if unspecified.
     fn expires_ms(&self, wall: WallTime) -> Result<Option<u64>, Error> {
         let now_ms = wall.cluster_ms;
         let end_ms = match (&self.expiration, self.ttl) {

@@ -16,10 +16,10 @@ use serde_json::{Value, json};
 /// Requests in an interval.
 const RATE_MAX: f64 = 1e9;
 const INTERVAL_MS_DEFAULT: u64 = 1000;
-/// The ways to count.
+/// Values of `group_by`.
 const BY_ADDRESS: &str = "ip";
 const BY_ENTITY: &str = "entity_then_ip";
-/// Of an interval and of a block: 30 days.
+/// Limits both `interval` and `block_interval`.
 const INTERVAL_MS_MAX: u64 = 30 * 24 * 3600 * 1000;
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -48,7 +48,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     }))
 }
 
-/// Writes a quota whole: what the body does not name is the default.
+/// Replaces the quota. Omitted fields take their defaults.
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     let quota = body.into_record(cx)?;
@@ -72,7 +72,7 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// No error where it is not there.
+/// Succeeds even if it does not exist.
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut table = QuotaTable::load(cx.tx)?;
     let before = table.quotas.len();
@@ -195,8 +195,7 @@ impl Body {
     }
 }
 
-/// A quota of a namespace, or of everything, counts what is in the namespaces below, too; any other
-/// stands for itself.
+/// Global and namespace quotas always cover child namespaces. Others never do.
 pub(crate) fn inheritable(
     cx: &mut Context<'_>,
     asked: Option<Flag>,
@@ -214,13 +213,13 @@ pub(crate) fn inheritable(
     }
 }
 
-/// Whether a path, with its slash, is that of a whole namespace; the root's is empty.
+/// `path` has a trailing slash, or is empty for the root.
 pub(crate) fn is_namespace(cx: &mut Context<'_>, path: &str) -> Result<bool, Error> {
     Ok(path.is_empty() || cx.kernel.namespaces.at(cx.tx)?.get(path).is_some())
 }
 
-/// The path in the one spelling in which requests are compared with it. It is a namespace or lies in a
-/// mount, because a quota that counts nothing would go unnoticed.
+/// Canonicalizes a quota's path. It must be a namespace or within a mount, because a quota that
+/// matches nothing would go unnoticed.
 pub(crate) fn path(cx: &mut Context<'_>, asked: &str, role: &str) -> Result<String, Error> {
     let invalid = || {
         Error::invalid(
@@ -271,5 +270,5 @@ fn number(value: &Value) -> Option<f64> {
     }
 }
 
-/// What is no mount and looks like one.
+/// System paths that count as mounts.
 const BUILT_IN: [&str; 3] = ["sys/", "auth/token/", "identity/"];

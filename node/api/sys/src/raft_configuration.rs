@@ -1,4 +1,4 @@
-//! `sys/storage/raft/configuration`: the members, as `raft list-peers` wants them.
+//! `sys/storage/raft/configuration`: the members, for `raft list-peers`.
 
 use conclave_kernel::cluster_secrets::{self, BACKUP_PUBLIC_KEY};
 use conclave_kernel::operator::{Member, MemberHealth, MemberList};
@@ -28,7 +28,7 @@ struct View<'a> {
     config: Config<'a>,
 }
 
-/// `epoch` and `backup_key`, which verifies this cluster's backups, are ours.
+/// `epoch` and `backup_key`, which verifies backups, extend Vault's format.
 #[derive(Serialize)]
 struct Config<'a> {
     index: u64,
@@ -37,8 +37,7 @@ struct Config<'a> {
     servers: Vec<Server<'a>>,
 }
 
-/// `node_id` is the member's name, as it is for clients written for others; `raft_id`, `api_addr`
-/// and `health` are ours.
+/// `node_id` is the member's name, as in Vault. `raft_id`, `api_addr` and `health` are extensions.
 #[derive(Serialize)]
 struct Server<'a> {
     address: &'a str,
@@ -51,7 +50,7 @@ struct Server<'a> {
     voter: bool,
 }
 
-/// Absent where the member did not answer.
+/// Absent if the member did not respond.
 #[derive(Serialize)]
 struct Health {
     applied_index: u64,

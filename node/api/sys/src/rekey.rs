@@ -1,5 +1,4 @@
-//! `sys/rekey/{init,update,verify}` and the same below `sys/rekey-recovery-key`: holders of shares
-//! replace their shares by new ones, and the root key with them. `sys/rotate/root` where there are none.
+//! `sys/rekey` and its aliases: replaces the key shares and the root key.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -18,13 +17,11 @@ use crate::key_shares::{
 };
 use crate::rekey_backup;
 
-/// How far the attempt is.
 pub(crate) async fn look(cx: &mut Context<'_>) -> Result<Response, Error> {
     let progress = step(cx, RekeyStep::Look).await?;
     status(cx, &progress)
 }
 
-/// Begins an attempt.
 pub(crate) async fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body) = cx.request.parse::<Object<StartBody>>()?;
     let plan = body.numbers()?;
@@ -49,11 +46,10 @@ pub(crate) async fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
     status(cx, &progress)
 }
 
-/// Ends the attempt.
 pub(crate) async fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
     let nonce = nonce_to_cancel(cx)?;
-    // Where a token is asked for, so is the nonce: whoever began another meanwhile is not to be disturbed.
-    // Clients of the second names, below `sys/rotate`, know of none.
+    // With authenticated ceremonies, the nonce protects a newer attempt from being cancelled.
+    // Clients of the `sys/rotate` aliases send none.
     if nonce.is_none()
         && cx.route.pattern.starts_with("sys/rekey")
         && !cx.kernel.operator.are_open()
@@ -67,7 +63,7 @@ pub(crate) async fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Takes a share of the set in force; the last one makes the new shares.
+/// Accepts a current share. The last one generates the new shares.
 pub(crate) async fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(cx.request)?;
     let current = step(cx, RekeyStep::Look).await?.nonce;
@@ -98,7 +94,6 @@ async fn deliver(
     KeysView::encrypted(nonce, &progress, encryption.fingerprints(), backup)
 }
 
-/// How far the verification is.
 pub(crate) async fn look_at_verification(cx: &mut Context<'_>) -> Result<Response, Error> {
     let progress = step(cx, RekeyStep::Look).await?;
     if progress.verification_nonce.is_empty() {
@@ -109,14 +104,14 @@ pub(crate) async fn look_at_verification(cx: &mut Context<'_>) -> Result<Respons
     VerificationView::response(&progress, is_told_nonce(cx))
 }
 
-/// Begins the verification over, under another nonce.
+/// Generates a new verification nonce.
 pub(crate) async fn restart_verification(cx: &mut Context<'_>) -> Result<Response, Error> {
     charge(cx)?;
     let progress = step(cx, RekeyStep::RestartVerification).await?;
     VerificationView::response(&progress, is_told_nonce(cx))
 }
 
-/// Takes one of the new shares; the last one puts them in force.
+/// Accepts a new share. The last one activates the new shares.
 pub(crate) async fn verify(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(cx.request)?;
     let taken = step(cx, RekeyStep::Verify { nonce: nonce.clone(), share }).await;
@@ -128,7 +123,7 @@ pub(crate) async fn verify(cx: &mut Context<'_>) -> Result<Response, Error> {
     secret_json(&Verified { nonce: &nonce, complete: true })
 }
 
-/// Another root key, where no shares have to open it.
+/// For a cluster without key shares.
 pub(crate) async fn rotate_root_key(cx: &mut Context<'_>) -> Result<Response, Error> {
     cx.kernel.operator.rotate_root_key().await.map(|()| Response::empty())
 }
@@ -203,7 +198,6 @@ impl StartBody {
     }
 }
 
-/// Whether the answer may hold a nonce.
 fn is_told_nonce(cx: &Context<'_>) -> bool {
     may_know_nonce(cx) || cx.request.operation != Operation::Read
 }
@@ -288,7 +282,6 @@ impl KeysView<'_> {
     }
 }
 
-/// The new shares in one spelling.
 fn written(progress: &RekeyProgress, write: fn(&Share) -> String) -> Vec<Zeroizing<String>> {
     progress.new_shares.iter().map(|share| Zeroizing::new(write(share))).collect()
 }

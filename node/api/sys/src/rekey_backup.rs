@@ -14,7 +14,7 @@ use conclave_kernel::{Error, Response, errors, rows};
 use prost::Message;
 use serde_json::json;
 
-/// The stored backup. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
 struct Backup {
     #[prost(string, tag = "1")]

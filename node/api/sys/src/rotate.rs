@@ -9,24 +9,23 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Fewer would rotate all the time: messages are reserved in blocks of about a million.
+/// Encryptions are reserved in blocks of about a million, so a lower limit would rotate constantly.
 const OPERATIONS_MIN: u64 = 1_000_000;
-/// What clients may ask for. A key is replaced before it seals more than the barrier's own limit,
-/// which is lower, whatever stands here.
+/// The highest accepted setting. The barrier's own lower limit always applies.
 const OPERATIONS_MAX: u64 = 3_865_470_566;
 const INTERVAL_MS_MIN: u64 = 24 * 3_600_000;
 
-/// When the data key is replaced by itself, as it is stored; tags are never reused. Where there is
-/// no row, the barrier's own limit is all there is.
+/// Automatic rotation settings. Without them only the barrier's limit applies. Tags are never
+/// reused.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub(crate) struct RotationRecord {
-    /// The rest is kept, and says nothing.
+    /// The other fields are kept but ignored.
     #[prost(bool, tag = "1")]
     pub(crate) disabled: bool,
-    /// 0: the largest.
+    /// 0 means the maximum.
     #[prost(uint64, tag = "2")]
     pub(crate) operations_max: u64,
-    /// 0: none.
+    /// 0 disables rotation by age.
     #[prost(uint64, tag = "3")]
     pub(crate) interval_ms: u64,
 }
@@ -40,25 +39,22 @@ impl RotationRecord {
     }
 }
 
-/// Another data key seals from now on.
 pub(crate) async fn rotate(cx: &mut Context<'_>) -> Result<Response, Error> {
     cx.kernel.barrier.rotate().await.map_err(errors::from_barrier)?;
     Ok(Response::empty())
 }
 
-/// The data key that seals.
 pub(crate) fn status(cx: &mut Context<'_>) -> Result<Response, Error> {
     let view = cx.tx.view();
     let key = cx.kernel.barrier.key_status(view.as_ref()).map_err(errors::from_barrier)?;
     Response::json(&StatusView {
         term: key.term,
-        // Always a time, for clients parse it; the first keys of old clusters have none.
+        // Clients require a timestamp, which the first keys of older clusters lack.
         install_time: format_time(key.installed_ms.max(1)),
         encryptions: key.messages,
     })
 }
 
-/// When it is replaced by itself.
 pub(crate) fn read_config(cx: &mut Context<'_>) -> Result<Response, Error> {
     let record = load(cx.tx)?.unwrap_or_default();
     Response::json(&ConfigView {
@@ -73,7 +69,6 @@ pub(crate) fn read_config(cx: &mut Context<'_>) -> Result<Response, Error> {
     })
 }
 
-/// Changes that; what is not given stays.
 pub(crate) fn write_config(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body) = cx.request.parse::<Object<ConfigBody>>()?;
     let mut record = load(cx.tx)?.unwrap_or_default();
@@ -107,7 +102,7 @@ pub async fn rotate_if_due(kernel: &Kernel) -> Result<(), Error> {
     let view = tx.view().clone();
     drop(tx);
     let key = kernel.barrier.key_status(view.as_ref()).map_err(errors::from_barrier)?;
-    // On a cluster that writes nothing no time is stamped, and no key grows old by sealing.
+    // Cluster time advances only with writes, but an idle cluster also encrypts nothing.
     if !record.is_due(&key, view.stamped_ms()) {
         return Ok(());
     }
@@ -136,7 +131,7 @@ struct ConfigBody {
 struct ConfigView {
     enabled: bool,
     max_operations: u64,
-    /// A duration in words, or the number 0 for never: so clients expect it.
+    /// A duration string, or the number 0 for never, as clients expect.
     interval: Value,
 }
 

@@ -7,12 +7,11 @@ use conclave_mount::fields::{Object, Whole, present};
 use conclave_mount::{BodyFields, word};
 use serde::{Deserialize, Serialize};
 
-/// How long a session lives without a request, where nobody says.
+/// The default idle timeout.
 const TTL_MS_DEFAULT: u64 = 600_000;
 const TTL_MS_MIN: u64 = 1_000;
 const TTL_MS_MAX: u64 = 3_600_000;
 
-/// What the client names the session by.
 const SESSION_BYTES: usize = 16;
 
 /// Opens a session for the caller's token.
@@ -35,7 +34,7 @@ pub(crate) fn open(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&OpenView { session: hex::encode(session), ttl_ms })
 }
 
-/// Closes a session of the caller's token; no error where it is over already.
+/// Closes a session of the caller's token. Succeeds even if it has expired.
 pub(crate) fn close(cx: &mut Context<'_>) -> Result<Response, Error> {
     let kernel = cx.kernel;
     let Object(CloseBody { session }) = cx.request.parse()?;

@@ -1,4 +1,4 @@
-//! `sys/tools/…` and `sys/decode-token`: random bytes, digests, and a root token from its pad.
+//! `sys/tools` and `sys/decode-token`: random bytes, hashes and root token decoding.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
@@ -13,26 +13,21 @@ use zeroize::Zeroizing;
 
 use crate::key_shares::secret_json;
 
-/// Random bytes in one answer.
 const RANDOM_BYTES_MAX: u64 = 128 << 10;
 
-/// Random bytes where nobody says how many.
 const RANDOM_BYTES: u64 = 32;
 
-/// An encoded token and its pad.
 const ENCODED_BYTES_MAX: usize = 1024;
 
-/// Where random bytes can be asked to come from; all of them come from the operating system here.
+/// Accepted entropy sources. All of them use the operating system's.
 const SOURCES: [&str; 3] = ["platform", "seal", "all"];
 
-/// How bytes are written as text.
 #[derive(Clone, Copy)]
 enum Format {
     Hex,
     Base64,
 }
 
-/// Random bytes: of a source, as many as are asked for in path or body.
 pub(crate) fn random(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body) = cx.request.parse::<Object<RandomBody>>()?;
     let asked = body.bytes.map_or(RANDOM_BYTES, |Whole(bytes)| bytes);
@@ -64,7 +59,6 @@ pub(crate) fn random(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(response)
 }
 
-/// The digest of what stands in the body, by the algorithm in path or body.
 pub(crate) fn hash(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body) = cx.request.parse::<Object<HashBody>>()?;
     let input = body.input.ok_or_else(|| Error::invalid("'input' is required, in base64"))?;
@@ -79,7 +73,6 @@ pub(crate) fn hash(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"sum": format.write(&sum)}))
 }
 
-/// The root token that holders of shares made, for whoever has its pad.
 pub(crate) fn decode_token(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(DecodeBody { encoded_token, otp }) = cx.request.parse()?;
     if encoded_token.len() > ENCODED_BYTES_MAX || otp.len() > ENCODED_BYTES_MAX {

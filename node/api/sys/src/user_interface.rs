@@ -1,5 +1,4 @@
-//! `sys/internal/ui/…` beside the mounts, and `sys/internal/counters/tokens`: what user interfaces
-//! ask for before they show a thing.
+//! `sys/internal`: the effective ACL, version, feature flags and token count for user interfaces.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use serde_json::json;
 
 use crate::API_VERSION;
 
-/// Tokens that are looked at to count those that live.
+/// The most tokens that a count scans.
 const TOKENS_MAX: usize = 100_000;
 
 #[derive(Serialize)]
@@ -20,8 +19,8 @@ struct RuleView {
     capabilities: Vec<&'static str>,
 }
 
-/// What the caller's policies say, merged. A rule with `+` stands where it would without; one about a namespace
-/// that is newer than its policy denies.
+/// The caller's merged rules. A `+` does not make a rule a glob. A rule for a namespace newer than
+/// its policy appears as a deny.
 pub(crate) fn resultant_acl(cx: &mut Context<'_>) -> Result<Response, Error> {
     let reach =
         ChildAccess::new(cx.kernel, cx.caller()?.record.namespace()?, cx.acl().clone(), cx.tx)?;
@@ -45,12 +44,10 @@ pub(crate) fn version(_: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"version": API_VERSION}))
 }
 
-/// Nothing of this program is switched on by a flag.
 pub(crate) fn feature_flags(_: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"feature_flags": []}))
 }
 
-/// How many service tokens live.
 pub(crate) fn count_tokens(cx: &mut Context<'_>) -> Result<Response, Error> {
     let found = cx.tx.survey(&rows::tokens(), TOKENS_MAX).map_err(errors::from_barrier)?;
     if found.more {

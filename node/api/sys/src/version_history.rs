@@ -1,5 +1,4 @@
-//! `sys/version-history`: which versions have led this cluster, and since when. A cluster begins with
-//! the one that makes it; a leader of another version notes its own.
+//! `sys/version-history`: the versions that have initialized or led this cluster.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +14,10 @@ use serde_json::json;
 /// The API version and our own, so that each release has an entry.
 pub const VERSION: &str = concat!("1.17.0+conclave.", env!("CARGO_PKG_VERSION"));
 
-/// Versions that are kept; then the oldest goes.
+/// Beyond this limit, the oldest is dropped.
 const VERSIONS_MAX: usize = 256;
 
-/// All of them. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct VersionTable {
     /// In the order in which they first led.
@@ -26,7 +25,7 @@ struct VersionTable {
     versions: Vec<VersionRecord>,
 }
 
-/// One version. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct VersionRecord {
     #[prost(string, tag = "1")]

@@ -27,7 +27,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
     ]
 }
 
-/// What was sent, for the pipeline to wrap.
+/// Echoes the body for the pipeline to wrap.
 fn wrap(cx: &mut Context<'_>) -> Result<Response, Error> {
     if cx.call.request.wrap.is_none() {
         return Err(Error::invalid("endpoint requires response wrapping to be used"));
@@ -49,14 +49,12 @@ fn lookup(cx: &mut Context<'_>) -> Result<Response, Error> {
     }))
 }
 
-/// The answer itself, once.
 async fn unwrap(cx: &mut Context<'_>) -> Result<Response, Error> {
     let closed = find(cx)?;
     control_groups::release(cx, &closed.record.accessor)?;
     closed.open(cx.kernel, cx.tx).await
 }
 
-/// Another token for the same answer, in place of this one.
 async fn rewrap(cx: &mut Context<'_>) -> Result<Response, Error> {
     let closed = find(cx)?;
     if HeldRequest::load(cx.kernel, cx.tx, &closed.record.accessor, cx.call.now_ms)?.is_some() {

@@ -16,17 +16,15 @@ use zeroize::Zeroizing;
 
 use crate::roles;
 
-/// A child of the caller's token.
 pub(crate) fn child(cx: &mut Context<'_>) -> Result<Response, Error> {
     create(cx, false, None)
 }
 
-/// A token without a parent. The right to this path is the right to that: it needs no `sudo`.
+/// Access to this path suffices: it requires no `sudo`.
 pub(crate) fn orphan(cx: &mut Context<'_>) -> Result<Response, Error> {
     create(cx, true, None)
 }
 
-/// A token as a role says.
 pub(crate) fn by_role(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     let role = tokens::load_role(cx.tx, &name)?;
@@ -54,7 +52,7 @@ fn create(
             "root or sudo privileges required to directly generate a token in a child namespace",
         ));
     }
-    // Names of policies mean others here than where the caller's token is from.
+    // Policy names are local to a namespace, so the parent's do not carry over.
     let foreign = [DEFAULT_POLICY.to_owned()];
     let held = if is_here || parent.is_root() { &parent.policies[..] } else { &foreign };
     let policies = policies(&body, role, held, cx.call.permit.sudo)?;
@@ -89,7 +87,7 @@ fn create(
     login::token_response(&made.text, &made.record, identity.as_deref(), warnings, cx.call.now_ms)
 }
 
-/// The entity that this alias of `auth/token/` belongs to, made now where nobody has it.
+/// Finds or creates the entity of an `auth/token/` alias.
 fn by_alias(
     cx: &mut Context<'_>,
     role: &RoleRecord,
@@ -103,7 +101,7 @@ fn by_alias(
     Ok(identity.map(Arc::new))
 }
 
-/// Where it is made, so that it can be told from what other roles made.
+/// The creation path, which distinguishes the tokens of different roles.
 fn path(cx: &Context<'_>, role: Option<(&str, &RoleRecord)>) -> String {
     match role {
         Some((_, role)) if !role.path_suffix.is_empty() => {
@@ -113,8 +111,8 @@ fn path(cx: &Context<'_>, role: Option<(&str, &RoleRecord)>) -> String {
     }
 }
 
-/// What the role gives. Else those that the caller holds where none are named, and never more than these
-/// without `sudo`: not even `default`.
+/// The role determines the policies if it lists any. Otherwise they default to the caller's, and
+/// exceeding those, even by `default`, requires `sudo`.
 fn policies(
     body: &Body,
     role: Option<(&str, &RoleRecord)>,
@@ -140,7 +138,7 @@ fn policies(
     Ok(policies)
 }
 
-/// Root begets root only, and an ending one begets no endless one.
+/// Only a root token can create one, and an expiring one cannot create a non-expiring one.
 fn check_root(policies: &[String], parent: &TokenRecord, body: &Body) -> Result<(), Error> {
     if !policies.iter().any(|policy| policy == ROOT_POLICY) {
         return Ok(());
@@ -196,7 +194,7 @@ struct Body {
     no_default_policy: Option<Flag>,
     renewable: Option<Flag>,
     ttl: Option<DurationMs>,
-    /// The old name of `ttl`.
+    /// A deprecated alias of `ttl`.
     lease: Option<DurationMs>,
     #[serde(rename = "type")]
     kind: Option<String>,
@@ -208,7 +206,7 @@ struct Body {
 }
 
 impl Body {
-    /// What is refused whoever asks, and what needs `sudo`.
+    /// Validates the fields, some of which require `sudo`.
     fn check(&self, sudo: bool, orphan: bool, by_role: bool) -> Result<(), Error> {
         self.policies().iter().try_for_each(|policy| check_policy_name(policy))?;
         let id = self.id.as_deref().unwrap_or_default();
@@ -245,7 +243,7 @@ impl Body {
         self.entity_alias.as_deref().filter(|alias| !alias.is_empty())
     }
 
-    /// In the one spelling that every later check sees; the list is read without blanks around names.
+    /// Normalized for all later checks. Parsing has already trimmed the names.
     fn policies(&self) -> Vec<String> {
         let policies = self.policies.iter().flat_map(|list| &list.0);
         policies.map(|policy| policy.to_lowercase()).collect()
@@ -259,7 +257,7 @@ impl Body {
         matches!(self.no_parent, Some(Flag(true)))
     }
 
-    /// What the caller asked for, unless the role leaves no choice.
+    /// The requested type, unless the role forces one.
     fn kind(&self, role: Option<&RoleRecord>) -> Result<Kind, Error> {
         let by_role = role.map_or("", |role| role.kind.as_str());
         let asked = self.kind.as_deref().filter(|kind| !kind.is_empty());
@@ -287,7 +285,7 @@ impl Body {
         self.period.map_or(0, |DurationMs(ms)| ms)
     }
 
-    /// All but parent, path and policies; a role's bounds win where they are tighter.
+    /// Sets all but the parent, path and policies. A role's limits apply if they are stricter.
     fn into_new(self, role: Option<(&str, &RoleRecord)>) -> Result<NewToken, Error> {
         let kind = self.kind(role.map(|(_, role)| role))?;
         let (ttl_ms, explicit, period) =
@@ -301,7 +299,7 @@ impl Body {
         let mut new = NewToken {
             text: self.id.filter(|id| !id.is_empty()).map(Zeroizing::new),
             display_name: display_name(self.display_name.as_deref().unwrap_or_default()),
-            // Where it is due it stands among the policies.
+            // The policies already include `default` if it applies.
             no_default_policy: true,
             metadata: self.meta.unwrap_or_default().0,
             ttl_ms,
@@ -324,7 +322,7 @@ impl Body {
     }
 }
 
-/// `token`, and what its maker calls it with everything but letters and digits as a dash.
+/// `token-<name>`, with non-alphanumeric characters replaced by dashes.
 fn display_name(asked: &str) -> String {
     let mut name = String::from("token");
     let cleaned: String =

@@ -12,8 +12,8 @@ use serde::Deserialize;
 
 use crate::view::LookupView;
 
-/// The token in the body or in a read's query, or the caller's own where none is named. An empty one and `null` are
-/// refused: who checks what somebody else has handed in must not be shown its own for it.
+/// Looks up the token in the body or query, by default the caller's. An empty or `null` token is
+/// rejected, so a service that validates a client's token never gets its own instead.
 pub(crate) fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(TokenBody { token }) = cx.request.parse()?;
     let asked = cx.request.query.get("token");
@@ -22,21 +22,20 @@ pub(crate) fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
     show(cx, &text, &record)
 }
 
-/// The caller's own, as it is after this use of it.
+/// The use count already reflects this request.
 pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (text, record) = (cx.token()?.expose(), &cx.caller()?.record);
     let identity = cx.call.permit.identity().map(Arc::as_ref);
     let mut view = view(cx, text, record, identity)?;
     view.num_uses = match view.num_uses {
         0 => 0,
-        // 0 would say that there is no end to them.
+        // 0 would mean unlimited uses.
         1 => -1,
         uses => uses - 1,
     };
     Response::json(&view)
 }
 
-/// The token of the accessor in the body.
 pub(crate) fn by_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (_, record) = find_accessor_in_body(cx)?;
     show(cx, "", &record)
@@ -47,7 +46,7 @@ fn show(cx: &mut Context<'_>, text: &str, record: &TokenRecord) -> Result<Respon
     Response::json(&view(cx, text, record, identity.as_ref())?)
 }
 
-/// With the namespace that it was made in, unless that is the root: clients go on there.
+/// Includes the token's namespace, unless it is the root. Clients use it for later requests.
 fn view<'a>(
     cx: &mut Context<'_>,
     text: &'a str,
@@ -61,7 +60,6 @@ fn view<'a>(
     Ok(view)
 }
 
-/// The `token` of the body, which must be there.
 pub(crate) fn token_in_body(cx: &Context<'_>) -> Result<String, Error> {
     let Object(TokenBody { token }) = cx.request.parse()?;
     token.filter(|token| !token.is_empty()).ok_or_else(|| Error::invalid("missing token ID"))
@@ -76,7 +74,6 @@ pub fn find(cx: &mut Context<'_>, text: &str) -> Result<Option<([u8; 32], TokenR
     Ok(tokens::is_valid(cx.tx, &record, cx.call.now_ms)?.then_some((hash, record)))
 }
 
-/// A token that lives, by the `accessor` of the body.
 pub(crate) fn find_accessor_in_body(
     cx: &mut Context<'_>,
 ) -> Result<([u8; 32], TokenRecord), Error> {
@@ -84,7 +81,6 @@ pub(crate) fn find_accessor_in_body(
     find_accessor(cx, &accessor)
 }
 
-/// The `accessor` of the body, which must be there.
 pub(crate) fn accessor_in_body(cx: &Context<'_>) -> Result<String, Error> {
     let Object(AccessorBody { accessor }) = cx.request.parse()?;
     accessor
@@ -101,7 +97,7 @@ pub fn find_accessor(
     found.filter(|(_, record)| record.is_of(cx.tx)).ok_or_else(invalid_accessor)
 }
 
-/// A token that lives, of whatever namespace.
+/// Finds a valid token in any namespace.
 pub(crate) fn find_accessor_anywhere(
     cx: &mut Context<'_>,
     accessor: &str,

@@ -9,7 +9,6 @@ use serde::Deserialize;
 
 use crate::lookup;
 
-/// The token in the body.
 pub(crate) async fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
     let text = lookup::token_in_body(cx)?;
     let found = lookup::find(cx, &text)?;
@@ -17,14 +16,12 @@ pub(crate) async fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
     renew(cx, &text, &hash, record).await
 }
 
-/// The caller's own.
 pub(crate) async fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (text, hash) = (cx.token()?.expose().to_owned(), cx.caller()?.hash);
     let record = TokenRecord::clone(&cx.caller()?.record);
     renew(cx, &text, &hash, record).await
 }
 
-/// The token of the accessor in the body.
 pub(crate) async fn by_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (hash, record) = lookup::find_accessor_in_body(cx)?;
     renew(cx, "", &hash, record).await
@@ -45,7 +42,7 @@ async fn renew(
     }
     let now_ms = cx.call.now_ms;
     let login_ttl_ms = login::refresh_token(cx.kernel, cx.call, cx.tx, &mut record).await?;
-    // Where nobody says: what a login would give now, or else what it was given last.
+    // Defaults to the TTL of a new login, or else to the last granted TTL.
     let asked_ms = match (increment, login_ttl_ms) {
         (Some(DurationMs(ms @ 1..)), _) | (_, Some(ms)) => ms,
         _ if record.renewed_ms > 0 => record.expires_ms.saturating_sub(record.renewed_ms),
@@ -65,7 +62,7 @@ async fn renew(
     login::token_response(text, &record, identity.as_ref(), warnings, now_ms)
 }
 
-/// From its making on: a renewal never reaches beyond what a new token could have had.
+/// Limits count from the token's creation, so renewal cannot exceed them.
 fn bounds(record: &TokenRecord) -> TtlLimits {
     TtlLimits {
         max_ttl_ms: record.max_ttl_ms,

@@ -6,10 +6,9 @@ use conclave_kernel::{Error, Response};
 
 use crate::lookup;
 
-/// The token in the body, with everything below it.
 pub(crate) fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
     let text = lookup::token_in_body(cx)?;
-    // One that is gone is what the caller asked for.
+    // Revocation is idempotent.
     if let Some((hash, record)) = lookup::find(cx, &text)? {
         refuse_batch(&record)?;
         tokens::delete(&cx.kernel.barrier, cx.tx, &hash, &record)?;
@@ -17,17 +16,15 @@ pub(crate) fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// The caller's own, with everything below it.
 pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
     refuse_batch(&cx.caller()?.record)?;
     tokens::delete(&cx.kernel.barrier, cx.tx, &cx.caller()?.hash, &cx.caller()?.record)?;
     Ok(Response::empty())
 }
 
-/// The token of the accessor in the body, with everything below it.
 pub(crate) fn by_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
     let accessor = lookup::accessor_in_body(cx)?;
-    // One that is gone is what the caller asked for; one that lives in another namespace is not.
+    // An unknown token is not an error, but a valid one in another namespace is.
     let Some((hash, record)) = lookup::find_accessor_anywhere(cx, &accessor)? else {
         let warnings = vec!["No token found with this accessor".to_owned()];
         return Ok(Response { warnings, ..Response::empty() });
@@ -39,7 +36,6 @@ pub(crate) fn by_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// The token in the body and nothing below it.
 pub(crate) fn alone(cx: &mut Context<'_>) -> Result<Response, Error> {
     let text = lookup::token_in_body(cx)?;
     let found = lookup::find(cx, &text)?;

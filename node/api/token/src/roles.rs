@@ -9,7 +9,6 @@ use conclave_mount::fields::{DurationMs, Flag, Object, TextList, Whole};
 use conclave_mount::{BodyFields, Networks, check_policy_name, word};
 use serde::{Deserialize, Serialize};
 
-/// Roles in one answer.
 const ROLES_MAX: usize = 100_000;
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -30,7 +29,6 @@ pub(crate) fn exists(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
     Ok(tokens::load_role(tx, name)?.is_some())
 }
 
-/// Changes what the body names; makes the role where it is not there yet.
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     let Object(body): Object<Body> = cx.request.parse()?;
@@ -52,7 +50,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Which policies a token gets of a role that names some. `held` are the caller's.
+/// The token's policies under a role that lists policies. `held` are the caller's.
 pub(crate) fn policies(
     name: &str,
     role: &RoleRecord,
@@ -77,7 +75,7 @@ pub(crate) fn policies(
     Ok(policies)
 }
 
-/// Refuses an alias, in its one spelling, that the role does not allow its tokens.
+/// `alias` must be normalized.
 pub(crate) fn check_entity_alias(role: &RoleRecord, alias: &str) -> Result<(), Error> {
     match role.allows_alias(alias) {
         true => Ok(()),

@@ -4,7 +4,7 @@ use conclave_kernel::router::Context;
 use conclave_kernel::tokens::tidy;
 use conclave_kernel::{Error, Response};
 
-/// Asks for a sweep. The leader does it after the answer, step by step.
+/// The leader sweeps incrementally in the background.
 pub(crate) fn tidy(cx: &mut Context<'_>) -> Result<Response, Error> {
     tidy::request(cx.tx)?;
     let warnings = vec![

@@ -8,7 +8,6 @@ use conclave_kernel::tokens::{CEREMONY_PATH, TokenRecord};
 use conclave_kernel::wall_time::WallTime;
 use serde::Serialize;
 
-/// `data` of a lookup.
 #[derive(Serialize)]
 pub(crate) struct LookupView<'a> {
     accessor: &'a str,
@@ -21,7 +20,7 @@ pub(crate) struct LookupView<'a> {
     entity_id: &'a str,
     expire_time: Option<String>,
     explicit_max_ttl: u64,
-    /// Empty where the token was named by its accessor.
+    /// Empty in a lookup by accessor.
     id: &'a str,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     identity_policies: &'a [String],
@@ -32,7 +31,7 @@ pub(crate) struct LookupView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     last_renewal_time: Option<u64>,
     meta: Option<&'a BTreeMap<String, String>>,
-    /// Where it was made, if not in the root.
+    /// Absent for the root namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) namespace_path: Option<String>,
     pub(crate) num_uses: i128,
@@ -58,7 +57,7 @@ impl<'a> LookupView<'a> {
         wall: WallTime,
     ) -> Self {
         let ends = record.expires_ms > 0;
-        // Vault says nothing of these for the root tokens of its ceremonies, which have no lease there.
+        // Vault omits the lease fields for root tokens from key ceremonies.
         let is_leased = record.path != CEREMONY_PATH;
         let renewed = record.renewed_ms > 0;
         Self {

@@ -14,7 +14,7 @@ use super::clients::ClientRecord;
 use crate::signing_key::ANY;
 use crate::store::{self, Named};
 
-/// An assignment as it is stored. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct AssignmentRecord {
     #[prost(string, repeated, tag = "1")]
@@ -43,7 +43,6 @@ pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"entity_ids": entity_ids, "group_ids": group_ids}))
 }
 
-/// Changes what the body names; makes the assignment where it is not there yet.
 pub(super) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     refuse_built_in("modification", &name)?;
@@ -89,8 +88,7 @@ fn refuse_built_in(what: &str, name: &str) -> Result<(), Error> {
     Err(Error::invalid(format!("{what} of assignment {name:?} not allowed")))
 }
 
-/// Whether one of these assignments has the entity, or a group that it is in. One that is gone has
-/// nobody.
+/// Whether an assignment includes the entity or one of its groups. Ignores deleted assignments.
 pub(super) fn admit(
     tx: &mut Transaction,
     assignments: &[String],

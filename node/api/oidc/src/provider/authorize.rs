@@ -1,8 +1,6 @@
-//! `identity/oidc/provider/:name/authorize`: a code for the caller's identity (OpenID Connect Core
-//! §3.1.2).
+//! The authorization endpoint (OpenID Connect Core §3.1.2).
 //!
-//! The caller is the user, with a token of their own. The answer is what their browser is to take back
-//! to the application: nothing is sent there from here.
+//! The user calls it with their own token. Their browser takes the returned code to the client.
 
 use std::collections::BTreeSet;
 
@@ -84,7 +82,6 @@ pub(super) const AUTHORIZE: BodyFields = BodyFields::of::<AuthorizeRequest>(&[
     word("request_uri", "Not supported: must be absent."),
 ]);
 
-/// What an application asks for, by way of the user's browser.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct AuthorizeRequest {
@@ -103,7 +100,7 @@ struct AuthorizeRequest {
 }
 
 impl AuthorizeRequest {
-    /// From the query of a link, or from a body.
+    /// Parses the query of a GET or the body of a POST.
     fn read(request: &conclave_mount::Request) -> Result<Self, Error> {
         if request.operation != Operation::Read {
             return request.parse::<Object<Self>>().map(|Object(asked)| asked);
@@ -113,7 +110,7 @@ impl AuthorizeRequest {
             .map_err(|_| Error::invalid("'max_age' must be a whole number"))
     }
 
-    /// What can be told without knowing anybody.
+    /// The checks that need no storage.
     fn check(&self, public: bool) -> Result<(), Error> {
         let refuse = |error, description| Err(refusal(error, description, &self.state));
         if self.request.is_some() {
@@ -145,7 +142,7 @@ impl AuthorizeRequest {
         Ok(())
     }
 
-    /// Those that the provider knows; others are ignored (OpenID Connect Core §3.1.2.1).
+    /// Ignores unsupported scopes (OpenID Connect Core §3.1.2.1).
     fn scopes(&self, provider: &ProviderRecord) -> Vec<String> {
         let asked: BTreeSet<&str> = self.scope.split(' ').collect();
         let known = |scope: &&&str| provider.scopes.iter().any(|known| known == **scope);

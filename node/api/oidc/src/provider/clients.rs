@@ -1,4 +1,4 @@
-//! `identity/oidc/client`: the applications that let people log in here.
+//! `identity/oidc/client`: relying parties.
 
 use std::collections::BTreeMap;
 
@@ -18,29 +18,27 @@ use crate::keys;
 use crate::signing_key::{DAY_MS, KeyRecord};
 use crate::store::{self, Named};
 
-/// What a secret begins with, as scanners for leaked secrets know it.
+/// Secret scanners recognize this prefix.
 const SECRET_PREFIX: &str = "hvo_secret_";
 
 const CONFIDENTIAL: &str = "confidential";
 const PUBLIC: &str = "public";
 
-/// A client as it is stored. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct ClientRecord {
     /// The name of the key that signs its tokens.
     #[prost(string, tag = "1")]
     pub(super) key: String,
-    /// Where answers may be sent.
     #[prost(string, repeated, tag = "2")]
     pub(super) redirect_uris: Vec<String>,
-    /// Who may log in.
     #[prost(string, repeated, tag = "3")]
     pub(super) assignments: Vec<String>,
     #[prost(uint64, tag = "4")]
     pub(crate) id_token_ttl_ms: u64,
     #[prost(uint64, tag = "5")]
     pub(super) access_token_ttl_ms: u64,
-    /// It cannot keep a secret, so it has none, and proves itself by PKCE.
+    /// A public client has no secret and must use PKCE.
     #[prost(bool, tag = "6")]
     pub(super) public: bool,
     #[prost(string, tag = "7")]
@@ -54,7 +52,6 @@ impl Named for ClientRecord {
 }
 
 impl ClientRecord {
-    /// Whether this is its secret; one that has none needs none.
     pub(super) fn is_proven_by(&self, secret: &str) -> bool {
         self.public || verify_slices_are_equal(self.secret.as_bytes(), secret.as_bytes()).is_ok()
     }
@@ -82,7 +79,6 @@ pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&ClientView { client_secret, ..ClientView::new(&client) })
 }
 
-/// Changes what the body names; makes the client where it is not there yet.
 pub(super) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     store::check_name(&name)?;
@@ -133,9 +129,8 @@ pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// The client with this id.
 pub(super) fn find(tx: &mut Transaction, client_id: &str) -> Result<Option<ClientRecord>, Error> {
-    // Whatever else was sent is no id that was ever given, and need not be a name that a row can have.
+    // Any other ID was never issued, and may not be a valid row name.
     if !(1..=64).contains(&client_id.len())
         || !client_id.bytes().all(|byte| byte.is_ascii_alphanumeric())
     {

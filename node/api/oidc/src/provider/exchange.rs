@@ -1,4 +1,4 @@
-//! `identity/oidc/provider/:name/token`: tokens for a code (OpenID Connect Core §3.1.3).
+//! The token endpoint (OpenID Connect Core §3.1.3).
 
 use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, identity};
@@ -17,8 +17,7 @@ use super::{assignments, pkce, scopes};
 use crate::signing_key::KeyRecord;
 use crate::{jws, store, token};
 
-/// The client proves who it is, and then that the code is its own. A code that a client has presented is
-/// spent, whatever comes of it.
+/// Once the client has authenticated, its code is spent even if the exchange is rejected.
 pub(super) async fn exchange(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     let provider: Option<ProviderRecord> = store::load(cx.tx, cx.name())?;
@@ -30,7 +29,7 @@ pub(super) async fn exchange(cx: &mut Context<'_>) -> Result<Response, Error> {
     let response = redeem(cx, &body, &provider, &client, &key, &presented.code);
     match &response {
         Ok(_) => presented.spend(cx.tx)?,
-        // No fault of the client's is a reason to take its code.
+        // A server error does not spend the code.
         Err(error) if error.data.is_none() => {}
         Err(_) => presented.burn(cx.kernel).await?,
     }
@@ -65,7 +64,7 @@ fn redeem(
     let wall_ms = cx.kernel.wall_ms();
     let mut claims = scopes::tell(cx.tx, &code.scopes, &identity.view, wall_ms)?;
     let issuer = provider.issuer(cx.kernel, cx.call, cx.name(), cx.tx)?;
-    // The key may have been told a shorter time since.
+    // The key's verification TTL may have been lowered.
     let ttl_ms = client.id_token_ttl_ms.min(key.verification_ttl_ms);
     let (subject, audience) = (identity.id(), &client.client_id);
     claims.extend(token::standard(cx.call, &issuer, subject, audience, wall_ms, ttl_ms));
@@ -111,7 +110,7 @@ struct Body {
 }
 
 impl Body {
-    /// The client that has proven who it is and may use this provider, with its key.
+    /// Authenticates and authorizes the client, and loads its signing key.
     fn client(
         &self,
         cx: &mut Context<'_>,
@@ -143,7 +142,7 @@ impl Body {
         Ok((client, key))
     }
 
-    /// Whether the code was given to this client, here, and for this very exchange.
+    /// Checks that the code matches the client, provider, redirect URI and PKCE verifier.
     fn check(&self, provider: &str, client: &ClientRecord, code: &Code) -> Result<(), Error> {
         let refuse = |error, description: &str| Err(oauth_error(error, description));
         if code.client_id != client.client_id {

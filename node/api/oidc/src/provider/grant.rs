@@ -11,22 +11,20 @@ use zeroize::Zeroizing;
 use super::oauth_error::{INVALID_GRANT, oauth_error};
 use super::pkce::Method;
 
-/// How long a code lives.
 pub(super) const CODE_TTL_MS: u64 = 300_000;
 
-/// The longest code: it travels in an address.
+/// A code must fit in a URL.
 const CODE_BYTES_MAX: usize = 4096;
 
 const CODE: &[u8] = b"conclave authorization code 1";
 const ACCESS_TOKEN: &[u8] = b"conclave access token 1";
 
-/// Lets log redactors know it, as they know batch tokens.
+/// The prefix of batch tokens, which log redactors recognize.
 const ACCESS_TOKEN_PREFIX: &str = "hvb.";
 
-/// What a code stands for. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct Code {
-    /// The name of the provider.
     #[prost(string, tag = "1")]
     pub(super) provider: String,
     #[prost(string, tag = "2")]
@@ -39,36 +37,34 @@ pub(super) struct Code {
     pub(super) nonce: String,
     #[prost(string, repeated, tag = "6")]
     pub(super) scopes: Vec<String>,
-    /// When the caller had logged in; 0 where the application did not ask.
+    /// The login time; 0 unless the client sent `max_age`.
     #[prost(uint64, tag = "7")]
     pub(super) auth_time_s: u64,
-    /// Empty where the application proves nothing.
+    /// Empty without PKCE.
     #[prost(string, tag = "8")]
     pub(super) challenge: String,
     #[prost(enumeration = "Method", tag = "9")]
     pub(super) method: i32,
     #[prost(uint64, tag = "10")]
     pub(super) expires_ms: u64,
-    /// The cluster's epoch when it was given: a restore may forget that it was redeemed, so it is good
-    /// in no other.
+    /// Valid only in this cluster epoch, because a restore may lose the record of its use.
     #[prost(uint64, tag = "11")]
     pub(super) epoch: u64,
-    /// The id of the namespace that gave it. Spent codes are rows of the cluster, so a client of another
-    /// namespace could spend it otherwise.
+    /// The issuing namespace. Spent codes are stored cluster-wide, so without it a client of
+    /// another namespace could spend this one.
     #[prost(bytes = "vec", tag = "12")]
     pub(super) namespace: Vec<u8>,
 }
 
-/// A code that was presented, and what remembers that it was.
+/// A decrypted code, with the salt that identifies it once spent.
 pub(super) struct Presented {
     pub(super) code: Code,
     salt: [u8; 32],
 }
 
-/// What an access token opens. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct AccessToken {
-    /// The name of the provider.
     #[prost(string, tag = "1")]
     pub(super) provider: String,
     #[prost(string, tag = "2")]
@@ -82,7 +78,6 @@ pub(super) struct AccessToken {
 }
 
 impl Code {
-    /// The text that the application is given.
     pub(super) fn seal(&self, barrier: &Barrier, ports: &Ports) -> Result<String, Error> {
         let record = Zeroizing::new(self.encode_to_vec());
         let text = stateless::seal(barrier, ports, CODE, record)?;
@@ -96,8 +91,8 @@ impl Code {
 }
 
 impl Presented {
-    /// A code that is good: given in this namespace and epoch, not over, and not spent. That it is not is
-    /// a condition of the commit.
+    /// Accepts an unexpired, unspent code of this namespace and epoch. A concurrent exchange makes
+    /// the commit conflict.
     pub(super) fn open(
         barrier: &Barrier,
         tx: &mut Transaction,
@@ -121,26 +116,24 @@ impl Presented {
         Ok(Self { code, salt: opened.salt })
     }
 
-    /// Spends it with the commit.
     pub(super) fn spend(&self, tx: &mut Transaction) -> Result<(), Error> {
         spent_codes::spend(tx, &self.salt, self.code.expires_ms)
     }
 
-    /// Spends it though nothing is given for it: who presents a code has one attempt.
+    /// Spends the code of a rejected exchange in a separate transaction.
     pub(super) async fn burn(&self, kernel: &Kernel) -> Result<(), Error> {
         update(&kernel.barrier, |tx, _| self.spend(tx)).await
     }
 }
 
 impl AccessToken {
-    /// The text that the application is given.
     pub(super) fn seal(&self, barrier: &Barrier, ports: &Ports) -> Result<String, Error> {
         let record = Zeroizing::new(self.encode_to_vec());
         let text = stateless::seal(barrier, ports, ACCESS_TOKEN, record)?;
         Ok([ACCESS_TOKEN_PREFIX, &text].concat())
     }
 
-    /// What a text opens, if it still does.
+    /// Returns `None` if the token is invalid or expired.
     pub(super) fn open(barrier: &Barrier, text: &str, now_ms: u64) -> Option<Self> {
         let text = text.strip_prefix(ACCESS_TOKEN_PREFIX)?;
         let opened = stateless::open(barrier, ACCESS_TOKEN, text)?;

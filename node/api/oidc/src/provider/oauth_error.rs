@@ -3,8 +3,8 @@
 use conclave_kernel::{Error, ErrorCode};
 use serde_json::json;
 
-/// An error of the token or userinfo endpoint (RFC 6749 §5.2, RFC 6750 §3.1). The description stands
-/// in the audit log as it is: it repeats nothing that was sent.
+/// An error of the token or userinfo endpoint (RFC 6749 §5.2, RFC 6750 §3.1). The description is
+/// audited unhashed, so it must not echo the request.
 pub(super) fn oauth_error(error: &'static str, description: impl Into<String>) -> Error {
     let code = match error {
         INVALID_CLIENT | INVALID_TOKEN | ACCESS_DENIED => ErrorCode::PermissionDenied,

@@ -4,7 +4,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
 use conclave_kernel::rows;
 
-/// How a challenge is made of its verifier. The numbers stand in codes.
+/// The code challenge method. The numbers are encoded in authorization codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(super) enum Method {
@@ -15,7 +15,6 @@ pub(super) enum Method {
 }
 
 impl Method {
-    /// `plain` where nothing is said.
     pub(super) fn named(name: &str) -> Option<Self> {
         match name {
             "" | "plain" => Some(Self::Plain),
@@ -24,7 +23,6 @@ impl Method {
         }
     }
 
-    /// Whether the challenge was made of this verifier.
     pub(super) fn proves(self, verifier: &str, challenge: &str) -> bool {
         let made = match self {
             Self::Plain => verifier.to_owned(),
@@ -34,7 +32,6 @@ impl Method {
     }
 }
 
-/// Whether a text has the length of a challenge or a verifier.
 pub(super) fn fits(text: &str) -> bool {
     (43..=128).contains(&text.len())
 }

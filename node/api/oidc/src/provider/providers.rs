@@ -1,4 +1,4 @@
-//! `identity/oidc/provider`: issuers of their own, each for some clients and scopes.
+//! `identity/oidc/provider`: issuers, each with its allowed clients and scopes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,16 +20,16 @@ use crate::signing_key::{ANY, KeyRecord};
 use crate::store::{self, Named};
 use crate::{config, well_known};
 
-/// A provider as it is stored. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct ProviderRecord {
-    /// As of identity tokens.
+    /// `https://host:port`, or empty for the default issuer.
     #[prost(string, tag = "1")]
     issuer: String,
-    /// Who may use it; `*` for everybody.
+    /// `*` allows all clients.
     #[prost(string, repeated, tag = "2")]
     allowed_client_ids: Vec<String>,
-    /// Beside `openid`.
+    /// In addition to `openid`.
     #[prost(string, repeated, tag = "3")]
     pub(super) scopes: Vec<String>,
 }
@@ -44,12 +44,10 @@ impl Named for ProviderRecord {
 }
 
 impl ProviderRecord {
-    /// Whether this client may use it.
     pub(super) fn allows(&self, client_id: &str) -> bool {
         self.allowed_client_ids.iter().any(|allowed| allowed == ANY || allowed == client_id)
     }
 
-    /// What its tokens name as their issuer.
     pub(super) fn issuer(
         &self,
         kernel: &Kernel,
@@ -61,7 +59,7 @@ impl ProviderRecord {
     }
 }
 
-/// Those that allow the client in `allowed_client_id`, where the query has one.
+/// Filters by the `allowed_client_id` query parameter, if present.
 pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let client_id = cx.request.query.get("allowed_client_id").cloned();
     let mut views = BTreeMap::new();
@@ -87,7 +85,6 @@ pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&ProviderView::new(cx, &name, provider)?)
 }
 
-/// Changes what the body names; makes the provider where it is not there yet.
 pub(super) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     let Object(body): Object<Body> = cx.request.parse()?;
@@ -125,7 +122,7 @@ pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Where its endpoints are and what they take (OpenID Connect Discovery §3).
+/// OpenID Connect Discovery §3.
 pub(super) fn discovery(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name();
     let provider: ProviderRecord = store::load(cx.tx, name)?.ok_or_else(Error::not_found)?;

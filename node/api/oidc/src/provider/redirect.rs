@@ -1,6 +1,5 @@
 //! Matches redirect URIs exactly, except for the port of a loopback address (RFC 8252 §7.3).
 
-/// Whether `uri` is one of those allowed.
 pub(super) fn is_allowed(uri: &str, allowed: &[String]) -> bool {
     let matches = |allowed: &String| match (without_port(uri), without_port(allowed)) {
         (Some(asked), Some(allowed)) => asked == allowed,
@@ -9,8 +8,7 @@ pub(super) fn is_allowed(uri: &str, allowed: &[String]) -> bool {
     allowed.iter().any(matches)
 }
 
-/// Scheme, host and the rest of a URI on this very machine; `None` for any other, and for whatever
-/// somebody could read as another.
+/// Splits a loopback URI into scheme, host and rest. Returns `None` for other or ambiguous hosts.
 fn without_port(uri: &str) -> Option<(&str, &str, &str)> {
     let (scheme, rest) = uri.split_once("://")?;
     let end = rest.find(['/', '?', '#', '\\']).unwrap_or(rest.len());

@@ -17,10 +17,10 @@ use super::providers::ProviderRecord;
 use crate::claims::{self, Template};
 use crate::store::{self, Named};
 
-/// The scope that makes a request one of OpenID Connect. It stands for `sub` alone.
+/// Required in every request. It grants only the `sub` claim.
 pub(super) const OPENID: &str = "openid";
 
-/// A scope as it is stored. Tags are never reused.
+/// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct ScopeRecord {
     /// See [`crate::claims`].
@@ -45,7 +45,6 @@ pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"template": template, "description": description}))
 }
 
-/// Changes what the body names; makes the scope where it is not there yet.
 pub(super) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     if name == OPENID {
@@ -81,7 +80,7 @@ pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// What these scopes tell about somebody. Scopes that are gone tell nothing.
+/// Renders the scopes' claims for an entity. Ignores deleted scopes.
 pub(super) fn tell(
     tx: &mut Transaction,
     scopes: &[String],
@@ -99,7 +98,6 @@ pub(super) fn tell(
     Ok(told)
 }
 
-/// The templates of these scopes.
 pub(super) fn templates<'a>(
     tx: &mut Transaction,
     scopes: &'a [String],
@@ -113,7 +111,7 @@ pub(super) fn templates<'a>(
     Ok(templates)
 }
 
-/// A claim that two scopes make, in words.
+/// Describes a claim that two scopes both set.
 pub(super) fn find_conflict(templates: &[(&str, Template)]) -> Option<String> {
     let mut makers: BTreeMap<&str, &str> = BTreeMap::new();
     for (scope, template) in templates {

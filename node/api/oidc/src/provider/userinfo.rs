@@ -1,4 +1,4 @@
-//! `identity/oidc/provider/:name/userinfo`: who an access token is about (OpenID Connect Core §5.3).
+//! The userinfo endpoint (OpenID Connect Core §5.3).
 
 use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, identity};
@@ -32,7 +32,7 @@ pub(super) fn userinfo(cx: &mut Context<'_>) -> Result<Response, Error> {
     if !provider.allows(&token.client_id) {
         return refuse("client is not authorized to use the provider");
     }
-    // The provider may have been told fewer scopes since.
+    // Scopes may have been removed from the provider since the token was issued.
     let granted: Vec<_> =
         token.scopes.into_iter().filter(|scope| provider.scopes.contains(scope)).collect();
     let mut claims = scopes::tell(cx.tx, &granted, &identity.view, cx.kernel.wall_ms())?;

@@ -8,7 +8,6 @@ use conclave_kernel::{Error, Response, errors, expiration, leases, rows};
 use conclave_mount::format_time;
 use serde::Serialize;
 
-/// Leases in one answer.
 const SHOWN_MAX: usize = 10_000;
 
 pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -47,7 +46,7 @@ pub(super) fn count(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&View { lease_count: counts.values().sum(), counts, leases: None })
 }
 
-/// How many leases live, by the accessors of their mounts.
+/// Counts active leases by mount accessor.
 fn living(cx: &mut Context<'_>) -> Result<BTreeMap<String, u64>, Error> {
     let table = cx.kernel.mounts.at(cx.tx)?;
     let mut counts = BTreeMap::new();
@@ -82,7 +81,7 @@ fn by_accessor(
     named.collect()
 }
 
-/// Has everything that failed tried again behind the answer.
+/// Retries all failed revocations in the background.
 pub(super) fn tidy(cx: &mut Context<'_>) -> Result<Response, Error> {
     leases::tidy(cx.tx, cx.call.now_ms)?;
     let warnings = vec![
@@ -96,7 +95,7 @@ pub(super) fn tidy(cx: &mut Context<'_>) -> Result<Response, Error> {
 #[derive(Serialize)]
 struct View<'a> {
     lease_count: u64,
-    /// By the accessors of their mounts.
+    /// Keyed by mount accessor.
     counts: BTreeMap<String, u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     leases: Option<Vec<LeaseView<'a>>>,

@@ -9,10 +9,10 @@ use serde_json::json;
 
 use super::{lease_id, tokens};
 
-/// Names in one answer; `after` continues.
+/// The maximum page size.
 const NAMES_MAX: usize = 100_000;
 
-/// The lease in the body: of an engine, or a token.
+/// Looks up the lease of a secret or token.
 pub(super) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (id, now_ms) = (lease_id(cx)?, cx.call.now_ms);
     if let Some((_, token)) = tokens::find_by_lease(cx.kernel, cx.tx, &id, now_ms)? {
@@ -28,7 +28,7 @@ pub(super) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
         Some(id) => leases::find(cx.tx, &id, now_ms)?,
         None => None,
     };
-    // Clients know a lease that is gone by these words.
+    // Clients match this message to detect an expired or revoked lease.
     let lease = lease.ok_or_else(|| Error::invalid("invalid lease"))?;
     let times = [lease.issued_ms, lease.expires_ms, lease.renewed_ms];
     Response::json(&View::new(&id, times, lease.renewable, cx.kernel.wall_time(now_ms)))
@@ -62,7 +62,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// Names of leases and of what is below a path, tokens among them.
+/// Lists the leases and prefixes below a path, including those of tokens.
 pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = if cx.route.pattern.contains('*') { cx.name().to_owned() } else { String::new() };
     let place = expiration::lease_prefix(cx.tx.namespace(), &path);

@@ -74,8 +74,7 @@ struct LeaseBody {
     lease_id: Option<String>,
 }
 
-/// What the request calls the lease, in its path or its body. Policies have judged the path, so the body must not
-/// say otherwise.
+/// The lease ID from the path or body. Policies authorized the path, so the body must agree.
 fn lease_id(cx: &Context<'_>) -> Result<String, Error> {
     let Object(LeaseBody { lease_id }) = cx.request.parse()?;
     let in_body = lease_id.as_deref().unwrap_or_default().trim_matches('/');
@@ -88,7 +87,7 @@ fn lease_id(cx: &Context<'_>) -> Result<String, Error> {
     }
 }
 
-/// The answer to what goes on behind it.
+/// The response when work continues in the background.
 fn goes_on() -> Response {
     Response { goes_on: true, ..Response::empty() }
 }

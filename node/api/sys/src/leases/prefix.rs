@@ -10,15 +10,15 @@ use conclave_mount::path;
 use super::revoke::waits;
 use super::{goes_on, token_prefix};
 
-/// The order is kept before anything else, however many leases there are. The answer waits until all
-/// of them are gone, unless the caller does not want that.
+/// Commits the revocation first, regardless of the number of leases. Then waits for it to finish,
+/// unless `sync` is false.
 pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
     let waits = waits(cx)?;
     end_below(cx, waits, false).await?;
     Ok(if waits { Response::empty() } else { goes_on() })
 }
 
-/// The answer waits until all are gone. What an engine fails to take back is left to whoever asks.
+/// Always waits. The caller must clean up credentials that an engine fails to revoke.
 pub(super) async fn force(cx: &mut Context<'_>) -> Result<Response, Error> {
     end_below(cx, true, true).await?;
     Ok(Response::empty())

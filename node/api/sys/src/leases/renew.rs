@@ -9,8 +9,7 @@ use serde::Deserialize;
 
 use super::{lease_id, tokens};
 
-/// Clients compare both refusals: one means that the secret must be asked for anew at once, the other
-/// that it must be before the lease ends.
+/// Clients match the error messages to decide whether to request a new secret now or before expiry.
 pub(super) async fn renew(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Increment { increment }) = cx.request.parse()?;
     let not_found = || Error::invalid("lease not found");

@@ -9,9 +9,8 @@ use serde::Deserialize;
 
 use super::{goes_on, lease_id, tokens};
 
-/// The lease is worth nothing from the answer on. What it stands for is taken back before it, or
-/// behind it where the caller does not want to wait. One that is not there is what the caller asked
-/// for. A token goes with everything below it.
+/// Invalidates the lease, and revokes its credential: in the background if `sync` is false. An
+/// unknown lease is not an error. A token is revoked with its children.
 pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
     let waits = waits(cx)?;
     let done = || if waits { Response::empty() } else { goes_on() };
@@ -37,7 +36,6 @@ pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(done())
 }
 
-/// Whether the answer is to wait until what was lent is back.
 pub(super) fn waits(cx: &Context<'_>) -> Result<bool, Error> {
     let Object(Waiting { sync }) = cx.request.parse()?;
     Ok(sync.is_none_or(|Flag(sync)| sync))

@@ -10,11 +10,11 @@ use conclave_kernel::{Error, ErrorCode, Kernel, namespaces};
 
 use super::tokens::find_by_lease;
 
-/// Orders that may wait for the same sweep.
+/// Prefix revocations that can be queued for one sweep.
 const ORDERS_MAX: usize = 256;
 
-/// Revokes all tokens of the transaction's namespace that were made at or below `path` until now, or the
-/// one whose lease it names. Returns whether a token sweep must revoke some of them.
+/// Revokes the namespace's tokens created at or below `path`, or the token with that lease ID.
+/// Returns whether a token sweep is needed to finish.
 pub(super) fn revoke_below(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -50,7 +50,7 @@ pub(super) fn revoke_below(
     Ok(true)
 }
 
-/// Ends all that these mounts have given; their next logins yield tokens as before.
+/// Revokes all tokens of the selected auth mounts. Later logins are unaffected.
 fn revoke_methods(
     kernel: &Kernel,
     tx: &mut Transaction,

@@ -9,10 +9,9 @@ use conclave_kernel::mounts::MountTable;
 use conclave_kernel::tokens::{self, TokenRecord, is_valid, visit};
 use conclave_kernel::{Error, Kernel};
 
-/// What stands before the hash.
 const MARK: char = 'h';
 
-/// The token that a lease is for, if it lives, and its hash.
+/// Finds the valid token with this lease ID, and its hash.
 pub(super) fn find_by_lease(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -26,7 +25,7 @@ pub(super) fn find_by_lease(
     if name.is_none() || !token.is_of(tx) || !is_valid(tx, &token, now_ms)? {
         return Ok(None);
     }
-    // Revoking what is gone succeeds: that must not be said of a token that lives.
+    // Returning `None` would report a successful revocation while the token stays valid.
     if name.as_deref() != Some(id) {
         return Err(Error::invalid(
             "this token's lease is under another path; its auth mount may have moved; list \
@@ -41,8 +40,7 @@ fn decode_hash(id: &str) -> Option<[u8; 32]> {
     hex::decode(name.strip_prefix(MARK)?).ok()?.try_into().ok()
 }
 
-/// What stands directly below a path where tokens are leases; directories end in a slash. With a warning
-/// where there may be more.
+/// Lists the token leases and directories directly below a path, with a warning if incomplete.
 pub(super) fn list_leases(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -62,7 +60,7 @@ pub(super) fn list_leases(
     Ok((names, warning))
 }
 
-/// The paths of auth methods, by what their tokens hang on: a method moves, and what it gave moves along.
+/// Auth mount paths by token parent, so that lease IDs follow a moved mount.
 struct Methods<'a>(BTreeMap<&'a [u8], &'a str>);
 
 impl<'a> Methods<'a> {
@@ -71,8 +69,7 @@ impl<'a> Methods<'a> {
         Self(methods.map(|mount| (mount.token_parent.as_slice(), mount.path.as_str())).collect())
     }
 
-    /// What a token is called as a lease. One that lives for ever is nobody's, and what opens a wrapped
-    /// answer is called by its accessor alone.
+    /// Non-expiring tokens and wrapping tokens have no lease ID.
     fn lease_id(&self, hash: &[u8; 32], token: &TokenRecord) -> Option<String> {
         if token.expires_ms == 0 || token.wraps() {
             return None;

@@ -11,7 +11,7 @@ use super::path_to_change;
 pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = path_to_change(cx)?;
     let table = cx.kernel.mounts.at(cx.tx)?;
-    // One that is not there is what the caller asked for.
+    // Disabling is idempotent.
     if let Some(mount) = table.get(&path) {
         leases::revoke_mount(cx.tx, mount, &cx.call.unique, cx.call.now_ms)?;
         disabled::add(cx.tx, mount)?;

@@ -65,7 +65,7 @@ fn check_version(mount: &MountRecord, engine: &dyn Engine) -> Result<(), Error> 
 fn check_kind(kind: &str) -> Result<(), Error> {
     match kind {
         "" => Err(Error::invalid("backend type must be specified as a string; send 'type'")),
-        // What a token leaves is cleared away at the one that every namespace has.
+        // Token revocation cleans up only the built-in cubbyhole.
         "cubbyhole" => {
             Err(Error::invalid("mount type of \"cubbyhole\" is not mountable; use 'cubbyhole/'"))
         }

@@ -1,4 +1,4 @@
-//! `sys/mounts` and `sys/auth`: what is mounted where.
+//! `sys/mounts` and `sys/auth`: mount management.
 
 mod disable;
 mod enable;
@@ -24,7 +24,6 @@ pub(crate) use remount::{REMOUNT, remount, status};
 pub(crate) use tune::{TUNING, read as read_tuning, write as tune};
 pub(crate) use ui::{all as ui_all, one as ui_one};
 
-/// Every secrets engine.
 pub(crate) fn all(cx: &mut Context<'_>) -> Result<Response, Error> {
     let table = cx.kernel.mounts.at(cx.tx)?;
     let engines = table.listed().filter(|mount| !mount.is_auth());
@@ -32,7 +31,6 @@ pub(crate) fn all(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&views)
 }
 
-/// Every auth method, without the prefix that all share.
 pub(crate) fn all_auth(cx: &mut Context<'_>) -> Result<Response, Error> {
     let table = cx.kernel.mounts.at(cx.tx)?;
     let views: BTreeMap<_, _> = table
@@ -42,7 +40,6 @@ pub(crate) fn all_auth(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&views)
 }
 
-/// The mount at exactly the path that the request names.
 pub(crate) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
     let table = cx.kernel.mounts.at(cx.tx)?;
     Response::json(&MountView::new(listed_at(&table, &path(cx))?))
@@ -52,14 +49,13 @@ fn listed_at<'t>(table: &'t MountTable, path: &str) -> Result<&'t MountRecord, E
     table.listed().find(|mount| mount.path == path).ok_or_else(|| not_mounted(path))
 }
 
-/// The whole path of the mount that the request names, with its slash.
+/// The mount's full path, with a trailing slash.
 fn path(cx: &Context<'_>) -> String {
     let prefix = if is_below_sys_auth(cx) { AUTH_PREFIX } else { "" };
     [prefix, cx.name(), "/"].concat()
 }
 
-/// The same of a mount that is to come or to go. Auth methods do that where it needs `sudo`, and by no other
-/// name.
+/// The path to enable or disable. Auth mounts must go through `sys/auth`, which requires `sudo`.
 fn path_to_change(cx: &Context<'_>) -> Result<String, Error> {
     let path = path(cx);
     check_path(&path)?;
@@ -76,7 +72,7 @@ fn is_below_sys_auth(cx: &Context<'_>) -> bool {
     cx.route.pattern.starts_with("sys/auth/")
 }
 
-/// In the words by which Terraform knows that it is gone.
+/// Terraform matches these messages to detect a missing mount.
 fn not_mounted(path: &str) -> Error {
     Error::invalid(match path.strip_prefix(AUTH_PREFIX) {
         Some(short) => format!("No auth engine at {short}; see 'sys/auth'"),
@@ -84,7 +80,7 @@ fn not_mounted(path: &str) -> Error {
     })
 }
 
-/// Whether no mount and no namespace is at, above or below a path.
+/// Rejects a path with a mount or namespace at, above or below it.
 fn check_free(cx: &mut Context<'_>, path: &str) -> Result<(), Error> {
     let mounts = cx.kernel.mounts.at(cx.tx)?;
     let here = &cx.call.location.namespace.path;
@@ -100,8 +96,7 @@ fn check_free(cx: &mut Context<'_>, path: &str) -> Result<(), Error> {
     }
 }
 
-/// Whether a mount at this path could be reached, tuned and disabled. Of the routes that name a mount,
-/// the one below adds most to its path, in bytes and in segments.
+/// Checks that the path stays valid below the longest route that manages mounts.
 fn check_addressable(path: &str) -> Result<(), Error> {
     CanonicalPath::new(path, Operation::List)?;
     let longest = ["sys/internal/ui/mounts/", path.trim_end_matches('/')].concat();
@@ -110,7 +105,7 @@ fn check_addressable(path: &str) -> Result<(), Error> {
     })
 }
 
-/// Why nothing can be mounted, moved or disabled there.
+/// Rejects built-in paths.
 fn check_path(path: &str) -> Result<(), Error> {
     const PROTECTED: [&str; 6] =
         ["sys/", "cubbyhole/", "identity/", "audit/", "auth/token/", "auth/"];

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{check_addressable, check_free, check_path};
 
-/// The move is done when this answers; the id is for clients that ask how far it is.
+/// The move is synchronous. The ID exists for clients that poll its status.
 pub(crate) fn remount(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Body { from, to }) = cx.request.parse()?;
     let (from, to) = (with_slash(cx, from, "from")?, with_slash(cx, to, "to")?);
@@ -42,7 +42,7 @@ pub(crate) fn remount(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"migration_id": id}))
 }
 
-/// A move takes one entry, so that one with an id is over.
+/// A move is one log entry, so any move that has an ID is complete.
 pub(crate) fn status(cx: &mut Context<'_>) -> Result<Response, Error> {
     let id = cx.name();
     let is_id = id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -55,7 +55,7 @@ pub(crate) fn status(cx: &mut Context<'_>) -> Result<Response, Error> {
     }))
 }
 
-/// A mount's rows are sealed with the keys of its namespace, so no change of one row takes it to another.
+/// A mount cannot leave its namespace, whose keys encrypt its rows.
 fn check_in_this_namespace(cx: &mut Context<'_>, path: &str, field: &str) -> Result<(), Error> {
     let table = cx.kernel.namespaces.at(cx.tx)?;
     let (_, inside) = cx.call.location.follow(&table, path);
@@ -68,7 +68,7 @@ fn check_in_this_namespace(cx: &mut Context<'_>, path: &str, field: &str) -> Res
     )))
 }
 
-/// Clients send `prod` or `prod/`. A policy that forbids either forbids both, and there is no third spelling.
+/// Accepts only `prod` or `prod/`. A policy that denies either form denies both.
 fn with_slash(cx: &Context<'_>, path: Option<String>, field: &str) -> Result<String, Error> {
     let path = path.unwrap_or_default();
     let bare = path.strip_suffix('/').unwrap_or(&path);

@@ -37,7 +37,7 @@ pub(crate) const TUNING: BodyFields = BodyFields::of::<Tuning>(&[
     word("options", "Options of this mount type, as strings by name."),
 ]);
 
-/// Settings that a mount can be enabled with and tuned to. What is absent stays as it is.
+/// Mount settings. Omitted fields are unchanged.
 #[derive(Default, Deserialize)]
 pub(super) struct Tuning {
     #[serde(default, deserialize_with = "lifetime")]
@@ -59,12 +59,12 @@ pub(super) struct Tuning {
 }
 
 impl Tuning {
-    /// As the `config` of a new mount: without what has a field beside that, which rules of policies can name.
+    /// Drops the fields that also exist outside `config`, where policies can constrain them.
     pub(super) fn of_config(self) -> Self {
         Self { description: None, options: None, ..self }
     }
 
-    /// What its writer may wait for in vain.
+    /// Warns about settings that have no effect.
     pub(super) fn warnings(&self, kernel: &Kernel, mount: &MountRecord) -> Vec<String> {
         let lists = [
             ("passthrough_request_headers", &self.passthrough_request_headers),
@@ -133,8 +133,7 @@ impl Tuning {
     }
 }
 
-/// A lifetime of tokens and leases. Vault's Go client sends an empty text for one that its caller
-/// left out, and `system` for the default.
+/// Vault's Go client sends an empty string for an omitted TTL, and `system` for the default.
 fn lifetime<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<DurationMs>, D::Error> {
     match Option::<Value>::deserialize(deserializer)? {
         None => Ok(None),
@@ -144,7 +143,7 @@ fn lifetime<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duratio
     }
 }
 
-/// When failed logins lock a name out; 0 stands for the default.
+/// 0 means the default.
 #[derive(Default, Deserialize)]
 struct LockOutBody {
     lockout_threshold: Option<Whole>,
@@ -283,7 +282,7 @@ fn check_of_tokens(tuned: &MountRecord) -> Result<(), Error> {
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = path(cx);
     let table = cx.kernel.mounts.at(cx.tx)?;
-    // In the words by which clients know that they have yet to mount it.
+    // Clients match this message to detect a missing mount.
     let missing = |_| {
         Error::invalid(format!("cannot fetch sysview for path {path:?}; nothing is mounted there"))
     };

@@ -11,8 +11,7 @@ use serde::Serialize;
 
 use super::view::{BriefView, MountView};
 
-/// Every mount that the caller may see. A login page has no token yet, and learns what it needs to offer
-/// the methods that are for everybody.
+/// Lists visible mounts. Without a token, returns only the summary that a login page needs.
 pub(crate) fn all(cx: &mut Context<'_>) -> Result<Response, Error> {
     let acl = cx.sent_token_acl(&cx.call.location.namespace)?;
     let table = cx.kernel.mounts.at(cx.tx)?;
@@ -23,8 +22,8 @@ pub(crate) fn all(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&Mounts::new(shown, |mount| MountView::effective(mount, &cx.kernel.settings)))
 }
 
-/// The mount that serves a path, which may lead into a namespace below. One that is not there and one that the
-/// caller may not see are the same to the caller, in the words that clients look for.
+/// Finds the mount of a path, possibly in a descendant namespace. Missing and hidden mounts get the
+/// same error, whose message clients match.
 pub(crate) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (kernel, location, path) = (cx.kernel, cx.call.location, [cx.name(), "/"].concat());
     let namespaces = kernel.namespaces.at(cx.tx)?;

@@ -1,4 +1,4 @@
-//! A mount as clients see it.
+//! Response bodies for mounts.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,6 @@ use conclave_kernel::ids::format_uuid;
 use conclave_kernel::mounts::{LockoutSettings, MountRecord};
 use serde::Serialize;
 
-/// A mount.
 #[derive(Serialize)]
 pub(super) struct MountView<'a> {
     accessor: &'a str,
@@ -16,7 +15,7 @@ pub(super) struct MountView<'a> {
     description: &'a str,
     external_entropy_access: bool,
     local: bool,
-    /// `null` where there are none, as old clients expect.
+    /// `null` if empty, as older clients expect.
     options: Option<&'a BTreeMap<String, String>>,
     plugin_version: &'a str,
     running_plugin_version: &'a str,
@@ -27,7 +26,7 @@ pub(super) struct MountView<'a> {
     uuid: String,
 }
 
-/// Zero means the system's default, as clients know it.
+/// 0 means the default.
 #[derive(Serialize)]
 struct ConfigView<'a> {
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -49,7 +48,7 @@ struct ConfigView<'a> {
     user_lockout_config: Option<LockOutView>,
 }
 
-/// When failed logins lock out, in seconds.
+/// Durations are in seconds.
 #[derive(Serialize)]
 pub(super) struct LockOutView {
     user_lockout_counter_reset_duration: u64,
@@ -100,7 +99,7 @@ impl<'a> MountView<'a> {
         }
     }
 
-    /// The same with the lease TTLs in force in place of zero, as `sys/internal/ui/mounts` shows them.
+    /// Shows the effective lease TTLs instead of 0.
     pub(super) fn effective(mount: &'a MountRecord, settings: &Settings) -> Self {
         let mut view = Self::new(mount);
         view.config.default_lease_ttl = mount.default_ttl_ms(settings) / 1000;
@@ -109,7 +108,7 @@ impl<'a> MountView<'a> {
     }
 }
 
-/// What anybody may know of a mount that is shown to everybody.
+/// The fields shown to unauthenticated callers.
 #[derive(Serialize)]
 pub(super) struct BriefView<'a> {
     description: &'a str,

@@ -91,7 +91,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
     ]
 }
 
-/// What no namespace can be called: paths of this API begin so.
+/// Names that would collide with API paths.
 const RESERVED: [&str; 6] = ["root", "sys", "audit", "auth", "cubbyhole", "identity"];
 
 const METADATA_KEYS_MAX: usize = 64;
@@ -101,8 +101,8 @@ fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     listed(cx, |below| below.matches('/').count() == 1)
 }
 
-/// One further below is left out where its own place is denied: see [`managed_path`]. A deny holds however old
-/// its policy is, so what was compiled for this namespace can tell.
+/// Omits descendants whose own management path is denied; see [`managed_path`]. The current ACL
+/// suffices, because a deny also covers namespaces newer than its policy.
 fn scan(cx: &mut Context<'_>) -> Result<Response, Error> {
     let acl = cx.acl();
     listed(cx, |below| match below.trim_end_matches('/').rsplit_once('/') {
@@ -123,7 +123,6 @@ fn listed(cx: &mut Context<'_>, is_shown: impl Fn(&str) -> bool) -> Result<Respo
     Response::json(&json!({"keys": key_info.keys().collect::<Vec<_>>(), "key_info": key_info}))
 }
 
-/// Whoever has no token is told of none.
 fn names(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (kernel, call, tx) = (cx.kernel, cx.call, &mut *cx.tx);
     if call.request.token.is_none() {
@@ -140,7 +139,7 @@ fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&View::new(namespace))
 }
 
-/// Makes one, or notes something on one that is there.
+/// Creates a namespace or updates its metadata.
 fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Body { custom_metadata, seal, pgp_keys }) = cx.request.parse()?;
     pgp_keys.refuse_for_namespace()?;
@@ -174,7 +173,7 @@ fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     seal::with_shares(&View::new(&namespace), shares.as_deref())
 }
 
-/// Its secret, its mount table and its record, in one entry.
+/// Writes the secret, mount table and record in one log entry.
 fn make(
     cx: &mut Context<'_>,
     table: &NamespaceTable,
@@ -212,7 +211,7 @@ fn parent_at(table: &NamespaceTable, above: &str) -> Result<NamespaceId, Error> 
     parent.id()
 }
 
-/// Nothing may stand where the namespace would: the transaction is in the one above.
+/// Rejects reserved names and mount conflicts. The transaction must be in the parent namespace.
 fn check_name(cx: &mut Context<'_>, name: &str) -> Result<(), Error> {
     let bare = name.trim_end_matches('/');
     if RESERVED.contains(&bare) {
@@ -239,10 +238,10 @@ fn patch(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&View::new(&namespace))
 }
 
-/// Nobody reaches it from the commit on; the rest goes on behind the answer.
+/// The commit makes the namespace unreachable. Cleanup continues in the background.
 fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, managed_path(cx)?);
-    // One that is not there is what the caller asked for.
+    // Deletion is idempotent.
     let Some(namespace) = table.get(&path) else { return Ok(Response::empty()) };
     if let Some(below) = table.below(&path).next() {
         return Err(Error::invalid(format!(
@@ -261,7 +260,7 @@ fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response { goes_on: true, ..response })
 }
 
-/// The key that ends the lock is told once.
+/// The unlock key is returned only once.
 fn lock(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, locked_path(cx)?);
     let namespace = known(&table, &path)?;
@@ -298,15 +297,14 @@ fn known<'t>(table: &'t NamespaceTable, path: &str) -> Result<&'t Arc<NamespaceR
     table.get(path).ok_or_else(namespaces::not_found)
 }
 
-/// Nothing else that is hashed for this purpose has a blank in it.
+/// The space separates domains: no other input of this hash contains one.
 fn unlock_hash(kernel: &Kernel, key: &str) -> Vec<u8> {
     let text = Zeroizing::new(format!("unlock {key}"));
     kernel.barrier.keyed_hash(HashPurpose::Token, text.as_bytes()).to_vec()
 }
 
-/// The namespace that is to be shown or changed, from the root on, with its slash. One further below, `a/b`, has its
-/// own place at `a/sys/namespaces/b`: the request must pass there too, or neither a lock of `a` nor a deny of all in
-/// `a/` would hold for it.
+/// The target namespace's full path, with a trailing slash. A request for `a/b` is also authorized
+/// at `a/sys/namespaces/b`, so that it cannot bypass a lock or deny on `a/`.
 fn managed_path(cx: &mut Context<'_>) -> Result<String, Error> {
     let (kernel, call, route) = (cx.kernel, cx.call, cx.route);
     let named = cx.name().to_owned();
@@ -325,7 +323,7 @@ fn managed_path(cx: &mut Context<'_>) -> Result<String, Error> {
     Ok(call.location.full_path(&format!("{named}/")))
 }
 
-/// The namespace that the path names, or this one where it names none.
+/// Defaults to the request's namespace.
 fn locked_path(cx: &mut Context<'_>) -> Result<String, Error> {
     match cx.route.pattern.contains("*path") {
         true => managed_path(cx),

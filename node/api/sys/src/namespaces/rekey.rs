@@ -1,8 +1,7 @@
-//! `sys/namespaces/…/rotate/root`: holders of a namespace's shares replace them by new ones, while it is
-//! unsealed. The old ones open nothing from then on, but for backups that were made before.
+//! Rekeys an unsealed namespace. The old shares then open only earlier backups.
 //!
-//! Without verification new shares are in force before they are told, and an answer that is lost then is
-//! lost for good; with it they take force once enough of them came back.
+//! Without verification, the new shares take effect before the response, and are lost if it is.
+//! With verification, they take effect once a threshold of them is submitted.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_barrier::NamespaceId;
@@ -18,13 +17,12 @@ use super::shares::{self, Given};
 use crate::key_shares::{secret_json, share_and_nonce};
 use crate::rekey::{KeysView, StartBody, StatusView, VerificationView, Verified};
 
-/// How far the attempt is.
 pub(super) fn look(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (namespace, seal) = sealable(cx)?;
     show(cx, namespace.id()?, &seal)
 }
 
-/// Begins an attempt, in the place of any other.
+/// Replaces any attempt in progress.
 pub(super) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body) = cx.request.parse::<Object<StartBody>>()?;
     let (plan, (namespace, seal)) = (body.plan()?, sealable(cx)?);
@@ -32,7 +30,7 @@ pub(super) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
         return Err(Error::invalid("the namespace is sealed; unseal it first"));
     }
     let (kernel, id) = (cx.kernel, namespace.id()?);
-    // Numbers that do not fit together are refused before anybody gives a share.
+    // Validate the share count and threshold before any share is submitted.
     kernel.operator.split(&[0; 32], plan.shares, plan.threshold)?;
     let (nonce, old) = (format_uuid(&kernel.ports.random()), seal.clone());
     let new = NewShares { nonce, plan, old, handed_out: None, came_back: false };
@@ -40,14 +38,13 @@ pub(super) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
     show(cx, id, &seal)
 }
 
-/// Ends the attempt.
 pub(super) fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (namespace, _) = sealable(cx)?;
     cx.kernel.namespaces.plan_shares(namespace.id()?, None);
     Ok(Response::empty())
 }
 
-/// Takes a share of the set in force; the last one makes the new ones.
+/// Accepts a current share. The last one generates the new shares.
 pub(super) fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(cx.request)?;
     let (namespace, seal) = sealable(cx)?;
@@ -79,7 +76,7 @@ pub(super) fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
     KeysView::response(&nonce, &progress)
 }
 
-/// Takes one of the new shares; the last one puts them in force, and may be sent again.
+/// Accepts a new share. The last one activates the new shares, and can be retried.
 pub(super) fn verify(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(cx.request)?;
     let (namespace, seal) = sealable(cx)?;

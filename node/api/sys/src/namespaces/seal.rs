@@ -1,8 +1,7 @@
-//! Sealing one namespace: its secret goes from the cluster, and is in the hands of its tenant alone.
+//! Seals and unseals a namespace.
 //!
-//! While the namespace is unsealed, its secret stands in a row of the namespace above; sealing deletes the
-//! row, and what is left opens with the shares alone. No node needs to be told: whoever enters the namespace
-//! looks for the row.
+//! An unsealed namespace's secret is stored in a row of its parent. Sealing deletes the row, so
+//! only the shares can recover it. Nodes need no notification: entering a namespace reads the row.
 
 use std::sync::Arc;
 
@@ -20,7 +19,7 @@ use super::managed_path;
 use super::shares::{self, Given};
 use crate::key_shares::{decode_share, secret_json};
 
-/// The answer that makes a namespace: the only one that ever holds its shares.
+/// The response to a namespace's creation, which returns its shares once.
 pub(super) fn with_shares(
     view: &impl Serialize,
     shares: Option<&[Share]>,
@@ -32,7 +31,6 @@ pub(super) fn with_shares(
     secret_json(&view)
 }
 
-/// How far a sealed namespace is from being unsealed.
 pub(super) fn status(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (namespace, seal) = sealable(cx)?;
     if !is_sealed(cx, &namespace)? {
@@ -53,7 +51,7 @@ pub(super) fn seal(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Takes a share. With the last one that is needed, the secret stands in its row again.
+/// The last required share restores the secret's row.
 pub(super) fn unseal(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(ShareBody { key, reset }) = cx.request.parse()?;
     let (namespace, seal) = sealable(cx)?;
@@ -77,7 +75,7 @@ pub(super) fn unseal(cx: &mut Context<'_>) -> Result<Response, Error> {
     show(&seal, false, 0)
 }
 
-/// For a tenant whose shares are lost. What it lent outside stays there: nobody can say what it was.
+/// For a namespace whose shares are lost. Its leases are unreadable, so they cannot be revoked.
 pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (namespace, _) = sealable(cx)?;
     if !is_sealed(cx, &namespace)? {

@@ -1,11 +1,11 @@
-//! The shares of a namespace: they give a key, and that opens the namespace's secret.
+//! A namespace's shares combine into a key that decrypts the namespace's secret.
 //!
 //! ```text
 //! sealed = AES-256-GCM(key, nonce 0, "conclave secret of a namespace 1" ‖ namespace id; secret)
 //! ```
 //!
-//! Each key is random and seals one secret once, so the nonce can be constant. New shares are those of
-//! another key: with the secret sealed under that, the old ones open nothing any more.
+//! Each key is random and encrypts once, so the nonce can be constant. A rekey re-encrypts the
+//! secret under a new key, which invalidates the old shares.
 
 use conclave_barrier::{NamespaceId, NamespaceKeys};
 
@@ -20,10 +20,9 @@ use crate::key_shares::NO_PGP_IN_NAMESPACES;
 const DOMAIN: &[u8] = b"conclave secret of a namespace 1";
 const KEY_BYTES: usize = 32;
 
-/// A namespace's secret.
 pub(super) type Secret = Zeroizing<[u8; NamespaceKeys::SECRET_BYTES]>;
 
-/// Reads `seal "shamir" { shares = 5 threshold = 3 }` or the same in JSON. No text is no seal.
+/// Parses `seal "shamir" { shares = 5 threshold = 3 }` or its JSON form. Empty means no seal.
 pub(super) fn parse_plan(text: &str) -> Result<Option<RekeyPlan>, Error> {
     if text.trim().is_empty() {
         return Ok(None);
@@ -33,7 +32,7 @@ pub(super) fn parse_plan(text: &str) -> Result<Option<RekeyPlan>, Error> {
     let body = conclave_hcl::parse(text).map_err(|_| wrong())?;
     let item = body.get("seal").next().ok_or_else(wrong)?;
     let inner = item.value.as_object().ok_or_else(wrong)?;
-    // JSON has the type as a key of its own.
+    // JSON nests the seal type as a key.
     let inner = match item.keys_text().as_slice() {
         ["seal", "shamir"] => inner,
         ["seal"] => {
@@ -53,7 +52,7 @@ pub(super) fn parse_plan(text: &str) -> Result<Option<RekeyPlan>, Error> {
     Ok(Some(RekeyPlan { shares, threshold, verify: false }))
 }
 
-/// Makes the shares of a namespace, and what is kept of them.
+/// Generates shares and the record to store.
 pub(super) fn cut(
     kernel: &Kernel,
     plan: RekeyPlan,
@@ -67,15 +66,12 @@ pub(super) fn cut(
     Ok((ShareRecord { shares: shares.into(), threshold: threshold.into(), sealed }, cut))
 }
 
-/// What came of a share.
 pub(super) enum Given {
-    /// So many are there, and more are needed.
+    /// The number of shares so far, below the threshold.
     Progress(usize),
-    /// They were enough, and the right ones.
     Secret(Secret),
 }
 
-/// Takes a share of the set in force.
 pub(super) fn give(
     kernel: &Kernel,
     id: NamespaceId,

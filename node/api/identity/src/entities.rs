@@ -54,7 +54,7 @@ fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     }
     let entity = EntityRecord { id: make_id(&cx.kernel.ports), ..entity };
     let entity = add(cx, entity)?;
-    Response::json(&MadeView { aliases: None, id: &entity.id, name: &entity.name })
+    Response::json(&CreatedView { aliases: None, id: &entity.id, name: &entity.name })
 }
 
 /// Generates a name if there is none. Cached ACLs stay valid.
@@ -177,7 +177,7 @@ struct Batch {
 }
 
 #[derive(Serialize)]
-struct MadeView<'a> {
+struct CreatedView<'a> {
     /// A new entity has none.
     aliases: Option<()>,
     id: &'a str,

@@ -59,7 +59,7 @@ fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     };
     let accessor = body.mount_accessor.unwrap_or_default();
     if let Some(entity) = &known {
-        refuse_second(cx, entity, &accessor, "")?;
+        check_unique_mount(cx, entity, &accessor, "")?;
     }
     let ports = &cx.kernel.ports;
     let owner_id = known.as_ref().map_or_else(|| make_id(ports), |entity| entity.id.clone());
@@ -76,7 +76,7 @@ fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     ENTITY_ALIASES.add(cx.tx, &alias)?;
     match known {
         Some(entity) => {
-            give(cx, entity, &alias.id)?;
+            attach(cx, entity, &alias.id)?;
             policy_store::invalidate_acls(cx.tx)?;
         }
         None => {
@@ -112,7 +112,7 @@ fn change(cx: &mut Context<'_>, before: AliasRecord, body: Body) -> Result<Respo
     let owner = ENTITIES.load(cx.tx, &alias.owner_id)?;
     let owner = owner
         .ok_or_else(|| Error::invalid("given 'canonical_id' is not associated with an entity"))?;
-    refuse_second(cx, &owner, &alias.accessor, &alias.id)?;
+    check_unique_mount(cx, &owner, &alias.accessor, &alias.id)?;
     if renamed {
         // The login metadata belonged to the old name.
         alias_metadata::delete(cx.tx, &alias.id)?;
@@ -121,8 +121,8 @@ fn change(cx: &mut Context<'_>, before: AliasRecord, body: Body) -> Result<Respo
         refresh_groups(cx.tx, &before.owner_id, &before.accessor, &[])?;
     }
     if moves {
-        take(cx.tx, &before)?;
-        give(cx, owner, &alias.id)?;
+        detach(cx.tx, &before)?;
+        attach(cx, owner, &alias.id)?;
     }
     alias.updated_ms = cx.call.now_ms;
     ENTITY_ALIASES.replace(cx.tx, &before, &alias)?;
@@ -131,13 +131,13 @@ fn change(cx: &mut Context<'_>, before: AliasRecord, body: Body) -> Result<Respo
 }
 
 /// An entity has at most one alias per mount, or templates would be ambiguous.
-fn refuse_second(
+fn check_unique_mount(
     cx: &mut Context<'_>,
     entity: &EntityRecord,
     accessor: &str,
-    but: &str,
+    except_id: &str,
 ) -> Result<(), Error> {
-    for id in entity.alias_ids.iter().filter(|id| *id != but) {
+    for id in entity.alias_ids.iter().filter(|id| *id != except_id) {
         let other = ENTITY_ALIASES.load(cx.tx, id)?;
         if other.is_some_and(|other| other.accessor == accessor) {
             return Err(Error::invalid(
@@ -149,13 +149,13 @@ fn refuse_second(
     Ok(())
 }
 
-fn give(cx: &mut Context<'_>, before: EntityRecord, alias_id: &str) -> Result<(), Error> {
+fn attach(cx: &mut Context<'_>, before: EntityRecord, alias_id: &str) -> Result<(), Error> {
     let mut entity = before.clone();
     entity.alias_ids.push(alias_id.to_owned());
     ENTITIES.replace(cx.tx, &before, &entity)
 }
 
-fn take(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
+fn detach(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
     let Some(before) = ENTITIES.load(tx, &alias.owner_id)? else { return Ok(()) };
     let mut entity = before.clone();
     entity.alias_ids.retain(|id| *id != alias.id);
@@ -177,7 +177,7 @@ pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
 /// Deletes an alias and the memberships it granted. Its next login creates a new entity.
 pub(crate) fn remove(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
     refresh_groups(tx, &alias.owner_id, &alias.accessor, &[])?;
-    take(tx, alias)?;
+    detach(tx, alias)?;
     alias_metadata::remove_alias(tx, alias)?;
     policy_store::invalidate_acls(tx)
 }
@@ -204,12 +204,12 @@ struct Body {
 impl Body {
     /// Clients send empty strings for unchanged fields.
     fn without_empty(self) -> Self {
-        let said = |text: Option<String>| text.filter(|text| !text.is_empty());
+        let non_empty = |text: Option<String>| text.filter(|text| !text.is_empty());
         Self {
-            id: said(self.id),
-            name: said(self.name),
-            mount_accessor: said(self.mount_accessor),
-            canonical_id: said(self.canonical_id),
+            id: non_empty(self.id),
+            name: non_empty(self.name),
+            mount_accessor: non_empty(self.mount_accessor),
+            canonical_id: non_empty(self.canonical_id),
             custom_metadata: self.custom_metadata,
         }
     }

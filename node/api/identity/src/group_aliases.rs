@@ -25,21 +25,21 @@ pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
-    let said = |text: Option<String>| text.filter(|text| !text.is_empty());
-    let before = match said(body.id) {
+    let non_empty = |text: Option<String>| text.filter(|text| !text.is_empty());
+    let before = match non_empty(body.id) {
         Some(id) => {
             let known = GROUP_ALIASES.load(cx.tx, &id)?;
             Some(known.ok_or_else(|| Error::invalid("invalid group alias ID"))?)
         }
         None => None,
     };
-    let name = said(body.name).ok_or_else(|| Error::invalid("missing alias name"))?;
+    let name = non_empty(body.name).ok_or_else(|| Error::invalid("missing alias name"))?;
     let accessor =
-        said(body.mount_accessor).ok_or_else(|| Error::invalid("missing mount_accessor"))?;
+        non_empty(body.mount_accessor).ok_or_else(|| Error::invalid("missing mount_accessor"))?;
     validate::alias_name(&name)?;
     views::check_accessor(cx, &accessor)?;
     let mut alias = AliasRecord { name, accessor, ..before.clone().unwrap_or_default() };
-    if let Some(id) = said(body.canonical_id) {
+    if let Some(id) = non_empty(body.canonical_id) {
         alias.owner_id = id;
     }
     if before.as_ref() == Some(&alias) {
@@ -66,7 +66,7 @@ fn put(
     if let Some(before) = before.as_ref().filter(|before| before.owner_id != alias.owner_id)
         && let Some(group) = GROUPS.load(cx.tx, &before.owner_id)?
     {
-        point(cx.tx, &group, "", cx.call.now_ms)?;
+        set_alias(cx.tx, &group, "", cx.call.now_ms)?;
     }
     match alias.owner_id.is_empty() {
         true => {
@@ -87,7 +87,7 @@ fn put(
             {
                 GROUP_ALIASES.remove(cx.tx, &replaced)?;
             }
-            point(cx.tx, &group, &alias.id, cx.call.now_ms)?;
+            set_alias(cx.tx, &group, &alias.id, cx.call.now_ms)?;
         }
     }
     match before {
@@ -98,15 +98,16 @@ fn put(
 }
 
 /// Sets a group's alias and starts an empty member list.
-fn point(
+fn set_alias(
     tx: &mut Transaction,
     group: &GroupRecord,
     alias_id: &str,
     now_ms: u64,
 ) -> Result<(), Error> {
     membership::abandon(tx, group)?;
-    let now = GroupRecord { alias_id: alias_id.into(), roster: group.roster + 1, ..group.clone() };
-    groups::replace(tx, group, now, now_ms)?;
+    let updated =
+        GroupRecord { alias_id: alias_id.into(), roster: group.roster + 1, ..group.clone() };
+    groups::replace(tx, group, updated, now_ms)?;
     policy_store::invalidate_acls(tx)
 }
 
@@ -125,7 +126,7 @@ pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
 /// Deletes an alias and empties its group.
 pub(crate) fn remove(tx: &mut Transaction, alias: &AliasRecord, now_ms: u64) -> Result<(), Error> {
     if let Some(group) = GROUPS.load(tx, &alias.owner_id)? {
-        point(tx, &group, "", now_ms)?;
+        set_alias(tx, &group, "", now_ms)?;
     }
     GROUP_ALIASES.remove(tx, alias)
 }

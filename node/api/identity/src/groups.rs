@@ -57,7 +57,7 @@ fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     }
     let Some(before) = before else {
         let group = add(cx, group)?;
-        return Response::json(&MadeView { id: &group.id, name: &group.name });
+        return Response::json(&CreatedView { id: &group.id, name: &group.name });
     };
     if changed {
         replace(cx.tx, &before, group, cx.call.now_ms)?;
@@ -94,22 +94,22 @@ fn known_members(
     ids: Vec<String>,
 ) -> Result<BTreeSet<String>, Error> {
     match kind {
-        Member::Entity => refuse_unknown(cx, &ENTITIES, &ids)?,
-        Member::Group => refuse_unknown(cx, &GROUPS, &ids)?,
+        Member::Entity => check_exist(cx, &ENTITIES, &ids)?,
+        Member::Group => check_exist(cx, &GROUPS, &ids)?,
     }
     Ok(ids.into_iter().collect())
 }
 
-fn refuse_unknown<T: Indexed>(
+fn check_exist<T: Indexed>(
     cx: &mut Context<'_>,
-    shelf: &Table<T>,
+    records: &Table<T>,
     ids: &[String],
 ) -> Result<(), Error> {
     for id in ids {
-        if shelf.load(cx.tx, id)?.is_none() {
+        if records.load(cx.tx, id)?.is_none() {
             return Err(Error::invalid(format!(
                 "invalid {} ID among the members; remove IDs that no longer exist",
-                shelf.what()
+                records.what()
             )));
         }
     }
@@ -203,9 +203,9 @@ impl Body {
         if let Some(TextList(policies)) = self.policies {
             group.policies = validate::policies(&policies)?;
         }
-        let asked =
+        let requested =
             [(Member::Entity, self.member_entity_ids), (Member::Group, self.member_group_ids)];
-        let members: Vec<_> = asked
+        let members: Vec<_> = requested
             .into_iter()
             .filter_map(|(kind, ids)| ids.map(|TextList(ids)| (kind, ids)))
             .collect();
@@ -219,7 +219,7 @@ impl Body {
 }
 
 #[derive(Serialize)]
-struct MadeView<'a> {
+struct CreatedView<'a> {
     id: &'a str,
     name: &'a str,
 }

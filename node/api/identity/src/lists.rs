@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 
 /// Limits both a response and the records loaded to sort by name.
-const SHOWN_MAX: usize = 20_000;
+const RESULTS_MAX: usize = 20_000;
 
 pub(crate) fn entities_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
     by_id(cx, &ENTITIES, entity_info)
@@ -46,45 +46,45 @@ pub fn count_entities(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Builds a record's `key_info`.
-type About<T> = fn(&mut Context<'_>, &MountTable, &T) -> Result<Info, Error>;
+type Describe<T> = fn(&mut Context<'_>, &MountTable, &T) -> Result<Info, Error>;
 
 fn by_id<T: Indexed>(
     cx: &mut Context<'_>,
-    shelf: &Table<T>,
-    about: About<T>,
+    records: &Table<T>,
+    describe: Describe<T>,
 ) -> Result<Response, Error> {
     let (after, limit) = page(cx);
     let mut found = Vec::new();
-    for id in few(shelf.ids(cx.tx, Some(&after), limit.min(SHOWN_MAX + 1))?)? {
-        found.extend(shelf.load(cx.tx, &id)?);
+    for id in check_count(records.ids(cx.tx, Some(&after), limit.min(RESULTS_MAX + 1))?)? {
+        found.extend(records.load(cx.tx, &id)?);
     }
-    show(cx, &found, Indexed::id, about)
+    show(cx, &found, Indexed::id, describe)
 }
 
 /// Every page loads all records in order to sort them.
 fn by_name<T: Indexed>(
     cx: &mut Context<'_>,
-    shelf: &Table<T>,
+    records: &Table<T>,
     name: fn(&T) -> &str,
-    about: About<T>,
+    describe: Describe<T>,
 ) -> Result<Response, Error> {
     let (after, limit) = page(cx);
     let mut found = Vec::new();
-    for id in few(shelf.ids(cx.tx, None, SHOWN_MAX + 1)?)? {
-        let record = shelf.load(cx.tx, &id)?;
+    for id in check_count(records.ids(cx.tx, None, RESULTS_MAX + 1)?)? {
+        let record = records.load(cx.tx, &id)?;
         found.extend(record.filter(|record| name(record) > after.as_str()));
     }
     found.sort_by(|one, other| name(one).cmp(name(other)));
     found.truncate(limit);
-    show(cx, &found, name, about)
+    show(cx, &found, name, describe)
 }
 
-fn few(ids: Vec<String>) -> Result<Vec<String>, Error> {
-    if ids.len() <= SHOWN_MAX {
+fn check_count(ids: Vec<String>) -> Result<Vec<String>, Error> {
+    if ids.len() <= RESULTS_MAX {
         return Ok(ids);
     }
     Err(Error::invalid(format!(
-        "there are more than {SHOWN_MAX} results; list by ID in pages, with 'limit' and 'after'"
+        "there are more than {RESULTS_MAX} results; list by ID in pages, with 'limit' and 'after'"
     )))
 }
 
@@ -92,14 +92,14 @@ fn few(ids: Vec<String>) -> Result<Vec<String>, Error> {
 fn page(cx: &Context<'_>) -> (String, usize) {
     let page = &cx.request.page;
     let limit = page.names(usize::MAX);
-    (page.after.clone().unwrap_or_default(), if limit < SHOWN_MAX { limit + 1 } else { limit })
+    (page.after.clone().unwrap_or_default(), if limit < RESULTS_MAX { limit + 1 } else { limit })
 }
 
 fn show<T: Indexed>(
     cx: &mut Context<'_>,
     found: &[T],
     key: fn(&T) -> &str,
-    about: About<T>,
+    describe: Describe<T>,
 ) -> Result<Response, Error> {
     if found.is_empty() {
         return Err(Error::not_found());
@@ -107,7 +107,7 @@ fn show<T: Indexed>(
     let table = cx.kernel.mounts.at(cx.tx)?;
     let mut key_info = BTreeMap::new();
     for record in found {
-        key_info.insert(record.id().to_owned(), about(cx, &table, record)?);
+        key_info.insert(record.id().to_owned(), describe(cx, &table, record)?);
     }
     Response::json(&ListView { keys: found.iter().map(key).collect(), key_info })
 }

@@ -28,24 +28,24 @@ pub(crate) fn group(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 fn find<T: Indexed>(
     cx: &mut Context<'_>,
-    shelf: &Table<T>,
+    records: &Table<T>,
     aliases: &Table<AliasRecord>,
 ) -> Result<Option<T>, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
-    let said = |text: &'_ Option<String>| text.clone().filter(|text| !text.is_empty());
-    let asked = [
-        said(&body.id),
-        said(&body.name),
-        said(&body.alias_id),
-        said(&body.alias_name),
-        said(&body.alias_mount_accessor),
+    let non_empty = |text: &'_ Option<String>| text.clone().filter(|text| !text.is_empty());
+    let criteria = [
+        non_empty(&body.id),
+        non_empty(&body.name),
+        non_empty(&body.alias_id),
+        non_empty(&body.alias_name),
+        non_empty(&body.alias_mount_accessor),
     ];
-    let alias = match asked {
+    let alias = match criteria {
         [None, None, None, None, None] => {
             return Err(Error::invalid("query parameter not supplied; name an id, name or alias"));
         }
-        [Some(id), None, None, None, None] => return shelf.load(cx.tx, &id),
-        [None, Some(name), None, None, None] => return shelf.find(cx.tx, &name_key(&name)),
+        [Some(id), None, None, None, None] => return records.load(cx.tx, &id),
+        [None, Some(name), None, None, None] => return records.find(cx.tx, &name_key(&name)),
         [None, None, Some(id), None, None] => aliases.load(cx.tx, &id)?,
         [None, None, None, Some(name), Some(accessor)] => {
             aliases.find(cx.tx, &alias_key(&accessor, &name))?
@@ -62,7 +62,7 @@ fn find<T: Indexed>(
         }
     };
     let Some(alias) = alias else { return Ok(None) };
-    shelf.load(cx.tx, &alias.owner_id)
+    records.load(cx.tx, &alias.owner_id)
 }
 
 pub(crate) const LOOKUP: BodyFields = BodyFields::of::<Body>(&[

@@ -15,7 +15,7 @@ use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
 /// A merge must fit in one log entry.
-const FROM_MAX: usize = 100;
+const SOURCES_MAX: usize = 100;
 
 /// The target takes over aliases, groups, tokens and MFA keys, but keeps its own name, metadata and
 /// policies.
@@ -29,7 +29,7 @@ pub(crate) fn merge(cx: &mut Context<'_>) -> Result<Response, Error> {
     if from.is_empty() {
         return Err(Error::invalid("missing entity ids to merge from"));
     }
-    if from.len() > FROM_MAX || (from.len() > 1 && kept.len() > 1) {
+    if from.len() > SOURCES_MAX || (from.len() > 1 && kept.len() > 1) {
         return Err(Error::invalid(
             "aliases conflicts cannot be resolved with multiple from entity ids - merge one entity \
              at a time",
@@ -67,7 +67,7 @@ fn absorb(
 ) -> Result<(), Error> {
     for id in &from.alias_ids {
         if let Some(alias) = ENTITY_ALIASES.load(tx, id)? {
-            take_over(tx, into, alias, kept)?;
+            move_alias(tx, into, alias, kept)?;
         }
     }
     let groups = membership::direct(tx, &from.id)?;
@@ -77,15 +77,15 @@ fn absorb(
     }
     ENTITIES.remove(tx, &from)?;
     for id in from.merged_ids.into_iter().chain([from.id]) {
-        let leads_to = into.id.as_bytes().to_vec();
-        tx.put(&rows::identity(&[MERGED, &id]), leads_to.into()).map_err(errors::from_barrier)?;
+        let target_id = into.id.as_bytes().to_vec();
+        tx.put(&rows::identity(&[MERGED, &id]), target_id.into()).map_err(errors::from_barrier)?;
         into.merged_ids.push(id);
     }
     Ok(())
 }
 
 /// If both entities have an alias on one mount, the request must choose which to keep.
-fn take_over(
+fn move_alias(
     tx: &mut Transaction,
     into: &mut EntityRecord,
     alias: AliasRecord,
@@ -97,7 +97,7 @@ fn take_over(
             continue;
         }
         if kept.contains(&other.id) {
-            return forget(tx, &alias);
+            return remove_alias(tx, &alias);
         }
         if !kept.contains(&alias.id) {
             return Err(Error::invalid(format!(
@@ -106,18 +106,18 @@ fn take_over(
                 alias.id, other.id
             )));
         }
-        forget(tx, &other)?;
+        remove_alias(tx, &other)?;
         into.alias_ids.retain(|known| *known != other.id);
     }
-    let mut now = AliasRecord { owner_id: into.id.clone(), ..alias.clone() };
-    now.merged_from_ids.push(alias.owner_id.clone());
-    ENTITY_ALIASES.replace(tx, &alias, &now)?;
-    into.alias_ids.push(now.id);
+    let mut moved = AliasRecord { owner_id: into.id.clone(), ..alias.clone() };
+    moved.merged_from_ids.push(alias.owner_id.clone());
+    ENTITY_ALIASES.replace(tx, &alias, &moved)?;
+    into.alias_ids.push(moved.id);
     Ok(())
 }
 
 /// Deletes an alias and the memberships it granted.
-fn forget(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
+fn remove_alias(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> {
     refresh_groups(tx, &alias.owner_id, &alias.accessor, &[])?;
     alias_metadata::remove_alias(tx, alias)
 }

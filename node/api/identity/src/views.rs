@@ -43,7 +43,7 @@ pub(crate) fn entity(cx: &mut Context<'_>, entity: &EntityRecord) -> Result<Resp
     Response::json(&EntityView {
         aliases: aliases
             .iter()
-            .map(|(alias, told)| AliasView::new(alias, told, &table, &namespace))
+            .map(|(alias, login)| AliasView::new(alias, login, &table, &namespace))
             .collect(),
         creation_time: format_time(entity.created_ms),
         direct_group_ids: ids(&direct),
@@ -66,11 +66,11 @@ pub(crate) fn group(cx: &mut Context<'_>, group: &GroupRecord) -> Result<Respons
     let parents = membership::direct(cx.tx, &group.id)?;
     let parents: Vec<String> = parents.into_iter().map(|group| group.id).collect();
     let alias = GROUP_ALIASES.load(cx.tx, &group.alias_id)?;
-    let (nothing, table) = (AliasMetadata::default(), cx.kernel.mounts.at(cx.tx)?);
+    let (no_metadata, table) = (AliasMetadata::default(), cx.kernel.mounts.at(cx.tx)?);
     let namespace = display_id(&cx.call.location.namespace.id);
     Response::json(&GroupView {
         alias: alias.as_ref().map_or(AliasOrNone::None {}, |alias| {
-            AliasOrNone::Some(Box::new(AliasView::new(alias, &nothing, &table, &namespace)))
+            AliasOrNone::Some(Box::new(AliasView::new(alias, &no_metadata, &table, &namespace)))
         }),
         creation_time: format_time(group.created_ms),
         id: &group.id,
@@ -88,9 +88,9 @@ pub(crate) fn group(cx: &mut Context<'_>, group: &GroupRecord) -> Result<Respons
 }
 
 pub(crate) fn alias(cx: &mut Context<'_>, alias: &AliasRecord) -> Result<Response, Error> {
-    let (told, table) = (alias_metadata::load(cx.tx, &alias.id)?, cx.kernel.mounts.at(cx.tx)?);
+    let (login, table) = (alias_metadata::load(cx.tx, &alias.id)?, cx.kernel.mounts.at(cx.tx)?);
     let namespace = display_id(&cx.call.location.namespace.id);
-    Response::json(&AliasView::new(alias, &told, &table, &namespace))
+    Response::json(&AliasView::new(alias, &login, &table, &namespace))
 }
 
 pub(crate) fn written_alias(alias: &AliasRecord) -> Result<Response, Error> {
@@ -172,7 +172,7 @@ struct AliasView<'a> {
 impl<'a> AliasView<'a> {
     fn new(
         alias: &'a AliasRecord,
-        told: &'a AliasMetadata,
+        login: &'a AliasMetadata,
         table: &'a MountTable,
         namespace_id: &'a str,
     ) -> Self {
@@ -181,10 +181,10 @@ impl<'a> AliasView<'a> {
             creation_time: format_time(alias.created_ms),
             custom_metadata: pairs(&alias.custom_metadata),
             id: &alias.id,
-            last_update_time: format_time(alias.updated_ms.max(told.updated_ms)),
+            last_update_time: format_time(alias.updated_ms.max(login.updated_ms)),
             local: false,
             merged_from_canonical_ids: texts(&alias.merged_from_ids),
-            metadata: pairs(&told.metadata),
+            metadata: pairs(&login.metadata),
             mount_accessor: &alias.accessor,
             mount: MountName::of(alias, table),
             name: &alias.name,

@@ -16,7 +16,7 @@ use crate::record::{EnforcementRecord, SettingsRecord};
 use crate::settings;
 
 /// The limit for each list in an enforcement.
-const NAMED_MAX: usize = 256;
+const LIST_ITEMS_MAX: usize = 256;
 
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
@@ -37,22 +37,22 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 fn check(settings: &SettingsRecord, rule: &EnforcementRecord) -> Result<(), Error> {
-    let whom = [&rule.accessors, &rule.mount_types, &rule.group_ids, &rule.entity_ids];
+    let targets = [&rule.accessors, &rule.mount_types, &rule.group_ids, &rule.entity_ids];
     if rule.method_ids.is_empty() {
         return Err(Error::invalid("missing method ids: mfa_method_ids must name one"));
     }
     if rule.method_ids.iter().any(|id| settings.method(id).is_none()) {
         return Err(unknown("mfa_method_ids"));
     }
-    if whom.iter().all(|ids| ids.is_empty()) {
+    if targets.iter().all(|ids| ids.is_empty()) {
         return Err(Error::invalid(
             "one of auth_method_accessors, auth_method_types, identity_group_ids, \
              identity_entity_ids must be specified",
         ));
     }
-    if whom.iter().chain([&&rule.method_ids]).any(|ids| ids.len() > NAMED_MAX) {
+    if targets.iter().chain([&&rule.method_ids]).any(|ids| ids.len() > LIST_ITEMS_MAX) {
         return Err(Error::invalid(format!(
-            "an enforcement may name at most {NAMED_MAX} items of each kind; use a group for \
+            "an enforcement may name at most {LIST_ITEMS_MAX} items of each kind; use a group for \
              entities"
         )));
     }
@@ -105,8 +105,8 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     }
     let keys: Vec<&String> = rules.iter().map(|rule| &rule.name).collect();
     let namespace = &cx.call.location.namespace;
-    let about = rules.iter().map(|rule| (&rule.name, EnforcementView::new(rule, namespace)));
-    Response::json(&json!({ "keys": keys, "key_info": about.collect::<BTreeMap<_, _>>() }))
+    let key_info = rules.iter().map(|rule| (&rule.name, EnforcementView::new(rule, namespace)));
+    Response::json(&json!({ "keys": keys, "key_info": key_info.collect::<BTreeMap<_, _>>() }))
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -169,8 +169,8 @@ struct Body {
 
 impl Body {
     fn apply(self, known: EnforcementRecord) -> EnforcementRecord {
-        let list = |asked: Option<TextList>, known: Vec<String>| match asked {
-            Some(TextList(asked)) => asked,
+        let list = |requested: Option<TextList>, known: Vec<String>| match requested {
+            Some(TextList(requested)) => requested,
             None => known,
         };
         EnforcementRecord {

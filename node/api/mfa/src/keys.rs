@@ -18,15 +18,15 @@ use crate::settings;
 pub(crate) const KEYS: &str = "mfa-keys";
 
 /// The lockout after too many failures. It outlasts the validity of any code.
-const LOCKED_MS: u64 = 20 * 60 * 1000;
+const LOCKOUT_MS: u64 = 20 * 60 * 1000;
 
-pub(crate) fn make_own(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(OwnBody { method_id }) = cx.request.parse()?;
     let entity_id = cx.call.permit.identity().map(|identity| identity.id().to_owned());
     add(cx, &method_id, &entity_id.unwrap_or_default())
 }
 
-pub(crate) fn make(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn admin_generate(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Body { method_id, entity_id }) = cx.request.parse()?;
     add(cx, &method_id, &entity_id)
 }
@@ -34,7 +34,7 @@ pub(crate) fn make(cx: &mut Context<'_>) -> Result<Response, Error> {
 /// Never replaces a key: a lost one must be destroyed first.
 fn add(cx: &mut Context<'_>, method_id: &str, entity_id: &str) -> Result<Response, Error> {
     let entity = entity(cx.tx, entity_id)?.ok_or_else(no_entity)?;
-    let settings = settings::in_force(cx.kernel, cx.tx)?;
+    let settings = settings::effective(cx.kernel, cx.tx)?;
     let method = settings
         .method(method_id)
         .ok_or_else(|| Error::invalid("unknown method_id; list 'identity/mfa/method/totp'"))?;
@@ -141,8 +141,10 @@ pub(crate) fn use_code(
     let mut keys = load(tx, entity_id)?;
     let Some(key) = keys.of(&method.id) else { return Ok(false) };
     let step = key.totp(method.skew).find_step(&key.key, code, wall_ms);
-    let is_open = !key.is_locked(method, now_ms);
-    let Some(step) = step.filter(|step| is_open && key.is_unused(*step)) else { return Ok(false) };
+    let is_unlocked = !key.is_locked(method, now_ms);
+    let Some(step) = step.filter(|step| is_unlocked && key.is_unused(*step)) else {
+        return Ok(false);
+    };
     if step < key.step_used {
         key.step_used_ahead = key.step_used;
     }
@@ -164,7 +166,7 @@ pub(crate) async fn count_failure(
         let (mut keys, mut counted) = (load(tx, entity_id)?, false);
         for method in tried {
             if let Some(key) = keys.of(&method.id).filter(|key| !key.is_locked(method, now_ms)) {
-                key.failures = if key.is_over(now_ms) { 1 } else { key.failures + 1 };
+                key.failures = if key.failures_expired(now_ms) { 1 } else { key.failures + 1 };
                 key.failed_ms = now_ms;
                 counted = true;
             }
@@ -184,15 +186,15 @@ impl KeyRecord {
     /// Steps are used in order, unless the last one was used while the clocks were far ahead.
     fn is_unused(&self, step: u64) -> bool {
         let ahead_ms = self.step_used.saturating_sub(step).saturating_mul(self.period_s * 1000);
-        step != self.step_used_ahead && (step > self.step_used || ahead_ms > LOCKED_MS)
+        step != self.step_used_ahead && (step > self.step_used || ahead_ms > LOCKOUT_MS)
     }
 
     fn is_locked(&self, method: &MethodRecord, now_ms: u64) -> bool {
-        self.failures >= method.attempts_max && !self.is_over(now_ms)
+        self.failures >= method.attempts_max && !self.failures_expired(now_ms)
     }
 
-    fn is_over(&self, now_ms: u64) -> bool {
-        now_ms >= self.failed_ms.saturating_add(LOCKED_MS)
+    fn failures_expired(&self, now_ms: u64) -> bool {
+        now_ms >= self.failed_ms.saturating_add(LOCKOUT_MS)
     }
 }
 

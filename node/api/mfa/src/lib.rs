@@ -49,13 +49,13 @@ pub fn routes() -> Vec<Endpoint> {
         post(
             "identity/mfa/method/totp/generate",
             "Generate a TOTP secret for the caller's entity.",
-            keys::make_own,
+            keys::generate,
         )
         .takes(&[keys::OWN]),
         post(
             "identity/mfa/method/totp/admin-generate",
             "Generate a TOTP secret for an entity.",
-            keys::make,
+            keys::admin_generate,
         )
         .takes(&[keys::KEY]),
         post(

@@ -69,8 +69,8 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     }
     let namespace = &cx.call.location.namespace;
     let keys: Vec<&String> = methods.iter().map(|method| &method.id).collect();
-    let about = methods.iter().map(|method| (&method.id, MethodView::new(method, namespace)));
-    Response::json(&json!({ "keys": keys, "key_info": about.collect::<BTreeMap<_, _>>() }))
+    let key_info = methods.iter().map(|method| (&method.id, MethodView::new(method, namespace)));
+    Response::json(&json!({ "keys": keys, "key_info": key_info.collect::<BTreeMap<_, _>>() }))
 }
 
 /// Invalidates all keys of the method.
@@ -158,7 +158,9 @@ struct Body {
 
 impl Body {
     fn apply(self, known: MethodRecord) -> Result<MethodRecord, Error> {
-        let whole = |asked: Option<Whole>, known: u64| asked.map_or(known, |Whole(asked)| asked);
+        let integer = |requested: Option<Whole>, known: u64| {
+            requested.map_or(known, |Whole(requested)| requested)
+        };
         let algorithm = match self.algorithm {
             Some(name) => Algorithm::named(&name)
                 .ok_or_else(|| Error::invalid("algorithm must be SHA1, SHA256 or SHA512"))?,
@@ -168,12 +170,12 @@ impl Body {
             name: self.method_name.unwrap_or(known.name),
             issuer: self.issuer.unwrap_or(known.issuer),
             period_s: self.period.map_or(known.period_s, |DurationMs(period)| period / 1000),
-            key_bytes: whole(self.key_size, known.key_bytes),
-            qr_pixels: whole(self.qr_size, known.qr_pixels),
+            key_bytes: integer(self.key_size, known.key_bytes),
+            qr_pixels: integer(self.qr_size, known.qr_pixels),
             algorithm: algorithm as i32,
-            digits: u32::try_from(whole(self.digits, known.digits.into())).unwrap_or_default(),
-            skew: whole(self.skew, known.skew),
-            attempts_max: whole(self.max_validation_attempts, known.attempts_max),
+            digits: u32::try_from(integer(self.digits, known.digits.into())).unwrap_or_default(),
+            skew: integer(self.skew, known.skew),
+            attempts_max: integer(self.max_validation_attempts, known.attempts_max),
             id: known.id,
         };
         check(&method).map_err(Error::invalid)?;

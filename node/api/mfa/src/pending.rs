@@ -92,14 +92,14 @@ impl Pending {
         id: &str,
         now_ms: u64,
     ) -> Result<Option<Self>, Error> {
-        let Some(carried) = stateless::open(&kernel.barrier, FORMAT, id) else { return Ok(None) };
-        let record = PendingRecord::decode(carried.record.as_slice())
+        let Some(decrypted) = stateless::open(&kernel.barrier, FORMAT, id) else { return Ok(None) };
+        let record = PendingRecord::decode(decrypted.record.as_slice())
             .map_err(|_| Error::internal("cannot decode a pending MFA login"))?;
-        let is_over = now_ms >= record.expires_ms || record.epoch != tx.view().epoch();
-        if is_over || !record.token.is_of(tx) || spent_codes::is_spent(tx, &carried.salt)? {
+        let is_expired = now_ms >= record.expires_ms || record.epoch != tx.view().epoch();
+        if is_expired || !record.token.is_of(tx) || spent_codes::is_spent(tx, &decrypted.salt)? {
             return Ok(None);
         }
-        Ok(Some(Self { record, salt: carried.salt }))
+        Ok(Some(Self { record, salt: decrypted.salt }))
     }
 
     pub(crate) fn accessor(&self) -> &str {

@@ -29,7 +29,7 @@ impl Requirement {
         (accessor, mount_type): (&str, &str),
         identity: Option<&Identity>,
     ) -> Result<Option<Self>, Error> {
-        let settings = settings::in_force(kernel, tx)?;
+        let settings = settings::effective(kernel, tx)?;
         if settings.enforcements.is_empty() {
             return Ok(None);
         }
@@ -68,15 +68,15 @@ impl Requirement {
         let path = format!("identity/{}/{}", keys::KEYS, self.entity_id);
         let path = CanonicalPath::new(&path, Operation::Write)?;
         let _guard = kernel.path_locks.lock(&path).await?;
-        let (mut tried, mut right) = (Vec::new(), BTreeSet::new());
+        let (mut tried, mut accepted) = (Vec::new(), BTreeSet::new());
         for method in self.methods() {
             let Some(code) = codes.of(&method.id, &method.name) else { continue };
             tried.push(method);
             if keys::use_code(tx, method, &self.entity_id, code, now_ms, kernel.wall_ms())? {
-                right.insert(&method.id);
+                accepted.insert(&method.id);
             }
         }
-        if self.rules.iter().all(|rule| rule.method_ids.iter().any(|id| right.contains(id))) {
+        if self.rules.iter().all(|rule| rule.method_ids.iter().any(|id| accepted.contains(id))) {
             return Ok(());
         }
         // Do not reveal which code was wrong.

@@ -14,7 +14,7 @@ pub(crate) fn load(tx: &mut Transaction) -> Result<SettingsRecord, Error> {
 }
 
 /// Merges the settings of the namespace and its ancestors. The result must not be stored.
-pub(crate) fn in_force(kernel: &Kernel, tx: &mut Transaction) -> Result<SettingsRecord, Error> {
+pub(crate) fn effective(kernel: &Kernel, tx: &mut Transaction) -> Result<SettingsRecord, Error> {
     let (mut all, own) = (load(tx)?, tx.namespace());
     let home = tx.enter(None);
     let inherited = inherit(kernel, tx, own, &mut all);

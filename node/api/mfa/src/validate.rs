@@ -36,8 +36,14 @@ pub(crate) async fn validate(cx: &mut Context<'_>) -> Result<Response, Error> {
         requirement.satisfy(kernel, tx, &codes, call.now_ms).await?;
     }
     let new = pending.redeem(kernel, tx, identity.as_ref())?;
-    let made = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
-    login::token_response(&made.text, &made.record, identity.as_ref(), made.warnings, call.now_ms)
+    let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
+    login::token_response(
+        &created.text,
+        &created.record,
+        identity.as_ref(),
+        created.warnings,
+        call.now_ms,
+    )
 }
 
 pub(crate) const VALIDATE: BodyFields = BodyFields::of::<Body>(&[

@@ -86,9 +86,9 @@ impl Template {
                 "top level key {name:?} not allowed. Restricted keys: {reserved}"
             )));
         }
-        let mut open = vec![false; selectors.len()];
-        if !claims.iter().all(|(name, value)| find_places(name, value, &mut open))
-            || open.contains(&false)
+        let mut seen = vec![false; selectors.len()];
+        if !claims.iter().all(|(name, value)| find_placeholders(name, value, &mut seen))
+            || seen.contains(&false)
         {
             return Err(Error::invalid(
                 "error parsing template: '{{…}}' must replace a whole value, outside quotes, and \
@@ -131,19 +131,19 @@ fn mark(text: &str) -> Result<(String, Vec<Selector>), Error> {
 }
 
 /// Records the placeholders in a member. Returns false if one is repeated or is a key.
-fn find_places(name: &str, value: &Value, open: &mut [bool]) -> bool {
+fn find_placeholders(name: &str, value: &Value, seen: &mut [bool]) -> bool {
     !name.starts_with(MARK)
         && match value {
             Value::String(text) => match text.strip_prefix(MARK) {
                 None => true,
                 Some(number) => {
-                    let place = number.parse().ok().and_then(|at: usize| open.get_mut(at));
-                    place.is_some_and(|place| !std::mem::replace(place, true))
+                    let slot = number.parse().ok().and_then(|at: usize| seen.get_mut(at));
+                    slot.is_some_and(|slot| !std::mem::replace(slot, true))
                 }
             },
-            Value::Array(values) => values.iter().all(|value| find_places("", value, open)),
+            Value::Array(values) => values.iter().all(|value| find_placeholders("", value, seen)),
             Value::Object(members) => {
-                members.iter().all(|(name, value)| find_places(name, value, open))
+                members.iter().all(|(name, value)| find_placeholders(name, value, seen))
             }
             Value::Null | Value::Bool(_) | Value::Number(_) => true,
         }

@@ -17,13 +17,13 @@ const LEEWAY_S: u64 = 60;
 /// An invalid token yields `active: false`, not an error.
 pub(crate) fn introspect(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Body { token, client_id }) = cx.request.parse()?;
-    match find_fault(cx, &token, &client_id)? {
+    match rejection_reason(cx, &token, &client_id)? {
         None => Response::json(&json!({"active": true})),
         Some(fault) => Response::json(&json!({"active": false, "error": fault})),
     }
 }
 
-fn find_fault(
+fn rejection_reason(
     cx: &mut Context<'_>,
     token: &str,
     client_id: &str,
@@ -31,7 +31,7 @@ fn find_fault(
     let Some(token) = Unverified::parse(token) else {
         return Ok(Some("error parsing token: not a JSON Web Token"));
     };
-    let keys = well_known::of_roles(cx.tx)?;
+    let keys = well_known::role_keys(cx.tx)?;
     let now_ms = cx.call.now_ms;
     let Some(claims) = token.verify(keys.iter().flat_map(|key| key.published(now_ms))) else {
         return Ok(Some("unable to validate the token signature"));
@@ -44,7 +44,7 @@ fn find_fault(
     if !client_id.is_empty() && text("aud") != client_id {
         return Ok(Some("error validating claims: wrong audience"));
     }
-    if has_ended(&claims, cx.kernel.wall_ms()) {
+    if is_expired(&claims, cx.kernel.wall_ms()) {
         return Ok(Some("error validating claims: token is expired"));
     }
     Ok(match entity(cx.tx, text("sub"))? {
@@ -54,9 +54,9 @@ fn find_fault(
     })
 }
 
-fn has_ended(claims: &Map<String, Value>, wall_ms: u64) -> bool {
-    let ends_s = claims.get("exp").and_then(Value::as_u64).unwrap_or(0);
-    wall_ms / 1000 > ends_s.saturating_add(LEEWAY_S)
+fn is_expired(claims: &Map<String, Value>, wall_ms: u64) -> bool {
+    let expires_s = claims.get("exp").and_then(Value::as_u64).unwrap_or(0);
+    wall_ms / 1000 > expires_s.saturating_add(LEEWAY_S)
 }
 
 pub(crate) const INTROSPECT: BodyFields = BodyFields::of::<Body>(&[

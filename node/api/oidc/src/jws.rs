@@ -76,7 +76,8 @@ impl<'a> Unverified<'a> {
                 && Algorithm::named(&self.header.alg) == Some(pair.algorithm())
         };
         let pair = pairs.into_iter().find(named)?;
-        let holds = pair.public.verifies(pair.algorithm(), self.signed.as_bytes(), &self.signature);
-        if holds { serde_json::from_slice(&self.claims).ok() } else { None }
+        let is_valid =
+            pair.public.verifies(pair.algorithm(), self.signed.as_bytes(), &self.signature);
+        if is_valid { serde_json::from_slice(&self.claims).ok() } else { None }
     }
 }

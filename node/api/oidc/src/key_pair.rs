@@ -61,11 +61,11 @@ fn family(algorithm: Algorithm) -> Family {
 
 impl KeyPair {
     /// RSA takes up to a second, so call this on a worker thread.
-    pub(crate) fn make(algorithm: Algorithm) -> Result<Self, Error> {
-        Self::try_make(algorithm).map_err(|_| Error::internal("a key pair cannot be made"))
+    pub(crate) fn generate(algorithm: Algorithm) -> Result<Self, Error> {
+        Self::try_generate(algorithm).map_err(|_| Error::internal("a key pair cannot be made"))
     }
 
-    fn try_make(algorithm: Algorithm) -> Result<Self, aws_lc_rs::error::Unspecified> {
+    fn try_generate(algorithm: Algorithm) -> Result<Self, aws_lc_rs::error::Unspecified> {
         let wiped = |bytes: &[u8]| Zeroizing::new(bytes.to_vec());
         let plain = |bytes: &[u8]| PublicKey { value: bytes.to_vec(), exponent: Vec::new() };
         match family(algorithm) {
@@ -195,7 +195,7 @@ mod tests {
     fn signatures_hold_for_one_message_and_key() {
         let mut others: Vec<(Algorithm, PublicKey)> = Vec::new();
         for algorithm in Algorithm::ALL {
-            let pair = KeyPair::make(algorithm).unwrap();
+            let pair = KeyPair::generate(algorithm).unwrap();
             let signature = sign(algorithm, &pair.private, b"message").unwrap();
             assert!(pair.public.verifies(algorithm, b"message", &signature), "{algorithm:?}");
             assert!(!pair.public.verifies(algorithm, b"massage", &signature), "{algorithm:?}");
@@ -234,7 +234,7 @@ mod tests {
             (Algorithm::Es512, "alg crv kid kty use x y", 66),
             (Algorithm::EdDsa, "alg crv kid kty use x", 32),
         ] {
-            let public = KeyPair::make(algorithm).unwrap().public;
+            let public = KeyPair::generate(algorithm).unwrap().public;
             let jwk = serde_json::to_value(public.jwk(algorithm, "k")).unwrap();
             let jwk = jwk.as_object().unwrap();
             assert_eq!(jwk.keys().cloned().collect::<Vec<_>>().join(" "), members);

@@ -29,7 +29,7 @@ impl User {
 const KEY_USERS: &str = "key-users";
 
 /// Moves a role or client from its previous key to its current one.
-pub(crate) fn note(
+pub(crate) fn reassign(
     tx: &mut Transaction,
     user: User,
     name: &str,
@@ -53,6 +53,6 @@ pub(crate) fn of(tx: &mut Transaction, key: &str, user: User) -> Result<Vec<Stri
     store::below(tx, &[KEY_USERS, key, user.directory()])
 }
 
-pub(crate) fn are_there(tx: &mut Transaction, key: &str, user: User) -> Result<bool, Error> {
+pub(crate) fn any(tx: &mut Transaction, key: &str, user: User) -> Result<bool, Error> {
     store::has_any(tx, &[KEY_USERS, key, user.directory()])
 }

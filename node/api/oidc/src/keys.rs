@@ -44,8 +44,8 @@ pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     if key.next_rotation_ms == 0 || rotation_ms < key.next_rotation_ms {
         key.next_rotation_ms = rotation_ms;
     }
-    let is_other = before.is_none_or(|before| before.algorithm != key.algorithm);
-    if is_other {
+    let needs_pairs = before.is_none_or(|before| before.algorithm != key.algorithm);
+    if needs_pairs {
         begin(cx, &mut key).await?;
     }
     store::put(cx.tx, &name, &key)?;
@@ -68,7 +68,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
         }
     }
     if let Some(key) = store::load::<KeyRecord>(cx.tx, &name)? {
-        key.forget(cx.tx)?;
+        key.delete_private_keys(cx.tx)?;
         store::delete::<KeyRecord>(cx.tx, &name)?;
     }
     Ok(Response::empty())
@@ -85,7 +85,7 @@ pub(crate) async fn rotate(cx: &mut Context<'_>) -> Result<Response, Error> {
     if key.signing.is_none() {
         begin(cx, &mut key).await?;
     } else {
-        let fresh = NewPair::make(cx.kernel, cx.call.computed, key.algorithm(), 0).await?;
+        let fresh = NewPair::generate(cx.kernel, cx.call.computed, key.algorithm(), 0).await?;
         key.rotate(cx.tx, &fresh, verification_ttl.map(|DurationMs(ms)| ms), now_ms)?;
     }
     store::put(cx.tx, &name, &key)?;
@@ -93,7 +93,10 @@ pub(crate) async fn rotate(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Loads a key for signing. The built-in key's pairs are generated on first use.
-pub(crate) async fn ready(cx: &mut Context<'_>, name: &str) -> Result<Option<KeyRecord>, Error> {
+pub(crate) async fn load_for_signing(
+    cx: &mut Context<'_>,
+    name: &str,
+) -> Result<Option<KeyRecord>, Error> {
     let Some(mut key) = store::load::<KeyRecord>(cx.tx, name)? else { return Ok(None) };
     if key.signing.is_none() {
         key.next_rotation_ms = cx.call.now_ms.saturating_add(key.rotation_period_ms);
@@ -106,8 +109,8 @@ pub(crate) async fn ready(cx: &mut Context<'_>, name: &str) -> Result<Option<Key
 async fn begin(cx: &mut Context<'_>, key: &mut KeyRecord) -> Result<(), Error> {
     let (kernel, computed, algorithm) = (cx.kernel, cx.call.computed, key.algorithm());
     let pairs = [
-        NewPair::make(kernel, computed, algorithm, 0).await?,
-        NewPair::make(kernel, computed, algorithm, 1).await?,
+        NewPair::generate(kernel, computed, algorithm, 0).await?,
+        NewPair::generate(kernel, computed, algorithm, 1).await?,
     ];
     config::store_default(kernel, cx.tx)?;
     key.begin(cx.tx, &pairs, cx.call.now_ms)

@@ -55,7 +55,7 @@ pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let new = || RoleRecord { ttl_ms: DAY_MS, ..RoleRecord::default() };
     let mut role = before.clone().unwrap_or_else(new);
     body.apply(&mut role)?;
-    let key = keys::ready(cx, &role.key).await?;
+    let key = keys::load_for_signing(cx, &role.key).await?;
     let key = key.ok_or_else(|| Error::invalid(format!("cannot find key {:?}", role.key)))?;
     if role.ttl_ms > key.verification_ttl_ms {
         return Err(Error::invalid(
@@ -67,7 +67,7 @@ pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
         role.client_id = ids::make_base62(&cx.kernel.ports).to_string();
     }
     let before = before.as_ref().map(|before| before.key.as_str());
-    key_users::note(cx.tx, User::Role, &name, before, Some(&role.key))?;
+    key_users::reassign(cx.tx, User::Role, &name, before, Some(&role.key))?;
     store::put(cx.tx, &name, &role)?;
     Ok(Response::empty())
 }
@@ -75,7 +75,7 @@ pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     if let Some(role) = store::load::<RoleRecord>(cx.tx, &name)? {
-        key_users::note(cx.tx, User::Role, &name, Some(&role.key), None)?;
+        key_users::reassign(cx.tx, User::Role, &name, Some(&role.key), None)?;
         store::delete::<RoleRecord>(cx.tx, &name)?;
     }
     Ok(Response::empty())

@@ -13,7 +13,7 @@ use crate::signing_key::{KeyRecord, NewPair};
 use crate::{config, store};
 
 /// Well below the minimum rotation period of one minute.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// When this node next checks the keys of each namespace.
 #[derive(Default)]
@@ -52,7 +52,7 @@ pub async fn rotate_due_key(
     if let Some((name, key)) = keys.iter().find(|(_, key)| key.is_due(now_ms)) {
         rotate(kernel, namespace, name, key).await?;
         // Other keys may be due.
-        schedule.look_again(namespace, now);
+        schedule.reschedule(namespace, now);
     }
     Ok(())
 }
@@ -64,12 +64,12 @@ impl RotationSchedule {
         let due = due.entry(namespace).or_default();
         let is_time = *due <= now;
         if is_time {
-            *due = now + LOOK_INTERVAL;
+            *due = now + CHECK_INTERVAL;
         }
         is_time
     }
 
-    fn look_again(&self, namespace: NamespaceId, now: Duration) {
+    fn reschedule(&self, namespace: NamespaceId, now: Duration) {
         self.due.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace, now);
     }
 }
@@ -90,7 +90,7 @@ async fn rotate(
     name: &str,
     key: &KeyRecord,
 ) -> Result<(), Error> {
-    let fresh = NewPair::make(kernel, &Computed::default(), key.algorithm(), 0).await?;
+    let fresh = NewPair::generate(kernel, &Computed::default(), key.algorithm(), 0).await?;
     update(&kernel.barrier, |tx, now_ms| {
         kernel.enter(tx, namespace)?;
         let now: Option<KeyRecord> = store::load(tx, name)?;

@@ -59,7 +59,7 @@ pub(crate) struct PairRecord {
     pub(crate) public: PublicKey,
     /// When a retired pair stops being published.
     #[prost(uint64, tag = "4")]
-    ends_ms: u64,
+    expires_ms: u64,
     /// The longest token TTL that earlier settings allowed for this pair.
     #[prost(uint64, tag = "5")]
     token_ttl_ms_max: u64,
@@ -82,13 +82,13 @@ impl Named for KeyRecord {
 
 impl NewPair {
     /// Generates a request's `nth` pair on a worker thread. Retries reuse it.
-    pub(crate) async fn make(
+    pub(crate) async fn generate(
         kernel: &Kernel,
         computed: &Computed,
         algorithm: Algorithm,
         nth: usize,
     ) -> Result<Self, Error> {
-        let work = move || KeyPair::make(algorithm).map(Arc::new);
+        let work = move || KeyPair::generate(algorithm).map(Arc::new);
         let pair = computed.once(&*kernel.workers, (algorithm, nth), work).await?;
         Ok(Self { id: format_uuid(&kernel.ports.random()), algorithm, pair })
     }
@@ -117,7 +117,7 @@ impl KeyRecord {
 
     /// The pairs that verify tokens, starting with the signing pair.
     pub(crate) fn published(&self, now_ms: u64) -> impl Iterator<Item = &PairRecord> {
-        let retired = self.retired.iter().filter(move |pair| now_ms < pair.ends_ms);
+        let retired = self.retired.iter().filter(move |pair| now_ms < pair.expires_ms);
         self.signing.iter().chain(&self.next).chain(retired)
     }
 
@@ -171,11 +171,11 @@ impl KeyRecord {
         ttl_ms: Option<u64>,
         now_ms: u64,
     ) -> Result<(), Error> {
-        self.retired.retain(|pair| now_ms < pair.ends_ms);
+        self.retired.retain(|pair| now_ms < pair.expires_ms);
         let Some(mut pair) = self.signing.take() else { return Ok(()) };
         tx.delete(&private_row(&pair.id)).map_err(errors::from_barrier)?;
         let ttl_ms = ttl_ms.unwrap_or(self.verification_ttl_ms.max(pair.token_ttl_ms_max));
-        pair.ends_ms = now_ms.saturating_add(ttl_ms);
+        pair.expires_ms = now_ms.saturating_add(ttl_ms);
         if self.retired.len() >= RETIRED_MAX {
             return Err(Error::invalid(format!(
                 "this key already has {RETIRED_MAX} retired versions; wait for some to expire, \
@@ -186,7 +186,7 @@ impl KeyRecord {
         Ok(())
     }
 
-    pub(crate) fn forget(&self, tx: &mut Transaction) -> Result<(), Error> {
+    pub(crate) fn delete_private_keys(&self, tx: &mut Transaction) -> Result<(), Error> {
         let mut pairs = self.signing.iter().chain(&self.next);
         pairs.try_for_each(|pair| tx.delete(&private_row(&pair.id))).map_err(errors::from_barrier)
     }
@@ -216,7 +216,7 @@ mod tests {
             id: "i".into(),
             algorithm: Algorithm::Es256 as i32,
             public: PublicKey::default(),
-            ends_ms: 4,
+            expires_ms: 4,
             token_ttl_ms_max: 5,
         };
         let key = KeyRecord {

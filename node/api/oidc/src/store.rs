@@ -43,9 +43,9 @@ pub(crate) fn delete<T: Named>(tx: &mut Transaction, name: &str) -> Result<(), E
 pub(crate) fn names<T: Named>(tx: &mut Transaction) -> Result<Vec<String>, Error> {
     let mut names = below(tx, &[T::DIRECTORY])?;
     if !T::BUILT_IN.is_empty()
-        && let Err(place) = names.binary_search_by(|name| name.as_str().cmp(T::BUILT_IN))
+        && let Err(index) = names.binary_search_by(|name| name.as_str().cmp(T::BUILT_IN))
     {
-        names.insert(place, T::BUILT_IN.to_owned());
+        names.insert(index, T::BUILT_IN.to_owned());
     }
     Ok(names)
 }

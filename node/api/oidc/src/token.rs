@@ -33,14 +33,21 @@ pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
     let issuer = config::issuer(cx.call, cx.kernel, cx.tx)?;
     let wall_ms = cx.kernel.wall_ms();
     let mut claims = Template::new(&role.template)?.fill(&identity.view, wall_ms);
-    claims.extend(standard(cx.call, &issuer, identity.id(), &role.client_id, wall_ms, ttl_ms));
+    claims.extend(standard_claims(
+        cx.call,
+        &issuer,
+        identity.id(),
+        &role.client_id,
+        wall_ms,
+        ttl_ms,
+    ));
     let token = jws::sign(cx.tx, &key, &claims)?;
     let ttl = ttl_ms / 1000;
     Response::json(&json!({"client_id": role.client_id, "token": token, "ttl": ttl}))
 }
 
 /// Add these claims last, so that no template overrides them.
-pub(crate) fn standard(
+pub(crate) fn standard_claims(
     call: &Call<'_>,
     issuer: &str,
     subject: &str,

@@ -28,14 +28,14 @@ pub(crate) fn document(issuer: &str) -> Result<Response, Error> {
 
 /// The public keys that verify identity tokens.
 pub(crate) fn keys(cx: &mut Context<'_>) -> Result<Response, Error> {
-    key_set(&of_roles(cx.tx)?, cx.call.now_ms)
+    key_set(&role_keys(cx.tx)?, cx.call.now_ms)
 }
 
 /// The keys that roles use. Providers have separate key sets.
-pub(crate) fn of_roles(tx: &mut Transaction) -> Result<Vec<KeyRecord>, Error> {
+pub(crate) fn role_keys(tx: &mut Transaction) -> Result<Vec<KeyRecord>, Error> {
     let mut keys = Vec::new();
     for name in store::names::<KeyRecord>(tx)? {
-        if key_users::are_there(tx, &name, User::Role)? {
+        if key_users::any(tx, &name, User::Role)? {
             keys.extend(store::load::<KeyRecord>(tx, &name)?);
         }
     }

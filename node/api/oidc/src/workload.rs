@@ -75,8 +75,8 @@ async fn publish_key(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Erro
     }
     let computed = Computed::default();
     let pairs = [
-        NewPair::make(kernel, &computed, key.algorithm(), 0).await?,
-        NewPair::make(kernel, &computed, key.algorithm(), 1).await?,
+        NewPair::generate(kernel, &computed, key.algorithm(), 0).await?,
+        NewPair::generate(kernel, &computed, key.algorithm(), 1).await?,
     ];
     update(&kernel.barrier, |tx, now_ms| {
         kernel.enter(tx, namespace)?;

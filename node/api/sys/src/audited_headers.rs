@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 const NAME_BYTES_MAX: usize = 256;
 
 /// Never audited, even hashed. The token has its own audit field.
-const NEVER: [&str; 3] = ["x-vault-token", "authorization", "x-vault-mfa"];
+const CREDENTIAL_HEADERS: [&str; 3] = ["x-vault-token", "authorization", "x-vault-mfa"];
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let table = read_table(cx.tx)?;
@@ -36,7 +36,7 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     if name.len() > NAME_BYTES_MAX || !crate::is_header_name(&name) {
         return Err(Error::invalid("invalid header name; use letters, digits and hyphens"));
     }
-    if NEVER.contains(&name.as_str()) {
+    if CREDENTIAL_HEADERS.contains(&name.as_str()) {
         return Err(Error::invalid("headers that carry a token or an MFA code cannot be audited"));
     }
     let mut table = read_table(cx.tx)?;

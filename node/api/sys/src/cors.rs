@@ -88,11 +88,11 @@ impl CorsRules {
 /// This node's cached CORS rules.
 #[derive(Default)]
 pub struct CorsCache {
-    newest: RwLock<Seen>,
+    newest: RwLock<Cached>,
 }
 
 #[derive(Clone, Default)]
-struct Seen {
+struct Cached {
     /// The view's epoch and revision; `None` before the first read.
     at: Option<(u64, u64)>,
     rules: Arc<CorsRules>,
@@ -115,7 +115,8 @@ impl CorsCache {
                 return Arc::default();
             }
         };
-        *cache.write().unwrap_or_else(PoisonError::into_inner) = Seen { at, rules: rules.clone() };
+        *cache.write().unwrap_or_else(PoisonError::into_inner) =
+            Cached { at, rules: rules.clone() };
         rules
     }
 }

@@ -16,16 +16,16 @@ pub(crate) fn explain(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     let capability = capability(body.operation.as_deref().unwrap_or("read"))?;
     let operation = operation_of(capability);
-    let (kernel, call, asked) = (cx.kernel, cx.call, body.path.as_deref().unwrap_or_default());
+    let (kernel, call, requested) = (cx.kernel, cx.call, body.path.as_deref().unwrap_or_default());
     let table = kernel.namespaces.at(cx.tx)?;
-    let (namespace, own) = call.location.follow(&table, asked);
+    let (namespace, own) = call.location.follow(&table, requested);
     let path = CanonicalPath::new(own, operation)?;
-    let record = whose(cx, &body)?;
+    let record = subject(cx, &body)?;
     let acl = authorization::token_acl(kernel, &record, &namespace, call.now_ms, cx.tx)?;
     let mounts = kernel.in_namespace(cx.tx, namespace.id()?, |tx| kernel.mounts.at(tx))?;
     let target = Target::find(kernel, &mounts, &path, operation);
     let usage = usage(authorization::usage(kernel, call.request, &record, cx.tx)?, &body)?;
-    let question = AccessRequest {
+    let access = AccessRequest {
         usage: Some(&usage),
         needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
         parameters: body.parameters.as_ref(),
@@ -33,8 +33,8 @@ pub(crate) fn explain(cx: &mut Context<'_>) -> Result<Response, Error> {
         limit: PageLimit::of(body.limit.as_ref()),
         ..AccessRequest::new(path.as_str(), capability)
     };
-    let mut explanation = acl.explain(&question);
-    explanation.path.insert_str(0, &asked[..asked.len() - own.len()]);
+    let mut explanation = acl.explain(&access);
+    explanation.path.insert_str(0, &requested[..requested.len() - own.len()]);
     Response::json(&explanation)
 }
 
@@ -56,7 +56,7 @@ fn usage(mut usage: Usage, body: &Body) -> Result<Usage, Error> {
 }
 
 /// The token to evaluate: by value, by accessor, or synthesized from policies.
-fn whose(cx: &mut Context<'_>, body: &Body) -> Result<TokenRecord, Error> {
+fn subject(cx: &mut Context<'_>, body: &Body) -> Result<TokenRecord, Error> {
     match (&body.token, &body.accessor, &body.policies) {
         (Some(text), None, None) => {
             let (_, record) = conclave_token_api::find(cx, text)?

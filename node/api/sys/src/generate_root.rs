@@ -18,14 +18,14 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::key_shares::{
-    charge, given, may_know_nonce, nonce_to_cancel, secret_json, share_and_nonce,
+    charge, charge_if_invalid, may_read_nonce, nonce_to_cancel, secret_json, share_and_nonce,
 };
 
-pub(crate) fn look(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn read_progress(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut progress = cx.kernel.operator.root_step(RootStep::Look)?;
     let started = !progress.nonce.is_empty();
     let encryption = cx.kernel.recipients.root.of(&progress.nonce).unwrap_or_default();
-    if !may_know_nonce(cx) {
+    if !may_read_nonce(cx) {
         progress.nonce.clear();
     }
     secret_json(&View { started, ..View::of(&progress, &encryption) })
@@ -41,8 +41,8 @@ pub(crate) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
     }
     let now_ms = cx.kernel.ports.clock.wall_ms();
     let key = pgp_key.map(|key| PgpKey::parse("pgp_key", &key, now_ms)).transpose()?;
-    let made = given.is_none() && key.is_none();
-    let otp = given.unwrap_or_else(|| make_pad(&cx.kernel.ports));
+    let generated = given.is_none() && key.is_none();
+    let otp = given.unwrap_or_else(|| generate_otp(&cx.kernel.ports));
     if otp.len() != TOKEN_BYTES {
         return Err(Error::invalid(format!(
             "OTP string is wrong length; specify {} characters, or omit 'otp' to generate one",
@@ -53,7 +53,7 @@ pub(crate) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
     let recipients = &cx.kernel.recipients.root;
     recipients.set(&progress.nonce, Encryption { keys: Vec::from_iter(key), backup: false });
     let encryption = recipients.of(&progress.nonce)?;
-    let shown = if made { otp.as_str() } else { "" };
+    let shown = if generated { otp.as_str() } else { "" };
     secret_json(&View { otp: shown, ..View::of(&progress, &encryption) })
 }
 
@@ -65,22 +65,22 @@ pub(crate) fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// The last share generates the token.
-pub(crate) async fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) async fn submit(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(cx.request)?;
     let operator = &cx.kernel.operator;
     let encryption = cx.kernel.recipients.root.of(&operator.root_step(RootStep::Look)?.nonce)?;
     let step = operator.root_step(RootStep::Give { nonce: nonce.clone(), share });
-    let progress = given(cx, step)?;
+    let progress = charge_if_invalid(cx, step)?;
     let Some(otp) = &progress.granted else {
         return secret_json(&View::of(&progress, &encryption));
     };
     let (barrier, ports) = (&cx.kernel.barrier, &cx.kernel.ports);
-    let made =
+    let generated =
         update(barrier, |tx, now_ms| tokens::create_root(barrier, ports, tx, now_ms)).await?;
     operator.root_step(RootStep::End { nonce })?;
     let encoded = match encryption.keys.first() {
-        Some(key) => Zeroizing::new(STANDARD.encode(key.encrypt(made.as_bytes())?)),
-        None => encode(&made, otp),
+        Some(key) => Zeroizing::new(STANDARD.encode(key.encrypt(generated.as_bytes())?)),
+        None => encode(&generated, otp),
     };
     tracing::warn!("a root token was generated from key shares");
     secret_json(&View {
@@ -92,7 +92,7 @@ pub(crate) async fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// A random base62 string as long as a token.
-fn make_pad(ports: &Ports) -> Zeroizing<String> {
+fn generate_otp(ports: &Ports) -> Zeroizing<String> {
     let (one, other) = (ids::make_token(ports), ids::make_token(ports));
     let mut pad = Zeroizing::new(String::with_capacity(TOKEN_BYTES));
     pad.push_str(&one[PREFIX_BYTES..]);
@@ -102,9 +102,9 @@ fn make_pad(ports: &Ports) -> Zeroizing<String> {
 
 /// `base64(token XOR pad)`, unpadded as clients expect.
 fn encode(token: &str, pad: &str) -> Zeroizing<String> {
-    let hidden = token.bytes().zip(pad.bytes()).map(|(token, pad)| token ^ pad);
-    let hidden = Zeroizing::new(hidden.collect::<Vec<u8>>());
-    Zeroizing::new(STANDARD_NO_PAD.encode(&*hidden))
+    let masked = token.bytes().zip(pad.bytes()).map(|(token, pad)| token ^ pad);
+    let masked = Zeroizing::new(masked.collect::<Vec<u8>>());
+    Zeroizing::new(STANDARD_NO_PAD.encode(&*masked))
 }
 
 pub(crate) const START_ROOT: BodyFields = BodyFields::of::<StartBody>(&[
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn a_token_is_hidden_as_clients_expect() {
         assert_eq!(encode("hvs.", "abcd").as_str(), "CRQQSg");
-        let hidden = STANDARD_NO_PAD.decode(&*encode("hvs.", "abcd")).unwrap();
-        assert_eq!(encode(&String::from_utf8(hidden).unwrap(), "abcd").as_str(), "aHZzLg");
+        let masked = STANDARD_NO_PAD.decode(&*encode("hvs.", "abcd")).unwrap();
+        assert_eq!(encode(&String::from_utf8(masked).unwrap(), "abcd").as_str(), "aHZzLg");
     }
 }

@@ -55,7 +55,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
 
 fn root_token(attempt: &'static str, update: &'static str) -> Vec<Endpoint> {
     let steps = [
-        get(attempt, "Read the progress of root token generation.", generate_root::look)
+        get(attempt, "Read the progress of root token generation.", generate_root::read_progress)
             .token_optional(),
         post(attempt, "Start root token generation.", generate_root::start)
             .public_if_configured()
@@ -63,30 +63,30 @@ fn root_token(attempt: &'static str, update: &'static str) -> Vec<Endpoint> {
         delete(attempt, "Cancel root token generation.", generate_root::cancel)
             .public_if_configured()
             .takes(&[key_shares::CANCEL]),
-        post(update, "Submit a key share for root token generation.", generate_root::give)
+        post(update, "Submit a key share for root token generation.", generate_root::submit)
             .public()
-            .takes(&[key_shares::GIVE]),
+            .takes(&[key_shares::SUBMIT]),
     ];
     steps.map(Endpoint::cluster_action).into()
 }
 
 fn rekeying(init: &'static str, update: &'static str, verify: &'static str) -> Vec<Endpoint> {
     let steps = [
-        get(init, "Read the progress of a rekey.", rekey::look).token_optional(),
+        get(init, "Read the progress of a rekey.", rekey::read_progress).token_optional(),
         post(init, "Start a rekey.", rekey::start)
             .public_if_configured()
             .takes(&[rekey::START_REKEY]),
         delete(init, "Cancel a rekey.", rekey::cancel)
             .public_if_configured()
             .takes(&[key_shares::CANCEL]),
-        post(update, "Submit a key share for a rekey.", rekey::give)
+        post(update, "Submit a key share for a rekey.", rekey::submit)
             .public()
-            .takes(&[key_shares::GIVE]),
-        get(verify, "Read the progress of rekey verification.", rekey::look_at_verification)
+            .takes(&[key_shares::SUBMIT]),
+        get(verify, "Read the progress of rekey verification.", rekey::verification_status)
             .token_optional(),
         post(verify, "Submit a new key share for verification.", rekey::verify)
             .public()
-            .takes(&[key_shares::GIVE]),
+            .takes(&[key_shares::SUBMIT]),
         delete(verify, "Restart rekey verification.", rekey::restart_verification)
             .public_if_configured(),
     ];

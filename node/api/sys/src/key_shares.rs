@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 /// The nonce is restricted because it suffices to take part in an attempt.
-pub(crate) fn may_know_nonce(cx: &Context<'_>) -> bool {
+pub(crate) fn may_read_nonce(cx: &Context<'_>) -> bool {
     cx.call.permit.caller.is_some() || cx.kernel.operator.are_open()
 }
 
@@ -26,7 +26,7 @@ pub(crate) fn charge(cx: &Context<'_>) -> Result<(), Error> {
 }
 
 /// Only invalid shares count against the rate limit.
-pub(crate) fn given<T>(cx: &Context<'_>, step: Result<T, Error>) -> Result<T, Error> {
+pub(crate) fn charge_if_invalid<T>(cx: &Context<'_>, step: Result<T, Error>) -> Result<T, Error> {
     if let Err(error) = &step
         && error.code == ErrorCode::InvalidRequest
     {
@@ -36,7 +36,7 @@ pub(crate) fn given<T>(cx: &Context<'_>, step: Result<T, Error>) -> Result<T, Er
 }
 
 pub(crate) fn share_and_nonce(request: &Request) -> Result<(Share, String), Error> {
-    let Object(GiveBody { key, nonce }) = request.parse()?;
+    let Object(SubmitBody { key, nonce }) = request.parse()?;
     Ok((decode_share(&Zeroizing::new(key))?, nonce))
 }
 
@@ -64,13 +64,13 @@ pub(crate) fn secret_json(value: &impl Serialize) -> Result<Response, Error> {
     Ok(Response { data: Some(Bytes::from_owner(out)), ..Response::default() })
 }
 
-pub(crate) const GIVE: BodyFields = BodyFields::of::<GiveBody>(&[
+pub(crate) const SUBMIT: BodyFields = BodyFields::of::<SubmitBody>(&[
     word("key", "A key share, in hex or base64.").required(),
     word("nonce", "Nonce of the attempt."),
 ]);
 
 #[derive(Deserialize)]
-struct GiveBody {
+struct SubmitBody {
     #[serde(default)]
     key: String,
     #[serde(default)]

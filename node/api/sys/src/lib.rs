@@ -204,9 +204,9 @@ fn policy_routes() -> Vec<Endpoint> {
             "List policies with their text.",
             policies::list_detailed,
         ),
-        get("sys/policy", "List policies.", policies::list_old),
-        list("sys/policy", "List policies.", policies::list_old),
-        get("sys/policy/*name", "Read a policy.", policies::read_old),
+        get("sys/policy", "List policies.", policies::list_legacy),
+        list("sys/policy", "List policies.", policies::list_legacy),
+        get("sys/policy/*name", "Read a policy.", policies::read_legacy),
         post("sys/policy/*name", "Create or update a policy.", policies::write)
             .takes(&[policies::POLICY]),
         delete("sys/policy/*name", "Delete a policy.", policies::delete),

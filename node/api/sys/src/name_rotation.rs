@@ -13,12 +13,12 @@ use conclave_mount::{BodyFields, format_time, word};
 use serde::Deserialize;
 use serde_json::json;
 
-const PIECE_ROWS: usize = 128;
+const ROWS_PER_ENTRY: usize = 128;
 
-const ROUND_ENTRIES: usize = 64;
+const ENTRIES_PER_ROUND: usize = 64;
 
 /// The old key's minimum retention, longer than any request or background transaction.
-const KEPT_MS: u64 = 600_000;
+const RETENTION_MS: u64 = 600_000;
 
 pub(crate) const BEGIN: BodyFields = BodyFields::of::<BeginBody>(&[
     word(
@@ -103,8 +103,8 @@ pub async fn step(kernel: &Kernel) -> Result<(), Error> {
     if current(&kernel.transaction())?.is_none() {
         return Ok(());
     }
-    for _ in 0..ROUND_ENTRIES {
-        match update(&kernel.barrier, |tx, _| move_some(kernel, tx)).await? {
+    for _ in 0..ENTRIES_PER_ROUND {
+        match update(&kernel.barrier, |tx, _| move_batch(kernel, tx)).await? {
             Remaining::Some => {}
             Remaining::Waiting => return Ok(()),
             Remaining::None(rotation) => return end(kernel, rotation).await,
@@ -115,7 +115,7 @@ pub async fn step(kernel: &Kernel) -> Result<(), Error> {
 
 async fn end(kernel: &Kernel, rotation: Respelling) -> Result<(), Error> {
     let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
-    if now_ms < rotation.since_ms.saturating_add(KEPT_MS) {
+    if now_ms < rotation.since_ms.saturating_add(RETENTION_MS) {
         return Ok(());
     }
     if kernel.barrier.danger_end_respelling(rotation).await.map_err(errors::from_barrier)? {
@@ -132,7 +132,7 @@ enum Remaining {
     Waiting,
 }
 
-fn move_some(kernel: &Kernel, tx: &mut Transaction) -> Result<Remaining, Error> {
+fn move_batch(kernel: &Kernel, tx: &mut Transaction) -> Result<Remaining, Error> {
     let Some(rotation) = current(tx)? else { return Ok(Remaining::Waiting) };
     let table = kernel.namespaces.at(tx)?;
     let (only, mut waits) = match rotation.scope {
@@ -156,7 +156,7 @@ fn move_some(kernel: &Kernel, tx: &mut Transaction) -> Result<Remaining, Error> 
         }
         // Mounts outside the scope have no rows to move.
         for directory in directories(kernel, tx)? {
-            if tx.respell(&directory, PIECE_ROWS).map_err(errors::from_barrier)? > 0 {
+            if tx.respell(&directory, ROWS_PER_ENTRY).map_err(errors::from_barrier)? > 0 {
                 return Ok(Remaining::Some);
             }
         }

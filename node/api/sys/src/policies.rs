@@ -23,7 +23,7 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Older clients expect `policies`.
-pub(crate) fn list_old(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn list_legacy(cx: &mut Context<'_>) -> Result<Response, Error> {
     let keys = policy_store::names(cx.tx)?;
     Response::json(&json!({"keys": keys, "policies": keys}))
 }
@@ -56,7 +56,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Older clients expect `rules`.
-pub(crate) fn read_old(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn read_legacy(cx: &mut Context<'_>) -> Result<Response, Error> {
     show(cx, "rules")
 }
 
@@ -102,7 +102,7 @@ fn change(
     cx: &mut Context<'_>,
     base: fn(Option<PolicyRecord>) -> Result<PolicyRecord, Error>,
 ) -> Result<Response, Error> {
-    let name = changeable(cx, "update")?;
+    let name = mutable_name(cx, "update")?;
     let Object(mut body) = cx.request.parse::<Object<Body>>()?;
     // On the current path, `rules` would bypass parameter constraints on `policy`.
     body.rules = body.rules.filter(|_| cx.route.pattern.starts_with("sys/policy/"));
@@ -132,7 +132,7 @@ pub(crate) fn lint(cx: &mut Context<'_>) -> Result<Response, Error> {
     let text = text(policy.as_ref().or(rules.as_ref()))?;
     let policy =
         Policy::parse("policy", &text).map_err(|error| Error::invalid(error.to_string()))?;
-    let doubts: Vec<_> = policy
+    let warnings: Vec<_> = policy
         .warnings()
         .into_iter()
         .map(|warning| {
@@ -144,11 +144,11 @@ pub(crate) fn lint(cx: &mut Context<'_>) -> Result<Response, Error> {
             })
         })
         .collect();
-    Response::json(&json!({"doubts": doubts}))
+    Response::json(&json!({"doubts": warnings}))
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let name = changeable(cx, "delete")?;
+    let name = mutable_name(cx, "delete")?;
     if name == DEFAULT_POLICY {
         return Err(Error::invalid("cannot delete \"default\" policy"));
     }
@@ -157,7 +157,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// The policy name in the path, unless it is invalid or immutable.
-fn changeable(cx: &Context<'_>, verb: &str) -> Result<String, Error> {
+fn mutable_name(cx: &Context<'_>, verb: &str) -> Result<String, Error> {
     let name = cx.name().to_owned();
     if [ROOT_POLICY, WRAPPING_POLICY].contains(&name.as_str()) {
         return Err(Error::invalid(format!("cannot {verb} {name:?} policy")));

@@ -96,8 +96,8 @@ pub(crate) fn read_config(cx: &mut Context<'_>) -> Result<Response, Error> {
 pub(crate) fn write_config(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<ConfigBody> = cx.request.parse()?;
     let mut table = QuotaTable::load(cx.tx)?;
-    if let Some(Flag(audit_devices)) = body.enable_rate_limit_audit_logging {
-        table.audits_refusals = audit_devices;
+    if let Some(Flag(audits)) = body.enable_rate_limit_audit_logging {
+        table.audits_refusals = audits;
     }
     if let Some(Flag(shows)) = body.enable_rate_limit_response_headers {
         table.shows_headers = shows;
@@ -177,7 +177,7 @@ impl Body {
                 )));
             }
         };
-        let ms = |asked: Option<DurationMs>| asked.map_or(0, |DurationMs(ms)| ms);
+        let ms = |requested: Option<DurationMs>| requested.map_or(0, |DurationMs(ms)| ms);
         let (interval_ms, block_ms) = (ms(self.interval), ms(self.block_interval));
         let interval_ms = if interval_ms == 0 { INTERVAL_MS_DEFAULT } else { interval_ms };
         if interval_ms.max(block_ms) > INTERVAL_MS_MAX {
@@ -198,10 +198,10 @@ impl Body {
 /// Global and namespace quotas always cover child namespaces. Others never do.
 pub(crate) fn inheritable(
     cx: &mut Context<'_>,
-    asked: Option<Flag>,
+    requested: Option<Flag>,
     path: &str,
 ) -> Result<bool, Error> {
-    match (asked, is_namespace(cx, path)?) {
+    match (requested, is_namespace(cx, path)?) {
         (Some(Flag(false)), true) => Err(Error::invalid(
             "all global quotas must be inheritable, as must those of a namespace; omit \
              'inheritable'",
@@ -220,17 +220,17 @@ pub(crate) fn is_namespace(cx: &mut Context<'_>, path: &str) -> Result<bool, Err
 
 /// Canonicalizes a quota's path. It must be a namespace or within a mount, because a quota that
 /// matches nothing would go unnoticed.
-pub(crate) fn path(cx: &mut Context<'_>, asked: &str, role: &str) -> Result<String, Error> {
+pub(crate) fn path(cx: &mut Context<'_>, requested: &str, role: &str) -> Result<String, Error> {
     let invalid = || {
         Error::invalid(
             "invalid mount path; expected a mount or a path below one, optionally ending in '*'",
         )
     };
-    let (stem, star) = match asked.strip_suffix('*') {
+    let (stem, star) = match requested.strip_suffix('*') {
         Some(stem) => (stem, "*"),
-        None => (asked.trim_end_matches('/'), ""),
+        None => (requested.trim_end_matches('/'), ""),
     };
-    if asked.is_empty() && role.is_empty() {
+    if requested.is_empty() && role.is_empty() {
         return Ok(String::new());
     }
     let segments = stem.strip_suffix('/').unwrap_or(stem);

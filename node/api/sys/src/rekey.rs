@@ -13,11 +13,12 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::key_shares::{
-    PgpKeys, charge, given, may_know_nonce, nonce_to_cancel, secret_json, share_and_nonce,
+    PgpKeys, charge, charge_if_invalid, may_read_nonce, nonce_to_cancel, secret_json,
+    share_and_nonce,
 };
 use crate::rekey_backup;
 
-pub(crate) async fn look(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) async fn read_progress(cx: &mut Context<'_>) -> Result<Response, Error> {
     let progress = step(cx, RekeyStep::Look).await?;
     status(cx, &progress)
 }
@@ -64,12 +65,12 @@ pub(crate) async fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Accepts a current share. The last one generates the new shares.
-pub(crate) async fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) async fn submit(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(cx.request)?;
     let current = step(cx, RekeyStep::Look).await?.nonce;
     let encryption = cx.kernel.recipients.rekey.of(&current)?;
-    let taken = step(cx, RekeyStep::Give { nonce: nonce.clone(), share }).await;
-    let progress = given(cx, taken)?;
+    let result = step(cx, RekeyStep::Give { nonce: nonce.clone(), share }).await;
+    let progress = charge_if_invalid(cx, result)?;
     if progress.new_shares.is_empty() {
         return status(cx, &progress);
     }
@@ -94,30 +95,30 @@ async fn deliver(
     KeysView::encrypted(nonce, &progress, encryption.fingerprints(), backup)
 }
 
-pub(crate) async fn look_at_verification(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) async fn verification_status(cx: &mut Context<'_>) -> Result<Response, Error> {
     let progress = step(cx, RekeyStep::Look).await?;
     if progress.verification_nonce.is_empty() {
         return Err(Error::invalid(
             "no rekey verification in progress; submit the current key shares first",
         ));
     }
-    VerificationView::response(&progress, is_told_nonce(cx))
+    VerificationView::response(&progress, shows_nonce(cx))
 }
 
 /// Generates a new verification nonce.
 pub(crate) async fn restart_verification(cx: &mut Context<'_>) -> Result<Response, Error> {
     charge(cx)?;
     let progress = step(cx, RekeyStep::RestartVerification).await?;
-    VerificationView::response(&progress, is_told_nonce(cx))
+    VerificationView::response(&progress, shows_nonce(cx))
 }
 
 /// Accepts a new share. The last one activates the new shares.
 pub(crate) async fn verify(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(cx.request)?;
-    let taken = step(cx, RekeyStep::Verify { nonce: nonce.clone(), share }).await;
-    let progress = given(cx, taken)?;
+    let result = step(cx, RekeyStep::Verify { nonce: nonce.clone(), share }).await;
+    let progress = charge_if_invalid(cx, result)?;
     if !progress.replaced {
-        return VerificationView::response(&progress, is_told_nonce(cx));
+        return VerificationView::response(&progress, shows_nonce(cx));
     }
     tracing::warn!("the new key shares were verified and are in effect");
     secret_json(&Verified { nonce: &nonce, complete: true })
@@ -130,7 +131,7 @@ pub(crate) async fn rotate_root_key(cx: &mut Context<'_>) -> Result<Response, Er
 
 fn status(cx: &Context<'_>, progress: &RekeyProgress) -> Result<Response, Error> {
     let encryption = cx.kernel.recipients.rekey.of(&progress.nonce).unwrap_or_default();
-    StatusView::encrypted(progress, is_told_nonce(cx), &encryption)
+    StatusView::encrypted(progress, shows_nonce(cx), &encryption)
 }
 
 async fn step(cx: &Context<'_>, step: RekeyStep) -> Result<RekeyProgress, Error> {
@@ -198,8 +199,8 @@ impl StartBody {
     }
 }
 
-fn is_told_nonce(cx: &Context<'_>) -> bool {
-    may_know_nonce(cx) || cx.request.operation != Operation::Read
+fn shows_nonce(cx: &Context<'_>) -> bool {
+    may_read_nonce(cx) || cx.request.operation != Operation::Read
 }
 
 #[derive(Serialize)]
@@ -267,8 +268,8 @@ impl KeysView<'_> {
         pgp_fingerprints: Option<Vec<String>>,
         backup: bool,
     ) -> Result<Response, Error> {
-        let keys = written(progress, |share| hex::encode(share.as_slice()));
-        let keys_base64 = written(progress, |share| BASE64.encode(share.as_slice()));
+        let keys = encode_shares(progress, |share| hex::encode(share.as_slice()));
+        let keys_base64 = encode_shares(progress, |share| BASE64.encode(share.as_slice()));
         secret_json(&KeysView {
             nonce,
             complete: true,
@@ -282,7 +283,7 @@ impl KeysView<'_> {
     }
 }
 
-fn written(progress: &RekeyProgress, write: fn(&Share) -> String) -> Vec<Zeroizing<String>> {
+fn encode_shares(progress: &RekeyProgress, write: fn(&Share) -> String) -> Vec<Zeroizing<String>> {
     progress.new_shares.iter().map(|share| Zeroizing::new(write(share))).collect()
 }
 

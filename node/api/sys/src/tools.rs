@@ -30,13 +30,13 @@ enum Format {
 
 pub(crate) fn random(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body) = cx.request.parse::<Object<RandomBody>>()?;
-    let asked = body.bytes.map_or(RANDOM_BYTES, |Whole(bytes)| bytes);
+    let requested = body.bytes.map_or(RANDOM_BYTES, |Whole(bytes)| bytes);
     let segments: Vec<_> = cx.request.path.split('/').skip(3).collect();
     let (source, bytes) = match segments[..] {
         [source, bytes] => (source, count(bytes)?),
-        [source] if SOURCES.contains(&source) => (source, asked),
+        [source] if SOURCES.contains(&source) => (source, requested),
         [bytes] => (SOURCES[0], count(bytes)?),
-        _ => (body.source.as_deref().unwrap_or(SOURCES[0]), asked),
+        _ => (body.source.as_deref().unwrap_or(SOURCES[0]), requested),
     };
     if bytes < 1 {
         return Err(Error::invalid("\"bytes\" cannot be less than 1"));
@@ -78,13 +78,13 @@ pub(crate) fn decode_token(cx: &mut Context<'_>) -> Result<Response, Error> {
     if encoded_token.len() > ENCODED_BYTES_MAX || otp.len() > ENCODED_BYTES_MAX {
         return Err(Error::invalid("'encoded_token' and 'otp' must belong to the same token"));
     }
-    let hidden = STANDARD_NO_PAD.decode(encoded_token.trim_end_matches('='));
-    let hidden =
-        Zeroizing::new(hidden.map_err(|_| Error::invalid("error decoding base64'd token"))?);
-    if hidden.is_empty() || hidden.len() != otp.len() {
+    let masked = STANDARD_NO_PAD.decode(encoded_token.trim_end_matches('='));
+    let masked =
+        Zeroizing::new(masked.map_err(|_| Error::invalid("error decoding base64'd token"))?);
+    if masked.is_empty() || masked.len() != otp.len() {
         return Err(Error::invalid("'otp' has the wrong length for this token"));
     }
-    let token = hidden.iter().zip(otp.as_bytes()).map(|(hidden, pad)| hidden ^ pad);
+    let token = masked.iter().zip(otp.as_bytes()).map(|(masked, pad)| masked ^ pad);
     let token = String::from_utf8(token.collect())
         .map_err(|_| Error::invalid("'otp' does not match this token"))?;
     secret_json(&json!({"token": token}))

@@ -58,8 +58,8 @@ pub(crate) fn count_tokens(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut total = 0_u64;
     for hash in found.names.iter().filter_map(|name| rows::decode_hash(name)) {
         let Some(record) = tokens::load(cx.tx, &hash)? else { continue };
-        let lives = record.has_accessor() && tokens::is_valid(cx.tx, &record, cx.call.now_ms)?;
-        total += u64::from(lives);
+        let is_active = record.has_accessor() && tokens::is_valid(cx.tx, &record, cx.call.now_ms)?;
+        total += u64::from(is_active);
     }
     Response::json(&json!({"counters": {"service_tokens": {"total": total}}}))
 }

@@ -39,7 +39,7 @@ fn wrap(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 /// Describes a wrapping token without using it.
 fn lookup(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let text = named(cx.request, cx.call.request.token.as_ref())?;
+    let text = requested_token(cx.request, cx.call.request.token.as_ref())?;
     let WrappingToken { record, .. } =
         WrappingToken::find(cx.kernel, cx.tx, &text, cx.call.now_ms)?;
     Response::json(&json!({
@@ -50,26 +50,29 @@ fn lookup(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 async fn unwrap(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let closed = find(cx)?;
-    control_groups::release(cx, &closed.record.accessor)?;
-    closed.open(cx.kernel, cx.tx).await
+    let wrapped = find(cx)?;
+    control_groups::release(cx, &wrapped.record.accessor)?;
+    wrapped.open(cx.kernel, cx.tx).await
 }
 
 async fn rewrap(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let closed = find(cx)?;
-    if HeldRequest::load(cx.kernel, cx.tx, &closed.record.accessor, cx.call.now_ms)?.is_some() {
+    let wrapped = find(cx)?;
+    if HeldRequest::load(cx.kernel, cx.tx, &wrapped.record.accessor, cx.call.now_ms)?.is_some() {
         return Err(Error::invalid("a request that needs approval cannot be rewrapped"));
     }
-    wrapping::rewrap(cx.kernel, cx.call, closed, cx.tx).await
+    wrapping::rewrap(cx.kernel, cx.call, wrapped, cx.tx).await
 }
 
 fn find(cx: &mut Context<'_>) -> Result<WrappingToken, Error> {
-    let text = named(cx.request, Some(cx.token()?))?;
+    let text = requested_token(cx.request, Some(cx.token()?))?;
     WrappingToken::find(cx.kernel, cx.tx, &text, cx.call.now_ms)
 }
 
 /// The token in the body, else the caller's own.
-fn named(request: &conclave_mount::Request, own: Option<&Token>) -> Result<String, Error> {
+fn requested_token(
+    request: &conclave_mount::Request,
+    own: Option<&Token>,
+) -> Result<String, Error> {
     let Object(TokenBody { token }) = request.parse()?;
     let token = token.filter(|token| !token.is_empty());
     let token = token.or_else(|| own.map(|own| own.expose().to_owned()));

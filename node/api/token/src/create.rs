@@ -81,10 +81,16 @@ fn create(
     }
     let kernel = cx.kernel;
     let new = new.given_at(kernel.mounts.at(cx.tx)?.of_tokens(), &kernel.settings);
-    let made = tokens::create(&kernel.barrier, &kernel.ports, cx.tx, new, cx.call.now_ms)?;
-    let mut warnings = made.warnings;
-    warnings.extend(missing_policies(cx, &made.record)?);
-    login::token_response(&made.text, &made.record, identity.as_deref(), warnings, cx.call.now_ms)
+    let created = tokens::create(&kernel.barrier, &kernel.ports, cx.tx, new, cx.call.now_ms)?;
+    let mut warnings = created.warnings;
+    warnings.extend(missing_policies(cx, &created.record)?);
+    login::token_response(
+        &created.text,
+        &created.record,
+        identity.as_deref(),
+        warnings,
+        cx.call.now_ms,
+    )
 }
 
 /// Finds or creates the entity of an `auth/token/` alias.
@@ -119,14 +125,14 @@ fn policies(
     held: &[String],
     sudo: bool,
 ) -> Result<Vec<String>, Error> {
-    let (asked, default) = (body.policies(), DEFAULT_POLICY.to_owned());
+    let (requested, default) = (body.policies(), DEFAULT_POLICY.to_owned());
     let (mut policies, adds_default) = match role {
         Some((name, role)) if role.names_policies() => {
-            (roles::policies(name, role, asked, held)?, !role.disallows(&default))
+            (roles::policies(name, role, requested, held)?, !role.disallows(&default))
         }
-        _ if asked.is_empty() => (held.to_vec(), false),
-        _ if sudo || asked.iter().all(|policy| held.contains(policy)) => {
-            (asked, sudo || held.contains(&default))
+        _ if requested.is_empty() => (held.to_vec(), false),
+        _ if sudo || requested.iter().all(|policy| held.contains(policy)) => {
+            (requested, sudo || held.contains(&default))
         }
         _ => return Err(Error::invalid("child policies must be subset of parent")),
     };
@@ -148,8 +154,9 @@ fn check_root(policies: &[String], parent: &TokenRecord, body: &Body) -> Result<
             "root tokens may not be created without parent token being root",
         ));
     }
-    let endless = body.ttl_ms() == 0 && body.explicit_max_ttl_ms() == 0 && body.period_ms() == 0;
-    if endless && parent.expires_ms > 0 {
+    let never_expires =
+        body.ttl_ms() == 0 && body.explicit_max_ttl_ms() == 0 && body.period_ms() == 0;
+    if never_expires && parent.expires_ms > 0 {
         return Err(Error::invalid("expiring root tokens cannot create non-expiring root tokens"));
     }
     Ok(())
@@ -260,10 +267,10 @@ impl Body {
     /// The requested type, unless the role forces one.
     fn kind(&self, role: Option<&RoleRecord>) -> Result<Kind, Error> {
         let by_role = role.map_or("", |role| role.kind.as_str());
-        let asked = self.kind.as_deref().filter(|kind| !kind.is_empty());
-        let named = match (by_role, asked) {
+        let requested = self.kind.as_deref().filter(|kind| !kind.is_empty());
+        let named = match (by_role, requested) {
             ("service" | "batch", _) | (_, None) => by_role,
-            (_, Some(asked)) => asked,
+            (_, Some(requested)) => requested,
         };
         match named {
             "" | "service" | "default-service" => Ok(Kind::Service),
@@ -323,10 +330,10 @@ impl Body {
 }
 
 /// `token-<name>`, with non-alphanumeric characters replaced by dashes.
-fn display_name(asked: &str) -> String {
+fn display_name(requested: &str) -> String {
     let mut name = String::from("token");
     let cleaned: String =
-        asked.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
+        requested.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
     let cleaned = cleaned.trim_matches('-');
     if !cleaned.is_empty() {
         name.push('-');
@@ -341,10 +348,10 @@ mod tests {
 
     #[test]
     fn display_names_are_clean() {
-        for (asked, name) in
+        for (requested, name) in
             [("", "token"), ("a b", "token-a-b"), ("-x-", "token-x"), ("é", "token")]
         {
-            assert_eq!(display_name(asked), name);
+            assert_eq!(display_name(requested), name);
         }
     }
 }

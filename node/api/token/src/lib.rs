@@ -53,7 +53,7 @@ pub fn routes() -> Vec<Endpoint> {
             revoke::by_accessor,
         )
         .takes(&[lookup::ACCESSOR]),
-        post("auth/token/revoke-orphan", "Revoke a token and orphan its children.", revoke::alone)
+        post("auth/token/revoke-orphan", "Revoke a token and orphan its children.", revoke::orphan)
             .takes(&[lookup::TOKEN])
             .sudo(),
         list("auth/token/roles", "List token roles.", roles::list),

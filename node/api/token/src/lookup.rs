@@ -16,8 +16,8 @@ use crate::view::LookupView;
 /// rejected, so a service that validates a client's token never gets its own instead.
 pub(crate) fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(TokenBody { token }) = cx.request.parse()?;
-    let asked = cx.request.query.get("token");
-    let Some(text) = token.or_else(|| asked.cloned()) else { return own(cx) };
+    let requested = cx.request.query.get("token");
+    let Some(text) = token.or_else(|| requested.cloned()) else { return own(cx) };
     let (_, record) = find(cx, &text)?.ok_or_else(bad_token)?;
     show(cx, &text, &record)
 }

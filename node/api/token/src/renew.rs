@@ -43,19 +43,19 @@ async fn renew(
     let now_ms = cx.call.now_ms;
     let login_ttl_ms = login::refresh_token(cx.kernel, cx.call, cx.tx, &mut record).await?;
     // Defaults to the TTL of a new login, or else to the last granted TTL.
-    let asked_ms = match (increment, login_ttl_ms) {
+    let requested_ms = match (increment, login_ttl_ms) {
         (Some(DurationMs(ms @ 1..)), _) | (_, Some(ms)) => ms,
         _ if record.renewed_ms > 0 => record.expires_ms.saturating_sub(record.renewed_ms),
         _ => record.ttl_ms,
     };
     let mut warnings = Vec::new();
-    let ttl_ms = bounds(&record).cap(asked_ms, record.period_ms, now_ms, &mut warnings);
+    let ttl_ms = bounds(&record).cap(requested_ms, record.period_ms, now_ms, &mut warnings);
     if ttl_ms == 0 {
         return Err(Error::invalid("past the max TTL, cannot renew; get a new token"));
     }
-    let ends_ms = now_ms.saturating_add(ttl_ms);
-    leases::update_token_expiry(cx.tx, hash, (record.expires_ms, ends_ms))?;
-    record.expires_ms = ends_ms;
+    let expires_ms = now_ms.saturating_add(ttl_ms);
+    leases::update_token_expiry(cx.tx, hash, (record.expires_ms, expires_ms))?;
+    record.expires_ms = expires_ms;
     record.renewed_ms = now_ms;
     tokens::put(cx.tx, hash, &record)?;
     let identity = identity::resolve_without_metadata(cx.tx, &record.entity_id)?;

@@ -36,7 +36,7 @@ pub(crate) fn by_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-pub(crate) fn alone(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn orphan(cx: &mut Context<'_>) -> Result<Response, Error> {
     let text = lookup::token_in_body(cx)?;
     let found = lookup::find(cx, &text)?;
     let (hash, record) =

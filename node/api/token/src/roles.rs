@@ -54,11 +54,11 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 pub(crate) fn policies(
     name: &str,
     role: &RoleRecord,
-    asked: Vec<String>,
+    requested: Vec<String>,
     held: &[String],
 ) -> Result<Vec<String>, Error> {
-    let policies = match (asked.is_empty(), role.allows_by_name()) {
-        (false, _) => asked,
+    let policies = match (requested.is_empty(), role.allows_by_name()) {
+        (false, _) => requested,
         (true, true) => role.allowed_policies.clone(),
         (true, false) => held.iter().filter(|policy| *policy != DEFAULT_POLICY).cloned().collect(),
     };
@@ -133,9 +133,9 @@ struct Body {
 
 impl Body {
     fn apply(self, role: &mut RoleRecord) -> Result<(), Error> {
-        let set = |place: &mut Vec<String>, list: Option<TextList>| {
+        let set = |slot: &mut Vec<String>, list: Option<TextList>| {
             if let Some(TextList(texts)) = list {
-                *place = texts;
+                *slot = texts;
             }
         };
         let lower = |list: Option<TextList>| {

@@ -56,7 +56,7 @@ impl<'a> LookupView<'a> {
         identity: Option<&'a Identity>,
         wall: WallTime,
     ) -> Self {
-        let ends = record.expires_ms > 0;
+        let expires = record.expires_ms > 0;
         // Vault omits the lease fields for root tokens from key ceremonies.
         let is_leased = record.path != CEREMONY_PATH;
         let renewed = record.renewed_ms > 0;
@@ -67,7 +67,7 @@ impl<'a> LookupView<'a> {
             creation_ttl: record.ttl_ms / 1000,
             display_name: &record.display_name,
             entity_id: entity_id(record, identity),
-            expire_time: ends.then(|| wall.format(record.expires_ms)),
+            expire_time: expires.then(|| wall.format(record.expires_ms)),
             explicit_max_ttl: record.explicit_max_ttl_ms / 1000,
             id,
             identity_policies: identity_policies(identity),

@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 
 use super::grant::{CODE_TTL_MS, Code};
 use super::oauth_error::{
-    ACCESS_DENIED, INVALID_REQUEST, UNAUTHORIZED_CLIENT, UNSUPPORTED_RESPONSE_TYPE, refusal,
+    ACCESS_DENIED, INVALID_REQUEST, UNAUTHORIZED_CLIENT, UNSUPPORTED_RESPONSE_TYPE,
+    authorization_error,
 };
 use super::pkce::{self, Method};
 use super::providers::ProviderRecord;
@@ -22,22 +23,22 @@ use super::{assignments, clients, redirect};
 use crate::store;
 
 pub(super) fn authorize(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let asked = AuthorizeRequest::read(cx.request)?;
-    let refuse = |error, description| Err(refusal(error, description, &asked.state));
+    let params = AuthorizeRequest::read(cx.request)?;
+    let refuse = |error, description| Err(authorization_error(error, description, &params.state));
     let name = cx.name().to_owned();
-    let Some(client) = clients::find(cx.tx, &asked.client_id)? else {
+    let Some(client) = clients::find(cx.tx, &params.client_id)? else {
         return refuse("invalid_client_id", "client with client_id not found");
     };
-    if !redirect::is_allowed(&asked.redirect_uri, &client.redirect_uris) {
+    if !redirect::is_allowed(&params.redirect_uri, &client.redirect_uris) {
         return refuse("invalid_redirect_uri", "redirect_uri is not allowed for the client");
     }
     let Some(provider) = store::load::<ProviderRecord>(cx.tx, &name)? else {
         return refuse(INVALID_REQUEST, "provider not found");
     };
-    if !provider.allows(&asked.client_id) {
+    if !provider.allows(&params.client_id) {
         return refuse(UNAUTHORIZED_CLIENT, "client is not authorized to use the provider");
     }
-    asked.check(client.public)?;
+    params.check(client.public)?;
     let Some(identity) = identity::resolve(cx.tx, &cx.caller()?.record.entity_id)? else {
         return refuse(ACCESS_DENIED, "identity entity must be associated with the request");
     };
@@ -47,25 +48,25 @@ pub(super) fn authorize(cx: &mut Context<'_>) -> Result<Response, Error> {
     let now_ms = cx.call.now_ms;
     let age_s = (now_ms / 1000).saturating_sub(cx.caller()?.record.created_ms / 1000);
     let logged_in_s = (cx.kernel.wall_ms() / 1000).saturating_sub(age_s);
-    if asked.max_age.is_some_and(|Whole(max_s)| age_s > max_s) {
+    if params.max_age.is_some_and(|Whole(max_s)| age_s > max_s) {
         return refuse("max_age_violation", "active re-authentication is required by max_age");
     }
     let code = Code {
         provider: name,
         client_id: client.client_id,
         entity_id: identity.id().to_owned(),
-        scopes: asked.scopes(&provider),
-        auth_time_s: asked.max_age.map_or(0, |_| logged_in_s),
-        method: Method::named(&asked.code_challenge_method).unwrap_or(Method::Plain) as i32,
-        redirect_uri: asked.redirect_uri,
-        nonce: asked.nonce,
-        challenge: asked.code_challenge,
+        scopes: params.scopes(&provider),
+        auth_time_s: params.max_age.map_or(0, |_| logged_in_s),
+        method: Method::named(&params.code_challenge_method).unwrap_or(Method::Plain) as i32,
+        redirect_uri: params.redirect_uri,
+        nonce: params.nonce,
+        challenge: params.code_challenge,
         expires_ms: now_ms.saturating_add(CODE_TTL_MS),
         epoch: cx.tx.view().epoch(),
         namespace: cx.call.location.namespace.id.clone(),
     };
     let code = code.seal(&cx.kernel.barrier, &cx.kernel.ports)?;
-    Response::json(&json!({"code": code, "state": asked.state}))
+    Response::json(&json!({"code": code, "state": params.state}))
 }
 
 pub(super) const AUTHORIZE: BodyFields = BodyFields::of::<AuthorizeRequest>(&[
@@ -103,7 +104,7 @@ impl AuthorizeRequest {
     /// Parses the query of a GET or the body of a POST.
     fn read(request: &conclave_mount::Request) -> Result<Self, Error> {
         if request.operation != Operation::Read {
-            return request.parse::<Object<Self>>().map(|Object(asked)| asked);
+            return request.parse::<Object<Self>>().map(|Object(params)| params);
         }
         let query = request.query.iter().map(|(name, value)| (name.clone(), value.clone().into()));
         serde_json::from_value(Value::Object(query.collect()))
@@ -112,7 +113,7 @@ impl AuthorizeRequest {
 
     /// The checks that need no storage.
     fn check(&self, public: bool) -> Result<(), Error> {
-        let refuse = |error, description| Err(refusal(error, description, &self.state));
+        let refuse = |error, description| Err(authorization_error(error, description, &self.state));
         if self.request.is_some() {
             return refuse("request_not_supported", "request parameter is not supported");
         }
@@ -136,7 +137,7 @@ impl AuthorizeRequest {
         if Method::named(&self.code_challenge_method).is_none() {
             return refuse(INVALID_REQUEST, "invalid code_challenge_method");
         }
-        if !self.code_challenge.is_empty() && !pkce::fits(&self.code_challenge) {
+        if !self.code_challenge.is_empty() && !pkce::has_valid_length(&self.code_challenge) {
             return refuse(INVALID_REQUEST, "invalid code_challenge");
         }
         Ok(())
@@ -144,8 +145,8 @@ impl AuthorizeRequest {
 
     /// Ignores unsupported scopes (OpenID Connect Core §3.1.2.1).
     fn scopes(&self, provider: &ProviderRecord) -> Vec<String> {
-        let asked: BTreeSet<&str> = self.scope.split(' ').collect();
+        let params: BTreeSet<&str> = self.scope.split(' ').collect();
         let known = |scope: &&&str| provider.scopes.iter().any(|known| known == **scope);
-        asked.iter().filter(known).map(|scope| (*scope).to_owned()).collect()
+        params.iter().filter(known).map(|scope| (*scope).to_owned()).collect()
     }
 }

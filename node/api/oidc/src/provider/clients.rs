@@ -52,7 +52,7 @@ impl Named for ClientRecord {
 }
 
 impl ClientRecord {
-    pub(super) fn is_proven_by(&self, secret: &str) -> bool {
+    pub(super) fn accepts_secret(&self, secret: &str) -> bool {
         self.public || verify_slices_are_equal(self.secret.as_bytes(), secret.as_bytes()).is_ok()
     }
 }
@@ -97,7 +97,7 @@ pub(super) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
             return Err(Error::invalid(format!("assignment {assignment:?} does not exist")));
         }
     }
-    let key = keys::ready(cx, &client.key).await?;
+    let key = keys::load_for_signing(cx, &client.key).await?;
     let key = key.ok_or_else(|| Error::invalid(format!("key {:?} does not exist", client.key)))?;
     if client.id_token_ttl_ms > key.verification_ttl_ms {
         return Err(Error::invalid(
@@ -113,7 +113,7 @@ pub(super) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
         }
         let row = id_row(&client.client_id);
         cx.tx.put(&row, name.clone().into()).map_err(errors::from_barrier)?;
-        key_users::note(cx.tx, User::Client, &name, None, Some(&client.key))?;
+        key_users::reassign(cx.tx, User::Client, &name, None, Some(&client.key))?;
     }
     store::put(cx.tx, &name, &client)?;
     Ok(Response::empty())
@@ -123,7 +123,7 @@ pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     if let Some(client) = store::load::<ClientRecord>(cx.tx, &name)? {
         cx.tx.delete(&id_row(&client.client_id)).map_err(errors::from_barrier)?;
-        key_users::note(cx.tx, User::Client, &name, Some(&client.key), None)?;
+        key_users::reassign(cx.tx, User::Client, &name, Some(&client.key), None)?;
         store::delete::<ClientRecord>(cx.tx, &name)?;
     }
     Ok(Response::empty())
@@ -170,11 +170,11 @@ struct Body {
 
 impl Body {
     fn apply(self, client: &mut ClientRecord, exists: bool) -> Result<(), Error> {
-        let set = |place: &mut Vec<String>, list: Option<TextList>| {
+        let set = |slot: &mut Vec<String>, list: Option<TextList>| {
             if let Some(TextList(mut texts)) = list {
                 texts.sort_unstable();
                 texts.dedup();
-                *place = texts;
+                *slot = texts;
             }
         };
         set(&mut client.redirect_uris, self.redirect_uris);

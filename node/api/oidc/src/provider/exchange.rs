@@ -62,12 +62,12 @@ fn redeem(
     };
     let access_token = access_token.seal(&cx.kernel.barrier, &cx.kernel.ports)?;
     let wall_ms = cx.kernel.wall_ms();
-    let mut claims = scopes::tell(cx.tx, &code.scopes, &identity.view, wall_ms)?;
+    let mut claims = scopes::render_claims(cx.tx, &code.scopes, &identity.view, wall_ms)?;
     let issuer = provider.issuer(cx.kernel, cx.call, cx.name(), cx.tx)?;
     // The key's verification TTL may have been lowered.
     let ttl_ms = client.id_token_ttl_ms.min(key.verification_ttl_ms);
     let (subject, audience) = (identity.id(), &client.client_id);
-    claims.extend(token::standard(cx.call, &issuer, subject, audience, wall_ms, ttl_ms));
+    claims.extend(token::standard_claims(cx.call, &issuer, subject, audience, wall_ms, ttl_ms));
     let algorithm = key.algorithm();
     claims.insert("at_hash".into(), algorithm.half_hash(&access_token).into());
     claims.insert("c_hash".into(), algorithm.half_hash(&body.code).into());
@@ -120,7 +120,7 @@ impl Body {
             return Err(oauth_error(INVALID_REQUEST, "client_id parameter is required"));
         }
         let client = clients::find(cx.tx, &self.client_id)?;
-        let client = client.filter(|client| client.is_proven_by(&self.client_secret));
+        let client = client.filter(|client| client.accepts_secret(&self.client_secret));
         let client =
             client.ok_or_else(|| oauth_error(INVALID_CLIENT, "client failed to authenticate"))?;
         if !provider.allows(&self.client_id) {
@@ -169,7 +169,8 @@ impl Body {
             (true, false) => refuse(INVALID_REQUEST, "unexpected code_verifier for token exchange"),
             (false, true) => refuse(INVALID_REQUEST, "expected code_verifier for token exchange"),
             (false, false)
-                if pkce::fits(verifier) && code.method().proves(verifier, &code.challenge) =>
+                if pkce::has_valid_length(verifier)
+                    && code.method().verifies(verifier, &code.challenge) =>
             {
                 Ok(())
             }

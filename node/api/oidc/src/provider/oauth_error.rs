@@ -16,7 +16,11 @@ pub(super) fn oauth_error(error: &'static str, description: impl Into<String>) -
 }
 
 /// An error of the authorization endpoint, with the caller's `state` (OpenID Connect Core §3.1.2.6).
-pub(super) fn refusal(error: &'static str, description: &'static str, state: &str) -> Error {
+pub(super) fn authorization_error(
+    error: &'static str,
+    description: &'static str,
+    state: &str,
+) -> Error {
     let body = json!({"error": error, "error_description": description, "state": state});
     Error::invalid(description).with_data(body.to_string().into())
 }

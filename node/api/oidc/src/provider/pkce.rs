@@ -23,16 +23,16 @@ impl Method {
         }
     }
 
-    pub(super) fn proves(self, verifier: &str, challenge: &str) -> bool {
-        let made = match self {
+    pub(super) fn verifies(self, verifier: &str, challenge: &str) -> bool {
+        let expected = match self {
             Self::Plain => verifier.to_owned(),
             Self::S256 => rows::encode(digest(&SHA256, verifier.as_bytes()).as_ref()),
         };
-        verify_slices_are_equal(made.as_bytes(), challenge.as_bytes()).is_ok()
+        verify_slices_are_equal(expected.as_bytes(), challenge.as_bytes()).is_ok()
     }
 }
 
-pub(super) fn fits(text: &str) -> bool {
+pub(super) fn has_valid_length(text: &str) -> bool {
     (43..=128).contains(&text.len())
 }
 
@@ -45,10 +45,14 @@ mod tests {
     fn s256_is_as_the_rfc_has_it() {
         let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
         let challenge = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM";
-        assert!(Method::S256.proves(verifier, challenge));
-        assert!(!Method::S256.proves(challenge, challenge));
-        assert!(!Method::Plain.proves(verifier, challenge));
-        assert!(Method::Plain.proves(verifier, verifier));
-        assert!(fits(verifier) && !fits("") && !fits(&"x".repeat(129)));
+        assert!(Method::S256.verifies(verifier, challenge));
+        assert!(!Method::S256.verifies(challenge, challenge));
+        assert!(!Method::Plain.verifies(verifier, challenge));
+        assert!(Method::Plain.verifies(verifier, verifier));
+        assert!(
+            has_valid_length(verifier)
+                && !has_valid_length("")
+                && !has_valid_length(&"x".repeat(129))
+        );
     }
 }

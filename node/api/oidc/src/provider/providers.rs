@@ -155,7 +155,7 @@ pub(super) fn keys(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut names = BTreeSet::new();
     if provider.allows(ANY) {
         for name in store::names::<KeyRecord>(cx.tx)? {
-            if key_users::are_there(cx.tx, &name, User::Client)? {
+            if key_users::any(cx.tx, &name, User::Client)? {
                 names.insert(name);
             }
         }

@@ -2,7 +2,7 @@
 
 pub(super) fn is_allowed(uri: &str, allowed: &[String]) -> bool {
     let matches = |allowed: &String| match (without_port(uri), without_port(allowed)) {
-        (Some(asked), Some(allowed)) => asked == allowed,
+        (Some(requested), Some(allowed)) => requested == allowed,
         _ => uri == allowed,
     };
     allowed.iter().any(matches)

@@ -81,21 +81,21 @@ pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Renders the scopes' claims for an entity. Ignores deleted scopes.
-pub(super) fn tell(
+pub(super) fn render_claims(
     tx: &mut Transaction,
     scopes: &[String],
     entity: &IdentityView,
     now_ms: u64,
 ) -> Result<Map<String, Value>, Error> {
-    let mut told = Map::new();
+    let mut rendered = Map::new();
     let templates = templates(tx, scopes)?;
     if let Some(conflict) = find_conflict(&templates) {
         return Err(oauth_error(INVALID_REQUEST, conflict));
     }
     for (_, template) in templates {
-        told.extend(template.fill(entity, now_ms));
+        rendered.extend(template.fill(entity, now_ms));
     }
-    Ok(told)
+    Ok(rendered)
 }
 
 pub(super) fn templates<'a>(
@@ -113,10 +113,10 @@ pub(super) fn templates<'a>(
 
 /// Describes a claim that two scopes both set.
 pub(super) fn find_conflict(templates: &[(&str, Template)]) -> Option<String> {
-    let mut makers: BTreeMap<&str, &str> = BTreeMap::new();
+    let mut scope_by_claim: BTreeMap<&str, &str> = BTreeMap::new();
     for (scope, template) in templates {
         for claim in template.names() {
-            if let Some(other) = makers.insert(claim, scope) {
+            if let Some(other) = scope_by_claim.insert(claim, scope) {
                 return Some(format!(
                     "found scopes with conflicting top-level claim: claim {claim:?} in scopes \
                      {other:?}, {scope:?}"

@@ -35,7 +35,7 @@ pub(super) fn userinfo(cx: &mut Context<'_>) -> Result<Response, Error> {
     // Scopes may have been removed from the provider since the token was issued.
     let granted: Vec<_> =
         token.scopes.into_iter().filter(|scope| provider.scopes.contains(scope)).collect();
-    let mut claims = scopes::tell(cx.tx, &granted, &identity.view, cx.kernel.wall_ms())?;
+    let mut claims = scopes::render_claims(cx.tx, &granted, &identity.view, cx.kernel.wall_ms())?;
     claims.insert("sub".into(), Value::from(identity.id()));
     Response::json(&claims)
 }

@@ -8,14 +8,14 @@ use conclave_kernel::{Error, Response, errors, expiration, leases, rows};
 use conclave_mount::format_time;
 use serde::Serialize;
 
-const SHOWN_MAX: usize = 10_000;
+const RESULTS_MAX: usize = 10_000;
 
 pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
-    if !asks_for_them(cx) {
+    if !wants_irrevocable(cx) {
         return Ok(Response::empty());
     }
     let limit = cx.request.query.get("limit").and_then(|limit| limit.parse().ok());
-    let limit = limit.unwrap_or(SHOWN_MAX).min(SHOWN_MAX);
+    let limit = limit.unwrap_or(RESULTS_MAX).min(RESULTS_MAX);
     let (shown, counts) = leases::irrevocable(cx.tx, limit)?;
     let counts = by_accessor(cx, counts)?;
     let (lease_count, here) = (counts.values().sum(), cx.tx.namespace());
@@ -37,17 +37,17 @@ pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn count(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let counts = if asks_for_them(cx) {
+    let counts = if wants_irrevocable(cx) {
         let (_, counts) = leases::irrevocable(cx.tx, 0)?;
         by_accessor(cx, counts)?
     } else {
-        living(cx)?
+        count_active(cx)?
     };
     Response::json(&View { lease_count: counts.values().sum(), counts, leases: None })
 }
 
 /// Counts active leases by mount accessor.
-fn living(cx: &mut Context<'_>) -> Result<BTreeMap<String, u64>, Error> {
+fn count_active(cx: &mut Context<'_>) -> Result<BTreeMap<String, u64>, Error> {
     let table = cx.kernel.mounts.at(cx.tx)?;
     let mut counts = BTreeMap::new();
     for mount in table.mounts() {
@@ -61,7 +61,7 @@ fn living(cx: &mut Context<'_>) -> Result<BTreeMap<String, u64>, Error> {
     Ok(counts)
 }
 
-fn asks_for_them(cx: &Context<'_>) -> bool {
+fn wants_irrevocable(cx: &Context<'_>) -> bool {
     let kind = cx.request.query.get("type");
     kind.is_some_and(|kind| kind.eq_ignore_ascii_case("irrevocable"))
 }

@@ -13,7 +13,7 @@ use super::{lease_id, tokens};
 const NAMES_MAX: usize = 100_000;
 
 /// Looks up the lease of a secret or token.
-pub(super) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (id, now_ms) = (lease_id(cx)?, cx.call.now_ms);
     if let Some((_, token)) = tokens::find_by_lease(cx.kernel, cx.tx, &id, now_ms)? {
         let times = [token.created_ms, token.expires_ms, token.renewed_ms];
@@ -65,8 +65,8 @@ impl<'a> View<'a> {
 /// Lists the leases and prefixes below a path, including those of tokens.
 pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = if cx.route.pattern.contains('*') { cx.name().to_owned() } else { String::new() };
-    let place = expiration::lease_prefix(cx.tx.namespace(), &path);
-    let directory = if place.is_empty() { rows::leases() } else { rows::lease(&place) };
+    let prefix = expiration::lease_prefix(cx.tx.namespace(), &path);
+    let directory = if prefix.is_empty() { rows::leases() } else { rows::lease(&prefix) };
     let page = &cx.request.page;
     let limit = page.names(NAMES_MAX);
     let found =

@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        post("sys/leases/lookup", "Read a lease.", lookup::one).read_only().takes(&[LEASE]),
+        post("sys/leases/lookup", "Read a lease.", lookup::read).read_only().takes(&[LEASE]),
         list("sys/leases/lookup", "List the top-level lease prefixes.", lookup::list).sudo(),
         list("sys/leases/lookup/*prefix", "List the leases below a prefix.", lookup::list).sudo(),
         renewal("sys/leases/renew"),
@@ -51,12 +51,12 @@ fn renewal(pattern: &'static str) -> Endpoint {
 }
 
 fn revocation(pattern: &'static str) -> Endpoint {
-    post(pattern, "Revoke a lease.", revoke::revoke).takes(&[LEASE, revoke::WAITING]).concurrent()
+    post(pattern, "Revoke a lease.", revoke::revoke).takes(&[LEASE, revoke::SYNC]).concurrent()
 }
 
 fn revocation_below(pattern: &'static str) -> Endpoint {
     let help = "Revoke all leases below a prefix.";
-    post(pattern, help, prefix::revoke).cluster_action().takes(&[revoke::WAITING]).sudo()
+    post(pattern, help, prefix::revoke).cluster_action().takes(&[revoke::SYNC]).sudo()
 }
 
 fn revocation_by_force(pattern: &'static str) -> Endpoint {
@@ -88,6 +88,6 @@ fn lease_id(cx: &Context<'_>) -> Result<String, Error> {
 }
 
 /// The response when work continues in the background.
-fn goes_on() -> Response {
+fn accepted() -> Response {
     Response { goes_on: true, ..Response::empty() }
 }

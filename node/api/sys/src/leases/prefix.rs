@@ -8,29 +8,30 @@ use conclave_kernel::{Error, ErrorCode, Response, cleanup, expiration};
 use conclave_mount::path;
 
 use super::revoke::waits;
-use super::{goes_on, token_prefix};
+use super::{accepted, token_prefix};
 
 /// Commits the revocation first, regardless of the number of leases. Then waits for it to finish,
 /// unless `sync` is false.
 pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
     let waits = waits(cx)?;
-    end_below(cx, waits, false).await?;
-    Ok(if waits { Response::empty() } else { goes_on() })
+    revoke_prefix(cx, waits, false).await?;
+    Ok(if waits { Response::empty() } else { accepted() })
 }
 
 /// Always waits. The caller must clean up credentials that an engine fails to revoke.
 pub(super) async fn force(cx: &mut Context<'_>) -> Result<Response, Error> {
-    end_below(cx, true, true).await?;
+    revoke_prefix(cx, true, true).await?;
     Ok(Response::empty())
 }
 
-async fn end_below(cx: &Context<'_>, waits: bool, forced: bool) -> Result<(), Error> {
+async fn revoke_prefix(cx: &Context<'_>, waits: bool, forced: bool) -> Result<(), Error> {
     let (kernel, below) = (cx.kernel, cx.name());
     path::check(below).map_err(|rule| Error::invalid(format!("invalid prefix: {rule}")))?;
     let namespace = cx.tx.namespace();
-    let ending = BulkRevocation::below(&cx.call.unique, (namespace, below), cx.call.now_ms, forced);
+    let revocation =
+        BulkRevocation::below(&cx.call.unique, (namespace, below), cx.call.now_ms, forced);
     let sweeps = update(&kernel.barrier, |tx, _| {
-        leases::schedule(tx, &ending)?;
+        leases::schedule(tx, &revocation)?;
         kernel.enter(tx, namespace)?;
         token_prefix::revoke_below(kernel, tx, below, cx.call.now_ms)
     })
@@ -41,7 +42,7 @@ async fn end_below(cx: &Context<'_>, waits: bool, forced: bool) -> Result<(), Er
     if sweeps {
         cleanup::finish_token_sweep(kernel).await.map_err(after_commit)?;
     }
-    leases::finish(kernel, &ending).await.map_err(after_commit)?;
+    leases::finish(kernel, &revocation).await.map_err(after_commit)?;
     match leases::try_below(kernel, &expiration::lease_prefix(namespace, below), forced)
         .await
         .map_err(after_commit)?

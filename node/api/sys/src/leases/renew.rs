@@ -22,10 +22,10 @@ pub(super) async fn renew(cx: &mut Context<'_>) -> Result<Response, Error> {
     if !lease.renewable {
         return Err(Error::invalid("lease is not renewable"));
     }
-    let asked_ms = increment.map_or(0, |DurationMs(ms)| ms);
+    let requested_ms = increment.map_or(0, |DurationMs(ms)| ms);
     let mut warnings = Vec::new();
     let (kernel, tx) = (cx.kernel, &mut *cx.tx);
-    let ttl_ms = leases::renew(kernel, tx, &id, lease, asked_ms, now_ms, &mut warnings).await?;
+    let ttl_ms = leases::renew(kernel, tx, &id, lease, requested_ms, now_ms, &mut warnings).await?;
     Ok(Response {
         lease_id: id.shown().to_owned(),
         renewable: true,

@@ -7,13 +7,13 @@ use conclave_mount::fields::{Flag, Object};
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
-use super::{goes_on, lease_id, tokens};
+use super::{accepted, lease_id, tokens};
 
 /// Invalidates the lease, and revokes its credential: in the background if `sync` is false. An
 /// unknown lease is not an error. A token is revoked with its children.
 pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
     let waits = waits(cx)?;
-    let done = || if waits { Response::empty() } else { goes_on() };
+    let done = || if waits { Response::empty() } else { accepted() };
     let (id, now_ms) = (lease_id(cx)?, cx.call.now_ms);
     if let Some((hash, token)) = tokens::find_by_lease(cx.kernel, cx.tx, &id, now_ms)? {
         conclave_kernel::tokens::delete(&cx.kernel.barrier, cx.tx, &hash, &token)?;
@@ -37,16 +37,16 @@ pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn waits(cx: &Context<'_>) -> Result<bool, Error> {
-    let Object(Waiting { sync }) = cx.request.parse()?;
+    let Object(SyncBody { sync }) = cx.request.parse()?;
     Ok(sync.is_none_or(|Flag(sync)| sync))
 }
 
-pub(super) const WAITING: BodyFields = BodyFields::of::<Waiting>(&[word(
+pub(super) const SYNC: BodyFields = BodyFields::of::<SyncBody>(&[word(
     "sync",
     "Wait for the revocation before responding. Defaults to true.",
 )]);
 
 #[derive(Deserialize)]
-struct Waiting {
+struct SyncBody {
     sync: Option<Flag>,
 }

@@ -11,7 +11,7 @@ use conclave_kernel::{Error, ErrorCode, Kernel, namespaces};
 use super::tokens::find_by_lease;
 
 /// Prefix revocations that can be queued for one sweep.
-const ORDERS_MAX: usize = 256;
+const QUEUED_MAX: usize = 256;
 
 /// Revokes the namespace's tokens created at or below `path`, or the token with that lease ID.
 /// Returns whether a token sweep is needed to finish.
@@ -38,15 +38,15 @@ pub(super) fn revoke_below(
     };
     let namespace = namespaces::stored_id(tx.namespace());
     let order = PrefixRevocation { namespace, method, path: path.to_owned(), ordered_ms: now_ms };
-    let mut asked = tidy::load(tx)?.unwrap_or_default();
-    if asked.orders.len() >= ORDERS_MAX {
+    let mut sweep = tidy::load(tx)?.unwrap_or_default();
+    if sweep.orders.len() >= QUEUED_MAX {
         return Err(Error::new(
             ErrorCode::Busy,
             "too many revocations by prefix are in progress; try again later",
         ));
     }
-    asked.orders.push(order);
-    tidy::store(tx, &asked)?;
+    sweep.orders.push(order);
+    tidy::store(tx, &sweep)?;
     Ok(true)
 }
 
@@ -55,18 +55,18 @@ fn revoke_methods(
     kernel: &Kernel,
     tx: &mut Transaction,
     table: &MountTable,
-    is_meant: impl Fn(&MountRecord) -> bool,
+    is_selected: impl Fn(&MountRecord) -> bool,
 ) -> Result<(), Error> {
-    let mut begun = Vec::new();
-    for mount in table.mounts().filter(|mount| is_meant(mount)) {
+    let mut updated = Vec::new();
+    for mount in table.mounts().filter(|mount| is_selected(mount)) {
         auth_mount::revoke_all(tx, mount)?;
-        begun.push(auth_mount::create_parent(&kernel.ports, tx, mount.clone())?);
+        updated.push(auth_mount::create_parent(&kernel.ports, tx, mount.clone())?);
     }
-    if begun.is_empty() {
+    if updated.is_empty() {
         return Ok(());
     }
     table.rewrite(tx, |mounts| {
-        mounts.retain(|mount| !is_meant(mount));
-        mounts.extend(begun);
+        mounts.retain(|mount| !is_selected(mount));
+        mounts.extend(updated);
     })
 }

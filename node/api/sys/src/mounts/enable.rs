@@ -15,9 +15,9 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = path_to_change(cx)?;
     check_addressable(&path)?;
     let Object(body): Object<Body> = cx.request.parse()?;
-    let asked = body.kind.as_deref().unwrap_or_default();
-    check_kind(asked)?;
-    let (kind, version) = cx.kernel.engines.resolve(asked);
+    let requested = body.kind.as_deref().unwrap_or_default();
+    check_kind(requested)?;
+    let (kind, version) = cx.kernel.engines.resolve(requested);
     let auth = path.starts_with(AUTH_PREFIX);
     let class = if auth { Class::Auth } else { Class::Secret };
     let Some(engine) = cx.kernel.engines.get(class, kind) else {
@@ -33,7 +33,7 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
         options: body.options.unwrap_or_default().0,
         local: matches!(body.local, Some(Flag(true))),
         seal_wrap: matches!(body.seal_wrap, Some(Flag(true))),
-        is_generic: asked == GENERIC,
+        is_generic: requested == GENERIC,
         ..MountRecord::make(&cx.kernel.ports, kind, auth)
     };
     mount.options.retain(|_, value| !value.is_empty());

@@ -12,7 +12,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use super::view::LockOutView;
+use super::view::LockoutView;
 use super::{listed_at, path};
 
 pub(crate) const TUNING: BodyFields = BodyFields::of::<Tuning>(&[
@@ -50,7 +50,7 @@ pub(super) struct Tuning {
     passthrough_request_headers: Option<TextList>,
     allowed_response_headers: Option<TextList>,
     token_type: Option<String>,
-    user_lockout_config: Option<Object<LockOutBody>>,
+    user_lockout_config: Option<Object<LockoutBody>>,
     force_no_cache: Option<Flag>,
     #[serde(rename = "plugin_name")]
     _plugin_name: Option<String>,
@@ -70,17 +70,18 @@ impl Tuning {
             ("passthrough_request_headers", &self.passthrough_request_headers),
             ("allowed_response_headers", &self.allowed_response_headers),
         ];
-        let said = |list: &Option<TextList>| list.as_ref().is_some_and(|list| !list.0.is_empty());
-        let said = lists.into_iter().filter(|(_, list)| said(list));
-        let mut warnings: Vec<String> = said
+        let non_empty =
+            |list: &Option<TextList>| list.as_ref().is_some_and(|list| !list.0.is_empty());
+        let non_empty = lists.into_iter().filter(|(_, list)| non_empty(list));
+        let mut warnings: Vec<String> = non_empty
             .map(|(name, _)| {
                 format!("{name:?} is stored but has no effect: no engine uses headers")
             })
             .collect();
-        let wants_locks =
-            matches!(&self.user_lockout_config, Some(Object(body)) if body.wants_locks());
+        let enables_lockout =
+            matches!(&self.user_lockout_config, Some(Object(body)) if body.enables_lockout());
         let locks = kernel.engines.of(mount).is_ok_and(|engine| engine.has_login_names());
-        if wants_locks && !locks {
+        if enables_lockout && !locks {
             warnings.push(
                 "\"user_lockout_config\" is stored but has no effect: this auth method has no \
                  lockout; use a rate limit quota"
@@ -91,14 +92,14 @@ impl Tuning {
     }
 
     pub(super) fn apply(self, kernel: &Kernel, mount: &mut MountRecord) -> Result<(), Error> {
-        let ms = |place: &mut u64, asked: Option<DurationMs>| {
-            if let Some(DurationMs(ms)) = asked {
-                *place = ms;
+        let ms = |slot: &mut u64, requested: Option<DurationMs>| {
+            if let Some(DurationMs(ms)) = requested {
+                *slot = ms;
             }
         };
-        let list = |place: &mut Vec<String>, asked: Option<TextList>| {
-            if let Some(TextList(texts)) = asked {
-                *place = texts;
+        let list = |slot: &mut Vec<String>, requested: Option<TextList>| {
+            if let Some(TextList(texts)) = requested {
+                *slot = texts;
             }
         };
         ms(&mut mount.default_lease_ttl_ms, self.default_lease_ttl);
@@ -116,8 +117,8 @@ impl Tuning {
         if let Some(Object(body)) = self.user_lockout_config {
             mount.lock_out = Some(body.apply(mount)?);
         }
-        if let Some(Flag(asked)) = self.force_no_cache {
-            mount.force_no_cache = asked;
+        if let Some(Flag(requested)) = self.force_no_cache {
+            mount.force_no_cache = requested;
         }
         if let Some(description) = self.description {
             mount.description = description;
@@ -145,15 +146,15 @@ fn lifetime<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duratio
 
 /// 0 means the default.
 #[derive(Default, Deserialize)]
-struct LockOutBody {
+struct LockoutBody {
     lockout_threshold: Option<Whole>,
     lockout_duration: Option<DurationMs>,
     lockout_counter_reset_duration: Option<DurationMs>,
     lockout_disable: Option<Flag>,
 }
 
-impl LockOutBody {
-    fn wants_locks(&self) -> bool {
+impl LockoutBody {
+    fn enables_lockout(&self) -> bool {
         match self.lockout_disable {
             Some(Flag(disabled)) => !disabled,
             None => {
@@ -247,7 +248,7 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     tuning.apply(cx.kernel, &mut tuned)?;
     tuned.check_sizes()?;
     if path == BuiltIn::TOKEN.path {
-        check_of_tokens(&tuned)?;
+        check_token_mount(&tuned)?;
         return table.tune_tokens(cx.tx, tuned).map(|()| done);
     }
     if mount.is_built_in() || table.get(&path).is_none() {
@@ -258,15 +259,15 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
         tuned.upgrading = !cleanup::upgrade(cx.kernel, &tuned, 0, cx.call.now_ms, cx.tx)?;
     }
     table.rewrite(cx.tx, |mounts| {
-        if let Some(place) = mounts.iter_mut().find(|mount| mount.path == path) {
-            *place = tuned;
+        if let Some(slot) = mounts.iter_mut().find(|mount| mount.path == path) {
+            *slot = tuned;
         }
     })?;
     Ok(done)
 }
 
 /// Refuses settings that would have no effect at `auth/token/`.
-fn check_of_tokens(tuned: &MountRecord) -> Result<(), Error> {
+fn check_token_mount(tuned: &MountRecord) -> Result<(), Error> {
     let is_plain = matches!(tuned.token_type.as_str(), "" | "default-service")
         && tuned.lock_out.is_none()
         && tuned.audit_non_hmac_request_keys.is_empty()
@@ -305,7 +306,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
         }),
         user_lockout: mount
             .lock_out
-            .map(|_| LockOutView::new(&LockoutSettings::of(mount, settings))),
+            .map(|_| LockoutView::new(&LockoutSettings::of(mount, settings))),
     })
 }
 
@@ -329,5 +330,5 @@ struct TuningView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     token_type: Option<&'a str>,
     #[serde(flatten)]
-    user_lockout: Option<LockOutView>,
+    user_lockout: Option<LockoutView>,
 }

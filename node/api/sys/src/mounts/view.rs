@@ -45,19 +45,19 @@ struct ConfigView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     token_type: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    user_lockout_config: Option<LockOutView>,
+    user_lockout_config: Option<LockoutView>,
 }
 
 /// Durations are in seconds.
 #[derive(Serialize)]
-pub(super) struct LockOutView {
+pub(super) struct LockoutView {
     user_lockout_counter_reset_duration: u64,
     user_lockout_disable: bool,
     user_lockout_duration: u64,
     user_lockout_threshold: u64,
 }
 
-impl LockOutView {
+impl LockoutView {
     pub(super) fn new(own: &LockoutSettings) -> Self {
         Self {
             user_lockout_counter_reset_duration: own.counter_reset_ms() / 1000,
@@ -83,7 +83,7 @@ impl<'a> MountView<'a> {
                 max_lease_ttl: mount.max_lease_ttl_ms / 1000,
                 passthrough_request_headers: &mount.passthrough_request_headers,
                 token_type: mount.is_auth().then_some(kind),
-                user_lockout_config: mount.lock_out.as_ref().map(LockOutView::new),
+                user_lockout_config: mount.lock_out.as_ref().map(LockoutView::new),
             },
             deprecation_status: "supported",
             description: &mount.description,

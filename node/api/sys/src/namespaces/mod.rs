@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::key_shares::{GIVE, PgpKeys};
+use crate::key_shares::{PgpKeys, SUBMIT};
 use crate::rekey::START_REKEY;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
@@ -45,7 +45,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         get(
             "sys/namespaces/*path/rotate/root/init",
             "Read the progress of a namespace's rekey.",
-            rekey::look,
+            rekey::read_progress,
         )
         .writes(),
         post(
@@ -62,15 +62,15 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         post(
             "sys/namespaces/*path/rotate/root/update",
             "Submit a key share for a namespace's rekey.",
-            rekey::give,
+            rekey::submit,
         )
-        .takes(&[GIVE]),
+        .takes(&[SUBMIT]),
         post(
             "sys/namespaces/*path/rotate/root/verify",
             "Submit a namespace's new key share for verification.",
             rekey::verify,
         )
-        .takes(&[GIVE]),
+        .takes(&[SUBMIT]),
         router::delete(
             "sys/namespaces/*path/delete-sealed",
             "Delete a sealed namespace. Its leases are not revoked.",
@@ -160,8 +160,8 @@ fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     }
     let ports = &cx.kernel.ports;
     let (id, secret) = (NamespaceId(ports.random()), Zeroizing::new(ports.random()));
-    let cut = plan.map(|plan| shares::cut(cx.kernel, plan, id, &secret));
-    let (seal, shares) = cut.transpose()?.unzip();
+    let split = plan.map(|plan| shares::split(cx.kernel, plan, id, &secret));
+    let (seal, shares) = split.transpose()?.unzip();
     let new = NamespaceRecord {
         id: id.0.to_vec(),
         path,
@@ -169,12 +169,12 @@ fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
         seal,
         ..NamespaceRecord::default()
     };
-    let namespace = make(cx, &table, new, &secret)?;
+    let namespace = create(cx, &table, new, &secret)?;
     seal::with_shares(&View::new(&namespace), shares.as_deref())
 }
 
 /// Writes the secret, mount table and record in one log entry.
-fn make(
+fn create(
     cx: &mut Context<'_>,
     table: &NamespaceTable,
     new: NamespaceRecord,
@@ -282,8 +282,9 @@ fn unlock(cx: &mut Context<'_>) -> Result<Response, Error> {
         return Err(Error::invalid("the namespace is not locked"));
     }
     let key = Zeroizing::new(unlock_key.unwrap_or_default());
-    let is_right = verify_slices_are_equal(&unlock_hash(cx.kernel, &key), &namespace.lock).is_ok();
-    if !cx.acl().is_root() && !is_right {
+    let is_correct =
+        verify_slices_are_equal(&unlock_hash(cx.kernel, &key), &namespace.lock).is_ok();
+    if !cx.acl().is_root() && !is_correct {
         return Err(Error::invalid("incorrect 'unlock_key'"));
     }
     table.change(cx.tx, &namespace.id, |one| one.lock.clear())?;
@@ -315,8 +316,8 @@ fn managed_path(cx: &mut Context<'_>) -> Result<String, Error> {
         routing::check_unlocked(&table, &parent, own)?;
         let acl =
             authorization::token_acl(kernel, &cx.caller()?.record, &parent, call.now_ms, cx.tx)?;
-        let question = AccessRequest::new(own, Capability::of(cx.request.operation, true));
-        if !acl.decide(&AccessRequest { needs_sudo: route.sudo, ..question }).allowed {
+        let access = AccessRequest::new(own, Capability::of(cx.request.operation, true));
+        if !acl.decide(&AccessRequest { needs_sudo: route.sudo, ..access }).allowed {
             return Err(errors::permission_denied());
         }
     }

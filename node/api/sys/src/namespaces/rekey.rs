@@ -13,11 +13,11 @@ use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Object;
 
 use super::seal::{is_sealed, sealable};
-use super::shares::{self, Given};
+use super::shares::{self, Submission};
 use crate::key_shares::{secret_json, share_and_nonce};
 use crate::rekey::{KeysView, StartBody, StatusView, VerificationView, Verified};
 
-pub(super) fn look(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn read_progress(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (namespace, seal) = sealable(cx)?;
     show(cx, namespace.id()?, &seal)
 }
@@ -45,7 +45,7 @@ pub(super) fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Accepts a current share. The last one generates the new shares.
-pub(super) fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn submit(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (share, nonce) = share_and_nonce(cx.request)?;
     let (namespace, seal) = sealable(cx)?;
     let (kernel, id) = (cx.kernel, namespace.id()?);
@@ -60,11 +60,11 @@ pub(super) fn give(cx: &mut Context<'_>) -> Result<Response, Error> {
             "the new shares were already generated; submit them at 'rotate/root/verify'",
         ));
     }
-    let secret = match shares::give(kernel, id, &seal, share)? {
-        Given::Progress(_) => return show(cx, id, &seal),
-        Given::Secret(secret) => secret,
+    let secret = match shares::submit(kernel, id, &seal, share)? {
+        Submission::Progress(_) => return show(cx, id, &seal),
+        Submission::Secret(secret) => secret,
     };
-    let (seal, new_shares) = shares::cut(kernel, new.plan, id, &secret)?;
+    let (seal, new_shares) = shares::split(kernel, new.plan, id, &secret)?;
     let mut progress = RekeyProgress { plan: new.plan, new_shares, ..RekeyProgress::default() };
     if new.plan.verify {
         progress.verification_nonce = format_uuid(&kernel.ports.random());
@@ -97,7 +97,7 @@ pub(super) fn verify(cx: &mut Context<'_>) -> Result<Response, Error> {
         return Err(unknown());
     }
     if !attempt.came_back {
-        if let Given::Progress(_) = shares::give(kernel, id, &new, share)? {
+        if let Submission::Progress(_) = shares::submit(kernel, id, &new, share)? {
             return VerificationView::response(&progress(cx, id, &seal), true);
         }
         kernel.namespaces.plan_shares(id, Some(NewShares { came_back: true, ..attempt }));

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::managed_path;
-use super::shares::{self, Given};
+use super::shares::{self, Submission};
 use crate::key_shares::{decode_share, secret_json};
 
 /// The response to a namespace's creation, which returns its shares once.
@@ -64,9 +64,9 @@ pub(super) fn unseal(cx: &mut Context<'_>) -> Result<Response, Error> {
         return show(&seal, true, 0);
     }
     let share = decode_share(&Zeroizing::new(key.unwrap_or_default()))?;
-    let secret = match shares::give(kernel, id, &seal, share)? {
-        Given::Progress(progress) => return show(&seal, true, progress),
-        Given::Secret(secret) => secret,
+    let secret = match shares::submit(kernel, id, &seal, share)? {
+        Submission::Progress(progress) => return show(&seal, true, progress),
+        Submission::Secret(secret) => secret,
     };
     kernel.enter(cx.tx, namespace.parent()?)?;
     let row = rows::namespace_secret(id);

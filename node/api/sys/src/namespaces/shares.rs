@@ -53,7 +53,7 @@ pub(super) fn parse_plan(text: &str) -> Result<Option<RekeyPlan>, Error> {
 }
 
 /// Generates shares and the record to store.
-pub(super) fn cut(
+pub(super) fn split(
     kernel: &Kernel,
     plan: RekeyPlan,
     id: NamespaceId,
@@ -61,31 +61,31 @@ pub(super) fn cut(
 ) -> Result<(ShareRecord, Vec<Share>), Error> {
     let RekeyPlan { shares, threshold, .. } = plan;
     let key = Zeroizing::new(kernel.ports.random::<KEY_BYTES>());
-    let cut = kernel.operator.split(&*key, shares, threshold)?;
+    let split = kernel.operator.split(&*key, shares, threshold)?;
     let sealed = seal(&key, id, secret);
-    Ok((ShareRecord { shares: shares.into(), threshold: threshold.into(), sealed }, cut))
+    Ok((ShareRecord { shares: shares.into(), threshold: threshold.into(), sealed }, split))
 }
 
-pub(super) enum Given {
+pub(super) enum Submission {
     /// The number of shares so far, below the threshold.
     Progress(usize),
     Secret(Secret),
 }
 
-pub(super) fn give(
+pub(super) fn submit(
     kernel: &Kernel,
     id: NamespaceId,
     record: &ShareRecord,
     share: Share,
-) -> Result<Given, Error> {
+) -> Result<Submission, Error> {
     let threshold = record.threshold as usize;
     let (progress, combined) = kernel.namespaces.give(id, Some(share), |given| {
         let is_enough = given.len() >= threshold;
         ((given.len(), is_enough.then(|| kernel.operator.combine(given))), is_enough)
     });
-    let Some(combined) = combined else { return Ok(Given::Progress(progress)) };
+    let Some(combined) = combined else { return Ok(Submission::Progress(progress)) };
     let secret = combined.ok().and_then(|key| open(&key, id, &record.sealed));
-    secret.map(Given::Secret).ok_or_else(|| {
+    secret.map(Submission::Secret).ok_or_else(|| {
         Error::invalid("these shares do not unseal the namespace; submit all of them again")
     })
 }

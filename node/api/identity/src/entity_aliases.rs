@@ -13,7 +13,7 @@ use conclave_mount::fields::{Object, Pairs};
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
-use crate::{entities, views};
+use crate::{entities, non_empty, views};
 
 /// Creates an alias, or updates the one identified by ID or by mount and name.
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -202,9 +202,7 @@ struct Body {
 }
 
 impl Body {
-    /// Clients send empty strings for unchanged fields.
     fn without_empty(self) -> Self {
-        let non_empty = |text: Option<String>| text.filter(|text| !text.is_empty());
         Self {
             id: non_empty(self.id),
             name: non_empty(self.name),

@@ -11,7 +11,7 @@ use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
-use crate::{groups, views};
+use crate::{groups, non_empty, views};
 
 pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
@@ -25,7 +25,6 @@ pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
-    let non_empty = |text: Option<String>| text.filter(|text| !text.is_empty());
     let before = match non_empty(body.id) {
         Some(id) => {
             let known = GROUP_ALIASES.load(cx.tx, &id)?;

@@ -67,3 +67,8 @@ pub fn routes() -> Vec<Endpoint> {
             .takes(&[lookup::LOOKUP]),
     ]
 }
+
+/// Clients send empty strings for omitted fields.
+fn non_empty(text: Option<String>) -> Option<String> {
+    text.filter(|text| !text.is_empty())
+}

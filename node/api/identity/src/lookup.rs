@@ -10,7 +10,7 @@ use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use serde::Deserialize;
 
-use crate::views;
+use crate::{non_empty, views};
 
 pub(crate) fn entity(cx: &mut Context<'_>) -> Result<Response, Error> {
     match find(cx, &ENTITIES, &ENTITY_ALIASES)? {
@@ -32,13 +32,12 @@ fn find<T: Indexed>(
     aliases: &Table<AliasRecord>,
 ) -> Result<Option<T>, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
-    let non_empty = |text: &'_ Option<String>| text.clone().filter(|text| !text.is_empty());
     let criteria = [
-        non_empty(&body.id),
-        non_empty(&body.name),
-        non_empty(&body.alias_id),
-        non_empty(&body.alias_name),
-        non_empty(&body.alias_mount_accessor),
+        non_empty(body.id),
+        non_empty(body.name),
+        non_empty(body.alias_id),
+        non_empty(body.alias_name),
+        non_empty(body.alias_mount_accessor),
     ];
     let alias = match criteria {
         [None, None, None, None, None] => {

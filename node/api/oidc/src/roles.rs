@@ -37,8 +37,7 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let name = cx.name().to_owned();
-    let role: RoleRecord = store::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
+    let role: RoleRecord = store::load(cx.tx, cx.name())?.ok_or_else(Error::not_found)?;
     Response::json(&RoleView {
         client_id: &role.client_id,
         key: &role.key,

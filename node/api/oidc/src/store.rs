@@ -3,7 +3,7 @@
 use conclave_barrier::Transaction;
 use conclave_kernel::{Error, Response, errors, rows};
 use prost::Message;
-use serde::Serialize;
+use serde_json::json;
 
 const NAMES_MAX: usize = 100_000;
 
@@ -51,12 +51,8 @@ pub(crate) fn names<T: Named>(tx: &mut Transaction) -> Result<Vec<String>, Error
 }
 
 pub(crate) fn list<T: Named>(tx: &mut Transaction) -> Result<Response, Error> {
-    #[derive(Serialize)]
-    struct ListView {
-        keys: Vec<String>,
-    }
     let keys = names::<T>(tx)?;
-    if keys.is_empty() { Err(Error::not_found()) } else { Response::json(&ListView { keys }) }
+    if keys.is_empty() { Err(Error::not_found()) } else { Response::json(&json!({"keys": keys})) }
 }
 
 /// The names below a directory, sorted.

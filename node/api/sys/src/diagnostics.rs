@@ -90,6 +90,5 @@ const LEVEL: BodyFields = BodyFields::of::<Level>(&[word(
 
 #[derive(Deserialize)]
 struct Level {
-    #[serde(default)]
     level: Option<String>,
 }

@@ -4,7 +4,7 @@ use conclave_kernel::canonical::CanonicalPath;
 use conclave_kernel::router::Context;
 use conclave_kernel::routing::Target;
 use conclave_kernel::tokens::{self, TokenRecord};
-use conclave_kernel::{Error, ErrorCode, Operation, Response, authorization, namespaces};
+use conclave_kernel::{Error, Operation, Response, authorization, namespaces};
 use conclave_mount::fields::{DurationMs, Object, TextList};
 use conclave_mount::{BodyFields, word};
 use conclave_policy::{AccessRequest, Capability, PageLimit, Usage};
@@ -60,7 +60,7 @@ fn subject(cx: &mut Context<'_>, body: &Body) -> Result<TokenRecord, Error> {
     match (&body.token, &body.accessor, &body.policies) {
         (Some(text), None, None) => {
             let (_, record) = conclave_token_api::find(cx, text)?
-                .ok_or_else(|| Error::new(ErrorCode::InvalidRequest, "token not found"))?;
+                .ok_or_else(|| Error::invalid("token not found"))?;
             Ok(record)
         }
         (None, Some(accessor), None) => Ok(conclave_token_api::find_accessor(cx, accessor)?.1),

@@ -114,9 +114,7 @@ pub(crate) const START_ROOT: BodyFields = BodyFields::of::<StartBody>(&[
 
 #[derive(Deserialize)]
 struct StartBody {
-    #[serde(default)]
     otp: Option<String>,
-    #[serde(default)]
     pgp_key: Option<String>,
 }
 

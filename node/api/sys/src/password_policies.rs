@@ -20,8 +20,7 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let name = cx.name().to_owned();
-    let text = password_policy::text(cx.tx, &name)?.ok_or_else(Error::not_found)?;
+    let text = password_policy::text(cx.tx, cx.name())?.ok_or_else(Error::not_found)?;
     Response::json(&json!({"policy": text}))
 }
 
@@ -39,21 +38,18 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let policy = PasswordPolicy::parse(&text).map_err(|error| Error::invalid(error.to_string()))?;
     let rng = cx.kernel.ports.rng.as_ref();
     policy.check(rng).map_err(|error| Error::invalid(error.to_string()))?;
-    let name = cx.name().to_owned();
-    password_policy::put(cx.tx, &name, text)?;
+    password_policy::put(cx.tx, cx.name(), text)?;
     Ok(Response::empty())
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let name = cx.name().to_owned();
-    password_policy::delete(cx.tx, &name)?;
+    password_policy::delete(cx.tx, cx.name())?;
     Ok(Response::empty())
 }
 
 /// The password is not stored.
 pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let name = cx.name().to_owned();
-    let policy = password_policy::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
+    let policy = password_policy::load(cx.tx, cx.name())?.ok_or_else(Error::not_found)?;
     let password = policy.generate(cx.kernel.ports.rng.as_ref())?;
     Response::json(&json!({"password": *password}))
 }

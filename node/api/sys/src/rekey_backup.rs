@@ -43,12 +43,9 @@ pub(crate) async fn store(
         message: message.to_vec(),
     };
     let shares = keys.iter().zip(encrypted).map(share).collect();
-    let record = Backup { nonce: nonce.to_owned(), shares }.encode_to_vec();
+    let record = Backup { nonce: nonce.to_owned(), shares };
     let row = row(&cx.request.path);
-    update(&cx.kernel.barrier, |tx, _| {
-        tx.put(&row, record.clone().into()).map_err(errors::from_barrier)
-    })
-    .await
+    update(&cx.kernel.barrier, |tx, _| rows::write(tx, &row, &record)).await
 }
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {

@@ -89,8 +89,7 @@ pub(crate) fn write_config(cx: &mut Context<'_>) -> Result<Response, Error> {
         }
         record.interval_ms = interval_ms;
     }
-    let row = record.encode_to_vec().into();
-    cx.tx.put(&rows::rotation(), row).map_err(errors::from_barrier)?;
+    rows::write(cx.tx, &rows::rotation(), &record)?;
     Ok(Response::empty())
 }
 

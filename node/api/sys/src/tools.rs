@@ -141,9 +141,7 @@ pub(crate) const RANDOM: BodyFields = BodyFields::of::<RandomBody>(&[
 #[derive(Deserialize)]
 struct RandomBody {
     bytes: Option<Whole>,
-    #[serde(default)]
     format: Option<String>,
-    #[serde(default)]
     source: Option<String>,
 }
 
@@ -155,11 +153,8 @@ pub(crate) const HASH: BodyFields = BodyFields::of::<HashBody>(&[
 
 #[derive(Deserialize)]
 struct HashBody {
-    #[serde(default)]
     input: Option<String>,
-    #[serde(default)]
     algorithm: Option<String>,
-    #[serde(default)]
     format: Option<String>,
 }
 

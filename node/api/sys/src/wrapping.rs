@@ -86,6 +86,5 @@ const TOKEN: BodyFields = BodyFields::of::<TokenBody>(&[word(
 
 #[derive(Deserialize)]
 struct TokenBody {
-    #[serde(default)]
     token: Option<String>,
 }

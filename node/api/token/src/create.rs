@@ -7,7 +7,7 @@ use conclave_kernel::mounts::BuiltIn;
 use conclave_kernel::policy_store::{DEFAULT_POLICY, ROOT_POLICY};
 use conclave_kernel::router::Context;
 use conclave_kernel::tokens::{self, Kind, NewToken, RoleRecord, TokenRecord, tighter};
-use conclave_kernel::{Error, ErrorCode, Response, login};
+use conclave_kernel::{Error, Response, login};
 use conclave_mount::fields::{DurationMs, Flag, Object, Pairs, TextList, Whole};
 use conclave_mount::{BodyFields, Login, Networks, check_policy_name, word};
 use conclave_policy::fold::fold_name;
@@ -227,10 +227,9 @@ impl Body {
             ""
         };
         if !sudo && !needs_sudo.is_empty() {
-            return Err(Error::new(
-                ErrorCode::InvalidRequest,
-                format!("root or sudo privileges required to {needs_sudo}"),
-            ));
+            return Err(Error::invalid(format!(
+                "root or sudo privileges required to {needs_sudo}"
+            )));
         }
         if ["s.", "b.", "r.", "hvs.", "hvb.", "hvr."].iter().any(|known| id.starts_with(known)) {
             return Err(Error::invalid("custom token ID cannot have the 's.' prefix"));

@@ -4,7 +4,7 @@ use conclave_barrier::Transaction;
 use conclave_kernel::policy_store::DEFAULT_POLICY;
 use conclave_kernel::router::Context;
 use conclave_kernel::tokens::{self, RoleRecord};
-use conclave_kernel::{Error, ErrorCode, Response, errors, rows};
+use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::fields::{DurationMs, Flag, Object, TextList, Whole};
 use conclave_mount::{BodyFields, Networks, check_policy_name, word};
 use serde::{Deserialize, Serialize};
@@ -45,8 +45,7 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let name = cx.name().to_owned();
-    tokens::delete_role(cx.tx, &name)?;
+    tokens::delete_role(cx.tx, cx.name())?;
     Ok(Response::empty())
 }
 
@@ -63,14 +62,16 @@ pub(crate) fn policies(
         (true, false) => held.iter().filter(|policy| *policy != DEFAULT_POLICY).cloned().collect(),
     };
     if !policies.iter().all(|policy| role.allows(policy)) {
-        return Err(denied(format!(
+        return Err(Error::invalid(format!(
             "token policies ({policies:?}) must be subset of the role's allowed policies \
              ({:?}) or glob policies ({:?})",
             role.allowed_policies, role.allowed_policies_glob
         )));
     }
     if let Some(policy) = policies.iter().find(|policy| role.disallows(policy)) {
-        return Err(denied(format!("token policy {policy:?} is disallowed by the role {name:?}")));
+        return Err(Error::invalid(format!(
+            "token policy {policy:?} is disallowed by the role {name:?}"
+        )));
     }
     Ok(policies)
 }
@@ -79,12 +80,8 @@ pub(crate) fn policies(
 pub(crate) fn check_entity_alias(role: &RoleRecord, alias: &str) -> Result<(), Error> {
     match role.allows_alias(alias) {
         true => Ok(()),
-        false => Err(denied("invalid 'entity_alias' value: the role does not allow it".to_owned())),
+        false => Err(Error::invalid("invalid 'entity_alias' value: the role does not allow it")),
     }
-}
-
-fn denied(message: String) -> Error {
-    Error::new(ErrorCode::InvalidRequest, message)
 }
 
 pub(crate) const ROLE: BodyFields = BodyFields::of::<Body>(&[

@@ -37,9 +37,8 @@ pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let name = cx.name().to_owned();
     let AssignmentRecord { entity_ids, group_ids } =
-        store::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
+        store::load(cx.tx, cx.name())?.ok_or_else(Error::not_found)?;
     Response::json(&json!({"entity_ids": entity_ids, "group_ids": group_ids}))
 }
 

@@ -73,8 +73,7 @@ pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let name = cx.name().to_owned();
-    let client: ClientRecord = store::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
+    let client: ClientRecord = store::load(cx.tx, cx.name())?.ok_or_else(Error::not_found)?;
     let client_secret = (!client.public).then_some(client.secret.as_str());
     Response::json(&ClientView { client_secret, ..ClientView::new(&client) })
 }

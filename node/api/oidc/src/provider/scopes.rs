@@ -39,9 +39,8 @@ pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let name = cx.name().to_owned();
     let ScopeRecord { template, description } =
-        store::load(cx.tx, &name)?.ok_or_else(Error::not_found)?;
+        store::load(cx.tx, cx.name())?.ok_or_else(Error::not_found)?;
     Response::json(&json!({"template": template, "description": description}))
 }
 

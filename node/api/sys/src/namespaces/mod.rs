@@ -249,15 +249,25 @@ fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
             below.path
         )));
     }
+    mark_removed(cx, &table, namespace, false)?;
+    let response = Response::json(&json!({"status": "in-progress"}))?;
+    Ok(Response { goes_on: true, ..response })
+}
+
+fn mark_removed(
+    cx: &mut Context<'_>,
+    table: &NamespaceTable,
+    namespace: &NamespaceRecord,
+    force_revocation: bool,
+) -> Result<(), Error> {
     let id = namespace.id()?;
     if leases::any_in(cx.tx, id)? {
-        let all = BulkRevocation::below(&cx.call.unique, (id, ""), cx.call.now_ms, false);
+        let all =
+            BulkRevocation::below(&cx.call.unique, (id, ""), cx.call.now_ms, force_revocation);
         leases::schedule(cx.tx, &all)?;
     }
     quotas::follow_mount(cx.tx, &namespace.path, None)?;
-    table.change(cx.tx, &namespace.id, |one| one.removed = true)?;
-    let response = Response::json(&json!({"status": "in-progress"}))?;
-    Ok(Response { goes_on: true, ..response })
+    table.change(cx.tx, &namespace.id, |one| one.removed = true)
 }
 
 /// The unlock key is returned only once.

@@ -8,15 +8,15 @@ use std::sync::Arc;
 use conclave_kernel::key_ceremonies::Share;
 use conclave_kernel::namespaces::{self, NamespaceRecord, ShareRecord};
 use conclave_kernel::router::Context;
-use conclave_kernel::{Error, Response, errors, leases, quotas, rows};
+use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::fields::{Flag, Object};
 use conclave_mount::{BodyFields, word};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::managed_path;
 use super::shares::{self, Submission};
+use super::{managed_path, mark_removed};
 use crate::key_shares::{decode_share, secret_json};
 
 /// The response to a namespace's creation, which returns its shares once.
@@ -88,13 +88,7 @@ pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
             below.path
         )));
     }
-    let id = namespace.id()?;
-    if leases::any_in(cx.tx, id)? {
-        let all = leases::BulkRevocation::below(&cx.call.unique, (id, ""), cx.call.now_ms, true);
-        leases::schedule(cx.tx, &all)?;
-    }
-    quotas::follow_mount(cx.tx, &namespace.path, None)?;
-    table.change(cx.tx, &namespace.id, |one| one.removed = true)?;
+    mark_removed(cx, &table, &namespace, true)?;
     Ok(Response { goes_on: true, ..Response::empty() })
 }
 

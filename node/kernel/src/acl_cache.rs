@@ -48,7 +48,7 @@ struct Compiled {
     /// The approximate size of all entries, in bytes.
     weight: usize,
     /// By the namespace where a token is used.
-    places: BTreeMap<NamespaceId, Entries>,
+    by_namespace: BTreeMap<NamespaceId, Entries>,
 }
 
 #[derive(Default)]
@@ -89,8 +89,8 @@ impl AclCache {
         now_ms: u64,
     ) -> Result<TokenRights, Error> {
         let revision = tx.revision_of(&rows::authority()).map_err(errors::from_barrier)?;
-        let place = (tx.namespace(), below.map_or(tx.namespace(), |below| below.id));
-        if let Some(rights) = self.find(place, revision, names, entity_id, now_ms) {
+        let scope = (tx.namespace(), below.map_or(tx.namespace(), |below| below.id));
+        if let Some(rights) = self.find(scope, revision, names, entity_id, now_ms) {
             return Ok(rights);
         }
         let identity = match entity_id {
@@ -98,20 +98,25 @@ impl AclCache {
             id => Some(identity::resolve(tx, id)?.ok_or_else(errors::permission_denied)?),
         };
         let all = identity.as_ref().map_or(Cow::Borrowed(names), |identity| identity.with(names));
-        let acl = match self.find_shared(place, revision, &all, now_ms) {
+        let acl = match self.find_shared(scope, revision, &all, now_ms) {
             Some(acl) => acl,
             None => self.compile(tx, (revision, below), &all, identity.as_ref(), now_ms)?,
         };
         let rights = TokenRights { acl, identity: identity.map(Arc::new) };
         // The size of a shared ACL was counted when it was compiled.
-        let is_shared = self.find_shared(place, revision, &all, now_ms);
+        let is_shared = self.find_shared(scope, revision, &all, now_ms);
         let is_shared = is_shared.is_some_and(|acl| Arc::ptr_eq(&acl, &rights.acl));
-        let of_acl = if is_shared { 0 } else { rights.acl.weight() };
-        let of_holder = rights.identity.as_deref().map_or(0, Identity::weight);
-        self.keep(place, revision, of_acl + of_holder + weight::of_strings(names), |kept| {
-            let of_entity = kept.rights.entry(entity_id.to_owned()).or_default();
-            of_entity.insert(names.to_vec(), rights.clone());
-        });
+        let acl_weight = if is_shared { 0 } else { rights.acl.weight() };
+        let identity_weight = rights.identity.as_deref().map_or(0, Identity::weight);
+        self.store(
+            scope,
+            revision,
+            acl_weight + identity_weight + weight::of_strings(names),
+            |entries| {
+                let of_entity = entries.rights.entry(entity_id.to_owned()).or_default();
+                of_entity.insert(names.to_vec(), rights.clone());
+            },
+        );
         Ok(rights)
     }
 
@@ -126,18 +131,18 @@ impl AclCache {
         let mut policies = Vec::with_capacity(names.len());
         for name in names {
             let Some(policy) = load_parsed(tx, name)? else { continue };
-            let gives = match below {
+            let grants = match below {
                 Some(below) => PolicyRevision::of(tx, name)?.reaches(below.made_after),
                 None => true,
             };
-            policies.push(Arc::new(if gives { policy } else { policy.without_capabilities() }));
+            policies.push(Arc::new(if grants { policy } else { policy.without_capabilities() }));
         }
         let acl = Acl::compile(&policies, identity.map(|identity| &identity.view), now_ms);
         let acl = Arc::new(acl.for_namespace(below.map_or("", |below| below.path)));
         if !policies.iter().any(|policy| policy.is_templated()) {
-            let place = (tx.namespace(), below.map_or(tx.namespace(), |below| below.id));
-            self.keep(place, revision, acl.weight() + weight::of_strings(names), |kept| {
-                kept.acls.insert(names.to_vec(), acl.clone());
+            let scope = (tx.namespace(), below.map_or(tx.namespace(), |below| below.id));
+            self.store(scope, revision, acl.weight() + weight::of_strings(names), |entries| {
+                entries.acls.insert(names.to_vec(), acl.clone());
             });
         }
         Ok(acl)
@@ -158,7 +163,7 @@ impl AclCache {
     ) -> Option<TokenRights> {
         let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         let compiled = newest.get(&of).filter(|compiled| compiled.revision == revision)?;
-        let of_entity = compiled.places.get(&used_in)?.rights.get(entity_id)?;
+        let of_entity = compiled.by_namespace.get(&used_in)?.rights.get(entity_id)?;
         of_entity.get(names).filter(|rights| is_current(&rights.acl, now_ms)).cloned()
     }
 
@@ -171,13 +176,13 @@ impl AclCache {
     ) -> Option<Arc<Acl>> {
         let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         let compiled = newest.get(&of).filter(|compiled| compiled.revision == revision)?;
-        let acl = compiled.places.get(&used_in)?.acls.get(names)?;
+        let acl = compiled.by_namespace.get(&used_in)?.acls.get(names)?;
         is_current(acl, now_ms).then(|| acl.clone())
     }
 
     /// `weight` is the size that `put` adds. Eviction runs first, so an oversized entry stays
     /// cached until the next insertion.
-    fn keep(
+    fn store(
         &self,
         (of, used_in): (NamespaceId, NamespaceId),
         revision: u64,
@@ -188,7 +193,7 @@ impl AclCache {
         if newest.len() >= NAMESPACES_MAX && !newest.contains_key(&of) {
             newest.clear();
         }
-        make_room(&mut newest);
+        evict(&mut newest);
         let compiled = newest.entry(of).or_default();
         if revision < compiled.revision {
             return;
@@ -198,12 +203,12 @@ impl AclCache {
         }
         compiled.count += 1;
         compiled.weight += weight;
-        put(compiled.places.entry(used_in).or_default());
+        put(compiled.by_namespace.entry(used_in).or_default());
     }
 }
 
 /// Evicts the largest namespace, so that one tenant cannot flush the entries of others.
-fn make_room(newest: &mut BTreeMap<NamespaceId, Compiled>) {
+fn evict(newest: &mut BTreeMap<NamespaceId, Compiled>) {
     while newest.values().map(|compiled| compiled.weight).sum::<usize>() > WEIGHT_MAX
         && let Some(heaviest) = newest.values_mut().max_by_key(|compiled| compiled.weight)
     {
@@ -260,7 +265,7 @@ mod tests {
         let compiled = |weight| Compiled { revision: 7, weight, ..Compiled::default() };
         let [light, heavy] = [1, 2].map(|number| NamespaceId([number; 16]));
         let mut newest = BTreeMap::from([(light, compiled(1)), (heavy, compiled(WEIGHT_MAX))]);
-        make_room(&mut newest);
+        evict(&mut newest);
         assert_eq!((newest[&light].weight, newest[&heavy].weight), (1, 0));
         assert_eq!(newest[&heavy].revision, 7, "an older view must not fill it again");
     }

@@ -11,7 +11,7 @@ pub fn format_uuid(id: &[u8; 16]) -> String {
 
 /// Whether a text looks like one that [`format_uuid`] made.
 pub(crate) fn is_uuid(text: &str) -> bool {
-    let fits = |(place, byte): (usize, u8)| match place {
+    let fits = |(index, byte): (usize, u8)| match index {
         8 | 13 | 18 | 23 => byte == b'-',
         _ => matches!(byte, b'0'..=b'9' | b'a'..=b'f'),
     };

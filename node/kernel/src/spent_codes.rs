@@ -27,7 +27,7 @@ pub fn spend(tx: &mut Transaction, salt: &[u8; 32], expires_ms: u64) -> Result<(
 }
 
 /// Records per sweep step.
-const PIECE_NAMES: usize = 128;
+const BATCH_NAMES: usize = 128;
 
 /// How often a step is taken.
 const STEP_INTERVAL: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ pub async fn sweep(kernel: &Kernel, progress: &SpentCodeSweep) -> Result<(), Err
     }
     let mut tx = kernel.transaction();
     let now_ms = tx.view().stamped_ms();
-    let piece = tx.survey_piece(&rows::spent_codes(), after.as_ref(), PIECE_NAMES);
+    let piece = tx.survey_piece(&rows::spent_codes(), after.as_ref(), BATCH_NAMES);
     let (names, end) = piece.map_err(errors::from_barrier)?;
     let mut over = Vec::new();
     for name in names {

@@ -79,13 +79,13 @@ pub struct Anchor {
 impl Anchor {
     /// The position and hash that were committed.
     pub fn head(&self) -> Result<Head, Error> {
-        let hash = self.hash.as_slice().try_into().map_err(|_| damaged())?;
+        let hash = self.hash.as_slice().try_into().map_err(|_| corrupt())?;
         Ok(Head { seq: self.seq, hash })
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Taken {
+enum HeadStatus {
     New,
     Known,
     /// The head is behind an anchor or contradicts it.
@@ -93,24 +93,24 @@ enum Taken {
 }
 
 impl DeviceAnchors {
-    fn take(&mut self, anchor: Anchor) -> Taken {
+    fn take(&mut self, anchor: Anchor) -> HeadStatus {
         let restored = self.anchors.last().is_some_and(|newest| newest.epoch < anchor.epoch);
         let same = |known: &Anchor| (known.seq, &known.hash) == (anchor.seq, &anchor.hash);
         if self.anchors.last().is_some_and(same) {
-            return Taken::Known;
+            return HeadStatus::Known;
         }
         if restored {
             // Anchors that were restored from another epoch do not constrain this log.
             self.anchors.retain(|known| known.seq < anchor.seq);
         }
         if self.anchors.last().is_some_and(|newest| newest.seq >= anchor.seq) {
-            return Taken::Refused;
+            return HeadStatus::Refused;
         }
         self.anchors.push(anchor);
         if self.anchors.len() > ANCHORS_MAX {
             self.thin();
         }
-        Taken::New
+        HeadStatus::New
     }
 
     /// Drops every second one of the older half.
@@ -131,9 +131,9 @@ impl NodeAnchors {
         for AuditHead { device, path, head } in heads {
             let (seq, hash) = (head.seq, head.hash.to_vec());
             match self.device(device, path).take(Anchor { seq, hash, time_ms, epoch }) {
-                Taken::New => changed = true,
-                Taken::Known => {}
-                Taken::Refused => refused.push(path.clone()),
+                HeadStatus::New => changed = true,
+                HeadStatus::Known => {}
+                HeadStatus::Refused => refused.push(path.clone()),
             }
         }
         self.devices.retain(|device| !device.anchors.is_empty());
@@ -241,7 +241,7 @@ fn behind(node: &str, devices: &[String]) -> Error {
     ))
 }
 
-fn damaged() -> Error {
+fn corrupt() -> Error {
     Error::internal("the anchors of an audit log cannot be read")
 }
 

@@ -31,7 +31,7 @@ pub struct AuditDevices {
     pub places: Arc<dyn AuditPlaces>,
     newest: RwLock<Option<Arc<OpenDevices>>>,
     /// The core revision that [`Self::applied`] last checked.
-    looked_at: AtomicU64,
+    checked_revision: AtomicU64,
 }
 
 /// The devices at one revision of the table.
@@ -50,7 +50,13 @@ type Version = (u64, u64);
 
 impl AuditDevices {
     pub(crate) fn new(barrier: Arc<Barrier>, ports: Ports, places: Arc<dyn AuditPlaces>) -> Self {
-        Self { barrier, ports, places, newest: RwLock::default(), looked_at: u64::MAX.into() }
+        Self {
+            barrier,
+            ports,
+            places,
+            newest: RwLock::default(),
+            checked_revision: u64::MAX.into(),
+        }
     }
 
     /// The devices in this transaction's view, or newer. The table becomes a condition of the
@@ -82,11 +88,11 @@ impl AuditDevices {
     /// The devices in this node's newest state, even if it has only forwarded requests.
     pub fn applied(&self) -> Option<Arc<OpenDevices>> {
         let ledger = self.barrier.ledger();
-        if self.looked_at.load(Ordering::Acquire) != ledger.core_revision() {
+        if self.checked_revision.load(Ordering::Acquire) != ledger.core_revision() {
             let mut tx = self.barrier.transaction(ledger.view());
             // A read error also fails the request, which reports it.
             if self.at(&mut tx).is_ok() {
-                self.looked_at.store(tx.view().core_revision(), Ordering::Release);
+                self.checked_revision.store(tx.view().core_revision(), Ordering::Release);
             }
         }
         self.newest()

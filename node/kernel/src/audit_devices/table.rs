@@ -81,7 +81,7 @@ impl DeviceRecord {
     /// The configuration with which the node opens the device.
     pub fn wanted(&self) -> Result<WantedDevice, Error> {
         Ok(WantedDevice {
-            id: self.id.as_slice().try_into().map_err(|_| damaged())?,
+            id: self.id.as_slice().try_into().map_err(|_| corrupt())?,
             path: self.path.clone(),
             kind: self.kind.clone(),
             description: self.description.clone(),
@@ -92,7 +92,7 @@ impl DeviceRecord {
 
     /// The salt of the device's HMAC key.
     pub(crate) fn salt(&self) -> Result<[u8; 32], Error> {
-        self.salt.as_slice().try_into().map_err(|_| damaged())
+        self.salt.as_slice().try_into().map_err(|_| corrupt())
     }
 }
 
@@ -124,7 +124,7 @@ pub fn write_table(tx: &mut Transaction, table: &AuditTable) -> Result<(), Error
     rows::write(tx, &rows::audit(), table)
 }
 
-fn damaged() -> Error {
+fn corrupt() -> Error {
     Error::internal("the table of audit devices cannot be read")
 }
 

@@ -23,9 +23,9 @@ impl ListPage {
         if !request.operation.lists() {
             return Ok(Self::default());
         }
-        let asked = Page::of(&request.query)?;
+        let requested = Page::of(&request.query)?;
         let allowed = decision.names_max.and_then(|names| names.try_into().ok());
-        let page = Page { limit: allowed.or(asked.limit), ..asked };
+        let page = Page { limit: allowed.or(requested.limit), ..requested };
         Ok(Self { page, filter: decision.list_filter.cloned() })
     }
 

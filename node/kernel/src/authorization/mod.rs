@@ -87,13 +87,13 @@ fn authorize(
     }
     let (caller, rights) = authenticate(kernel, request, &location.namespace, now_ms, tx)?;
     let capability = capability(request, target, &caller, tx)?;
-    let asked = AccessRequest::new(location.path.as_str(), capability);
-    let acl = deciding_acl(kernel, &asked, &caller.record, &rights, now_ms, tx)?;
+    let requested = AccessRequest::new(location.path.as_str(), capability);
+    let acl = deciding_acl(kernel, &requested, &caller.record, &rights, now_ms, tx)?;
     let parameters = acl.reads_parameters().then(|| parameters(request)).transpose()?;
     let path = letter_case::for_policy(&acl, location.path.as_str(), target.ok(), capability, tx)?;
     let usage = acl.has_conditions.then(|| usage(kernel, request, &caller.record, tx));
     let usage = usage.transpose()?.map(Arc::new);
-    let question = |capability| AccessRequest {
+    let access_for = |capability| AccessRequest {
         usage: usage.as_deref(),
         approved,
         needs_sudo: target.is_ok_and(|target| target.needs_sudo()),
@@ -102,7 +102,7 @@ fn authorize(
         limit: limit(request),
         ..AccessRequest::new(&path, capability)
     };
-    let decision = acl.decide(&question(capability));
+    let decision = acl.decide(&access_for(capability));
     if let (Some(Denial::Approval(_)), Some(rule)) = (decision.denied_because, decision.rule)
         && target.is_ok_and(|target| can_be_held(request, target))
     {
@@ -112,7 +112,7 @@ fn authorize(
     if !decision.allowed {
         let refusal = denied(&acl, &decision);
         if !may_have_created(request, target, capability)
-            || !acl.decide(&question(Capability::Create)).allowed
+            || !acl.decide(&access_for(Capability::Create)).allowed
         {
             return Err(refusal);
         }
@@ -149,16 +149,16 @@ pub fn usage(
 /// rights that it has in its own, unless a rule allows or denies that path in the child.
 fn deciding_acl(
     kernel: &Kernel,
-    asked: &AccessRequest<'_>,
+    requested: &AccessRequest<'_>,
     token: &TokenRecord,
     rights: &TokenRights,
     now_ms: u64,
     tx: &mut Transaction,
 ) -> Result<Arc<Acl>, Error> {
     if token.is_of(tx)
-        || !SELF_PATHS.contains(&asked.path)
-        || rights.acl.denies(asked.path)
-        || rights.acl.decide(asked).allowed
+        || !SELF_PATHS.contains(&requested.path)
+        || rights.acl.denies(requested.path)
+        || rights.acl.decide(requested).allowed
     {
         return Ok(rights.acl.clone());
     }
@@ -306,12 +306,12 @@ fn exists(
         Target::Mount { engine, mount, view, path, .. } => (engine, mount, view, path),
     };
     let token_id = tokens::token_id(caller);
-    let asked = conclave_mount::Request {
+    let requested = conclave_mount::Request {
         caller: conclave_mount::Caller { token_id, ..conclave_mount::Caller::default() },
         mount: view.clone(),
         ..request::without_caller(request, path)
     };
-    engine.exists(&asked, &mut mounts::MountStorage::new(tx, mount))
+    engine.exists(&requested, &mut mounts::MountStorage::new(tx, mount))
 }
 
 /// Includes the reason only for callers with access to [`EXPLAIN_PATH`].

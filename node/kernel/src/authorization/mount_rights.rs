@@ -27,12 +27,12 @@ impl Rights for MountRights {
     fn may_send(&self, path: &str, fields: &[(&str, &str)]) -> bool {
         let path = [self.mount.as_str(), path].concat();
         let sent = fields.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-        let question = AccessRequest::new(&path, Capability::Update);
+        let access = AccessRequest::new(&path, Capability::Update);
         self.acl
             .decide(&AccessRequest {
                 parameters: Some(&sent),
                 usage: self.usage.as_deref(),
-                ..question
+                ..access
             })
             .allowed
     }

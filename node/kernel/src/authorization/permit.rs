@@ -99,8 +99,8 @@ impl Permit {
     pub(crate) fn add_warnings(&self, mut response: Response) -> Response {
         if !self.ignored.is_empty() {
             let names = self.ignored.join(" ");
-            let said = format!("Endpoint ignored these unrecognized parameters: [{names}]");
-            response.warnings.push(said);
+            let warning = format!("Endpoint ignored these unrecognized parameters: [{names}]");
+            response.warnings.push(warning);
         }
         response
     }

@@ -42,10 +42,10 @@ pub fn is_still_granted(
 ) -> Result<bool, Error> {
     let table = kernel.mounts.at(tx)?;
     let Some(mount) = auth_mount_of(&table, token) else { return Ok(false) };
-    Ok(fields_of(kernel, tx, mount, token)?.is_some_and(|fields| gives_policies(&fields, token)))
+    Ok(fields_of(kernel, tx, mount, token)?.is_some_and(|fields| grants_policies(&fields, token)))
 }
 
-pub(crate) fn gives_policies(fields: &TokenFields, token: &TokenRecord) -> bool {
+pub(crate) fn grants_policies(fields: &TokenFields, token: &TokenRecord) -> bool {
     token.policies.iter().all(|policy| {
         fields.policies.contains(policy) || (policy == DEFAULT_POLICY && !fields.no_default_policy)
     })

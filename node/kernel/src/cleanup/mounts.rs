@@ -130,7 +130,7 @@ pub async fn sweep_disabled_mounts(kernel: &Kernel, namespace: NamespaceId) -> R
 /// The ID of a disabled mount whose rows are no longer needed for revocations.
 fn first(tx: &mut Transaction) -> Result<Option<[u8; 16]>, Error> {
     for id in ids(tx)? {
-        if !leases::has_bulk_revocations(tx, &id)? && !leases::has_outgoing(tx, &id)? {
+        if !leases::has_bulk_revocations(tx, &id)? && !leases::has_pending(tx, &id)? {
             return Ok(Some(id));
         }
     }

@@ -56,7 +56,7 @@ fn has_pending_revocations(
     let mut ids: Vec<_> = mounts.map(|mount| mount.id().0).collect();
     ids.extend(disabled::ids(tx)?);
     for mount in ids {
-        if leases::has_outgoing(tx, &mount)? {
+        if leases::has_pending(tx, &mount)? {
             return Ok(true);
         }
     }

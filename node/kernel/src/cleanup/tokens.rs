@@ -18,7 +18,7 @@ use crate::transaction::{self, update};
 use crate::{Error, Kernel, errors, mounts, rows};
 
 /// Tokens per step. Each can delete two rows: its record and its accessor.
-const PIECE_NAMES: usize = 128;
+const BATCH_NAMES: usize = 128;
 
 /// The interval between automatic passes.
 const PASS_INTERVAL: Duration = Duration::from_secs(3600);
@@ -70,7 +70,7 @@ pub async fn finish_token_sweep(kernel: &Kernel) -> Result<(), Error> {
     let mut state = State::default();
     state.begin(kernel)?;
     while state.pass.is_some() {
-        state.go_on(kernel).await?;
+        state.advance(kernel).await?;
     }
     Ok(())
 }
@@ -80,7 +80,7 @@ pub async fn sweep_tokens(kernel: &Kernel, progress: &TokenSweep) -> Result<(), 
     let lock = || progress.state.lock().unwrap_or_else(PoisonError::into_inner);
     let mut state = lock().clone();
     if state.begin(kernel)? {
-        state.go_on(kernel).await?;
+        state.advance(kernel).await?;
     }
     *lock() = state;
     Ok(())
@@ -105,7 +105,7 @@ impl State {
         now >= *self.due.get_or_insert(now + PASS_INTERVAL)
     }
 
-    async fn go_on(&mut self, kernel: &Kernel) -> Result<(), Error> {
+    async fn advance(&mut self, kernel: &Kernel) -> Result<(), Error> {
         let Some(pass) = &mut self.pass else { return Ok(()) };
         let settled = self.settled.map(|settled| settled.revision);
         let (removed, next) = match &pass.cursor {
@@ -134,8 +134,8 @@ async fn conclude(kernel: &Kernel, pass: &Pass) -> Result<(), Error> {
     }
     let began = pass.began.revision;
     update(&kernel.barrier, |tx, _| {
-        let asked = tx.get(&rows::token_tidy()).map_err(errors::from_barrier)?;
-        if asked.is_some_and(|row| row.revision <= began) {
+        let requested = tx.get(&rows::token_tidy()).map_err(errors::from_barrier)?;
+        if requested.is_some_and(|row| row.revision <= began) {
             tx.delete(&rows::token_tidy()).map_err(errors::from_barrier)?;
         }
         Ok(())
@@ -150,12 +150,13 @@ async fn sweep_records(
     settled: Option<u64>,
 ) -> Result<(u64, Cursor), Error> {
     let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
-    let piece = tx.survey_piece(&rows::tokens(), after, PIECE_NAMES);
+    let piece = tx.survey_piece(&rows::tokens(), after, BATCH_NAMES);
     let (names, end) = piece.map_err(errors::from_barrier)?;
     let mut found = Vec::new();
-    let asked = load(&mut tx)?.unwrap_or_default();
+    let requested = load(&mut tx)?.unwrap_or_default();
     for hash in names.iter().filter_map(|name| rows::decode_hash(name)) {
-        if !matches!(judge(kernel, &mut tx, &hash, now_ms, settled, &asked)?, Verdict::Keep) {
+        if !matches!(classify(kernel, &mut tx, &hash, now_ms, settled, &requested)?, Verdict::Keep)
+        {
             found.push(hash);
         }
     }
@@ -164,9 +165,9 @@ async fn sweep_records(
     if !found.is_empty() {
         removed = update(&kernel.barrier, |tx, now_ms| {
             let mut removed = 0;
-            let asked = tidy::load(tx)?.unwrap_or_default();
+            let requested = tidy::load(tx)?.unwrap_or_default();
             for hash in &found {
-                let verdict = judge(kernel, tx, hash, now_ms, settled, &asked)?;
+                let verdict = classify(kernel, tx, hash, now_ms, settled, &requested)?;
                 removed += execute(&kernel.barrier, tx, hash, verdict)?;
             }
             Ok(removed)
@@ -177,13 +178,13 @@ async fn sweep_records(
     Ok((removed, next))
 }
 
-fn judge(
+fn classify(
     kernel: &Kernel,
     tx: &mut Transaction,
     hash: &[u8; 32],
     now_ms: u64,
     settled: Option<u64>,
-    asked: &TidyRequest,
+    requested: &TidyRequest,
 ) -> Result<Verdict, Error> {
     let row = tx.get(&rows::token(hash)).map_err(errors::from_barrier)?;
     let Some(row) = row else { return Ok(Verdict::Keep) };
@@ -195,11 +196,11 @@ fn judge(
             false => Verdict::Keep,
         });
     }
-    if record.was_opened(now_ms) {
+    if record.is_tombstone(now_ms) {
         return Ok(Verdict::Keep);
     }
-    let is_ordered = asked.orders.iter().any(|order| order.is_about(&record));
-    if is_ordered || !has_namespace(kernel, tx, &record)? || !is_valid(tx, &record, now_ms)? {
+    let is_selected = requested.orders.iter().any(|order| order.selects(&record));
+    if is_selected || !has_namespace(kernel, tx, &record)? || !is_valid(tx, &record, now_ms)? {
         return Ok(Verdict::Remove(record));
     }
     match tokens::has_lost_parent(tx, &record)? {
@@ -239,7 +240,7 @@ async fn sweep_cubbyholes(
     after: Option<SurveyMark>,
 ) -> Result<(u64, Cursor), Error> {
     let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
-    let piece = tx.survey_piece(&mounts::cubbyholes(), after.as_ref(), PIECE_NAMES);
+    let piece = tx.survey_piece(&mounts::cubbyholes(), after.as_ref(), BATCH_NAMES);
     let (names, end) = piece.map_err(errors::from_barrier)?;
     let mut found = Vec::new();
     for name in names.iter().filter_map(|name| name.strip_suffix('/')) {

@@ -85,20 +85,20 @@ fn collect(
     limit: usize,
     found: &mut Vec<Due>,
 ) -> Result<(), Error> {
-    let second = second_at(parts).ok_or_else(damaged)?;
+    let second = second_at(parts).ok_or_else(corrupt)?;
     let directory = rows::lease_wheel(&parts);
     let (names, _) =
         tx.survey_piece(&directory, None, limit - found.len()).map_err(errors::from_barrier)?;
     for name in names {
         let entry = match (rows::decode_hash(&name), name.strip_prefix(JOB_PREFIX)) {
             (Some(token), _) => Entry::Token(token),
-            (None, Some(job)) => Entry::Job(rows::decode_hash(job).ok_or_else(damaged)?),
+            (None, Some(job)) => Entry::Job(rows::decode_hash(job).ok_or_else(corrupt)?),
             (None, None) => {
                 let mut row = directory.clone();
                 row.segments.push(name);
                 let Some(row) = tx.get(&row).map_err(errors::from_barrier)? else { continue };
                 let id = std::str::from_utf8(&row.value).ok().and_then(LeaseId::parse);
-                Entry::Lease(id.ok_or_else(damaged)?)
+                Entry::Lease(id.ok_or_else(corrupt)?)
             }
         };
         found.push(Due { second, entry });
@@ -127,7 +127,7 @@ fn second_at(parts: [&str; 3]) -> Option<u64> {
     Some((far? << 16) | (near? << 8) | last?)
 }
 
-fn damaged() -> Error {
+fn corrupt() -> Error {
     Error::internal("the expiry index holds an invalid entry")
 }
 

@@ -15,20 +15,20 @@ const NAME_CHARACTERS: usize = 24;
 pub struct LeaseId(String);
 
 /// Marks the namespace prefix. No canonical path contains it.
-const OF_NAMESPACE: char = '\u{1}';
+const NAMESPACE_MARKER: char = '\u{1}';
 
 /// The stored form of a path in a namespace. An empty path covers the whole namespace.
 pub fn lease_prefix(namespace: NamespaceId, path: &str) -> String {
     match (namespace, path) {
         (NamespaceId::ROOT, _) => path.to_owned(),
-        (_, "") => format!("{OF_NAMESPACE}{}", hex::encode(namespace.0)),
-        _ => format!("{OF_NAMESPACE}{}/{path}", hex::encode(namespace.0)),
+        (_, "") => format!("{NAMESPACE_MARKER}{}", hex::encode(namespace.0)),
+        _ => format!("{NAMESPACE_MARKER}{}/{path}", hex::encode(namespace.0)),
     }
 }
 
 /// Splits a stored ID into its namespace and the rest.
 fn split(text: &str) -> Option<(NamespaceId, &str)> {
-    let Some(text) = text.strip_prefix(OF_NAMESPACE) else {
+    let Some(text) = text.strip_prefix(NAMESPACE_MARKER) else {
         return Some((NamespaceId::ROOT, text));
     };
     let (id, rest) = text.split_once('/')?;
@@ -44,7 +44,7 @@ impl LeaseId {
 
     /// Parses an ID that a client of this namespace sent.
     pub fn named(namespace: NamespaceId, text: &str) -> Option<Self> {
-        if text.starts_with(OF_NAMESPACE) {
+        if text.starts_with(NAMESPACE_MARKER) {
             None
         } else {
             Self::parse(&lease_prefix(namespace, text))

@@ -49,8 +49,8 @@ pub(crate) fn revoke_leases_of(tx: &mut Transaction, token: &[u8; 32]) -> Result
     if !has_leases(tx, token)? {
         return Ok(());
     }
-    let ending = RevocationRecord { token: token.to_vec(), ..RevocationRecord::default() };
-    enqueue(tx, &rows::encode(token), &ending)
+    let revocation = RevocationRecord { token: token.to_vec(), ..RevocationRecord::default() };
+    enqueue(tx, &rows::encode(token), &revocation)
 }
 
 /// Whether the token or a descendant may still have leases.

@@ -52,14 +52,14 @@ struct Document {
     paths: BTreeMap<String, Map<String, Value>>,
     schemas: BTreeMap<String, Value>,
     /// Each path with the operations that it has.
-    said: BTreeSet<(String, &'static str)>,
+    seen: BTreeSet<(String, &'static str)>,
     ids: BTreeSet<String>,
 }
 
 impl Document {
     fn add(&mut self, one: &Described) {
         let path = format!("/{}", with_braces(&one.pattern));
-        if !self.said.insert((path.clone(), one.operation.name())) {
+        if !self.seen.insert((path.clone(), one.operation.name())) {
             return;
         }
         let made = self.operation(one);
@@ -82,7 +82,7 @@ impl Document {
     }
 
     fn operation(&mut self, one: &Described) -> Value {
-        let (status, answer) = match one.operation {
+        let (status, status_text) = match one.operation {
             Operation::Delete => ("204", "empty body"),
             _ => ("200", "OK"),
         };
@@ -91,7 +91,7 @@ impl Document {
             "summary": one.help,
             "operationId": id,
             "tags": [one.tag],
-            "responses": {status: {"description": answer}},
+            "responses": {status: {"description": status_text}},
         });
         if let Some(schema) = &one.response {
             made["responses"][status]["content"] = json!({"application/json": {"schema": schema}});

@@ -33,7 +33,7 @@ use crate::request::{Idempotency, IdempotencyKey, RequestNumber};
 use crate::routing::Target;
 use crate::{Error, ErrorCode, Request, Response, Token, errors};
 
-type Answer = Result<Response, Error>;
+type RequestResult = Result<Response, Error>;
 
 /// How long a key is stored after its last use, in cluster time.
 const KEY_TTL_MS: u64 = 120_000;
@@ -100,10 +100,14 @@ pub fn time_limit(request: &Request) -> Duration {
 
 /// The idempotency record for the log entry. `None` if the request has no ID, or its error does not
 /// depend on stored state and may be retried.
-pub(crate) fn tag(barrier: &Barrier, call: &Call<'_>, response: &Answer) -> Option<RequestTag> {
+pub(crate) fn tag(
+    barrier: &Barrier,
+    call: &Call<'_>,
+    response: &RequestResult,
+) -> Option<RequestTag> {
     let request = call.request;
     let (id, token) = (request.idempotency.as_ref()?, request.token.as_ref()?);
-    if response.as_ref().is_err_and(|error| !is_settled(error.code)) {
+    if response.as_ref().is_err_and(|error| !is_replayable(error.code)) {
         return None;
     }
     let (session, sequence, low_water) = match id {
@@ -158,7 +162,7 @@ pub(crate) async fn open_key(barrier: &Arc<Barrier>, request: &Request) -> Resul
 pub(crate) fn conclude(
     outcome: CommitOutcome,
     request: &Request,
-    response: Answer,
+    response: RequestResult,
 ) -> Result<Option<Response>, Error> {
     let keyed = matches!(request.idempotency, Some(Idempotency::Keyed(_)));
     match outcome {
@@ -265,7 +269,7 @@ fn frame(first: u8, parts: &[&[u8]]) -> zeroize::Zeroizing<Vec<u8>> {
 }
 
 /// Whether an error depends on stored state, so that a retry must replay it.
-fn is_settled(code: ErrorCode) -> bool {
+fn is_replayable(code: ErrorCode) -> bool {
     match code {
         ErrorCode::InvalidRequest
         | ErrorCode::CasMismatch

@@ -40,8 +40,8 @@ struct ReplyRecord {
 }
 
 /// A response that is too large is kept as an error: a retry never succeeds without its data.
-pub(super) fn encode(answer: &Result<Response, Error>) -> Bytes {
-    let mut record = match answer {
+pub(super) fn encode(result: &Result<Response, Error>) -> Bytes {
+    let mut record = match result {
         Ok(response) => ReplyRecord {
             data: response.data.clone(),
             warnings: response.warnings.clone(),
@@ -62,7 +62,7 @@ pub(super) fn encode(answer: &Result<Response, Error>) -> Bytes {
         },
     };
     if record.encoded_len() > REPLY_BYTES_MAX {
-        let (error_code, outcome) = match answer {
+        let (error_code, outcome) = match result {
             Ok(_) => (ErrorCode::Conflict as u32, "succeeded"),
             Err(error) => (error.code as u32, "failed"),
         };

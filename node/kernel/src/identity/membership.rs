@@ -63,9 +63,9 @@ pub fn above(tx: &mut Transaction, member_id: &str) -> Result<Above, Error> {
 /// The groups that contain the member directly.
 pub fn direct(tx: &mut Transaction, member_id: &str) -> Result<Vec<GroupRecord>, Error> {
     let mut groups = Vec::new();
-    for place in places(tx, member_id)? {
-        let group = GROUPS.load(tx, &place.group_id)?;
-        groups.extend(group.filter(|group| group.roster == place.roster));
+    for membership in memberships(tx, member_id)? {
+        let group = GROUPS.load(tx, &membership.group_id)?;
+        groups.extend(group.filter(|group| group.roster == membership.roster));
     }
     Ok(groups)
 }
@@ -131,11 +131,11 @@ pub fn join(
     kind: Member,
     id: &str,
 ) -> Result<(), Error> {
-    let place = Membership { group_id: group.id.clone(), roster: group.roster };
-    let mut places = places(tx, id)?;
-    places.retain(|known| known.group_id != group.id);
-    places.push(place);
-    put_places(tx, id, places)?;
+    let membership = Membership { group_id: group.id.clone(), roster: group.roster };
+    let mut memberships = memberships(tx, id)?;
+    memberships.retain(|known| known.group_id != group.id);
+    memberships.push(membership);
+    put_memberships(tx, id, memberships)?;
     let row = member(&group.id, group.roster, kind, id);
     tx.put(&row, Bytes::new()).map_err(errors::from_barrier)
 }
@@ -147,20 +147,20 @@ pub(crate) fn leave(
     kind: Member,
     id: &str,
 ) -> Result<(), Error> {
-    let mut places = places(tx, id)?;
-    places.retain(|known| known.group_id != group.id);
-    put_places(tx, id, places)?;
+    let mut memberships = memberships(tx, id)?;
+    memberships.retain(|known| known.group_id != group.id);
+    put_memberships(tx, id, memberships)?;
     let row = member(&group.id, group.roster, kind, id);
     tx.delete(&row).map_err(errors::from_barrier)
 }
 
 /// Removes a member from all groups.
 pub fn leave_all(tx: &mut Transaction, kind: Member, id: &str) -> Result<(), Error> {
-    for place in places(tx, id)? {
-        let row = member(&place.group_id, place.roster, kind, id);
+    for membership in memberships(tx, id)? {
+        let row = member(&membership.group_id, membership.roster, kind, id);
         tx.delete(&row).map_err(errors::from_barrier)?;
     }
-    put_places(tx, id, Vec::new())
+    put_memberships(tx, id, Vec::new())
 }
 
 /// Marks a group's roster as obsolete, for the sweep to delete.
@@ -182,9 +182,11 @@ pub fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
         let page = tx.list(&list, None, left).map_err(errors::from_barrier)?;
         left -= page.names.len();
         for id in &page.names {
-            let mut places = places(tx, id)?;
-            places.retain(|place| place.group_id != group_id || place.roster != roster);
-            put_places(tx, id, places)?;
+            let mut memberships = memberships(tx, id)?;
+            memberships.retain(|membership| {
+                membership.group_id != group_id || membership.roster != roster
+            });
+            put_memberships(tx, id, memberships)?;
             let row = member(group_id, roster, kind, id);
             tx.delete(&row).map_err(errors::from_barrier)?;
         }
@@ -201,12 +203,12 @@ pub fn first_abandoned(tx: &mut Transaction) -> Result<Option<String>, Error> {
     Ok(page.names.into_iter().next())
 }
 
-fn places(tx: &mut Transaction, id: &str) -> Result<Vec<Membership>, Error> {
+fn memberships(tx: &mut Transaction, id: &str) -> Result<Vec<Membership>, Error> {
     let record: Option<MembershipsRecord> = rows::read(tx, &rows::identity(&[MEMBERSHIPS, id]))?;
     Ok(record.map(|record| record.groups).unwrap_or_default())
 }
 
-fn put_places(tx: &mut Transaction, id: &str, groups: Vec<Membership>) -> Result<(), Error> {
+fn put_memberships(tx: &mut Transaction, id: &str, groups: Vec<Membership>) -> Result<(), Error> {
     let row = rows::identity(&[MEMBERSHIPS, id]);
     let written = match groups.is_empty() {
         true => tx.delete(&row),

@@ -100,7 +100,7 @@ impl<T: Indexed> Table<T> {
 
     /// Finds a record by key.
     pub fn find(&self, tx: &mut Transaction, key: &Key) -> Result<Option<T>, Error> {
-        let row = tx.get(&self.place(key)).map_err(errors::from_barrier)?;
+        let row = tx.get(&self.index_row(key)).map_err(errors::from_barrier)?;
         let Some(row) = row else { return Ok(None) };
         let id = std::str::from_utf8(&row.value).unwrap_or_default();
         let found = self.load(tx, id)?;
@@ -120,7 +120,7 @@ impl<T: Indexed> Table<T> {
     /// Inserts a record.
     pub fn add(&self, tx: &mut Transaction, new: &T) -> Result<(), Error> {
         let id = new.id().as_bytes().to_vec();
-        tx.put(&self.place(&new.key()), id.into()).map_err(errors::from_barrier)?;
+        tx.put(&self.index_row(&new.key()), id.into()).map_err(errors::from_barrier)?;
         self.put(tx, new)
     }
 
@@ -129,13 +129,13 @@ impl<T: Indexed> Table<T> {
         if before.key() == now.key() {
             return self.put(tx, now);
         }
-        tx.delete(&self.place(&before.key())).map_err(errors::from_barrier)?;
+        tx.delete(&self.index_row(&before.key())).map_err(errors::from_barrier)?;
         self.add(tx, now)
     }
 
     /// Deletes a record.
     pub fn remove(&self, tx: &mut Transaction, old: &T) -> Result<(), Error> {
-        tx.delete(&self.place(&old.key()))
+        tx.delete(&self.index_row(&old.key()))
             .and_then(|()| tx.delete(&self.row(old.id())))
             .map_err(errors::from_barrier)
     }
@@ -159,7 +159,7 @@ impl<T: Indexed> Table<T> {
         rows::identity(&[self.rows, id])
     }
 
-    fn place(&self, key: &Key) -> Path {
+    fn index_row(&self, key: &Key) -> Path {
         let below = key.0.iter().map(String::as_str);
         rows::identity(&iter::once(self.index).chain(below).collect::<Vec<_>>())
     }

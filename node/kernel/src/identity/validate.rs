@@ -38,15 +38,15 @@ pub fn alias_name(name: &str) -> Result<(), Error> {
 }
 
 /// Normalizes, sorts and deduplicates policy names, and refuses `root`.
-pub fn policies(asked: &[String]) -> Result<Vec<String>, Error> {
-    if asked.len() > POLICIES_MAX {
+pub fn policies(requested: &[String]) -> Result<Vec<String>, Error> {
+    if requested.len() > POLICIES_MAX {
         return Err(Error::invalid(format!(
             "an entity or group may have at most {POLICIES_MAX} policies"
         )));
     }
-    asked.iter().try_for_each(|policy| check_policy_name(policy))?;
+    requested.iter().try_for_each(|policy| check_policy_name(policy))?;
     let policies: BTreeSet<String> =
-        asked.iter().map(|policy| policy.trim().to_lowercase()).collect();
+        requested.iter().map(|policy| policy.trim().to_lowercase()).collect();
     if policies.contains(ROOT_POLICY) {
         return Err(Error::invalid("policies cannot contain root"));
     }

@@ -16,10 +16,10 @@ use crate::transaction::update;
 use crate::{Error, Kernel, errors, rows};
 
 /// Leases per log entry.
-pub(super) const PIECE_LEASES: usize = 512;
+pub(super) const BATCH_LEASES: usize = 512;
 
 /// Bytes of lease IDs per log entry.
-const PIECE_ID_BYTES: usize = 64 << 10;
+const BATCH_ID_BYTES: usize = 64 << 10;
 
 /// A set of leases to revoke.
 pub struct BulkRevocation {
@@ -43,8 +43,8 @@ impl BulkRevocation {
 }
 
 /// Queues the revocation.
-pub fn schedule(tx: &mut Transaction, ending: &BulkRevocation) -> Result<(), Error> {
-    enqueue(tx, &ending.name, &ending.record)
+pub fn schedule(tx: &mut Transaction, revocation: &BulkRevocation) -> Result<(), Error> {
+    enqueue(tx, &revocation.name, &revocation.record)
 }
 
 /// Queues the revocation of a mount's leases.
@@ -102,22 +102,22 @@ pub(super) async fn step(kernel: &Kernel) -> Result<bool, Error> {
 }
 
 /// Ends all of its leases before returning.
-pub async fn finish(kernel: &Kernel, ending: &BulkRevocation) -> Result<(), Error> {
-    while advance(kernel, ending).await? {}
+pub async fn finish(kernel: &Kernel, revocation: &BulkRevocation) -> Result<(), Error> {
+    while advance(kernel, revocation).await? {}
     Ok(())
 }
 
 /// Revokes one batch. Returns `false` once no lease remains and the queue row is deleted.
-async fn advance(kernel: &Kernel, ending: &BulkRevocation) -> Result<bool, Error> {
-    match <[u8; 32]>::try_from(ending.record.token.as_slice()) {
-        Ok(token) => end_of_token(kernel, &ending.name, &token).await,
-        Err(_) => end_below(kernel, ending).await,
+async fn advance(kernel: &Kernel, revocation: &BulkRevocation) -> Result<bool, Error> {
+    match <[u8; 32]>::try_from(revocation.record.token.as_slice()) {
+        Ok(token) => revoke_by_token(kernel, &revocation.name, &token).await,
+        Err(_) => revoke_by_prefix(kernel, revocation).await,
     }
 }
 
-async fn end_of_token(kernel: &Kernel, name: &str, token: &[u8; 32]) -> Result<bool, Error> {
+async fn revoke_by_token(kernel: &Kernel, name: &str, token: &[u8; 32]) -> Result<bool, Error> {
     let mut tx = kernel.transaction();
-    let held = token_index::held(&mut tx, token, PIECE_LEASES)?;
+    let held = token_index::held(&mut tx, token, BATCH_LEASES)?;
     drop(tx);
     if !held.leases.is_empty() {
         end_all(kernel, &held.leases, false, |_, _| true).await?;
@@ -126,38 +126,38 @@ async fn end_of_token(kernel: &Kernel, name: &str, token: &[u8; 32]) -> Result<b
         for below in &held.tokens {
             token_index::release_child(tx, token, below, now_ms)?;
         }
-        let goes_on = !held.is_empty() || !token_index::forget(tx, token)?;
-        if !goes_on {
+        let has_more = !held.is_empty() || !token_index::forget(tx, token)?;
+        if !has_more {
             tx.delete(&rows::lease_ending(name)).map_err(errors::from_barrier)?;
         }
-        Ok(goes_on)
+        Ok(has_more)
     })
     .await
 }
 
-async fn end_below(kernel: &Kernel, ending: &BulkRevocation) -> Result<bool, Error> {
-    let record = &ending.record;
-    let is_meant = |lease: &LeaseRecord| {
+async fn revoke_by_prefix(kernel: &Kernel, revocation: &BulkRevocation) -> Result<bool, Error> {
+    let record = &revocation.record;
+    let is_selected = |lease: &LeaseRecord| {
         lease.issued_ms <= record.ordered_ms
             && (record.mount.is_empty() || lease.mount == record.mount)
     };
     let mut tx = kernel.transaction();
     let mut found = Vec::new();
     if let Some(id) = LeaseId::parse(&record.path)
-        && store::load(&mut tx, &id)?.is_some_and(|lease| is_meant(&lease))
+        && store::load(&mut tx, &id)?.is_some_and(|lease| is_selected(&lease))
     {
         found.push(id);
     }
-    collect(&mut tx, &record.path, &is_meant, &mut found)?;
+    collect(&mut tx, &record.path, &is_selected, &mut found)?;
     drop(tx);
     if found.is_empty() {
         update(&kernel.barrier, |tx, _| {
-            tx.delete(&rows::lease_ending(&ending.name)).map_err(errors::from_barrier)
+            tx.delete(&rows::lease_ending(&revocation.name)).map_err(errors::from_barrier)
         })
         .await?;
         return Ok(false);
     }
-    end_all(kernel, &found, record.forced, |lease, _| is_meant(lease)).await?;
+    end_all(kernel, &found, record.forced, |lease, _| is_selected(lease)).await?;
     Ok(true)
 }
 
@@ -165,7 +165,7 @@ async fn end_below(kernel: &Kernel, ending: &BulkRevocation) -> Result<bool, Err
 fn collect(
     tx: &mut Transaction,
     path: &str,
-    is_meant: &impl Fn(&LeaseRecord) -> bool,
+    is_selected: &impl Fn(&LeaseRecord) -> bool,
     found: &mut Vec<LeaseId>,
 ) -> Result<(), Error> {
     let directory = if path.is_empty() { rows::leases() } else { rows::lease(path) };
@@ -173,14 +173,14 @@ fn collect(
     loop {
         let names = piece(tx, &directory, &mut after)?;
         for name in names {
-            if found.len() >= PIECE_LEASES {
+            if found.len() >= BATCH_LEASES {
                 return Ok(());
             }
             let below = if path.is_empty() { name } else { [path, "/", &name].concat() };
             if let Some(directory) = below.strip_suffix('/') {
-                collect(tx, directory, is_meant, found)?;
+                collect(tx, directory, is_selected, found)?;
             } else if let Some(id) = LeaseId::parse(&below)
-                && store::load(tx, &id)?.is_some_and(|lease| is_meant(&lease))
+                && store::load(tx, &id)?.is_some_and(|lease| is_selected(&lease))
             {
                 found.push(id);
             }
@@ -197,7 +197,7 @@ fn piece(
     directory: &Path,
     after: &mut Option<SurveyMark>,
 ) -> Result<Vec<String>, Error> {
-    let piece = tx.survey_piece(directory, after.as_ref(), PIECE_LEASES);
+    let piece = tx.survey_piece(directory, after.as_ref(), BATCH_LEASES);
     let (names, end) = piece.map_err(errors::from_barrier)?;
     *after = end;
     Ok(names)
@@ -218,16 +218,16 @@ pub(super) async fn end_all(
         let mut bytes = 0;
         let fits = rest.iter().take_while(|id| {
             bytes += id.as_str().len();
-            bytes <= PIECE_ID_BYTES
+            bytes <= BATCH_ID_BYTES
         });
         let (piece, later) = rest.split_at(fits.count().max(1));
-        end_piece(kernel, piece, forced, &is_due).await?;
+        end_batch(kernel, piece, forced, &is_due).await?;
         rest = later;
     }
     Ok(())
 }
 
-async fn end_piece(
+async fn end_batch(
     kernel: &Kernel,
     ids: &[LeaseId],
     forced: bool,
@@ -255,7 +255,7 @@ async fn end_piece(
                     Some(issuer)
                         if !issuer.engine.lends_outside() && !failed.contains(&lease.mount) =>
                     {
-                        revoke_inside(kernel, issuer, tx, id, &lease, now_ms).inspect_err(
+                        revoke_in_storage(kernel, issuer, tx, id, &lease, now_ms).inspect_err(
                             |_| {
                                 failed.insert(lease.mount.clone());
                             },
@@ -283,7 +283,7 @@ pub async fn revoke_now(
 ) -> Result<(), Error> {
     let issuer = revoke::issuer(kernel, tx, id, lease)?;
     if let Some(issuer) = issuer.filter(|issuer| !issuer.engine.lends_outside()) {
-        return revoke_inside(kernel, &issuer, tx, id, lease, now_ms);
+        return revoke_in_storage(kernel, &issuer, tx, id, lease, now_ms);
     }
     // End the lease first, so that a crash cannot leave a valid lease without its credential.
     update(&kernel.barrier, |tx, _| match store::load(tx, id)? {
@@ -295,7 +295,7 @@ pub async fn revoke_now(
 }
 
 /// Revokes a storage-only engine's credential and deletes its lease in `tx`.
-fn revoke_inside(
+fn revoke_in_storage(
     kernel: &Kernel,
     issuer: &Issuer,
     tx: &mut Transaction,

@@ -10,7 +10,7 @@ use crate::transaction::{self, update};
 use crate::{Error, Kernel, errors};
 
 /// Expiry index entries per round.
-const PIECE_ENTRIES: usize = bulk::PIECE_LEASES;
+const BATCH_ENTRIES: usize = bulk::BATCH_LEASES;
 
 /// Ends a batch of expired or revoked leases, and starts their revocation and due jobs. Returns
 /// whether more work is due.
@@ -32,7 +32,7 @@ async fn end_due(kernel: &Arc<Kernel>) -> Result<bool, Error> {
     };
     let mut tx = kernel.barrier.transaction(ledger.view());
     let now_ms = transaction::now_ms(&point, &tx);
-    let due = index::due(&mut tx, now_ms, PIECE_ENTRIES)?;
+    let due = index::due(&mut tx, now_ms, BATCH_ENTRIES)?;
     drop(tx);
     let mut leases: Vec<LeaseId> = Vec::new();
     let (mut tokens, mut due_jobs) = (Vec::new(), Vec::new());
@@ -56,5 +56,5 @@ async fn end_due(kernel: &Arc<Kernel>) -> Result<bool, Error> {
     if !due_jobs.is_empty() {
         jobs::start(kernel, &due_jobs).await?;
     }
-    Ok(leases.len() + tokens.len() + due_jobs.len() == PIECE_ENTRIES)
+    Ok(leases.len() + tokens.len() + due_jobs.len() == BATCH_ENTRIES)
 }

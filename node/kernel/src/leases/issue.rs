@@ -63,24 +63,24 @@ pub(crate) fn issue(
     let effect = new.effect.take();
     let (ttl_ms, latest_ms) =
         times(&new, &mount.view(&kernel.settings), caller, call.now_ms, &mut response.warnings);
-    let lives_ms = effect.as_ref().map_or(ttl_ms, |effect| intent_ms(effect.limit));
-    let holder = caller.and_then(token_index::holder_of);
+    let lives_ms = effect.as_ref().map_or(ttl_ms, |effect| provisional_ttl_ms(effect.limit));
+    let owner = caller.and_then(token_index::owner_of);
     let lease = LeaseRecord {
         mount: mount.id.clone(),
         mount_path_bytes: u32::try_from(mount.path.len()).unwrap_or(u32::MAX),
         private: new.private,
-        holder: holder.map(Vec::from).unwrap_or_default(),
+        owner: owner.map(Vec::from).unwrap_or_default(),
         issued_ms: call.now_ms,
         expires_ms: call.now_ms.saturating_add(lives_ms),
         renewed_ms: 0,
         ttl_ms,
         latest_ms,
         renewable: new.renewable,
-        intended: effect.is_some(),
+        provisional: effect.is_some(),
     };
     store::put(tx, &id, &lease)?;
-    if let Some(holder) = &holder {
-        token_index::hold(tx, &id, holder)?;
+    if let Some(owner) = &owner {
+        token_index::hold(tx, &id, owner)?;
     }
     response.lease_id = id.shown().to_owned();
     response.renewable = new.renewable;
@@ -89,7 +89,7 @@ pub(crate) fn issue(
 }
 
 /// The TTL of a provisional lease.
-fn intent_ms(limit: Duration) -> u64 {
+fn provisional_ttl_ms(limit: Duration) -> u64 {
     u64::try_from((limit + 2 * ENTRIES_TIME_MAX).as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -161,7 +161,7 @@ impl PendingLease {
 /// Replaces the provisional TTL with the full one.
 async fn confirm(kernel: &Kernel, id: &LeaseId, issued: &LeaseRecord) -> Result<(), Error> {
     update(&kernel.barrier, |tx, now_ms| {
-        let lease = store::load(tx, id)?.filter(|lease| lease.intended);
+        let lease = store::load(tx, id)?.filter(|lease| lease.provisional);
         let lease = lease.ok_or_else(|| {
             Error::new(
                 ErrorCode::Unavailable,
@@ -170,10 +170,10 @@ async fn confirm(kernel: &Kernel, id: &LeaseId, issued: &LeaseRecord) -> Result<
         })?;
         let (private, ttl_ms) = (issued.private.clone(), issued.ttl_ms);
         let expires_ms = now_ms.saturating_add(ttl_ms).min(lease.latest_ms);
-        store::prolong(
+        store::set_expiry(
             tx,
             id,
-            LeaseRecord { intended: false, private, ttl_ms, ..lease },
+            LeaseRecord { provisional: false, private, ttl_ms, ..lease },
             expires_ms,
         )
     })
@@ -210,7 +210,7 @@ pub(crate) async fn check_replay(
         return Ok(());
     }
     match store::load(&mut tx, &id)? {
-        Some(lease) if lease.intended => Err(Error::new(
+        Some(lease) if lease.provisional => Err(Error::new(
             ErrorCode::Busy,
             "the first attempt of this request is still running; try again",
         )),

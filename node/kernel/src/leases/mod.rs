@@ -27,7 +27,7 @@ pub(crate) use bulk::has_bulk_revocations;
 pub use bulk::{BulkRevocation, any_in, finish, revoke_mount, revoke_now, schedule};
 pub use expire::expire;
 pub(crate) use issue::{PendingLease, check_replay, issue};
-pub(crate) use outbox::has_outgoing;
+pub(crate) use outbox::has_pending;
 pub use outbox::{irrevocable, load as load_ended, tidy};
 pub(crate) use quota::follow_mount as quotas_follow_mount;
 pub use quota::{LeaseQuota, LeaseQuotas};

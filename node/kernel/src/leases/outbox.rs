@@ -10,10 +10,10 @@ use crate::expiration::LeaseId;
 use crate::{Error, Kernel, errors, rows};
 
 /// Leases per view and log entry.
-pub(super) const PIECE_NAMES: usize = 512;
+pub(super) const BATCH_NAMES: usize = 512;
 
 /// Failures after which a lease is reported as irrevocable.
-const FAILURES_TO_SHOW: u32 = 6;
+const IRREVOCABLE_FAILURES: u32 = 6;
 
 pub(super) fn put(tx: &mut Transaction, outgoing: &OutgoingRecord) -> Result<(), Error> {
     let id = parse_id(outgoing)?;
@@ -36,7 +36,7 @@ pub fn load(
 }
 
 /// Whether the mount has pending revocations.
-pub(crate) fn has_outgoing(tx: &mut Transaction, mount: &[u8; 16]) -> Result<bool, Error> {
+pub(crate) fn has_pending(tx: &mut Transaction, mount: &[u8; 16]) -> Result<bool, Error> {
     let page = tx.list(&rows::lease_outbox_of(mount), None, 1).map_err(errors::from_barrier)?;
     Ok(!page.names.is_empty())
 }
@@ -51,7 +51,7 @@ pub(super) fn mounts(tx: &mut Transaction) -> Result<Vec<[u8; 16]>, Error> {
 }
 
 /// Pending revocations by row name, with a cursor if more may follow.
-type Piece = (Vec<(String, OutgoingRecord)>, Option<SurveyMark>);
+type Batch = (Vec<(String, OutgoingRecord)>, Option<SurveyMark>);
 
 /// Lease counts by mount ID.
 type Counts = BTreeMap<[u8; 16], u64>;
@@ -61,8 +61,8 @@ pub(super) fn piece(
     tx: &mut Transaction,
     mount: &[u8; 16],
     after: Option<&SurveyMark>,
-) -> Result<Piece, Error> {
-    let piece = tx.survey_piece(&rows::lease_outbox_of(mount), after, PIECE_NAMES);
+) -> Result<Batch, Error> {
+    let piece = tx.survey_piece(&rows::lease_outbox_of(mount), after, BATCH_NAMES);
     let (names, end) = piece.map_err(errors::from_barrier)?;
     let mut found = Vec::with_capacity(names.len());
     for name in names {
@@ -84,7 +84,7 @@ pub fn irrevocable(
         loop {
             let (found, end) = piece(tx, &mount, after.as_ref())?;
             for (_, outgoing) in found {
-                if outgoing.failures >= FAILURES_TO_SHOW && outgoing.id_in(here).is_some() {
+                if outgoing.failures >= IRREVOCABLE_FAILURES && outgoing.id_in(here).is_some() {
                     *counts.entry(mount).or_default() += 1;
                     if shown.len() < limit {
                         shown.push(outgoing);

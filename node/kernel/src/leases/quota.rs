@@ -10,7 +10,7 @@ use crate::expiration::{is_below, lease_prefix};
 use crate::{Error, ErrorCode, Kernel, errors, rows};
 
 /// The bound on concurrent requests. With more headroom than this, they need not conflict.
-const TOGETHER_MAX: u64 = 4096;
+const CONCURRENT_REQUESTS_MAX: u64 = 4096;
 
 /// All lease count quotas. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -46,9 +46,9 @@ impl LeaseQuotas {
     }
 
     /// The most specific quota for `path`.
-    fn about(&self, path: &str) -> Option<&LeaseQuota> {
-        let about = self.quotas.iter().filter(|quota| is_below(path, &quota.path));
-        about.max_by_key(|quota| quota.path.len())
+    fn for_path(&self, path: &str) -> Option<&LeaseQuota> {
+        let for_path = self.quotas.iter().filter(|quota| is_below(path, &quota.path));
+        for_path.max_by_key(|quota| quota.path.len())
     }
 }
 
@@ -86,8 +86,8 @@ impl LeaseQuota {
 /// Rejects a lease that would exceed its quota. `path` starts at the root namespace.
 pub(super) fn check(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result<(), Error> {
     let quotas = LeaseQuotas::load(tx)?;
-    let Some(quota) = quotas.about(path) else { return Ok(()) };
-    if quota.count(kernel, tx, false)?.saturating_add(TOGETHER_MAX) < quota.leases_max
+    let Some(quota) = quotas.for_path(path) else { return Ok(()) };
+    if quota.count(kernel, tx, false)?.saturating_add(CONCURRENT_REQUESTS_MAX) < quota.leases_max
         || quota.count(kernel, tx, true)? < quota.leases_max
     {
         return Ok(());
@@ -140,9 +140,9 @@ mod tests {
     fn the_most_specific_quota_counts() {
         let quota = |path: &str| LeaseQuota { path: path.into(), ..LeaseQuota::default() };
         let table = LeaseQuotas { quotas: ["", "db/creds/app", "db"].map(quota).to_vec() };
-        let about = |path: &str| table.about(path).map(|quota| quota.path.as_str());
-        assert_eq!(about("db/creds/app"), Some("db/creds/app"));
-        assert_eq!(about("db/creds/application"), Some("db"));
-        assert_eq!(about("dbx/creds"), Some(""));
+        let for_path = |path: &str| table.for_path(path).map(|quota| quota.path.as_str());
+        assert_eq!(for_path("db/creds/app"), Some("db/creds/app"));
+        assert_eq!(for_path("db/creds/application"), Some("db"));
+        assert_eq!(for_path("dbx/creds"), Some(""));
     }
 }

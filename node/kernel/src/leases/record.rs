@@ -19,7 +19,7 @@ pub struct LeaseRecord {
     pub private: bytes::Bytes,
     /// The keyed hash of the owning token, or empty.
     #[prost(bytes = "vec", tag = "4")]
-    pub(crate) holder: Vec<u8>,
+    pub(crate) owner: Vec<u8>,
     /// The issue time.
     #[prost(uint64, tag = "5")]
     pub issued_ms: u64,
@@ -40,7 +40,7 @@ pub struct LeaseRecord {
     /// Whether the lease is provisional: its credential may not exist, and no client has received
     /// it.
     #[prost(bool, tag = "11")]
-    pub(crate) intended: bool,
+    pub(crate) provisional: bool,
 }
 
 /// An ended lease that awaits revocation by its engine. Tags are never reused.
@@ -90,14 +90,14 @@ mod tests {
             mount: vec![1],
             mount_path_bytes: 2,
             private: vec![3].into(),
-            holder: vec![4],
+            owner: vec![4],
             issued_ms: 5,
             expires_ms: 6,
             renewed_ms: 7,
             ttl_ms: 8,
             latest_ms: 9,
             renewable: true,
-            intended: true,
+            provisional: true,
         };
         let hex = |bytes: Vec<u8>| hex::encode(bytes);
         let body = "0a010110021a010322010428053006380740084809500158 01".replace(' ', "");
@@ -114,8 +114,8 @@ mod tests {
         };
         let text = format!("0a01691219{body}180120022803320165 38014001").replace(' ', "");
         assert_eq!(hex(outgoing.encode_to_vec()), text);
-        let holder = TokenIndexRecord { above: vec![1], second: 2 };
-        assert_eq!(hex(holder.encode_to_vec()), "0a01011002");
+        let owner = TokenIndexRecord { above: vec![1], second: 2 };
+        assert_eq!(hex(owner.encode_to_vec()), "0a01011002");
         let ending = RevocationRecord {
             token: vec![1],
             path: "p".into(),

@@ -57,6 +57,6 @@ pub async fn renew(
             ));
         }
     }
-    store::prolong(tx, id, LeaseRecord { renewed_ms: now_ms, ..lease }, expires_ms)?;
+    store::set_expiry(tx, id, LeaseRecord { renewed_ms: now_ms, ..lease }, expires_ms)?;
     Ok(ttl_ms)
 }

@@ -12,10 +12,10 @@ use super::revoke::{CONCURRENT_MAX, RETRY_MS_MAX, retry_ms, revoke_batch};
 use crate::{Error, Kernel, errors, rows, transaction};
 
 /// The longest backoff of a mount whose revocations all fail.
-const REST_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The backoff after a commit failed for lack of a leader, quorum or disk space.
-const UNWRITTEN_REST: Duration = Duration::from_secs(5);
+const COMMIT_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The leader's backoff state for each mount with pending revocations.
 #[derive(Default)]
@@ -51,18 +51,18 @@ impl MountState {
 
     /// Schedules the next round. `None` means that the outcome could not be committed, so calling
     /// the engine again immediately would be wasted.
-    fn settle(&mut self, round: Option<&Round>, now: Duration) {
+    fn reschedule(&mut self, round: Option<&Round>, now: Duration) {
         let Some(round) = round else {
-            self.next = now + UNWRITTEN_REST;
+            self.next = now + COMMIT_BACKOFF;
             return;
         };
         // A single failing lease has its own backoff. Several indicate a problem with the mount.
         if round.failed > 1 && round.failed == round.tried {
             self.failures = self.failures.saturating_add(1);
-            self.next = now + Duration::from_secs(1 << self.failures.min(6)).min(REST_MAX);
+            self.next = now + Duration::from_secs(1 << self.failures.min(6)).min(BACKOFF_MAX);
         } else {
             self.failures = 0;
-            self.next = now + Duration::from_millis(round.wait_ms).min(REST_MAX);
+            self.next = now + Duration::from_millis(round.wait_ms).min(BACKOFF_MAX);
         }
     }
 }
@@ -111,7 +111,7 @@ impl Work {
         }
         let now = self.kernel.ports.clock.monotonic();
         if let Some(target) = self.rounds.lock().get_mut(&self.mount) {
-            target.settle(outcome.as_ref().ok(), now);
+            target.reschedule(outcome.as_ref().ok(), now);
         }
     }
 }
@@ -134,7 +134,7 @@ struct Round {
 /// Attempts a mount's due revocations, and stops early if all fail.
 async fn round(kernel: &Kernel, mount: &[u8; 16]) -> Result<Round, Error> {
     let mut round = Round { tried: 0, failed: 0, wait_ms: RETRY_MS_MAX };
-    let (mut after, mut together) = (None, CONCURRENT_MAX);
+    let (mut after, mut batch_size) = (None, CONCURRENT_MAX);
     loop {
         let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
         let tidied_ms = outbox::tidied_ms(&mut tx)?;
@@ -151,7 +151,7 @@ async fn round(kernel: &Kernel, mount: &[u8; 16]) -> Result<Round, Error> {
         }
         let mut rest = &due[..];
         while !rest.is_empty() {
-            let (names, others) = rest.split_at(together.min(rest.len()));
+            let (names, others) = rest.split_at(batch_size.min(rest.len()));
             let failed = revoke_batch(kernel, mount, names).await?.len();
             round.tried += names.len();
             round.failed += failed;
@@ -162,7 +162,7 @@ async fn round(kernel: &Kernel, mount: &[u8; 16]) -> Result<Round, Error> {
                 return Ok(round);
             }
             // Keep batches small until the engine succeeds.
-            together = if failed == 0 { usize::MAX } else { CONCURRENT_MAX };
+            batch_size = if failed == 0 { usize::MAX } else { CONCURRENT_MAX };
             rest = others;
         }
         match end {
@@ -181,7 +181,7 @@ mod tests {
     fn a_mount_rests_where_nothing_can_be_written() {
         let (mut target, now) = (MountState::default(), Duration::from_secs(1));
         assert!(target.is_due(now, 0, 0));
-        target.settle(None, now);
+        target.reschedule(None, now);
         assert!(!target.is_due(now + Duration::from_secs(4), 0, 0));
         assert!(target.is_due(now + Duration::from_secs(5), 0, 0));
         assert!(target.is_due(now, 1, 0), "what is new could be written");

@@ -29,7 +29,7 @@ pub(super) const CONCURRENT_MAX: usize = 32;
 pub(super) const RETRY_MS_MAX: u64 = 3_600_000;
 
 /// The delay before a provisional lease's second revocation: the longest tolerated node pause.
-const AGAIN_MS: u64 = 600_000;
+const SECOND_REVOCATION_MS: u64 = 600_000;
 
 /// Stored error messages are truncated to this length.
 const ERROR_CHARACTERS_MAX: usize = 256;
@@ -75,21 +75,21 @@ pub(super) async fn revoke_batch(
         .iter()
         .map(|name| async move { (name, revoke_one(kernel, mount, name, now_ms).await) });
     let asks: Vec<_> = asks.collect();
-    let (tell, told) = mpsc::unbounded();
+    let (sender, receiver) = mpsc::unbounded();
     let asking = async move {
-        let mut answers = stream::iter(asks).buffer_unordered(CONCURRENT_MAX);
-        while let Some(response) = answers.next().await {
+        let mut results = stream::iter(asks).buffer_unordered(CONCURRENT_MAX);
+        while let Some(response) = results.next().await {
             // The receiver is dropped early only if a commit fails, which also ends this future.
-            drop(tell.unbounded_send(response));
+            drop(sender.unbounded_send(response));
         }
         Ok(())
     };
     let noting = async move {
         let mut failures = Vec::new();
         // Results that arrive during a commit are batched into the next one.
-        let mut told = told.ready_chunks(outbox::PIECE_NAMES);
-        while let Some(answers) = told.next().await {
-            failures.extend(note(kernel, mount, answers).await?);
+        let mut receiver = receiver.ready_chunks(outbox::BATCH_NAMES);
+        while let Some(results) = receiver.next().await {
+            failures.extend(commit_results(kernel, mount, results).await?);
         }
         Ok(failures)
     };
@@ -97,16 +97,16 @@ pub(super) async fn revoke_batch(
 }
 
 /// Commits the results of revocations, and returns the engines' errors.
-async fn note(
+async fn commit_results(
     kernel: &Kernel,
     mount: &[u8; 16],
-    answers: Vec<(&String, Result<Revocation, Error>)>,
+    results: Vec<(&String, Result<Revocation, Error>)>,
 ) -> Result<Vec<Error>, Error> {
     let (mut back, mut failed) = (Vec::new(), Vec::new());
-    for (name, asked) in answers {
-        match asked? {
+    for (name, result) in results {
+        match result? {
             Revocation::Gone => {}
-            Revocation::Back => back.push(name),
+            Revocation::Revoked => back.push(name),
             Revocation::Failed(error) => failed.push((name, error)),
         }
     }
@@ -124,7 +124,7 @@ enum Revocation {
     /// The outbox row is already deleted.
     Gone,
     /// The engine has revoked the credential.
-    Back,
+    Revoked,
     Failed(Error),
 }
 
@@ -148,7 +148,7 @@ async fn revoke_one(
             return Ok(Revocation::Failed(error));
         }
         if tx.is_empty() {
-            return Ok(Revocation::Back);
+            return Ok(Revocation::Revoked);
         }
         conclude(&mut tx, mount, name, now_ms)?;
         if let CommitOutcome::Applied { .. } =
@@ -186,10 +186,10 @@ async fn revoke(
 fn conclude(tx: &mut Transaction, mount: &[u8; 16], name: &str, now_ms: u64) -> Result<(), Error> {
     let row = rows::lease_outgoing(mount, name);
     let Some(outgoing) = rows::read::<OutgoingRecord>(tx, &row)? else { return Ok(()) };
-    if !outgoing.lease.intended || outgoing.again {
+    if !outgoing.lease.provisional || outgoing.again {
         return tx.delete(&row).map_err(errors::from_barrier);
     }
-    let next_ms = now_ms + AGAIN_MS;
+    let next_ms = now_ms + SECOND_REVOCATION_MS;
     outbox::put(tx, &OutgoingRecord { again: true, next_ms, failures: 0, ..outgoing })
 }
 

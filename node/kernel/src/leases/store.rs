@@ -20,14 +20,15 @@ pub fn load(tx: &mut Transaction, id: &LeaseId) -> Result<Option<LeaseRecord>, E
 /// Reads a lease if it and its token are valid.
 pub fn find(tx: &mut Transaction, id: &LeaseId, now_ms: u64) -> Result<Option<LeaseRecord>, Error> {
     let Some(lease) = load(tx, id)? else { return Ok(None) };
-    let lives = !lease.intended && now_ms < lease.expires_ms && holder_lives(tx, &lease, now_ms)?;
+    let lives =
+        !lease.provisional && now_ms < lease.expires_ms && is_owner_valid(tx, &lease, now_ms)?;
     Ok(lives.then_some(lease))
 }
 
-fn holder_lives(tx: &mut Transaction, lease: &LeaseRecord, now_ms: u64) -> Result<bool, Error> {
-    let Ok(holder) = <[u8; 32]>::try_from(lease.holder.as_slice()) else { return Ok(true) };
-    match tokens::load(tx, &holder)? {
-        Some(holder) => tokens::is_valid(tx, &holder, now_ms),
+fn is_owner_valid(tx: &mut Transaction, lease: &LeaseRecord, now_ms: u64) -> Result<bool, Error> {
+    let Ok(owner) = <[u8; 32]>::try_from(lease.owner.as_slice()) else { return Ok(true) };
+    match tokens::load(tx, &owner)? {
+        Some(owner) => tokens::is_valid(tx, &owner, now_ms),
         None => Ok(false),
     }
 }
@@ -39,7 +40,7 @@ pub(super) fn put(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) -> Re
 }
 
 /// Changes a lease's expiry time.
-pub(super) fn prolong(
+pub(super) fn set_expiry(
     tx: &mut Transaction,
     id: &LeaseId,
     lease: LeaseRecord,

@@ -18,22 +18,22 @@ use crate::{Error, errors, rows};
 
 /// The token that owns the caller's leases. A batch token is not stored, so its parent owns them
 /// and its own expiry caps their TTL.
-pub(super) fn holder_of(caller: &Caller) -> Option<[u8; 32]> {
+pub(super) fn owner_of(caller: &Caller) -> Option<[u8; 32]> {
     match caller.record.is_batch() {
         true => <[u8; 32]>::try_from(caller.record.parent.as_slice()).ok(),
         false => Some(caller.hash),
     }
 }
 
-pub(super) fn hold(tx: &mut Transaction, id: &LeaseId, holder: &[u8; 32]) -> Result<(), Error> {
-    enter(tx, holder)?;
+pub(super) fn hold(tx: &mut Transaction, id: &LeaseId, owner: &[u8; 32]) -> Result<(), Error> {
+    enter(tx, owner)?;
     let id_bytes = bytes::Bytes::copy_from_slice(id.as_str().as_bytes());
-    tx.put(&rows::lease_held(holder, id.name()), id_bytes).map_err(errors::from_barrier)
+    tx.put(&rows::lease_held(owner, id.name()), id_bytes).map_err(errors::from_barrier)
 }
 
 /// Indexes a token and its ancestors. The ancestors of an indexed token are always indexed.
-fn enter(tx: &mut Transaction, holder: &[u8; 32]) -> Result<(), Error> {
-    let mut below = *holder;
+fn enter(tx: &mut Transaction, owner: &[u8; 32]) -> Result<(), Error> {
+    let mut below = *owner;
     while !has_leases(tx, &below)? {
         let Some(token) = tokens::load(tx, &below)? else { return Ok(()) };
         let above = above(tx, &token)?;
@@ -55,7 +55,7 @@ fn put(
     mut record: TokenIndexRecord,
     ends_ms: u64,
 ) -> Result<(), Error> {
-    leave_wheel(tx, token, &record)?;
+    unschedule(tx, token, &record)?;
     record.second = index::second_of(ends_ms);
     if record.second > 0 {
         index::put(tx, record.second, &Entry::Token(*token))?;
@@ -69,7 +69,7 @@ fn move_to(tx: &mut Transaction, token: &[u8; 32], ends_ms: u64) -> Result<(), E
     put(tx, token, record, ends_ms)
 }
 
-fn leave_wheel(
+fn unschedule(
     tx: &mut Transaction,
     token: &[u8; 32],
     record: &TokenIndexRecord,
@@ -84,8 +84,9 @@ fn leave_wheel(
 fn above(tx: &mut Transaction, token: &TokenRecord) -> Result<Option<[u8; 32]>, Error> {
     let Ok(above) = <[u8; 32]>::try_from(token.parent.as_slice()) else { return Ok(None) };
     // A parent that was revoked without its children no longer affects them.
-    let stands = tokens::load(tx, &above)?.is_some_and(|record| !record.revoked_alone);
-    Ok(stands.then_some(above))
+    let keeps_children_valid =
+        tokens::load(tx, &above)?.is_some_and(|record| !record.revoked_alone);
+    Ok(keeps_children_valid.then_some(above))
 }
 
 pub(super) fn release(
@@ -93,8 +94,8 @@ pub(super) fn release(
     id: &LeaseId,
     lease: &LeaseRecord,
 ) -> Result<(), Error> {
-    let Ok(holder) = <[u8; 32]>::try_from(lease.holder.as_slice()) else { return Ok(()) };
-    tx.delete(&rows::lease_held(&holder, id.name())).map_err(errors::from_barrier)
+    let Ok(owner) = <[u8; 32]>::try_from(lease.owner.as_slice()) else { return Ok(()) };
+    tx.delete(&rows::lease_held(&owner, id.name())).map_err(errors::from_barrier)
 }
 
 /// Moves a token in the expiry index if it now expires earlier. A later expiry is found at the old
@@ -187,7 +188,7 @@ pub(super) fn forget(tx: &mut Transaction, token: &[u8; 32]) -> Result<bool, Err
         let link = rows::lease_held(&above, &rows::encode(token));
         tx.delete(&link).map_err(errors::from_barrier)?;
     }
-    leave_wheel(tx, token, &record)?;
+    unschedule(tx, token, &record)?;
     tx.delete(&rows::lease_holder(token)).map_err(errors::from_barrier)?;
     Ok(true)
 }

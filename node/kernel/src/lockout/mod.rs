@@ -142,7 +142,7 @@ impl BucketRecord {
         let before = self.find(login_name, now_ms).map_or(0, |at| self.names[at].failures);
         self.remove(login_name, now_ms);
         if self.names.len() >= NAMES_PER_BUCKET_MAX {
-            self.give_way();
+            self.evict();
         }
         let settings = &login_name.settings;
         let failures = before + 1;
@@ -174,7 +174,7 @@ impl BucketRecord {
     }
 
     /// Evicts the name with the fewest failures, oldest first.
-    fn give_way(&mut self) {
+    fn evict(&mut self) {
         self.names.sort_by_key(|name| Reverse((name.failures, name.failed_ms)));
         self.names.pop();
     }

@@ -35,8 +35,8 @@ pub fn resolve_entity(
             if known.disabled {
                 return Err(errors::permission_denied());
             }
-            let told = store_metadata(kernel, tx, &alias.id, &login.metadata, now_ms)?;
-            let changed = told && policy_store::depend_on_logins(tx)?;
+            let is_updated = store_metadata(kernel, tx, &alias.id, &login.metadata, now_ms)?;
+            let changed = is_updated && policy_store::depend_on_logins(tx)?;
             (known.id.clone(), changed | refresh_groups(tx, &known.id, accessor, &login.groups)?)
         }
         None => {
@@ -144,7 +144,7 @@ fn store_metadata(
     if load(&mut aside, alias_id)?.metadata == *metadata {
         return Ok(false);
     }
-    let told = AliasMetadata { metadata: metadata.clone(), updated_ms: now_ms };
-    rows::write(tx, &row(alias_id), &told)?;
+    let record = AliasMetadata { metadata: metadata.clone(), updated_ms: now_ms };
+    rows::write(tx, &row(alias_id), &record)?;
     Ok(true)
 }

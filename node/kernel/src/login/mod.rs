@@ -47,7 +47,7 @@ pub type SecondFactor = for<'a> fn(
 /// failure count is a condition of the commit, so concurrent guesses cannot bypass a lockout.
 pub(crate) async fn conclude(
     attempt: LoginAttempt<'_>,
-    answer: Result<conclave_mount::Response, Error>,
+    engine_response: Result<conclave_mount::Response, Error>,
     details: LoginDetails,
     name: Option<&str>,
     second_factor: SecondFactor,
@@ -59,16 +59,16 @@ pub(crate) async fn conclude(
         Some(login_name) => is_locked_out(kernel, login_name, call.now_ms, tx)?,
         None => false,
     };
-    match answer {
-        Ok(mut answer) => match answer.login.take() {
-            None => Ok(answer.into()),
+    match engine_response {
+        Ok(mut engine_response) => match engine_response.login.take() {
+            None => Ok(engine_response.into()),
             Some(_) if locked_out => Err(errors::invalid_credentials()),
             Some(login) => {
                 if let Some(login_name) = &login_name {
                     login_name.forget(tx, call.now_ms)?;
                 }
                 // Boxed to keep the future of other requests small.
-                Box::pin(grant(attempt, *login, details, answer, second_factor, tx)).await
+                Box::pin(grant(attempt, *login, details, engine_response, second_factor, tx)).await
             }
         },
         Err(error) if name.is_some() && error.code == ErrorCode::PermissionDenied => {
@@ -98,7 +98,7 @@ async fn grant(
     attempt: LoginAttempt<'_>,
     mut login: Login,
     details: LoginDetails,
-    answer: conclave_mount::Response,
+    engine_response: conclave_mount::Response,
     second_factor: SecondFactor,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
@@ -139,7 +139,7 @@ async fn grant(
         ControlFlow::Break(challenge) => return Ok(challenge),
     };
     let made = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
-    let mut warnings = answer.warnings;
+    let mut warnings = engine_response.warnings;
     warnings.extend(made.warnings);
     response::token_response(&made.text, &made.record, identity.as_ref(), warnings, call.now_ms)
 }

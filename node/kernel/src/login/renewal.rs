@@ -7,7 +7,7 @@ use conclave_barrier::Transaction;
 use conclave_mount::{IssuedLogin, TokenFields};
 
 use super::entity;
-use crate::authorization::token_issuer::{auth_mount_of, fields_of, gives_policies};
+use crate::authorization::token_issuer::{auth_mount_of, fields_of, grants_policies};
 use crate::call::Call;
 use crate::engine_host::MountHost;
 use crate::mounts::MountRecord;
@@ -42,7 +42,7 @@ async fn refresh_here(
     if let Some(mount) = auth_mount_of(&table, token) {
         let fields = renewed_fields(kernel, call, tx, mount, token).await?;
         let fields = fields.ok_or_else(|| not_renewed("its user or role was deleted"))?;
-        if !gives_policies(&fields, token) {
+        if !grants_policies(&fields, token) {
             return Err(not_renewed("policies have changed"));
         }
         token.period_ms = fields.period_ms;
@@ -56,7 +56,7 @@ async fn refresh_here(
         let role = tokens::load_role(tx, &token.role)?.filter(|role| !role.fixed);
         let role =
             role.ok_or_else(|| not_renewed("its role was deleted or does not allow renewal"))?;
-        if !token.policies.iter().all(|policy| role.gives(policy)) {
+        if !token.policies.iter().all(|policy| role.grants(policy)) {
             return Err(not_renewed("policies have changed"));
         }
         token.period_ms = role.period_ms;

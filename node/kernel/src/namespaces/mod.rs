@@ -42,7 +42,7 @@ pub struct Namespaces {
     /// Unseal and rekey attempts, held by the current leader.
     attempts: Mutex<BTreeMap<NamespaceId, Attempt>>,
     /// The cursor of the maintenance rounds.
-    looked_at: Mutex<Option<NamespaceId>>,
+    cursor: Mutex<Option<NamespaceId>>,
 }
 
 /// A namespace's unseal or rekey attempt.
@@ -124,7 +124,7 @@ impl Namespaces {
     /// maintenance round.
     pub fn next_round(&self, barrier: &Arc<Barrier>) -> Result<Vec<NamespaceId>, Error> {
         let table = self.at(&mut barrier.transaction(barrier.ledger().view()))?;
-        let mut last = self.looked_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.cursor.lock().unwrap_or_else(PoisonError::into_inner);
         let ids = table.all().map(|namespace| namespace.id()).collect::<Result<Vec<_>, _>>()?;
         let after = last.and_then(|last| ids.iter().position(|id| *id == last));
         let from = after.map_or(0, |after| after + 1);

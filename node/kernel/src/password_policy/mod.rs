@@ -30,9 +30,9 @@ const CHARSET_CHARS_MAX: usize = 4096;
 
 /// The sample size for validating a policy, and how many candidates must satisfy it.
 const TRIALS: u32 = 2048;
-const KEPT_MIN: u32 = 10;
+const VALID_MIN: u32 = 10;
 
-/// If [`KEPT_MIN`] of [`TRIALS`] candidates are valid, all attempts fail about once in 10^34.
+/// If [`VALID_MIN`] of [`TRIALS`] candidates are valid, all attempts fail about once in 10^34.
 const ATTEMPTS_MAX: u32 = 16_384;
 
 /// A parsed password policy.
@@ -68,9 +68,9 @@ impl PasswordPolicy {
         let (mut length, mut charsets) = (None, Vec::new());
         for item in &body.items {
             match item.keys_text().as_slice() {
-                ["length"] if length.is_none() => length = Some(whole(item, "length")?),
+                ["length"] if length.is_none() => length = Some(integer(item, "length")?),
                 ["rule", ..] => rules(item, &mut charsets)?,
-                _ => return Err(not_understood(item)),
+                _ => return Err(unrecognized(item)),
             }
         }
         let length = length.ok_or_else(|| bad("'length' is required"))?;
@@ -106,11 +106,11 @@ impl PasswordPolicy {
         let mut drawn = Vec::with_capacity(self.length);
         let keeps = |_: &u32| {
             self.draw(&mut draws, &mut drawn);
-            self.keeps_rules(&drawn)
+            self.satisfies_rules(&drawn)
         };
         let kept = u32::try_from((0..TRIALS).filter(keeps).count()).unwrap_or(TRIALS);
         drawn.zeroize();
-        if kept < KEPT_MIN {
+        if kept < VALID_MIN {
             return Err(bad(
                 "the rules are too hard to satisfy; lower 'min-chars' or raise 'length'",
             ));
@@ -127,7 +127,7 @@ impl PasswordPolicy {
         let mut drawn = Zeroizing::new(Vec::with_capacity(self.length));
         for _ in 0..ATTEMPTS_MAX {
             self.draw(&mut draws, &mut drawn);
-            if self.keeps_rules(&drawn) {
+            if self.satisfies_rules(&drawn) {
                 // Preallocate, because reallocation would leave copies in memory.
                 let mut password = Zeroizing::new(String::with_capacity(self.length * 4));
                 drawn.iter().for_each(|at| password.push(self.chars[*at]));
@@ -146,7 +146,7 @@ impl PasswordPolicy {
         drawn.extend((0..self.length).map(|_| draws.next()));
     }
 
-    fn keeps_rules(&self, drawn: &[usize]) -> bool {
+    fn satisfies_rules(&self, drawn: &[usize]) -> bool {
         self.minima.iter().enumerate().all(|(rule, min)| {
             drawn.iter().filter(|at| self.rules[**at] & (1 << rule) != 0).count() >= *min
         })
@@ -194,7 +194,7 @@ fn rules(item: &Item, charsets: &mut Vec<Charset>) -> Result<(), PasswordPolicyE
         [_] => each(&item.value, &mut |body| {
             for inner in &body.items {
                 if inner.keys_text() != ["charset"] {
-                    return Err(not_understood(inner));
+                    return Err(unrecognized(inner));
                 }
                 each(&inner.value, &mut |body| {
                     charsets.push(charset(body)?);
@@ -203,7 +203,7 @@ fn rules(item: &Item, charsets: &mut Vec<Charset>) -> Result<(), PasswordPolicyE
             }
             Ok(())
         }),
-        _ => Err(not_understood(item)),
+        _ => Err(unrecognized(item)),
     }
 }
 
@@ -231,8 +231,8 @@ fn charset(body: &Body) -> Result<Charset, PasswordPolicyError> {
                 let text = item.value.as_str();
                 chars = Some(text.ok_or_else(|| bad("'charset' must be a string"))?);
             }
-            ["min-chars"] if min.is_none() => min = Some(whole(item, "min-chars")?),
-            _ => return Err(not_understood(item)),
+            ["min-chars"] if min.is_none() => min = Some(integer(item, "min-chars")?),
+            _ => return Err(unrecognized(item)),
         }
     }
     let text = chars.ok_or_else(|| bad("a rule must have a 'charset'"))?;
@@ -250,7 +250,7 @@ fn charset(body: &Body) -> Result<Charset, PasswordPolicyError> {
     Ok(Charset { chars, min: min.unwrap_or_default() })
 }
 
-fn whole(item: &Item, name: &str) -> Result<usize, PasswordPolicyError> {
+fn integer(item: &Item, name: &str) -> Result<usize, PasswordPolicyError> {
     let number = match &item.value {
         Value::String(text) => text.parse().ok(),
         value => value.as_i64().and_then(|number| usize::try_from(number).ok()),
@@ -258,7 +258,7 @@ fn whole(item: &Item, name: &str) -> Result<usize, PasswordPolicyError> {
     number.ok_or_else(|| bad(format!("'{name}' must be a whole number")))
 }
 
-fn not_understood(item: &Item) -> PasswordPolicyError {
+fn unrecognized(item: &Item) -> PasswordPolicyError {
     let (line, column) = (item.position.line, item.position.column);
     bad(format!("{line}:{column}: unknown or duplicate key {:?}", item.keys_text().join(" ")))
 }

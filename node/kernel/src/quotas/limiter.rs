@@ -14,7 +14,7 @@ use conclave_ports::Ports;
 use super::{QuotaRecord, Standing};
 
 const SETS: usize = 4096;
-const PLACES_PER_SET: usize = 4;
+const SLOTS_PER_SET: usize = 4;
 
 /// The allowed request rate of one client. Times are in microseconds.
 pub(super) struct Rate {
@@ -116,8 +116,8 @@ impl Limiter {
     pub(super) fn charge(
         &self,
         id: u64,
-        pace: &Rate,
-        who: Subject<'_>,
+        rate_limit: &Rate,
+        subject: Subject<'_>,
         now: Duration,
         ports: &Ports,
     ) -> Standing {
@@ -125,21 +125,21 @@ impl Limiter {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let table = table.get_or_insert_with(|| Table {
             key: ports.random(),
-            slots: vec![Slot::default(); SETS * PLACES_PER_SET].into_boxed_slice(),
+            slots: vec![Slot::default(); SETS * SLOTS_PER_SET].into_boxed_slice(),
         });
-        pace.charge(table.slot(id, who), now_us)
+        rate_limit.charge(table.slot(id, subject), now_us)
     }
 }
 
 impl Table {
-    fn slot(&mut self, id: u64, who: Subject<'_>) -> &mut Slot {
-        let hash = self.hash(id, who);
+    fn slot(&mut self, id: u64, subject: Subject<'_>) -> &mut Slot {
+        let hash = self.hash(id, subject);
         let set = usize::try_from(hash % SETS as u64).expect("a set's number is small");
-        let slots = &mut self.slots[set * PLACES_PER_SET..][..PLACES_PER_SET];
+        let slots = &mut self.slots[set * SLOTS_PER_SET..][..SLOTS_PER_SET];
         let tag = hash.max(1);
         let at = slots.iter().position(|slot| slot.tag == tag).unwrap_or_else(|| {
             let idle_at = |at: &usize| slots[*at].full_us.max(slots[*at].blocked_until_us);
-            let at = (0..PLACES_PER_SET).min_by_key(idle_at).expect("a set has places");
+            let at = (0..SLOTS_PER_SET).min_by_key(idle_at).expect("a set has places");
             slots[at] = Slot { tag, ..Slot::default() };
             at
         });
@@ -147,11 +147,11 @@ impl Table {
     }
 
     /// `SipHash(key ‖ quota ‖ address or entity)`. IPv6 addresses are grouped by /64.
-    fn hash(&self, id: u64, who: Subject<'_>) -> u64 {
+    fn hash(&self, id: u64, subject: Subject<'_>) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.key.hash(&mut hasher);
         id.hash(&mut hasher);
-        match who {
+        match subject {
             Subject::Address(None) => 0_u8.hash(&mut hasher),
             Subject::Address(Some(address)) => match address.to_canonical() {
                 IpAddr::V4(address) => (4_u8, address.octets()).hash(&mut hasher),

@@ -190,14 +190,14 @@ impl Quotas {
             .by_entity
             .then(token)
             .flatten()
-            .and_then(|token| holder_id(kernel, &token, client));
-        let who = identity.as_deref().map_or(Subject::Address(client), Subject::Entity);
+            .and_then(|token| entity_id_of(kernel, &token, client));
+        let subject = identity.as_deref().map_or(Subject::Address(client), Subject::Entity);
         let now = kernel.ports.clock.monotonic();
-        let pacing = self.limiter.charge(rule.id, &rule.pace, who, now, &kernel.ports);
-        if !pacing.allowed {
-            self.note_refusal(kernel, &rules, path, client);
+        let status = self.limiter.charge(rule.id, &rule.rate_limit, subject, now, &kernel.ports);
+        if !status.allowed {
+            self.record_refusal(kernel, &rules, path, client);
         }
-        Some(Standing { shown: rules.shows_headers, ..pacing })
+        Some(Standing { shown: rules.shows_headers, ..status })
     }
 
     /// Charges a login to the quota of the role in its body.
@@ -213,11 +213,11 @@ impl Quotas {
         let Some((path, role)) = login else { return Ok(()) };
         let rule = rules.find(&path, Some(&role)).filter(|rule| rule.has_role());
         let Some(rule) = rule else { return Ok(()) };
-        let (who, now) = (Subject::Address(request.client), kernel.ports.clock.monotonic());
-        if self.limiter.charge(rule.id, &rule.pace, who, now, &kernel.ports).allowed {
+        let (subject, now) = (Subject::Address(request.client), kernel.ports.clock.monotonic());
+        if self.limiter.charge(rule.id, &rule.rate_limit, subject, now, &kernel.ports).allowed {
             return Ok(());
         }
-        self.note_refusal(kernel, &rules, &path, request.client);
+        self.record_refusal(kernel, &rules, &path, request.client);
         Err(refusals::exceeded(&request.path))
     }
 
@@ -293,7 +293,7 @@ pub fn fold_whole_path<'p>(kernel: &Kernel, path: &'p str) -> Cow<'p, str> {
 }
 
 /// A valid token's entity ID, from this node's possibly stale state.
-fn holder_id(kernel: &Kernel, token: &Token, client: Option<IpAddr>) -> Option<String> {
+fn entity_id_of(kernel: &Kernel, token: &Token, client: Option<IpAddr>) -> Option<String> {
     let mut tx = kernel.transaction();
     let now_ms = tx.view().stamped_ms();
     let caller =

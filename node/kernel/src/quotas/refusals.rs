@@ -19,7 +19,7 @@ pub(super) fn exceeded(path: &str) -> Error {
 
 impl super::Quotas {
     /// Counts a refusal and, if the configuration asks for it, audits it. Waits for nothing.
-    pub(super) fn note_refusal(
+    pub(super) fn record_refusal(
         &self,
         kernel: &Kernel,
         rules: &Rules,
@@ -32,10 +32,10 @@ impl super::Quotas {
         }
         let limit =
             QuotaRecord { rate: RECORDS_PER_SECOND_MAX, interval_ms: 1000, ..Default::default() };
-        let (pace, now) = (Rate::new(&limit), kernel.ports.clock.monotonic());
+        let (rate_limit, now) = (Rate::new(&limit), kernel.ports.clock.monotonic());
         if self
             .limiter
-            .charge(RECORDS_ID, &pace, Subject::Address(None), now, &kernel.ports)
+            .charge(RECORDS_ID, &rate_limit, Subject::Address(None), now, &kernel.ports)
             .allowed
         {
             request_audit::log_rate_limited(kernel, path, client, exceeded(path));

@@ -25,7 +25,7 @@ pub(super) struct Rule {
     /// counters.
     pub(super) id: u64,
     record: QuotaRecord,
-    pub(super) pace: Rate,
+    pub(super) rate_limit: Rate,
     scope: Scope,
     /// Folded.
     role: Option<String>,
@@ -104,7 +104,7 @@ impl Rules {
                 .filter(|rule| rule.record == *quota)
                 .map_or((revision << 16) | number, |rule| rule.id),
             record: quota.clone(),
-            pace: Rate::new(quota),
+            rate_limit: Rate::new(quota),
             scope: Scope::new(&quota.path),
             role: Some(fold_name(&quota.role)).filter(|role| !role.is_empty()),
             by_entity: quota.by_entity,
@@ -134,13 +134,13 @@ impl Rules {
 
     /// The most specific rule for a path. A list path ends in a slash, and `role` is case-folded.
     pub(super) fn find(&self, path: &str, role: Option<&str>) -> Option<&Rule> {
-        let is_about = |rule: &&Rule| {
+        let selects = |rule: &&Rule| {
             rule.scope.contains(path)
                 && rule.role.as_deref().is_none_or(|wanted| Some(wanted) == role)
         };
         self.rules
             .iter()
-            .filter(is_about)
+            .filter(selects)
             .max_by_key(|rule| (rule.role.is_some(), rule.scope.rank()))
     }
 }

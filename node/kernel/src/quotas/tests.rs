@@ -79,10 +79,16 @@ fn the_most_specific_quota_counts() {
     assert!(!rules.exempts("sys/generate-root/update"));
 }
 
-fn counted(limiter: &Limiter, pace: &Rate, client: &str, at_ms: u64) -> Standing {
+fn counted(limiter: &Limiter, rate_limit: &Rate, client: &str, at_ms: u64) -> Standing {
     let bench_ports = ports();
     let client = Some(client.parse().unwrap());
-    limiter.charge(1, pace, Subject::Address(client), Duration::from_millis(at_ms), &bench_ports)
+    limiter.charge(
+        1,
+        rate_limit,
+        Subject::Address(client),
+        Duration::from_millis(at_ms),
+        &bench_ports,
+    )
 }
 
 fn ports() -> conclave_ports::Ports {
@@ -92,22 +98,26 @@ fn ports() -> conclave_ports::Ports {
 
 #[test]
 fn so_many_at_once_and_then_one_each_step() {
-    let (limiter, pace) = (Limiter::default(), Rate::new(&quota("", 5.0)));
+    let (limiter, rate_limit) = (Limiter::default(), Rate::new(&quota("", 5.0)));
     for left in (0..5).rev() {
-        let standing = counted(&limiter, &pace, "10.0.0.1", 1000);
+        let standing = counted(&limiter, &rate_limit, "10.0.0.1", 1000);
         assert!(standing.allowed);
         assert_eq!((standing.limit, standing.remaining), (5, left));
     }
-    let standing = counted(&limiter, &pace, "10.0.0.1", 1000);
+    let standing = counted(&limiter, &rate_limit, "10.0.0.1", 1000);
     assert_eq!((standing.allowed, standing.remaining, standing.retry_after_s), (false, 0, 1));
-    assert!(counted(&limiter, &pace, "10.0.0.2", 1000).allowed, "another address has its own");
     assert!(
-        !counted(&limiter, &pace, "::ffff:10.0.0.1", 1199).allowed,
+        counted(&limiter, &rate_limit, "10.0.0.2", 1000).allowed,
+        "another address has its own"
+    );
+    assert!(
+        !counted(&limiter, &rate_limit, "::ffff:10.0.0.1", 1199).allowed,
         "and one in two spellings one"
     );
-    assert!(counted(&limiter, &pace, "10.0.0.1", 1200).allowed);
-    assert!(!counted(&limiter, &pace, "10.0.0.1", 1200).allowed);
-    let rest: Vec<_> = (0..6).map(|_| counted(&limiter, &pace, "10.0.0.1", 9000).allowed).collect();
+    assert!(counted(&limiter, &rate_limit, "10.0.0.1", 1200).allowed);
+    assert!(!counted(&limiter, &rate_limit, "10.0.0.1", 1200).allowed);
+    let rest: Vec<_> =
+        (0..6).map(|_| counted(&limiter, &rate_limit, "10.0.0.1", 9000).allowed).collect();
     assert_eq!(rest, [true, true, true, true, true, false]);
     let of = |text| counted(&limiter, &Rate::new(&quota("", 1.0)), text, 9000).allowed;
     assert!(of("2001:db8::1") && !of("2001:db8::2"), "a network is one caller");
@@ -131,15 +141,15 @@ fn less_than_one_in_an_interval_and_a_block() {
 /// THREATS lesson 4: a flood of addresses allocates nothing and blocks nobody else.
 #[test]
 fn a_million_addresses_take_no_more_room() {
-    let (limiter, pace, ports) = (Limiter::default(), Rate::new(&quota("", 1.0)), ports());
+    let (limiter, rate_limit, ports) = (Limiter::default(), Rate::new(&quota("", 1.0)), ports());
     for number in 0..1_000_000_u32 {
         let client = Subject::Address(Some(IpAddr::from(number.to_be_bytes())));
-        assert!(limiter.charge(1, &pace, client, Duration::ZERO, &ports).allowed, "{number}");
+        assert!(limiter.charge(1, &rate_limit, client, Duration::ZERO, &ports).allowed, "{number}");
     }
     let victim = Subject::Address(Some("192.0.2.1".parse().unwrap()));
     let later = Duration::from_secs(2);
-    assert!(limiter.charge(1, &pace, victim, later, &ports).allowed);
-    assert!(!limiter.charge(1, &pace, victim, later, &ports).allowed);
+    assert!(limiter.charge(1, &rate_limit, victim, later, &ports).allowed);
+    assert!(!limiter.charge(1, &rate_limit, victim, later, &ports).allowed);
 }
 
 fn routes() -> [SystemRoute; 2] {

@@ -39,7 +39,7 @@ pub(crate) struct Entry {
     /// The result of the policy check, if it ran.
     decision: Option<Decision>,
     remote_address: String,
-    told: FieldCache,
+    field_cache: FieldCache,
 }
 
 struct Decision {
@@ -61,16 +61,17 @@ impl Entry {
         target: &Target,
         permit: &Permit,
     ) -> Self {
-        let told = permit.caller.as_ref();
+        let caller = permit.caller.as_ref();
         let allowed = permit.may_run().is_ok();
-        let decision = told.map(|_| Decision { allowed, granting: permit.granting() });
-        let with_holder = told.zip(permit.identity()).filter(|(_, held)| !held.policies.is_empty());
+        let decision = caller.map(|_| Decision { allowed, granting: permit.granting() });
+        let with_entity =
+            caller.zip(permit.identity()).filter(|(_, held)| !held.policies.is_empty());
         Self {
             operation: permit.operation_name(request.operation),
-            caller: told.map(|caller| caller.record.clone()),
-            token_hash: told.and_then(hash_of),
+            caller: caller.map(|caller| caller.record.clone()),
+            token_hash: caller.and_then(hash_of),
             identity: permit.identity().cloned(),
-            all_policies: with_holder
+            all_policies: with_entity
                 .map(|(caller, identity)| identity.with(&caller.record.policies).into_owned()),
             decision,
             ..Self::new(request, location, Some(target))
@@ -115,7 +116,7 @@ impl Entry {
             all_policies: None,
             decision: None,
             remote_address: request.client.map(|address| address.to_string()).unwrap_or_default(),
-            told: FieldCache::default(),
+            field_cache: FieldCache::default(),
         }
     }
 
@@ -153,7 +154,7 @@ impl Entry {
             error: refusal.error,
             alarm: refusal.alarm,
             forwarded_from: &request.forwarded_from,
-            told: Some(&self.told),
+            told: Some(&self.field_cache),
         }
     }
 
@@ -217,26 +218,26 @@ pub(crate) struct Refusal<'a> {
 
 /// The response that the caller is about to receive.
 pub(crate) struct AuditedResponse<'a> {
-    told: &'a Result<Response, Error>,
+    result: &'a Result<Response, Error>,
     auth: Option<Granted<'a>>,
     wrap_info: Option<WrapInfo<'a>>,
 }
 
 impl<'a> AuditedResponse<'a> {
-    pub(crate) fn new(told: &'a Result<Response, Error>) -> Self {
-        let auth = told.as_ref().ok().and_then(|response| response.auth.as_ref());
-        let wrap_info = told.as_ref().ok().and_then(|response| response.wrap_info.as_ref());
-        Self { told, auth: auth.map(Granted::read), wrap_info: wrap_info.map(WrapInfo::read) }
+    pub(crate) fn new(result: &'a Result<Response, Error>) -> Self {
+        let auth = result.as_ref().ok().and_then(|response| response.auth.as_ref());
+        let wrap_info = result.as_ref().ok().and_then(|response| response.wrap_info.as_ref());
+        Self { result, auth: auth.map(Granted::read), wrap_info: wrap_info.map(WrapInfo::read) }
     }
 
     pub(crate) fn refusal(&self) -> Refusal<'a> {
-        let Err(error) = self.told else { return Refusal::default() };
+        let Err(error) = self.result else { return Refusal::default() };
         let text = if error.message.is_empty() { "not found" } else { &error.message };
         Refusal { error: text, alarm: error.alarm.unwrap_or_default() }
     }
 
     pub(crate) fn part(&self) -> ResponsePart<'_> {
-        match self.told {
+        match self.result {
             Ok(response) => ResponsePart {
                 auth: self.auth.as_ref().map(Granted::part),
                 data: bytes(response.data.as_ref()),

@@ -266,11 +266,11 @@ impl PendingAudit {
     ) -> Result<Response, Error> {
         let Some(logged) = self.logged.as_deref() else { return response };
         let Logged { enabled, entry, .. } = logged;
-        let told = AuditedResponse::new(&response);
+        let audited = AuditedResponse::new(&response);
         let time_ms = self.ports.clock.wall_ms();
-        let record = entry.record(request, &enabled.headers, told.refusal(), time_ms);
+        let record = entry.record(request, &enabled.headers, audited.refusal(), time_ms);
         let held = logged.take_held();
-        let taken = enabled.audit.response_after(held, &record, &told.part()).await;
+        let taken = enabled.audit.response_after(held, &record, &audited.part()).await;
         match taken {
             Ok(()) => response,
             Err(Blocked) => Err(withheld(request.operation, &response)),

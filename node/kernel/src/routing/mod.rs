@@ -27,7 +27,7 @@ pub struct Location<'a> {
     pub path: Cow<'a, CanonicalPath>,
     /// Whether the namespace does not exist. The full path is then authorized in the root
     /// namespace, whose policies decide who may learn that.
-    is_nowhere: bool,
+    is_unknown_namespace: bool,
     /// The mount table, if locating the request has already read it.
     mounts: Option<Arc<MountTable>>,
 }
@@ -49,9 +49,9 @@ pub fn check_name(text: &str) -> Result<String, Error> {
 }
 
 impl<'a> Location<'a> {
-    fn in_root(path: Cow<'a, CanonicalPath>, is_nowhere: bool) -> Self {
+    fn in_root(path: Cow<'a, CanonicalPath>, is_unknown_namespace: bool) -> Self {
         static ROOT: LazyLock<Arc<NamespaceRecord>> = LazyLock::new(Arc::default);
-        Self { namespace: ROOT.clone(), path, is_nowhere, mounts: None }
+        Self { namespace: ROOT.clone(), path, is_unknown_namespace, mounts: None }
     }
 
     /// Prefixes `path` with the namespace's path.
@@ -86,7 +86,7 @@ impl<'a> Location<'a> {
             Some(namespace) => Ok(Self {
                 namespace: namespace.clone(),
                 path: Cow::Owned(CanonicalPath::new(rest, operation)?),
-                is_nowhere: false,
+                is_unknown_namespace: false,
                 mounts: None,
             }),
             None => {
@@ -142,7 +142,7 @@ pub(crate) fn target_of(
     operation: Operation,
     tx: &mut Transaction,
 ) -> Result<Target, Error> {
-    if location.is_nowhere {
+    if location.is_unknown_namespace {
         return Err(not_found());
     }
     let mounts = location.mounts.clone().map_or_else(|| kernel.mounts.at(tx), Ok)?;
@@ -167,14 +167,17 @@ pub(crate) fn cached_target(
         return Ok((Location::in_root(Cow::Owned(canonical), false), target));
     }
     let location = Location::find(&kernel.namespaces.current(), &named, path, operation)?;
-    let target =
-        match kernel.mounts.current_in(location.namespace.id()?).filter(|_| !location.is_nowhere) {
-            Some(table) => Target::find(kernel, &table, &location.path, operation),
-            None if system_route::is_system_path(location.path.as_str()) => {
-                Target::find(kernel, &root, &location.path, operation)
-            }
-            None => Err(errors::no_handler(location.path.as_str())),
-        };
+    let target = match kernel
+        .mounts
+        .current_in(location.namespace.id()?)
+        .filter(|_| !location.is_unknown_namespace)
+    {
+        Some(table) => Target::find(kernel, &table, &location.path, operation),
+        None if system_route::is_system_path(location.path.as_str()) => {
+            Target::find(kernel, &root, &location.path, operation)
+        }
+        None => Err(errors::no_handler(location.path.as_str())),
+    };
     Ok((location, target))
 }
 

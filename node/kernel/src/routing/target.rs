@@ -161,7 +161,7 @@ impl Target {
         // Values stay unparsed, because unrecognized fields are rare.
         let mut sent: BTreeMap<String, &RawValue> =
             serde_json::from_slice(body).unwrap_or_default();
-        sent.retain(|name, value| !is_read(name) && !is_left_out(value));
+        sent.retain(|name, value| !is_read(name) && !is_zero_value(value));
         sent.into_keys().take(IGNORED_MAX).collect()
     }
 
@@ -179,7 +179,7 @@ impl Target {
 }
 
 /// Whether the value is a Go zero value, which clients send for unset fields.
-fn is_left_out(value: &RawValue) -> bool {
+fn is_zero_value(value: &RawValue) -> bool {
     match serde_json::from_str(value.get()) {
         Ok(Value::Null | Value::Bool(false)) => true,
         Ok(Value::Number(number)) => number.as_f64() == Some(0.0),

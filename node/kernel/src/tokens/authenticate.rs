@@ -30,7 +30,7 @@ pub(crate) fn authenticate(
 ) -> Result<Caller, Error> {
     let found = store::find(barrier, tx, token.expose())?;
     let (hash, record) = found.ok_or_else(errors::invalid_token)?;
-    if record.was_opened(now_ms) {
+    if record.is_tombstone(now_ms) {
         return Err(errors::invalid_token().alarming(super::SECOND_USE));
     }
     if !is_valid(tx, &record, now_ms)? {
@@ -74,7 +74,7 @@ pub(super) fn depth(
             Some(above) if record.is_batch() && depth == 0 && above.revoked_alone => {
                 return Ok(None);
             }
-            Some(above) if above.stands(now_ms) && above.created_ms <= made_ms => {
+            Some(above) if above.keeps_children_valid(now_ms) && above.created_ms <= made_ms => {
                 (parent, made_ms) = (above.parent, above.created_ms);
             }
             _ => return Ok(None),
@@ -103,7 +103,7 @@ pub(crate) fn charge_use(
     let Some(record) = store::load(tx, &caller.hash)? else { return Ok(()) };
     match record.uses_left {
         0 => Ok(()),
-        1 if record.wraps() => mark_opened(barrier, tx, &caller.hash, &record),
+        1 if record.wraps() => mark_unwrapped(barrier, tx, &caller.hash, &record),
         1 => store::delete(barrier, tx, &caller.hash, &record),
         uses_left => {
             let record = TokenRecord { uses_left: uses_left - 1, ..record };
@@ -114,7 +114,7 @@ pub(crate) fn charge_use(
 
 /// Consumes a wrapping token: deletes its response, and leaves a tombstone until it expires to
 /// detect a second use.
-pub(crate) fn mark_opened(
+pub(crate) fn mark_unwrapped(
     barrier: &Barrier,
     tx: &mut Transaction,
     hash: &[u8; 32],

@@ -227,7 +227,7 @@ pub fn derive_policies(names: &[String], adds_default: bool) -> Vec<String> {
 
 /// Rejects options that need a stored record.
 fn check_batch(new: &NewToken, is_root: bool) -> Result<(), Error> {
-    let asked = if is_root {
+    let requested = if is_root {
         "be root tokens"
     } else if new.period_ms > 0 {
         "be periodic"
@@ -238,7 +238,7 @@ fn check_batch(new: &NewToken, is_root: bool) -> Result<(), Error> {
     } else {
         return Ok(());
     };
-    Err(Error::invalid(format!("batch tokens cannot {asked}; request a service token")))
+    Err(Error::invalid(format!("batch tokens cannot {requested}; request a service token")))
 }
 
 fn check_sizes(new: &NewToken) -> Result<(), Error> {
@@ -284,27 +284,27 @@ pub struct TtlLimits {
 impl TtlLimits {
     /// The TTL to grant from now. A `ttl_ms` of 0 requests the maximum.
     pub fn cap(&self, ttl_ms: u64, period_ms: u64, now_ms: u64, warnings: &mut Vec<String>) -> u64 {
-        let asked = match (period_ms, ttl_ms) {
+        let requested = match (period_ms, ttl_ms) {
             (0, 0) => self.max_ttl_ms,
             (0, ttl_ms) => ttl_ms,
             (period_ms, _) => period_ms,
         };
-        let mut most = self.max_ttl_ms;
+        let mut limit_ms = self.max_ttl_ms;
         if let (0, Some(end_ms)) = (period_ms, self.end_ms) {
-            most = most.min(end_ms.saturating_sub(now_ms));
+            limit_ms = limit_ms.min(end_ms.saturating_sub(now_ms));
         }
         if let Some(end_ms) = self.explicit_end_ms {
-            most = most.min(end_ms.saturating_sub(now_ms));
+            limit_ms = limit_ms.min(end_ms.saturating_sub(now_ms));
         }
-        if asked > most {
+        if requested > limit_ms {
             warnings.push(format!(
                 "TTL of {:?} exceeded the effective max_ttl of {:?}; TTL value is capped \
                  accordingly",
-                format_duration(asked),
-                format_duration(most)
+                format_duration(requested),
+                format_duration(limit_ms)
             ));
         }
-        asked.min(most)
+        requested.min(limit_ms)
     }
 }
 

@@ -23,7 +23,7 @@ pub mod tidy;
 mod wrapping_jwt;
 
 pub(crate) use authenticate::{
-    Caller, authenticate, charge_use, check_address, mark_opened, token_id,
+    Caller, authenticate, charge_use, check_address, mark_unwrapped, token_id,
 };
 pub use authenticate::{has_lost_parent, is_valid};
 pub(crate) use cache::TokenCache;

@@ -112,13 +112,15 @@ pub struct TokenRecord {
 
 impl TokenRecord {
     /// Whether its children are still valid, as far as this record is concerned.
-    pub(crate) fn stands(&self, now_ms: u64) -> bool {
+    pub(crate) fn keeps_children_valid(&self, now_ms: u64) -> bool {
         self.revoked_alone || self.expires_ms == 0 || now_ms < self.expires_ms
     }
 
     /// Whether the token is valid, ignoring its ancestors.
     pub fn lives(&self, now_ms: u64) -> bool {
-        !self.revoked_alone && self.wrapping() != Wrapping::Opened && self.stands(now_ms)
+        !self.revoked_alone
+            && self.wrapping() != Wrapping::Opened
+            && self.keeps_children_valid(now_ms)
     }
 
     /// Whether it is an unused wrapping token.
@@ -127,8 +129,8 @@ impl TokenRecord {
     }
 
     /// Whether it is the unexpired tombstone of a wrapping token.
-    pub(crate) fn was_opened(&self, now_ms: u64) -> bool {
-        self.wrapping() == Wrapping::Opened && self.stands(now_ms)
+    pub(crate) fn is_tombstone(&self, now_ms: u64) -> bool {
+        self.wrapping() == Wrapping::Opened && self.keeps_children_valid(now_ms)
     }
 
     /// Whether a restore or recovery may have undone some of its uses.
@@ -237,9 +239,9 @@ mod tests {
     #[test]
     fn time_ends_a_token_and_what_hangs_on_it() {
         let record = TokenRecord { expires_ms: 10, ..TokenRecord::default() };
-        assert!(record.lives(9) && !record.lives(10) && !record.stands(10));
+        assert!(record.lives(9) && !record.lives(10) && !record.keeps_children_valid(10));
         let alone = TokenRecord { revoked_alone: true, ..record };
-        assert!(!alone.lives(9) && alone.stands(10), "its children go on");
+        assert!(!alone.lives(9) && alone.keeps_children_valid(10), "its children go on");
         assert!(TokenRecord::default().lives(u64::MAX));
     }
 }

@@ -25,7 +25,7 @@ pub struct PrefixRevocation {
 
 impl PrefixRevocation {
     /// Whether it selects this token. A token without an expiry has no lease and is never selected.
-    pub(crate) fn is_about(&self, token: &TokenRecord) -> bool {
+    pub(crate) fn selects(&self, token: &TokenRecord) -> bool {
         let method: &[u8] = if token.mount_path_bytes > 0 { &token.parent } else { &[] };
         let path = token.path.get(token.mount_path_bytes as usize..).unwrap_or_default();
         token.expires_ms > 0
@@ -46,8 +46,8 @@ pub struct TidyRequest {
 
 /// Requests a sweep.
 pub fn request(tx: &mut Transaction) -> Result<(), Error> {
-    let asked = load(tx)?.unwrap_or_default();
-    store(tx, &asked)
+    let pending = load(tx)?.unwrap_or_default();
+    store(tx, &pending)
 }
 
 /// The pending request, if any.
@@ -56,8 +56,8 @@ pub fn load(tx: &mut Transaction) -> Result<Option<TidyRequest>, Error> {
 }
 
 /// Replaces the pending request.
-pub fn store(tx: &mut Transaction, asked: &TidyRequest) -> Result<(), Error> {
-    rows::write(tx, &rows::token_tidy(), asked)
+pub fn store(tx: &mut Transaction, pending: &TidyRequest) -> Result<(), Error> {
+    rows::write(tx, &rows::token_tidy(), pending)
 }
 
 /// Deletes the cubbyhole of an earlier token with the same ID.
@@ -86,7 +86,7 @@ mod tests {
             path: "p".into(),
             ordered_ms: 3,
         };
-        let asked = super::TidyRequest { orders: vec![order] };
-        assert_eq!(hex::encode(asked.encode_to_vec()), "0a0b0a01011201021a01702003");
+        let pending = super::TidyRequest { orders: vec![order] };
+        assert_eq!(hex::encode(pending.encode_to_vec()), "0a0b0a01011201021a01702003");
     }
 }

@@ -34,12 +34,12 @@ pub(super) fn write(request_id: &str, response: &Response) -> Result<String, Err
         warnings: (!response.warnings.is_empty()).then(|| response.warnings.clone()),
         auth: raw(response.auth.as_ref())?,
     };
-    serde_json::to_string(&envelope).map_err(|_| damaged())
+    serde_json::to_string(&envelope).map_err(|_| corrupt())
 }
 
 /// The inverse of [`write()`].
 pub(super) fn read(text: &str) -> Result<Response, Error> {
-    let envelope: Envelope<'_> = serde_json::from_str(text).map_err(|_| damaged())?;
+    let envelope: Envelope<'_> = serde_json::from_str(text).map_err(|_| corrupt())?;
     let bytes = |part: &RawValue| Bytes::copy_from_slice(part.get().as_bytes());
     Ok(Response {
         data: envelope.data.map(bytes),
@@ -53,10 +53,10 @@ pub(super) fn read(text: &str) -> Result<Response, Error> {
 }
 
 fn raw(part: Option<&Bytes>) -> Result<Option<&RawValue>, Error> {
-    part.map(|part| serde_json::from_slice(part).map_err(|_| damaged())).transpose()
+    part.map(|part| serde_json::from_slice(part).map_err(|_| corrupt())).transpose()
 }
 
-fn damaged() -> Error {
+fn corrupt() -> Error {
     Error::internal("a wrapped response is not valid JSON")
 }
 

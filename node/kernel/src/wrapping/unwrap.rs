@@ -26,7 +26,7 @@ impl WrappingToken {
     ) -> Result<Self, Error> {
         let found = tokens::find(&kernel.barrier, tx, text)?;
         let (hash, record) = found.ok_or_else(not_valid)?;
-        if record.was_opened(now_ms) {
+        if record.is_tombstone(now_ms) {
             return Err(not_valid().alarming(SECOND_USE));
         }
         if !record.wraps() || !record.is_of(tx) || !tokens::is_valid(tx, &record, now_ms)? {
@@ -45,7 +45,7 @@ impl WrappingToken {
         let kept = cubbyhole(kernel, &self.hash, Operation::Read, Bytes::new(), tx).await?;
         let kept: Stored = serde_json::from_slice(&kept.data.unwrap_or_default())
             .map_err(|_| Error::internal("a wrapped response is corrupt"))?;
-        tokens::mark_opened(&kernel.barrier, tx, &self.hash, &self.record)?;
+        tokens::mark_unwrapped(&kernel.barrier, tx, &self.hash, &self.record)?;
         Ok(kept.response)
     }
 }

@@ -26,7 +26,8 @@ pub struct Auth {
     pub is_new: bool,
     pub(crate) issued: Instant,
     pub(crate) creation_ttl_s: u64,
-    pub(crate) has_limited_uses: bool,
+    /// Whether each request spends one of the token's `num_uses`.
+    pub has_limited_uses: bool,
 }
 
 /// The `auth` field of a login, or the data of a token lookup.

@@ -205,8 +205,7 @@ impl Client {
         Ok(())
     }
 
-    /// The namespace of this client's requests; empty for the root namespace.
-    pub fn namespace(&self) -> &str {
+    pub(crate) fn namespace(&self) -> &str {
         &self.shared.identity.namespace
     }
 

@@ -12,6 +12,7 @@ use crate::feature_level::FEATURE_LEVEL_RECORD;
 use crate::{Error, Kernel, errors, rows};
 
 /// A committed change. Paths are relative to the namespace.
+#[derive(Clone)]
 pub struct WatchEvent {
     /// The revision of its commit.
     pub revision: u64,

@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use conclave_sdk::{Backoff, Client, Error, Mount, TokenSource};
+use conclave_sdk::{Auth, Backoff, Client, Error, Mount, TokenSource};
 use tokio::sync::Notify;
 use tracing::{debug, info};
 
@@ -24,7 +24,6 @@ pub(super) struct Changes {
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Scope {
-    namespace: String,
     prefix: String,
 }
 
@@ -72,33 +71,29 @@ impl Changes {
 
 impl Interest<'_> {
     /// Joins a watch if the path is in a KV engine. Call it after each read.
-    pub(super) async fn register(&mut self, client: &Client) {
-        if self.knows_mount {
+    pub(super) async fn register(&mut self, auth: &Auth) {
+        if self.knows_mount || auth.has_limited_uses {
             return;
         }
-        let Ok(mount) = Box::pin(client.mount_of(self.path)).await else { return };
+        let Ok(mount) = Box::pin(auth.client.mount_of(self.path)).await else { return };
         self.knows_mount = true;
-        let Some((child, secret)) = locate(self.path, &mount) else { return };
-        let parent =
-            Some(client.namespace().trim_matches('/')).filter(|it| !matches!(*it, "" | "root"));
-        let namespace = parent.map_or(child.to_owned(), |parent| format!("{parent}/{child}"));
+        let Some(secret) = locate(self.path, &mount) else { return };
         let prefix = secret.trim_end_matches(|it| it != '/').to_owned();
-        let watch = self.watch.insert(self.changes.watch(Scope { namespace, prefix }, &mount));
+        let watch = self.watch.insert(self.changes.watch(Scope { prefix }, &mount));
         lock(&watch.listeners).push((secret, Arc::downgrade(self.refresh)));
         // The secret may have changed since it was read.
         self.refresh.notify_one();
     }
 }
 
-/// Splits a template's path into the namespace that precedes the mount, and the path in events.
-fn locate<'a>(path: &'a str, mount: &Mount) -> Option<(&'a str, String)> {
-    let start = format!("/{path}/").find(&format!("/{}", mount.path))?;
-    let name = path.get(start + mount.path.len()..).unwrap_or_default();
+/// A template's path as it appears in events; `None` outside KV.
+fn locate(path: &str, mount: &Mount) -> Option<String> {
+    let name = path.get(mount.path.len()..).unwrap_or_default();
     let name = match (mount.kv_version?, name.split_once('/').unwrap_or((name, ""))) {
         (2, ("data" | "metadata" | "subkeys", name)) => name,
         _ => name,
     };
-    Some((&path[..start], format!("{}{name}", mount.path)))
+    Some(format!("{}{name}", mount.path))
 }
 
 impl Scope {
@@ -134,7 +129,7 @@ impl Scope {
         listeners: &Listeners,
         backoff: &mut Backoff,
     ) -> Result<Infallible, Error> {
-        let mut watch = client.with_namespace(&self.namespace)?.watch(&self.prefix);
+        let mut watch = client.watch(&self.prefix);
         let mut batch = watch.next().await?;
         debug!("watching {}", self.prefix);
         backoff.reset();

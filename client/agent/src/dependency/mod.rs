@@ -194,7 +194,7 @@ impl Fetcher {
                     backoff.reset();
                     let is_static = matches!(lifetime, Lifetime::Static(_));
                     if let Some(interest) = interest.as_mut().filter(|_| is_static) {
-                        interest.register(&auth.client).await;
+                        interest.register(&auth).await;
                     }
                     let pause = if is_static { REFRESH_PAUSE } else { RETRY_DELAY_MIN };
                     let due = self.until_due(current.insert(lifetime), &auth);
@@ -208,7 +208,7 @@ impl Fetcher {
                     if let (Some(interest), Some(ErrorCode::NotFound)) =
                         (&mut interest, error.code())
                     {
-                        interest.register(&auth.client).await;
+                        interest.register(&auth).await;
                     }
                     self.until_due(&mut Lifetime::Static(backoff.next_delay()), &auth).await;
                 }

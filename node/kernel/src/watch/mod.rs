@@ -11,10 +11,11 @@ mod watcher;
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 
 use crate::events::WatchEvent;
 use crate::router::{Context, Endpoint, get};
-use crate::{Error, ErrorCode, Kernel, Request, Response, pipeline};
+use crate::{Error, ErrorCode, Kernel, Request, Response, errors, pipeline, routing};
 use watcher::Watcher;
 
 pub use hub::Hub;
@@ -49,14 +50,42 @@ pub fn routes() -> Vec<Endpoint> {
 pub async fn subscribe(
     kernel: &Arc<Kernel>,
     hub: &Arc<Hub>,
-    request: Request,
+    mut request: Request,
 ) -> Result<WatchStream, Error> {
+    let child = descend(kernel, &mut request).await?;
     let request = Arc::new(request);
     let admitted = pipeline::admit(kernel, &request).await?;
     let stream = Watcher::start(kernel, hub, request.clone());
     let outcome = stream.as_ref().map(|_| Response::empty()).map_err(Error::clone);
     admitted.conclude(&request, outcome).await?;
-    stream
+    if child.is_empty() {
+        return stream;
+    }
+    let qualify = move |mut batch: WatchBatch| {
+        for event in batch.events.iter_mut().map(Arc::make_mut) {
+            let WatchEvent { path, api_path, data_path, mount_path, .. } = event;
+            for path in [path, api_path, data_path, mount_path] {
+                path.insert_str(0, &child);
+            }
+        }
+        batch
+    };
+    Ok(stream?.map_ok(qualify).boxed())
+}
+
+/// If the prefix begins with a child namespace, moves the request there and returns that beginning.
+async fn descend(kernel: &Kernel, request: &mut Request) -> Result<String, Error> {
+    let Some(prefix) = request.query.get_mut("prefix") else { return Ok(String::new()) };
+    // Loads namespaces that were created a moment ago.
+    kernel.barrier.ledger().read_barrier().await.map_err(errors::from_ledger)?;
+    kernel.namespaces.at(&mut kernel.transaction())?;
+    let path = prefix.trim_start_matches('/').to_owned();
+    let (child, rest) = path.split_at(routing::namespace_bytes(kernel, &request.namespace, &path));
+    if !child.is_empty() {
+        request.namespace = routing::check_name(&request.namespace)? + child;
+        rest.clone_into(prefix);
+    }
+    Ok(child.to_owned())
 }
 
 fn refuse_unary(_: &mut Context<'_>) -> Result<Response, Error> {

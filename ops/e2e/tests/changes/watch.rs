@@ -222,6 +222,7 @@ fn a_watch_stays_in_its_namespace_and_pauses_while_that_is_sealed() {
     api.post("team/sys/mounts/secret", json!({"type": "kv-v2"}));
     let [root, team] =
         [&[][..], &["-namespace=team"]].map(|it| watch(&cluster, Cluster::TOKEN, it));
+    let by_path = watch(&cluster, Cluster::TOKEN, &["team/secret/c"]);
     put(&api, "team/secret/data/a");
     api.post("sys/namespaces/team/seal", json!({}));
     put(&api, "secret/data/b");
@@ -229,6 +230,7 @@ fn a_watch_stays_in_its_namespace_and_pauses_while_that_is_sealed() {
     unseal();
     put(&api, "team/secret/data/c");
     team.expect(&["kv-v2/data-write secret/a 1", "kv-v2/data-write secret/c 1"]);
+    by_path.expect(&["kv-v2/data-write team/secret/c 1"]);
     root.expect(&["kv-v2/data-write secret/b 1"]);
 }
 

@@ -220,7 +220,7 @@ fn every_type_that_parses_a_body_is_told_of() {
     }
     assert!(types.len() > 20, "{types:?}");
     // A part of what mounts are tuned with.
-    types.remove("api/sys/src/mounts/tune.rs LockOutBody");
+    types.remove("api/sys/src/mounts/tune.rs LockoutBody");
     assert_eq!(types.difference(&told).collect::<Vec<_>>(), [""; 0]);
 }
 

@@ -86,7 +86,7 @@ const NAMESPACES_MAX: usize = 32;
 pub(crate) const CAPABILITIES: BodyFields = BodyFields::of::<Body>(&[
     word("token", "The token whose capabilities are returned."),
     word("accessor", "Accessor of the token whose capabilities are returned."),
-    word("paths", "Where."),
+    word("paths", "The paths to check."),
     word("path", "Deprecated alias of `paths`."),
 ]);
 

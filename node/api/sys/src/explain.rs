@@ -103,7 +103,7 @@ pub(crate) const EXPLAIN: BodyFields = BodyFields::of::<Body>(&[
     word("token", "The token to evaluate."),
     word("accessor", "Accessor of the token to evaluate."),
     word("policies", "The policies to evaluate."),
-    word("path", "Where.").required(),
+    word("path", "The path to evaluate.").required(),
     word("operation", "The operation to evaluate. Defaults to `read`."),
     word("parameters", "The request body to evaluate."),
     word("limit", "The `limit` of the list request to evaluate."),

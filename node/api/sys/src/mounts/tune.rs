@@ -17,7 +17,7 @@ use super::{listed_at, path};
 
 pub(crate) const TUNING: BodyFields = BodyFields::of::<Tuning>(&[
     word("default_lease_ttl", "Default lease TTL, such as `1h`."),
-    word("max_lease_ttl", "Maximum TTL of the role's tokens."),
+    word("max_lease_ttl", "Maximum TTL of the mount's leases and tokens."),
     word(
         "listing_visibility",
         "`unauth` lists the mount to unauthenticated callers; `hidden` does not.",

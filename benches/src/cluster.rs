@@ -57,15 +57,23 @@ impl Cluster {
     /// Starts the `conclaved` that was built beside this program.
     pub(crate) async fn start(tuning: Tuning) -> anyhow::Result<Self> {
         if tuning.tuned {
-            return Self::start_with(tuning, json!({})).await;
+            return Self::start_with(programs::conclaved()?, tuning, json!({})).await;
         }
         Self::start_program(programs::conclaved()?, &[]).await
     }
 
     /// The same with an audit log of each node in a file.
     pub(crate) async fn start_audited(tuning: Tuning) -> anyhow::Result<Self> {
+        Self::start_audited_build(programs::conclaved()?, tuning).await
+    }
+
+    /// Starts another build of `conclaved`, with audit logs.
+    pub(crate) async fn start_audited_build(
+        program: PathBuf,
+        tuning: Tuning,
+    ) -> anyhow::Result<Self> {
         let audit = json!({"file": {"bench": {"options": {"file_path": "audit.log"}}}});
-        Self::start_with(tuning, json!({"audit": audit})).await
+        Self::start_with(program, tuning, json!({"audit": audit})).await
     }
 
     /// Nodes that have an engine which lends. They unseal themselves after a restart.
@@ -86,8 +94,12 @@ impl Cluster {
     }
 
     /// Makes a cluster, and starts it again with these `sections` in each node's configuration.
-    async fn start_with(tuning: Tuning, mut sections: Value) -> anyhow::Result<Self> {
-        let first = Self::start_program(programs::conclaved()?, &[]).await?;
+    async fn start_with(
+        program: PathBuf,
+        tuning: Tuning,
+        mut sections: Value,
+    ) -> anyhow::Result<Self> {
+        let first = Self::start_program(program, &[]).await?;
         end(first.supervisor).await?;
         let mut command = Command::new(&first.program);
         if tuning.tuned {

@@ -39,6 +39,12 @@ pub(crate) struct Arguments {
     /// Alternate with three nodes of this OpenBao program.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]
     openbao: Option<std::path::PathBuf>,
+    /// Alternate with three nodes of this Vault program.
+    #[arg(long, value_name = "PATH")]
+    vault: Option<std::path::PathBuf>,
+    /// Alternate with three nodes of another build of `conclaved`.
+    #[arg(long, value_name = "PATH")]
+    baseline: Option<std::path::PathBuf>,
     /// Skip the writes.
     #[arg(long)]
     only_reads: bool,
@@ -47,9 +53,20 @@ pub(crate) struct Arguments {
 /// Measures reads, then writes.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 1).await?;
+    let vault = OpenBao::start_vault_if(arguments.vault.as_deref()).await?;
+    let baseline = match arguments.baseline.clone() {
+        Some(program) => Some(Cluster::start_audited_build(program, arguments.tuning).await?),
+        None => None,
+    };
     let (audited, silent) =
         (Cluster::start_audited(arguments.tuning).await?, Cluster::start(arguments.tuning).await?);
     let mut benches = vec![Bench::new("", audited.door().await?, &arguments).await?];
+    if let Some(baseline) = &baseline {
+        benches.push(Bench::new(BASELINE, baseline.door().await?, &arguments).await?);
+    }
+    if let Some(vault) = &vault {
+        benches.push(Bench::new("Vault: ", vault.door(), &arguments).await?);
+    }
     if let Some(openbao) = &openbao {
         benches.push(Bench::new("OpenBao: ", openbao.door(), &arguments).await?);
     }
@@ -60,15 +77,18 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     if !arguments.only_reads {
         compare_writes(&mut turns, &benches, &arguments).await?;
     }
-    if let Some(openbao) = openbao {
-        openbao.stop().await?;
+    for peer in openbao.into_iter().chain(vault) {
+        peer.stop().await?;
+    }
+    if let Some(baseline) = baseline {
+        baseline.stop().await?;
     }
     turns.end()?;
     benches[0].check_versions().await?;
     audited.stop().await
 }
 
-/// `benches`: ours, and OpenBao's where it runs.
+/// `benches`: ours, then the peers.
 async fn compare_reads(
     turns: &mut Turns<'_>,
     benches: &[Bench],
@@ -89,12 +109,12 @@ async fn compare_reads(
         });
         let taken = taken.await?;
         let (at_each, silent, dealt) = (&taken[0], &taken[1], &taken[2]);
-        let (ours, theirs) = (&taken[3], taken.get(4));
-        best = best.max(theirs.unwrap_or(ours).medians().per_second);
+        let (ours, theirs) = (&taken[3], &taken[4..]);
+        best = best.max(theirs.last().unwrap_or(ours).medians().per_second);
         if clients == 1 {
             continue;
         }
-        let mut judge = |what, ratio, goal| turns.judge(what, clients, ratio, goal);
+        let mut judge = |what: &str, ratio, goal| turns.judge(what, clients, ratio, goal);
         let rate = |turn: &Figures| turn.per_second;
         judge(
             "reads/s, with audit log relative to without",
@@ -107,10 +127,11 @@ async fn compare_reads(
         ] {
             judge(what, spread.to(ours, rate), Goal::AtLeast(0.9));
         }
-        if let Some(theirs) = theirs {
-            judge("reads/s, to OpenBao's", ours.to(theirs, rate), Goal::AtLeast(6.0));
+        for (peer, theirs) in benches[1..].iter().zip(theirs) {
+            let name = peer.name();
+            judge(&format!("reads/s, to {name}'s"), ours.to(theirs, rate), peer.at_least(6.0));
             let cpu = ours.to(theirs, |turn| turn.cpu_seconds_per_1000);
-            judge("CPU per read, relative to OpenBao", cpu, Goal::AtMost(0.125));
+            judge(&format!("CPU per read, relative to {name}"), cpu, peer.at_most(0.125));
         }
     }
     let rate = arguments.rate.unwrap_or((best / 2.0) as u32);
@@ -118,9 +139,9 @@ async fn compare_reads(
     let taken = turns.take(benches, async |bench| {
         bench.measure(&name, Kind::Read, Pace::Fixed(rate), RATE_CLIENTS, 1).await
     });
-    if let [ours, theirs] = &taken.await?[..] {
-        let what = format!("p99 at {rate} reads/s, to OpenBao's");
-        turns.judge(&what, RATE_CLIENTS, ours.to(theirs, |turn| turn.p99_ms), Goal::AtMost(0.25));
+    if let ([ours, .., theirs], [.., peer]) = (&taken.await?[..], benches) {
+        let what = format!("p99 at {rate} reads/s, to {}'s", peer.name());
+        turns.judge(&what, RATE_CLIENTS, ours.to(theirs, |turn| turn.p99_ms), peer.at_most(0.25));
     }
     Ok(())
 }
@@ -134,12 +155,21 @@ async fn compare_writes(
         let taken = turns.take(benches, async |bench| {
             bench.measure("write, leader", Kind::Write, Pace::Closed, clients, 1).await
         });
-        let [ours, theirs] = &taken.await?[..] else { continue };
-        let p50 = ours.to(theirs, |turn| turn.p50_ms);
-        let rate = ours.to(theirs, |turn| turn.per_second);
-        match clients {
-            1 => turns.judge("write p50, relative to OpenBao", clients, p50, Goal::AtMost(0.333)),
-            _ => turns.judge("writes/s, to OpenBao's", clients, rate, Goal::AtLeast(6.0)),
+        let taken = taken.await?;
+        for (peer, theirs) in benches.iter().zip(&taken).skip(1) {
+            let (ours, name) = (&taken[0], peer.name());
+            if clients == 1 {
+                let what = format!("write p50, relative to {name}");
+                turns.judge(
+                    &what,
+                    clients,
+                    ours.to(theirs, |turn| turn.p50_ms),
+                    peer.at_most(0.333),
+                );
+            } else {
+                let rate = ours.to(theirs, |turn| turn.per_second);
+                turns.judge(&format!("writes/s, to {name}'s"), clients, rate, peer.at_least(6.0));
+            }
         }
     }
     Ok(())
@@ -183,6 +213,19 @@ impl Bench {
         load::each(fillers, bench.secrets).await?;
         load::settle(&bench.door.pids).await?;
         Ok(bench)
+    }
+
+    fn name(&self) -> &str {
+        self.whose.trim_end_matches(": ")
+    }
+
+    /// The goal for our ratio to this peer. The baseline only has to be matched.
+    fn at_least(&self, ratio: f64) -> Goal {
+        Goal::AtLeast(if self.whose == BASELINE { 1.0 - NOISE } else { ratio })
+    }
+
+    fn at_most(&self, ratio: f64) -> Goal {
+        Goal::AtMost(if self.whose == BASELINE { 1.0 + NOISE } else { ratio })
     }
 
     async fn works(&self, kind: Kind, clients: usize, nodes: &[Http]) -> anyhow::Result<Vec<One>> {
@@ -256,3 +299,6 @@ impl Work for One {
 
 /// Connections of the point at a fixed rate.
 const RATE_CLIENTS: usize = 64;
+const BASELINE: &str = "baseline: ";
+/// The difference from the baseline that counts as noise.
+const NOISE: f64 = 0.1;

@@ -6,6 +6,7 @@ mod clients;
 mod conformance;
 mod dist;
 mod docs;
+mod fuzz;
 mod needs;
 mod outside;
 mod pgo;
@@ -43,6 +44,8 @@ enum Task {
     Sim(sim::Arguments),
     /// Run the long fault tests, planted-bug searches and timed tests.
     Soak(soak::Arguments),
+    /// Fuzz the parsers.
+    Fuzz(fuzz::Arguments),
     /// Run a third-party test suite against three-node clusters.
     Conformance(conformance::Arguments),
     /// Run the examples in the manual against development clusters.
@@ -66,6 +69,7 @@ fn main() -> ExitCode {
         Task::Tidy => tidy::run(),
         Task::Sim(arguments) => sim::run(&arguments),
         Task::Soak(arguments) => soak::run(&arguments),
+        Task::Fuzz(arguments) => fuzz::run(&arguments),
         Task::Conformance(arguments) => conformance::run(&arguments),
         Task::Docs(arguments) => docs::run(&arguments),
         Task::Outside => outside::run(),

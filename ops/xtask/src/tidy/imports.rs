@@ -129,6 +129,10 @@ const TABLE: &[(&str, &[&str])] = &[
             "core", "fakes", "testkit",
         ],
     ),
+    (
+        "conclave-fuzz",
+        &["backup", "core", "dotenv", "gateway", "hcl", "peer", "policy", "raft", "store", "x509"],
+    ),
     ("conclave-fakes", &[]),
     ("conclave-testkit", &[]),
     ("xtask", &["testkit"]),

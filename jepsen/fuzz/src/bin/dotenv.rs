@@ -1,0 +1,4 @@
+//! Fuzzes [`conclave_fuzz::dotenv`].
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| _ = conclave_fuzz::dotenv(input));

@@ -115,6 +115,9 @@ struct Policy {
     allow_imported_rotation: bool,
     #[serde(rename = "ParameterSet")]
     parameter_set: String,
+    /// Only OpenBao's backups have this field.
+    #[serde(skip_serializing)]
+    soft_deleted: Option<bool>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -190,12 +193,27 @@ impl Policy {
             imported: settings.imported,
             allow_imported_rotation: settings.allow_imported_rotation,
             parameter_set: kind.parameter_set().unwrap_or_default().into(),
+            soft_deleted: None,
+        }
+    }
+
+    /// From 10 on, OpenBao numbers the types differently: its XChaCha20 is Vault's HMAC.
+    fn kind(&self) -> Option<Kind> {
+        match (self.soft_deleted, self.kind) {
+            (None, number) | (_, number @ ..10) => Kind::from_number(number, &self.parameter_set),
+            (_, 10) => Some(Kind::Hmac),
+            (_, 12) => Kind::from_id("ml-dsa-44"),
+            (_, 13) => Kind::from_id("ml-dsa-65"),
+            (_, 14) => Kind::from_id("ml-dsa-87"),
+            _ => None,
         }
     }
 
     fn settings(&self) -> Result<Settings, EngineError> {
-        let kind = Kind::from_number(self.kind, &self.parameter_set)
-            .ok_or_else(|| invalid("its key type is not supported"))?;
+        let kind = self.kind().ok_or_else(|| invalid("its key type is not supported"))?;
+        if self.soft_deleted == Some(true) {
+            return Err(invalid("the key is soft-deleted"));
+        }
         if self.derived && self.kdf != KDF_HKDF {
             return Err(invalid("only the hkdf_sha256 key derivation is supported"));
         }

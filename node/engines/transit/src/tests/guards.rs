@@ -170,6 +170,24 @@ fn a_damaged_backup_is_refused_or_restores_a_usable_key() {
 }
 
 #[test]
+fn backups_from_openbao_keep_their_key_type() {
+    let mut mount = mount();
+    let request = |number: u32, soft_deleted: bool| {
+        let backup = json!({"policy": {
+            "type": number, "soft_deleted": soft_deleted, "latest_version": 1,
+            "keys": {"1": {"key": text::encode(&[7; 32])}},
+        }});
+        json!({"backup": text::encode(backup.to_string().as_bytes()), "force": true})
+    };
+    for (number, kind) in [(5, "chacha20-poly1305"), (10, "hmac"), (12, "ml-dsa"), (14, "ml-dsa")] {
+        mount.post("restore/k", request(number, false));
+        assert_eq!(mount.get("keys/k")["type"], kind);
+    }
+    mount.refuses("restore/k", request(11, false), "key type");
+    mount.refuses("restore/k", request(0, true), "soft-deleted");
+}
+
+#[test]
 fn obsolete_schemes_in_backups_never_change_silently() {
     let mut mount = mount();
     mount.post(

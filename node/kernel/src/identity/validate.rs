@@ -13,16 +13,18 @@ const POLICIES_MAX: usize = 256;
 const METADATA_KEYS_MAX: usize = 64;
 const METADATA_BYTES_MAX: usize = 16 << 10;
 
-/// Checks the name of an entity or group.
+/// Checks the name of an entity or group. It need not be a valid path: identity providers use
+/// names such as `/org/admins`.
 pub fn name(name: &str) -> Result<(), Error> {
-    let is_one = name.len() <= NAME_BYTES_MAX
+    let is_one = (1..=NAME_BYTES_MAX).contains(&name.len())
         && name.trim() == name
-        && conclave_mount::path::check(name).is_ok();
+        && conclave_mount::path::is_plain(name)
+        && !name.split('/').any(|segment| matches!(segment, "." | ".."));
     match is_one {
         true => Ok(()),
         false => Err(Error::invalid(format!(
-            "a name must be valid in a path, with at most {NAME_BYTES_MAX} bytes, no surrounding \
-             whitespace and no invisible characters"
+            "a name must have 1 to {NAME_BYTES_MAX} bytes, and no surrounding whitespace, \
+             invisible characters or '.' and '..' segments"
         ))),
     }
 }

@@ -41,13 +41,18 @@ fn an_entity_is_made_changed_found_and_deleted() {
 #[test]
 fn names_have_one_spelling() {
     let town = Town::new();
-    for name in [" a", "a ", "a\tb", "a\u{200b}", "a//b", "..", &"x".repeat(513)] {
+    for name in [" a", "a ", "a\tb", "a\u{200b}", "a/../b", "..", &"x".repeat(513)] {
         for path in ["identity/entity", "identity/group"] {
             refused(town.write(path, &json!({"name": name})));
         }
     }
     town.make("identity/group", &json!({"name": "Team/Ops"}));
     assert_eq!(town.read("identity/group/name/team/ops")["name"], "Team/Ops");
+    for (kind, name) in [("group", "/Team/Ops"), ("entity", "spiffe://example.com/web")] {
+        let body = json!({"name": name});
+        town.make(&format!("identity/{kind}"), &body);
+        assert_eq!(town.write(&format!("identity/lookup/{kind}"), &body).unwrap()["name"], name);
+    }
 }
 
 #[test]

@@ -93,6 +93,10 @@ impl HttpDoor {
             let (_, permit) = self.read_body(request).await?;
             (Bytes::new(), permit)
         };
+        // Ignoring this parameter like the others would commit the request.
+        if takes_body && query.contains_key("dry_run") {
+            return Err(Refusal::invalid("'dry_run' belongs in the request body, not in the URL"));
+        }
         let request = core::Request {
             id: id.to_owned(),
             operation,

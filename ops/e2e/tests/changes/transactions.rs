@@ -106,6 +106,8 @@ fn a_failure_names_its_operation_and_changes_nothing() {
     ] {
         assert_fails(&api, operation, status, cause);
     }
+    let body = json!({"operations": [write("secret/a")]});
+    assert_eq!(api.request("POST", "sys/txn?dry_run=true", body).0, 400);
     api.post("secret/data/large", json!({"data": {"key": "x".repeat(700_000)}}));
     let patch = json!({"op": "patch", "path": "secret/large", "data": {}});
     for (body, status) in [

@@ -32,6 +32,9 @@ fn a_prefix_is_restored_and_losses_are_named() {
         assert!(error.contains(cause), "{error}");
     }
 
+    let future = cluster.cli(&["kv", "restore", "-at=2999-01-01T00:00:00Z", "secret/app"]);
+    assert!(output(future, 1)[1].contains("in the future"));
+
     let restore = |flags: &[&str]| {
         let report =
             report(cluster.cli(&[&["kv", "restore", &at, "secret/app"][..], flags].concat()), 2);

@@ -1,7 +1,7 @@
 //! `conclave kv restore`.
 
 use clap::Args;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use super::history::{History, State, parse_time, read_version};
@@ -49,6 +49,11 @@ enum Action {
 impl Restore {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
+        // With `-prune`, a future time would delete the secrets that expire before it.
+        if self.at.duration_since(Timestamp::now()) > CLOCK_SKEW_MAX {
+            let message = format!("-at={} is in the future; check its date and offset", self.at);
+            return Err(Failure::local(message));
+        }
         let api = context.api().await?;
         let secrets = find_secrets(&api, self.place.directory(&api).await?).await?;
         let (mut rows, mut code) = (Vec::new(), crate::EXIT_GOOD);
@@ -172,3 +177,5 @@ async fn find_secrets(api: &Api, root: Target) -> Result<Vec<Target>, Failure> {
     secrets.sort_by_cached_key(Target::display_path);
     if secrets.is_empty() { Err(nothing_at(&path)) } else { Ok(secrets) }
 }
+
+const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);

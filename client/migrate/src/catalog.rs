@@ -34,6 +34,7 @@ pub(crate) fn engine(kind: &str) -> Option<Contents> {
             ("config/crl", Defaults),
             ("config/auto-tidy", Defaults),
             ("roles/", Plain),
+            ("cel/roles/", CEL),
             ("issuers", PKI_CA),
         ],
         "ssh" => &[("config/ca", SSH_CA), ("roles/", Plain), ("config/zeroaddress", Plain)],
@@ -63,7 +64,11 @@ pub(crate) fn auth_method(kind: &str) -> Option<Contents> {
         "token" => &[("roles/", Plain)],
         "userpass" => &[("users/", User)],
         "approle" => &[("role/", AppRole)],
-        "jwt" | "oidc" => &[("config", PlainUnless("oidc_client_id", HIDDEN)), ("role/", Plain)],
+        "jwt" | "oidc" => &[
+            ("config", PlainUnless("oidc_client_id", HIDDEN)),
+            ("role/", Plain),
+            ("cel/role/", CEL),
+        ],
         "cert" => &[("config", Defaults), ("crls/", CRL), ("certs/", Plain)],
         "kubernetes" => {
             &[("config", PlainUnless("token_reviewer_jwt_set", HIDDEN)), ("role/", Plain)]
@@ -124,6 +129,7 @@ const CRL: Rule =
     Manual("CRLs cannot be exported; upload this one, or its revoked certificates can log in");
 const ROLE_IDS: Rule =
     Note("these roles get new role IDs; rename the entity aliases that are named after one");
+const CEL: Rule = Note("CEL roles are not supported; rewrite this one as an ordinary role");
 const SENTINEL: Rule =
     Manual("Sentinel policies are not enforced; rewrite this one with ACL policy conditions");
 const MFA: Rule = Manual(

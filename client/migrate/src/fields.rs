@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 pub(crate) fn text<'a>(object: &'a Value, field: &str) -> &'a str {
@@ -39,10 +40,24 @@ fn unset_like(value: &Value) -> Value {
 
 /// Names the fields of `wanted` that differ in `existing`, if there are any.
 pub(crate) fn change(wanted: &Value, existing: &Value) -> Option<String> {
-    let differing =
-        entries(wanted).filter(|(name, value)| !is_equal(name, value, &existing[*name]));
+    let differing = entries(wanted)
+        .filter(|(name, value)| !is_equal(name, value, &existing[*name]))
+        .filter(|(name, _)| !(existing[*name].is_null() && is_openbao_default(wanted, name)));
     let names: Vec<_> = differing.map(|(name, _)| name.as_str()).collect();
     (!names.is_empty()).then(|| format!("update {}", names.join(", ")))
+}
+
+/// Whether a setting that only OpenBao has is at its default, which is how Conclave behaves.
+fn is_openbao_default(object: &Value, name: &str) -> bool {
+    let value = &object[name];
+    match name {
+        "callback_mode" => value == "client",
+        "issuer_ref" => value == "default",
+        "not_after_bound" | "not_before_bound" => value == "permit",
+        "page_size" => value == 1000,
+        "revoked_safety_buffer" => *value == object["safety_buffer"],
+        _ => false,
+    }
 }
 
 fn is_equal(name: &str, left: &Value, right: &Value) -> bool {
@@ -57,6 +72,13 @@ fn is_equal(name: &str, left: &Value, right: &Value) -> bool {
             sorted(left) == sorted(right)
         }
         (Value::Number(left), Value::Number(right)) => left.as_f64() == right.as_f64(),
+        // Conclave stores a policy's expiry in milliseconds of the cluster's clock.
+        (Value::String(left), Value::String(right)) if name == "expiration" => {
+            match [left, right].map(|text| text.parse::<Timestamp>()) {
+                [Ok(left), Ok(right)] => left.duration_since(right).as_secs() == 0,
+                _ => left == right,
+            }
+        }
         _ => left == right || (is_unset(left) && is_unset(right)),
     }
 }
@@ -110,4 +132,30 @@ fn remap_text(text: &str, ids: &BTreeMap<String, String>) -> String {
         result.push_str(&piece[word.len()..]);
     }
     result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn openbao_settings_differ_only_if_they_have_an_effect() {
+        let existing = json!({"safety_buffer": 60, "expiration": "2030-01-01T00:00:05.512Z"});
+        for (name, same, different) in [
+            ("callback_mode", json!("client"), json!("device")),
+            ("issuer_ref", json!("default"), json!("next")),
+            ("not_after_bound", json!("permit"), json!("forbid")),
+            ("revoked_safety_buffer", json!(60), json!(120)),
+            (
+                "expiration",
+                json!("2030-01-01T01:00:05.512015817+01:00"),
+                json!("2030-01-01T00:00:00Z"),
+            ),
+        ] {
+            let change =
+                |value: Value| change(&json!({"safety_buffer": 60, name: value}), &existing);
+            assert_eq!([same, different].map(change), [None, Some(format!("update {name}"))]);
+        }
+        assert!(change(&json!({"issuer_ref": "default"}), &json!({"issuer_ref": "old"})).is_some());
+    }
 }

@@ -25,7 +25,12 @@ pub(crate) async fn copy(pass: &Pass<'_>, mount: &str, version: u8) -> Result<()
     pass.each([format!("{mount}config")], async |path| copy_config(pass, path, &root).await)
         .await?;
     let copy = async |path: &str| Secret { pass, mount, name: &path[root.len()..] }.copy().await;
-    pass.each(walk(pass, &root).await?, copy).await
+    let mut paths = walk(pass, &root).await?;
+    // An exclusion may also be written as for `kv get`, or as in a policy.
+    for route in ["", "data/"] {
+        paths.retain(|path| !pass.excludes(&format!("{mount}{route}{}", &path[root.len()..])));
+    }
+    pass.each(paths, copy).await
 }
 
 async fn copy_value(pass: &Pass<'_>, path: &str) -> Result<Outcome, Error> {
@@ -247,7 +252,21 @@ fn placeholder() -> Value {
 /// Compares JSON texts, ignoring key order and escapes.
 fn is_same(left: &str, right: &str) -> bool {
     let parse = serde_json::from_str::<Value>;
-    left == right || matches!((parse(left), parse(right)), (Ok(left), Ok(right)) if left == right)
+    left == right
+        || (matches!((parse(left), parse(right)), (Ok(left), Ok(right)) if left == right)
+            && numbers(left) == numbers(right))
+}
+
+/// The numbers of a JSON text as they are written, in key order. A [`Value`] rounds long ones.
+fn numbers(text: &str) -> Vec<&str> {
+    if text.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
+        return vec![text];
+    }
+    let children: Vec<&RawValue> = match serde_json::from_str::<BTreeMap<String, _>>(text) {
+        Ok(object) => object.into_values().collect(),
+        Err(_) => serde_json::from_str(text).unwrap_or_default(),
+    };
+    children.into_iter().flat_map(|child| numbers(child.get())).collect()
 }
 
 fn is_too_large(data: &RawValue) -> bool {
@@ -263,3 +282,15 @@ const SETTINGS: &[&str] = &[
 ];
 const VERSIONS_MAX: u64 = 2000;
 const VALUE_BYTES_MAX: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::is_same;
+
+    #[test]
+    fn every_digit_counts_but_not_the_layout() {
+        let secret = r#"{"a":[123456789012345678901234],"b":"<","c":1}"#;
+        assert!(is_same(secret, r#"{"c": 1, "b": "\u003c", "a": [ 123456789012345678901234 ]}"#));
+        assert!(!is_same(secret, &secret.replace("4]", "5]")));
+    }
+}

@@ -109,6 +109,10 @@ async fn tune(
 
 fn tuning(mount: &Value) -> Value {
     let mut tuning = fields::pick(&mount["config"], TUNING);
+    // OpenBao reports this for the token mounts of namespaces.
+    if tuning["token_type"] == "default" {
+        tuning["token_type"] = "default-service".into();
+    }
     // Lockout settings are read as `user_lockout_*` and written as `lockout_*`.
     if let Some(lockout) = mount["config"]["user_lockout_config"].as_object() {
         let set = lockout.iter().filter(|(_, value)| !fields::is_unset(value));

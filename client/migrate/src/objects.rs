@@ -90,6 +90,9 @@ async fn copy_policy(
         pass.note(path, Status::Manual, advice);
     }
     let mut wanted = json!({"policy": source["policy"]});
+    if is_default {
+        wanted["policy"] = with_sessions(fields::text(source, "policy")).into();
+    }
     // An OpenBao policy that expires must not become permanent.
     if !fields::is_unset(&source["expiration"]) {
         wanted["expiration"] = source["expiration"].clone();
@@ -102,6 +105,27 @@ async fn copy_policy(
         }
         outcome => Ok(outcome),
     }
+}
+
+/// Adds the rules of Conclave's default policy that let clients retry writes safely.
+fn with_sessions(policy: &str) -> String {
+    let mut policy = policy.to_owned();
+    for path in ["sys/sessions/open", "sys/sessions/close"] {
+        let rule = json!({"capabilities": ["update"]});
+        match serde_json::from_str::<Value>(&policy) {
+            _ if policy.contains(path) => {}
+            Ok(mut document) => {
+                match document.get_mut("path") {
+                    Some(Value::Array(rules)) => rules.push(json!({path: rule})),
+                    Some(rules @ Value::Object(_)) => rules[path] = rule,
+                    _ => {}
+                }
+                policy = format!("{document:#}");
+            }
+            Err(_) => policy += &format!("\npath \"{path}\" {{ capabilities = [\"update\"] }}\n"),
+        }
+    }
+    policy
 }
 
 /// The role ID is part of the same write, so an interruption cannot leave a random one.
@@ -147,3 +171,18 @@ const BUILT_IN: &[&str] = &[
     "identity/oidc/key/default",
     "identity/oidc/provider/default",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn session_rules_are_added_once_in_the_policys_own_syntax() {
+        for policy in [r#"path "own" {}"#, r#"{"path":{"own":{}}}"#, r#"{"path":[{"own":{}}]}"#] {
+            let extended = with_sessions(policy);
+            assert!(extended.contains("own") && extended.matches("sys/sessions/").count() == 2);
+            assert_eq!(extended.parse::<Value>().is_ok(), policy.starts_with('{'));
+            assert_eq!(with_sessions(&extended), extended);
+        }
+    }
+}

@@ -209,7 +209,10 @@ impl<'a> Pass<'a> {
 
     pub(crate) fn note_extra(&self, path: &str) {
         let message = "only the target has this; delete it if it was removed from the source";
-        self.note(path, Status::Extra, message);
+        // OpenBao does not list this built-in policy in namespaces.
+        if !path.ends_with("sys/policies/acl/root") {
+            self.note(path, Status::Extra, message);
+        }
     }
 
     fn record(&self, path: String, outcome: Outcome) {

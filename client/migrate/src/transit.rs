@@ -15,6 +15,11 @@ pub(crate) async fn copy(
     existing: Option<&Value>,
 ) -> Result<Outcome, Error> {
     let name = fields::text(key, "name");
+    if key["type"] == "xchacha20-poly1305" || key["soft_deleted"] == true {
+        let advice = "XChaCha20 and soft-deleted keys are not supported; re-encrypt the data that \
+            you still need with a new key";
+        return Ok(Outcome::Noted(Status::Manual, advice.into()));
+    }
     let has_backup = key["allow_plaintext_backup"] == true;
     if key["exportable"] != true || !(has_backup || exported_type(key).is_some()) {
         let advice = "the key cannot be exported; set exportable and allow_plaintext_backup on the \
@@ -28,7 +33,12 @@ pub(crate) async fn copy(
                 that key if no data depends on it";
             return Ok(Outcome::Noted(Status::Conflict, message.into()));
         }
-        change = match fields::change(&fields::pick(key, SETTINGS), existing) {
+        let mut wanted = fields::pick(key, SETTINGS);
+        // OpenBao includes the parameter set in the type.
+        if fields::text(key, "type").starts_with("mldsa-") {
+            wanted["type"] = "ml-dsa".into();
+        }
+        change = match fields::change(&wanted, existing) {
             Some(change) if pass.options.overwrite => change,
             Some(change) => return Ok(Outcome::Refused(change)),
             None if key["latest_version"] == existing["latest_version"] => {

@@ -143,6 +143,14 @@ fn catching_up_overwrites_nothing_unasked() {
     assert_eq!(findings(&second, "extra"), ["secret/metadata/removed"]);
     assert_eq!(get(&target, "diverged"), json!({"k": "own"}));
 
+    let flags = ["-overwrite", "-exclude=secret/diverged", "-exclude=secret/data/large"];
+    report(migrate(&vault, &cluster, &flags), 0);
+    assert_eq!(get(&target, "diverged"), json!({"k": "own"}));
+    let token = target.post("auth/token/create", json!({"policies": ["default"]}));
+    let client = target.with_token(text(&token["auth"]["client_token"]));
+    let granted = client.post("sys/capabilities-self", json!({"path": "sys/sessions/open"}));
+    assert_eq!(granted["data"]["capabilities"], json!(["update"]));
+
     report(migrate(&vault, &cluster, &["-overwrite", "-exclude=secret/metadata/large"]), 0);
     for name in names {
         assert_eq!(history(&target, name), history(&vault, name), "{name}");
@@ -180,7 +188,7 @@ fn create_identities(vault: &Api) {
     );
     let group = create("group", json!({"name": "web", "member_entity_ids": [entity]}));
     create("group", json!({"name": "all", "member_group_ids": [group], "policies": ["inherited"]}));
-    let external = create("group", json!({"name": "org/admins", "type": "external"}));
+    let external = create("group", json!({"name": "/org/admins", "type": "external"}));
     create(
         "group-alias",
         json!({"name": "admins", "canonical_id": external, "mount_accessor": accessor("jwt/")}),

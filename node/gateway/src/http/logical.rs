@@ -94,7 +94,7 @@ impl HttpDoor {
             (Bytes::new(), permit)
         };
         // Ignoring this parameter like the others would commit the request.
-        if takes_body && query.contains_key("dry_run") {
+        if path.ends_with("sys/txn") && query.contains_key("dry_run") {
             return Err(Refusal::invalid("'dry_run' belongs in the request body, not in the URL"));
         }
         let request = core::Request {

@@ -1,4 +1,6 @@
 //! Fuzzes [`conclave_fuzz::http`].
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| _ = conclave_fuzz::http(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    conclave_fuzz::http(input);
+});

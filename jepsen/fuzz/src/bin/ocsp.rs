@@ -1,4 +1,6 @@
 //! Fuzzes [`conclave_fuzz::ocsp`].
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| _ = conclave_fuzz::ocsp(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    conclave_fuzz::ocsp(input);
+});

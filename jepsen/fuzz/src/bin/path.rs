@@ -1,4 +1,6 @@
 //! Fuzzes [`conclave_fuzz::path`].
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| _ = conclave_fuzz::path(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    conclave_fuzz::path(input);
+});

@@ -131,7 +131,10 @@ const TABLE: &[(&str, &[&str])] = &[
     ),
     (
         "conclave-fuzz",
-        &["backup", "core", "dotenv", "gateway", "hcl", "peer", "policy", "raft", "store", "x509"],
+        &[
+            "backup", "core", "dotenv", "gateway", "hcl", "peer", "policy", "ports", "raft",
+            "store", "x509",
+        ],
     ),
     ("conclave-fakes", &[]),
     ("conclave-testkit", &[]),

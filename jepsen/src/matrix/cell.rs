@@ -100,7 +100,7 @@ impl Cell {
         let mut testbed = Testbed::start(program, self.nodes).await?;
         let result = Box::pin(self.exercise(&mut testbed, history)).await;
         testbed.copy_logs(logs)?;
-        result.and(testbed.cluster.stop().await)
+        result.and(testbed.check_for_panics()).and(testbed.cluster.stop().await)
     }
 
     async fn exercise(self, testbed: &mut Testbed, history: &History) -> anyhow::Result<()> {
@@ -127,7 +127,8 @@ impl Cell {
         // An upgrade is spread over the run, so that most of the history has mixed versions.
         let (rounds_min, interval) = match self.nemesis {
             Nemesis::Upgrade => (self.nodes, duration / u32::try_from(self.nodes + 1)?),
-            _ => (1, Duration::ZERO),
+            // Successive rounds target different nodes.
+            _ => (3, Duration::ZERO),
         };
         for round in 0.. {
             let due = interval * u32::try_from(round + 1)?;

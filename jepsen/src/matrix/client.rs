@@ -61,7 +61,7 @@ impl Client<'_> {
             Err(Failure::Unknown(error)) => (Kind::Info, error),
             Err(Failure::Unexpected(error)) => (Kind::Info, format!("{UNEXPECTED}: {error:#}")),
         };
-        self.uncertain_keys.extend(key.filter(|_| kind == Kind::Info));
+        self.uncertain_keys.extend(key.filter(|_| kind == Kind::Info && f != "decrypt"));
         self.history.record(Event { kind, error: Some(error), ..event });
         pace::pause(BACKOFF).await;
         None

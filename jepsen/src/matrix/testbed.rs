@@ -62,6 +62,15 @@ impl Testbed {
         Ok(())
     }
 
+    /// A node that panics while it stops would otherwise go unnoticed.
+    pub(super) fn check_for_panics(&self) -> anyhow::Result<()> {
+        for (index, node) in self.cluster.ready.nodes.iter().enumerate() {
+            let log = std::fs::read_to_string(node.log())?;
+            anyhow::ensure!(!log.contains("panicked at"), "{} panicked", node_name(index));
+        }
+        Ok(())
+    }
+
     async fn statuses(&self) -> Vec<Option<NodeStatus>> {
         let status = async |node| {
             pace::within(STATUS_MAX, "a status", self.cluster.status(&self.admin, node))

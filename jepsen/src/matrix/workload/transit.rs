@@ -83,4 +83,4 @@ async fn decrypt(client: &mut Client<'_>, message: &Message) -> Option<()> {
     client.invoke("decrypt", Some(*key), json!({"plaintext": plaintext}), decrypt).await.map(drop)
 }
 
-const KEYS: usize = 16;
+const KEYS: usize = 32;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use futures::future::join_all;
 use http_body_util::BodyExt;
+use hyper::StatusCode;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
@@ -99,7 +100,15 @@ impl Watcher<'_> {
         });
         let receive = async |_: &mut Connection| {
             let batch = pace::within(SILENCE_MAX, "a batch", receive).await.flatten();
-            batch.map_err(|error| Failure::Refused(format!("{error:#}")))
+            batch.map_err(|error| {
+                let invalid = error.is::<serde_json::Error>();
+                match error.downcast_ref::<StatusCode>().map(StatusCode::as_u16) {
+                    None | Some(429 | 501 | 503 | 507) if !invalid => {
+                        Failure::Refused(format!("{error:#}"))
+                    }
+                    _ => Failure::Unexpected(error),
+                }
+            })
         };
         let batch = self.client.invoke("poll", None, Value::Null, receive).await;
         if let Some(batch) = &batch {
@@ -130,7 +139,7 @@ impl Stream {
                 .header("X-Vault-Token", &root.token)
                 .body(String::new())?;
         let response = sender.send_request(request).await?;
-        ensure!(response.status().is_success(), "cannot subscribe: {}", response.status());
+        ensure!(response.status().is_success(), response.status());
         Ok(Self { body: response.into_body(), buffer: Vec::new() })
     }
 

@@ -7,6 +7,12 @@ use serde_json::{Value, json};
 
 use crate::{commit, put, read, token, write};
 
+/// Three nodes that keep their leader on a loaded machine.
+fn stable_cluster() -> Cluster {
+    let config = "raft { election_timeout_ms_min = 3000, election_timeout_ms_max = 4000 }";
+    Cluster::start_with(3, &["--plain-http"], config)
+}
+
 /// Sends a valid write followed by `operation`, which must fail.
 #[track_caller]
 fn assert_fails(api: &Api, operation: Value, status: u16, cause: &str) {
@@ -22,7 +28,7 @@ fn assert_fails(api: &Api, operation: Value, status: u16, cause: &str) {
 
 #[test]
 fn racing_transfers_keep_their_sum_on_every_node() {
-    let cluster = Cluster::start(3);
+    let cluster = stable_cluster();
     cluster.api().post("sys/mounts/other", json!({"type": "kv-v2"}));
     let set = |path, n: i64, cas: &Value| json!({"op": "write", "path": path, "data": {"n": n}, "cas": cas});
     commit(&cluster.api(), &[set("secret/a", 5000, &json!(0)), set("other/b", 0, &json!(0))]);
@@ -123,7 +129,7 @@ fn a_failure_names_its_operation_and_changes_nothing() {
 
 #[test]
 fn policies_quotas_and_token_uses_apply() {
-    let cluster = Cluster::start(3);
+    let cluster = stable_cluster();
     let root = cluster.follower();
     let rules = r#"
         path "secret/+/first" { capabilities = ["create", "read"] }

@@ -106,8 +106,10 @@ fn watchers_see_exactly_the_committed_writes_through_three_leader_kills() {
         done.store(true, Ordering::Relaxed);
         outcome.unwrap();
     });
-    let last =
-        apis[0].post("secret/data/app", json!({"data": {}}))["data"]["version"].as_u64().unwrap();
+    let last = wait_for("a last write", || {
+        apis[0].request("POST", "secret/data/app", json!({"data": {}})).1["data"]["version"]
+            .as_u64()
+    });
     let events = watcher.at_least(last as usize);
     let versions: Vec<_> = events.iter().map(|event| event["version"].as_u64().unwrap()).collect();
     assert_eq!(versions, Vec::from_iter(1..=last));

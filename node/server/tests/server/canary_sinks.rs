@@ -18,7 +18,8 @@ use crate::receiver::{self, Receivers};
 async fn what_is_marked_as_secret_is_in_no_sink() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let mut world = World::found(directory.path()).await?;
-    let _monitor = world.follow_log().await?;
+    let _monitor = world.follow("sys/monitor?log_level=trace", "monitor.log").await?;
+    let _watch = world.follow("sys/events/subscribe/*", "events.log").await?;
     world.prepare().await?;
     let routes = world.routes().await?;
     ensure!(routes.len() >= ROUTES_MIN, "only {} routes are told of", routes.len());
@@ -138,19 +139,17 @@ impl World {
         })
     }
 
-    /// Copies `sys/monitor` to a file that is searched like the node's own, until the result is dropped.
-    async fn follow_log(&self) -> anyhow::Result<JoinSet<std::io::Result<()>>> {
+    /// Copies a stream to a file that is searched like the node's own, until the result is dropped.
+    async fn follow(&self, path: &str, file: &str) -> anyhow::Result<JoinSet<std::io::Result<()>>> {
         let mut stream = TcpStream::connect(&self.node.api).await?;
         // HTTP/1.0 has no chunks, which could split a mark.
-        let request = format!(
-            "GET /v1/{MONITOR}?log_level=trace HTTP/1.0\r\nhost: a\r\nx-vault-token: {}\r\n\r\n",
-            self.root
-        );
+        let request =
+            format!("GET /v1/{path} HTTP/1.0\r\nhost: a\r\nx-vault-token: {}\r\n\r\n", self.root);
         stream.write_all(request.as_bytes()).await?;
         let mut status = [0; 12];
         stream.read_exact(&mut status).await?;
         ensure!(status.ends_with(b"200"), "{}", String::from_utf8_lossy(&status));
-        let mut file = std::fs::File::create(self.node.folder.join("monitor.log"))?;
+        let mut file = std::fs::File::create(self.node.folder.join(file))?;
         let mut copier = JoinSet::new();
         copier.spawn(async move {
             let mut piece = vec![0; 16 << 10];
@@ -247,7 +246,7 @@ impl World {
     /// Marks all that a request to the route can carry, then each field alone beside plain ones, then
     /// a body that breaks off.
     async fn drive(&mut self, route: &Route) -> anyhow::Result<()> {
-        if route.path == MONITOR {
+        if STREAMS.contains(&route.path.as_str()) {
             return Ok(());
         }
         let name = format!("{} {}", route.method, route.path);
@@ -394,6 +393,8 @@ impl World {
             ("a backup".to_owned(), backup.into_bytes()),
         ];
         read_below(&base.join("node-1"), &mut sinks)?;
+        let events = std::fs::read_to_string(self.node.folder.join("events.log"))?;
+        ensure!(events.contains("kv-v2/data-write"), "the watch delivered no write: {events}");
         let mut records = 0;
         for (name, bytes) in &sinks {
             let is_audit = name.contains("/logs/");
@@ -403,7 +404,11 @@ impl World {
                 records += lines;
             }
             let text = String::from_utf8_lossy(bytes);
-            let found = self.marks.found(bytes);
+            let mut found = self.marks.found(bytes);
+            if name.ends_with("/events.log") {
+                // The event of a moved mount reports its new path.
+                found.retain(|whence| *whence != "POST sys/remount to");
+            }
             let found: Vec<_> =
                 found.into_iter().filter(|whence| !(is_audit && is_name(whence))).collect();
             let distinct: std::collections::BTreeSet<_> = found.iter().collect();
@@ -516,8 +521,8 @@ const METHODS: [(&str, &str); 4] =
 /// The first two by rule, hidden; the others have no rule.
 const HEADERS: [&str; 6] =
     ["x-hidden", "x-token-like", "cookie", "x-unknown", "user-agent", "referer"];
-/// Its response never ends.
-const MONITOR: &str = "sys/monitor";
+/// Their responses never end.
+const STREAMS: [&str; 2] = ["sys/monitor", "sys/events/subscribe/x"];
 /// What ends the token or the node that all the others need.
 const ENDS: [&str; 3] = ["sys/seal", "auth/token/revoke-self", "sys/step-down"];
 /// Where everybody is told of their own.

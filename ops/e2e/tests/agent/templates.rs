@@ -86,7 +86,6 @@ fn the_agent_rides_out_a_sealed_cluster() {
     let config = AUTH.to_owned() + &template("a", "{{ (secret `secret/app`).Data.data.key }}", "");
     let running = Agent::start(&cluster, &config);
     running.expect("a", "one");
-    put(&cluster, "app", json!({"key": "two"}));
 
     cluster.api().post("sys/seal", Value::Null);
     running.signal("HUP");
@@ -98,6 +97,7 @@ fn the_agent_rides_out_a_sealed_cluster() {
     for key in cluster.ready["unseal_keys"].as_array().unwrap() {
         cluster.api().post("sys/unseal", json!({"key": key}));
     }
+    put(&cluster, "app", json!({"key": "two"}));
     running.expect("a", "two");
     starting.expect("a", "two");
 }

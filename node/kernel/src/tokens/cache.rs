@@ -96,7 +96,7 @@ impl TokenCache {
     }
 }
 
-/// Until when [`TokenRecord::stands`] holds.
+/// Until when [`TokenRecord::keeps_children_valid`] holds.
 fn end_of(record: &TokenRecord) -> u64 {
     if record.revoked_alone || record.expires_ms == 0 { u64::MAX } else { record.expires_ms }
 }

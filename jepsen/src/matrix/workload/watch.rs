@@ -44,7 +44,9 @@ impl<'a> Watch<'a> {
 }
 
 impl Generator for Watch<'_> {
-    async fn set_up(&self, _: &Caller) -> anyhow::Result<()> {
+    async fn set_up(&self, root: &Caller) -> anyhow::Result<()> {
+        // Waits for the feature level after an upgrade.
+        poll(RECOVERY_MAX, "the watch feature", async || Stream::open(root, "").await.ok()).await?;
         for mut watcher in self.watchers.take() {
             poll(RECOVERY_MAX, "a subscription", async || watcher.next_batch().await).await?;
             self.watchers.borrow_mut().push(watcher);

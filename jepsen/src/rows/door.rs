@@ -243,9 +243,12 @@ impl Caller {
         let mut session = self.door.session().await?;
         session.send(&request.bytes("close")).await;
         let reply = session.reply().await.with_context(|| format!("{method} {target}"))?;
-        // Only a path with repeated slashes is redirected, to the clean one.
-        let is_cleaned = reply.status == 307 && target.contains("//");
-        ensure!(reply.status / 100 != 3 || is_cleaned, "{method} {target} was redirected: {reply}");
+        // Only two redirects exist: repeated slashes to the clean path, and `/` to the console.
+        let is_expected = reply.status == 307 && (target.contains("//") || target == "/");
+        ensure!(
+            reply.status / 100 != 3 || is_expected,
+            "{method} {target} was redirected: {reply}"
+        );
         Ok(reply)
     }
 }

@@ -6,7 +6,9 @@ mod tamper;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use conclave_proto::v1::SnapshotChunk;
 use conclave_sdk::Client;
+use prost::Message;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -278,14 +280,30 @@ pub(super) async fn forge(cluster: &Cluster) -> anyhow::Result<Vec<u8>> {
     archive.forged(&mut Seed::new(1, 1)).await
 }
 
-/// What a backup of one node holds: how many records, and their bytes.
+/// The number and the bytes of the records in a node's backup, without the watch history.
 pub(super) async fn records(cluster: &Cluster, place: usize) -> anyhow::Result<(u64, Vec<u8>)> {
     let folder = tempfile::tempdir()?;
     let unpacked = folder.path().join("unpacked");
     Archive::open(&unpacked, &save(cluster, place).await?).await?;
-    let meta: Value = serde_json::from_slice(&std::fs::read(unpacked.join("meta.json"))?)?;
-    let count = meta["record_count"].as_u64().with_context(|| format!("no count in {meta}"))?;
-    Ok((count, std::fs::read(unpacked.join("state.bin"))?))
+    let file = std::fs::read(unpacked.join("state.bin"))?;
+    // The format is described in the store's `snapshot::frame`.
+    let mut frames = file.get(16..).context("truncated snapshot")?;
+    let (mut count, mut bytes) = (0, Vec::new());
+    while let Some((header, rest)) = frames.split_first_chunk::<9>() {
+        let length = u32::from_le_bytes(header[..4].try_into()?).try_into()?;
+        let (body, rest) = rest.split_at_checked(length).context("truncated frame")?;
+        frames = rest;
+        if header[8] != CHUNK_FRAME {
+            continue;
+        }
+        for record in SnapshotChunk::decode(body)?.records {
+            if !record.key.starts_with(HISTORY_PREFIX) {
+                count += 1;
+                record.encode(&mut bytes)?;
+            }
+        }
+    }
+    Ok((count, bytes))
 }
 
 /// The epoch as one node has it.
@@ -338,3 +356,5 @@ const VALUE_BYTES: usize = 16 << 10;
 const WRITERS: usize = 4;
 /// From before the first entry of a restore to after its last.
 const KILL_AFTER_MS_MAX: u64 = 500;
+const CHUNK_FRAME: u8 = 2;
+const HISTORY_PREFIX: &[u8] = &[0x08];

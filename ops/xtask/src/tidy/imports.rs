@@ -121,7 +121,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-sdk", &["proto", "cloud"]),
     ("conclave-cli", &["sdk", "hcl", "agent", "dotenv", "injector", "migrate"]),
     ("conclave-dotenv", &[]),
-    ("conclave-jepsen", &["sdk", "testkit"]),
+    ("conclave-jepsen", &["proto", "sdk", "testkit"]),
     (
         "conclave-benches",
         &[

@@ -74,6 +74,11 @@ async fn a_mongodb_secondary_leads_to_the_primary() {
             .filter(|is| *is)
     });
     primary.create_superuser();
+    // A new member counts for a majority write only after its initial sync.
+    wait_for("a voting secondary", || {
+        let status = secondary.run(SUPERUSER, doc! { "replSetGetStatus": 1 }).ok()?;
+        (status.get_i32("writeMajorityCount").ok()? == 2).then_some(())
+    });
     let mut mount = scenarios::configured(&primary).await;
     put(&mut mount, "config/orders", secondary.address()).await;
     let user = issue(&mut mount, "app").await.unwrap();

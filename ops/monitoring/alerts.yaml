@@ -101,6 +101,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A rotation or another background job keeps failing on {{ $labels.instance }}."
+      - alert: ConclavePanics
+        expr: increase(conclave_panics_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A bug failed a request or job on {{ $labels.instance }}."
       - alert: ConclaveSecurityAlarm
         expr: >-
           increase(conclave_alarms_total[10m]) > 0

@@ -173,12 +173,12 @@ impl Core {
     /// # Errors
     /// The first failure of a step, after the other steps have run.
     pub async fn maintain(&self) -> Result<(), Error> {
-        self.maintenance.run(self.kernel()).await
+        errors::contain_panic(self.maintenance.run(self.kernel())).await
     }
 
     /// Runs one round of the leader's lease expiry and revocation. Returns whether more work is due.
     pub async fn tend_leases(self: &Arc<Self>) -> Result<bool, Error> {
-        leases::expire(self.kernel(), &self.revocations).await
+        errors::contain_panic(leases::expire(self.kernel(), &self.revocations)).await
     }
 
     /// Drops the keys of namespaces that were sealed or deleted through other nodes.

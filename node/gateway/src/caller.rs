@@ -160,7 +160,8 @@ impl<T: Send + 'static> Future for Unbroken<T> {
 impl<T: Send + 'static> Drop for Unbroken<T> {
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
-            self.spawn.spawn("gateway request", Box::pin(async move { drop(work.await) }));
+            self.spawn
+                .spawn_contained("gateway request", Box::pin(async move { drop(work.await) }));
         }
     }
 }

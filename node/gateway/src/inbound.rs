@@ -83,7 +83,7 @@ impl Discarder {
             let _ = ports.within(DISCARD_TIME, read_away(&mut body)).await;
             drop((body, permit));
         };
-        self.ports.spawn.spawn("gateway discard", Box::pin(task));
+        self.ports.spawn.spawn_contained("gateway discard", Box::pin(task));
     }
 }
 

@@ -18,7 +18,7 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     fn execute(&self, task: F) {
-        self.0.spawn.spawn("gateway stream", Box::pin(task));
+        self.0.spawn.spawn_contained("gateway stream", Box::pin(task));
     }
 }
 

@@ -1,8 +1,11 @@
 //! Common errors, and the translation of storage errors for clients.
 
+use std::panic::AssertUnwindSafe;
+
 use conclave_barrier::BarrierError;
 use conclave_barrier::ledger::LedgerError;
 use conclave_mount::StorageError;
+use futures::FutureExt;
 
 use crate::{Error, ErrorCode};
 
@@ -149,6 +152,15 @@ fn too_large(bytes: usize, bytes_max: usize) -> Error {
             "the request writes {bytes} bytes, the limit is {bytes_max}; store less in one secret"
         ),
     )
+}
+
+/// Turns a panic in `work` into an internal error. The caller must discard the transaction that
+/// `work` used, as after any error. A panic in Raft, the store or the barrier stops the process first.
+pub fn contain_panic<T>(
+    work: impl Future<Output = Result<T, Error>>,
+) -> impl Future<Output = Result<T, Error>> {
+    let panicked = |_| Err(Error::internal("a handler panicked; the log has the location"));
+    AssertUnwindSafe(work).catch_unwind().map(move |ended| ended.unwrap_or_else(panicked))
 }
 
 /// Logs internal errors and alarms once, so that callers need not log them.

@@ -137,6 +137,7 @@ impl Pipeline {
         self.quotas.charge_role(kernel, request)?;
         let (progress, audit) = (Progress::default(), AuditContext::new(kernel, request));
         let serve = Box::pin(self.serve(request, approved, &progress, &audit));
+        let serve = errors::contain_panic(serve);
         let result = kernel.ports.within(idempotency::time_limit(request), serve).await;
         let result = result.unwrap_or_else(|Elapsed| Err(progress.out_of_time()));
         let result = result.map_err(|error| wrapping::map_unwrap_error(request, error));

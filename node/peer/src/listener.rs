@@ -159,7 +159,7 @@ impl Acceptor {
                 Ok((tcp, remote)) => {
                     let task =
                         self.clone().shake_hands(tcp, remote, self.handshakes.begin(remote.ip()));
-                    self.ports.spawn.spawn("peer handshake", task.boxed());
+                    self.ports.spawn.spawn_contained("peer handshake", task.boxed());
                     // Lets handshakes progress, and evicted ones close, during a burst.
                     yield_once().await;
                 }

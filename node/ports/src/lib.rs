@@ -4,11 +4,13 @@
 //! under one seed. The real implementations live in `conclave-system`, the simulated ones in
 //! `conclave-sim`; nothing else reads a clock or a random source or starts a task.
 
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 
 /// Wall-clock and monotonic time, and sleeping.
@@ -39,6 +41,12 @@ pub trait Spawn: Send + Sync + 'static {
     /// block, it runs like any other.
     fn spawn_apart(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         self.spawn(name, task);
+    }
+
+    /// Runs a task that serves one request, job or connection, so that a panic ends only that task.
+    /// A panic in a task of [`Self::spawn`] stops the node, which depends on it.
+    fn spawn_contained(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        self.spawn(name, Box::pin(AssertUnwindSafe(task).catch_unwind().map(drop)));
     }
 }
 

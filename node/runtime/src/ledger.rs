@@ -1,5 +1,8 @@
 //! The barrier's [`Ledger`] on top of Raft and the store: the one place where the two sides of the
 //! ciphertext line are tied together. It translates and decides nothing.
+//!
+//! Requests call into Raft and the store here. A panic below must stop the node, not just the
+//! request, so each call that does more than read a field is [`critical`].
 
 use std::sync::Arc;
 
@@ -11,6 +14,8 @@ use conclave_barrier::ledger::{
 use conclave_proto::v1;
 use conclave_raft::{ProposeError, Raft, ReadError};
 use conclave_store::state::{self, Outcome, State, StateError, View};
+
+use crate::panics::{critical, critical_future};
 
 /// A node's replicated map.
 pub struct RaftLedger {
@@ -27,7 +32,7 @@ impl RaftLedger {
 
 impl Ledger for RaftLedger {
     fn view(&self) -> Arc<dyn LedgerView> {
-        Arc::new(RaftView { view: self.state.view(), state: self.state.clone() })
+        Arc::new(RaftView { view: critical(|| self.state.view()), state: self.state.clone() })
     }
 
     fn core_revision(&self) -> u64 {
@@ -35,7 +40,7 @@ impl Ledger for RaftLedger {
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<ReadPoint, LedgerError>> {
-        Box::pin(async move {
+        critical_future(async move {
             let point = self.raft.read_barrier().await.map_err(from_read_error)?;
             Ok(ReadPoint { revision: point.index, leader_ms: point.leader_ms })
         })
@@ -55,7 +60,7 @@ impl Ledger for RaftLedger {
     }
 
     fn commit(&self, batch: Batch) -> BoxFuture<'_, Result<Committed, LedgerError>> {
-        Box::pin(async move {
+        critical_future(async move {
             let proposed =
                 self.raft.propose(into_command(batch)).await.map_err(from_propose_error)?;
             Ok(from_outcome(proposed.revision, proposed.outcome))
@@ -86,12 +91,12 @@ impl LedgerView for RaftView {
     }
 
     fn get(&self, key: &Key) -> Result<Option<Row>, LedgerError> {
-        let row = self.view.get_at(&key.segments, key.flat).map_err(from_state_error)?;
+        let row = read(|| self.view.get_at(&key.segments, key.flat))?;
         Ok(row.map(|row| Row { value: row.value, revision: row.revision }))
     }
 
     fn directory_revision(&self, directory: &[Bytes]) -> Result<u64, LedgerError> {
-        self.view.directory_revision(directory).map_err(from_state_error)
+        read(|| self.view.directory_revision(directory))
     }
 
     fn flat_names(
@@ -100,7 +105,7 @@ impl LedgerView for RaftView {
         after: Option<&Bytes>,
         limit: usize,
     ) -> Result<Vec<Bytes>, LedgerError> {
-        self.view.flat_names(directory, after, limit).map_err(from_state_error)
+        read(|| self.view.flat_names(directory, after, limit))
     }
 
     fn children(
@@ -111,8 +116,7 @@ impl LedgerView for RaftView {
     ) -> Result<Vec<Child>, LedgerError> {
         let after = after
             .map(|child| state::Child { name: child.name.clone(), directory: child.directory });
-        let children =
-            self.view.children(directory, after.as_ref(), limit).map_err(from_state_error)?;
+        let children = read(|| self.view.children(directory, after.as_ref(), limit))?;
         Ok(children
             .into_iter()
             .map(|child| Child { name: child.name, directory: child.directory })
@@ -120,7 +124,7 @@ impl LedgerView for RaftView {
     }
 
     fn events(&self, after: u64, bytes_max: usize) -> Result<Option<EventPage>, LedgerError> {
-        let page = self.view.events(after, bytes_max).map_err(from_state_error)?;
+        let page = read(|| self.view.events(after, bytes_max))?;
         Ok(page.map(|(rows, revision)| {
             let rows = rows.into_iter().map(|row| Row { value: row.value, revision: row.revision });
             EventPage { rows: rows.collect(), revision }
@@ -128,8 +132,12 @@ impl LedgerView for RaftView {
     }
 
     fn tally(&self, directory: &[Bytes]) -> Result<(u64, Vec<Bytes>), LedgerError> {
-        self.view.tally(directory).map_err(from_state_error)
+        read(|| self.view.tally(directory))
     }
+}
+
+fn read<T>(read: impl FnOnce() -> Result<T, StateError>) -> Result<T, LedgerError> {
+    critical(read).map_err(from_state_error)
 }
 
 fn into_key(key: &Key) -> v1::Key {

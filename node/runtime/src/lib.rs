@@ -13,6 +13,7 @@ pub mod listener;
 pub mod logging;
 pub mod metrics;
 pub mod node;
+mod panics;
 pub mod peer;
 mod plugins;
 mod service_manager;

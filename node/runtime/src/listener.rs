@@ -175,7 +175,7 @@ impl PublicListener {
                         }
                         drop(connection);
                     };
-                    self.ports.spawn.spawn("connection", Box::pin(task));
+                    self.ports.spawn.spawn_contained("connection", Box::pin(task));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation};
 use conclave_mount::{
-    Access, Engine, EngineError, MountOptions, Request as MountRequest, Response as MountResponse,
-    Route, Storage,
+    Access, Context, Engine, EngineError, MountOptions, Request as MountRequest,
+    Response as MountResponse, Route, Router, Storage, get, post,
 };
 use futures::future::BoxFuture;
 use serde_json::json;
@@ -93,4 +93,24 @@ fn a_mount_whose_upkeep_fails_holds_up_no_other() {
     for path in ["z/data/name", "a/z/data/name"] {
         assert_eq!(code(bench.read(path)), ErrorCode::NotFound, "{path}");
     }
+}
+
+#[test]
+fn a_panic_fails_only_its_request() {
+    async fn write(mut cx: Context<'_>) -> Result<(), EngineError> {
+        cx.storage().put("row", Bytes::from_static(b"half"))?;
+        panic!("on purpose")
+    }
+    async fn check(mut cx: Context<'_>) -> Result<(), EngineError> {
+        assert!(cx.storage().get("row")?.is_none());
+        Ok(())
+    }
+    let routes = [post("row", "Panics.", write), get("row", "Checks the row.", check)];
+    let bench = Bench::new().with_method(Arc::new(Router::secrets("faulty").serving(routes)));
+    bench.write("sys/mounts/faulty", &json!({"type": "faulty"})).unwrap();
+    // The second write needs the path's lock, which the first held.
+    for _ in 0..2 {
+        assert_eq!(code(bench.write("faulty/row", &json!({}))), ErrorCode::Internal);
+    }
+    bench.call(Operation::Read, "faulty/row", &json!({})).unwrap();
 }

@@ -20,7 +20,7 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::peer::{FrameRecorder, PeerServer};
 use crate::tls::PublicTls;
-use crate::{Plugins, service_manager, system};
+use crate::{Plugins, panics, service_manager, system};
 
 /// `conclaved server`
 #[derive(clap::Args)]
@@ -127,6 +127,7 @@ async fn serve(
     }
     allow_open_files();
     let metrics = Metrics::install()?;
+    panics::install_hook();
     let mut public = Vec::new();
     for listener in &config.listeners {
         public.push((listener, load_public_tls(listener, config)?, Bound::bind(listener).await?));
@@ -136,7 +137,7 @@ async fn serve(
     for address in [&config.cluster_address].into_iter().chain(&config.more_cluster_addresses) {
         cluster.push(bind(address, "listener.tcp.cluster_address").await?);
     }
-    let (ports, boot_id) = (system::ports(), system::boot_id());
+    let (ports, boot_id) = (panics::with_critical_tasks(system::ports()), system::boot_id());
     let node = Node::open_with_plugins(config.clone(), ports, boot_id, metrics, plugins).await?;
     let stop = stop_requested(arguments.exit_with_parent)?;
     // Only now is it sure that no other process has the directory, and so the file.
@@ -188,7 +189,8 @@ async fn serve_peers(
     bound: TcpListener,
     mut stop: watch::Receiver<bool>,
 ) -> anyhow::Result<()> {
-    let mut peers = PeerServer::new(node.tls(), node.clone(), node.clone(), system::ports());
+    let ports = panics::with_critical_tasks(system::ports());
+    let mut peers = PeerServer::new(node.tls(), node.clone(), node.clone(), ports);
     if let Some(path) = &config.danger_record_peer_frames {
         peers = peers.danger_record(FrameRecorder::open(path)?);
     }

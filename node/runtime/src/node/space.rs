@@ -99,7 +99,8 @@ impl Space {
                 std::thread::sleep(LOOK_INTERVAL);
             }
         };
-        std::thread::Builder::new().name("space-watch".to_owned()).spawn(watch).map(drop)
+        let thread = std::thread::Builder::new().name("space-watch".to_owned());
+        thread.spawn(|| crate::panics::critical(watch)).map(drop)
     }
 }
 

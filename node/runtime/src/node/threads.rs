@@ -76,7 +76,7 @@ impl Threads {
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name(name.to_owned()).spawn(work)
+    std::thread::Builder::new().name(name.to_owned()).spawn(|| crate::panics::critical(work))
 }
 
 /// Turns the writer's moments into metrics.

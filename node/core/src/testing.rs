@@ -37,6 +37,8 @@ pub(crate) struct Node {
     pub(crate) open: AtomicBool,
     /// Replaces the address of the cluster.
     pub(crate) api_addr: Mutex<Option<String>>,
+    /// Replaces the feature level of the cluster.
+    pub(crate) feature_level: Mutex<Option<u32>>,
     root: Mutex<Option<(Zeroizing<String>, u8)>>,
     rekey: Mutex<Option<RekeyPlan>>,
 }
@@ -53,6 +55,10 @@ impl Node {
 }
 
 impl Operator for Node {
+    fn feature_level(&self) -> u32 {
+        self.feature_level.lock().unwrap().unwrap_or(crate::FEATURE_LEVEL)
+    }
+
     fn seal(&self) -> BoxFuture<'_, Result<(), Error>> {
         self.note("seal".into())
     }

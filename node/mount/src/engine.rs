@@ -102,6 +102,12 @@ pub trait Engine: Send + Sync + 'static {
     /// The type's name as it stands in a mount table: `kv`.
     fn kind(&self) -> &'static str;
 
+    /// The feature level that introduced the type. It cannot be mounted until every member of the
+    /// cluster has that level.
+    fn feature_level(&self) -> u32 {
+        0
+    }
+
     /// An earlier name of the type, under which it can still be enabled.
     fn former_kind(&self) -> Option<&'static str> {
         None

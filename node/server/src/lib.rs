@@ -10,29 +10,31 @@ use conclave_mount::Engine;
 
 /// The engines and auth methods that `conclaved` adds to those built into the runtime.
 pub fn engines() -> Vec<Arc<dyn Engine>> {
-    vec![
-        Arc::new(conclave_aws::auth()),
-        Arc::new(conclave_aws::engine()),
-        Arc::new(conclave_azure::auth()),
-        Arc::new(conclave_azure::engine()),
-        Arc::new(conclave_cert::auth()),
-        Arc::new(conclave_database::engine()),
-        Arc::new(conclave_gcp::auth()),
-        Arc::new(conclave_gcp::engine()),
-        Arc::new(conclave_github::auth()),
-        Arc::new(conclave_jwt::jwt()),
-        Arc::new(conclave_jwt::oidc()),
-        Arc::new(conclave_kubernetes::auth()),
-        Arc::new(conclave_kubernetes::engine()),
-        Arc::new(conclave_ldap::auth()),
-        Arc::new(conclave_ldap::engine()),
-        Arc::new(conclave_ldap::openldap()),
-        Arc::new(conclave_pki::engine()),
-        Arc::new(conclave_ssh::engine()),
-        Arc::new(conclave_totp::engine()),
-        Arc::new(conclave_transit::engine()),
-        Arc::new(conclave_webhook::engine()),
-    ]
+    // A new type goes into a list of its own, with the feature level of its release.
+    let level_2 = [
+        conclave_aws::auth(),
+        conclave_aws::engine(),
+        conclave_azure::auth(),
+        conclave_azure::engine(),
+        conclave_cert::auth(),
+        conclave_database::engine(),
+        conclave_gcp::auth(),
+        conclave_gcp::engine(),
+        conclave_github::auth(),
+        conclave_jwt::jwt(),
+        conclave_jwt::oidc(),
+        conclave_kubernetes::auth(),
+        conclave_kubernetes::engine(),
+        conclave_ldap::auth(),
+        conclave_ldap::engine(),
+        conclave_ldap::openldap(),
+        conclave_pki::engine(),
+        conclave_ssh::engine(),
+        conclave_totp::engine(),
+        conclave_transit::engine(),
+        conclave_webhook::engine(),
+    ];
+    level_2.into_iter().map(|router| Arc::new(router.since_level(2)) as _).collect()
 }
 
 /// Everything that `conclaved` adds to the runtime.

@@ -1,5 +1,8 @@
+use std::sync::Arc;
+
 use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation};
+use conclave_mount::Router;
 use serde_json::json;
 
 use crate::testing::{Bench, code};
@@ -281,4 +284,23 @@ fn no_mount_gets_a_path_at_which_it_cannot_be_managed() {
     move_to(&deep(60)).unwrap();
     bench.read(&format!("sys/mounts/{}/tune", deep(60))).unwrap();
     bench.call(Operation::Delete, &format!("sys/mounts/{}", deep(60)), &json!({})).unwrap();
+}
+
+#[test]
+fn a_type_that_an_older_member_lacks_cannot_be_mounted() {
+    let bench = Bench::new()
+        .with_method(Arc::new(Router::secrets("new").since_level(2)))
+        .with_method(Arc::new(Router::auth("new").since_level(2)));
+    let paths = ["sys/mounts/new", "sys/auth/new"];
+    *bench.node.feature_level.lock().unwrap() = Some(1);
+    bench.write("sys/mounts/old", &json!({"type": "kv"})).unwrap();
+    for path in paths {
+        let error = bench.write(path, &json!({"type": "new"})).unwrap_err();
+        assert_eq!(error.code, ErrorCode::InvalidRequest);
+        assert!(error.message.contains("until every member is upgraded"), "{error}");
+    }
+    *bench.node.feature_level.lock().unwrap() = Some(2);
+    for path in paths {
+        bench.write(path, &json!({"type": "new"})).unwrap();
+    }
 }

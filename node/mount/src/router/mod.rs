@@ -37,6 +37,7 @@ type TokenFieldsHook =
 pub struct Router {
     kind: &'static str,
     class: Class,
+    feature_level: u32,
     endpoints: Vec<Endpoint>,
     /// Made at first use and never freed: a program builds each engine once.
     routes: OnceLock<&'static [Route]>,
@@ -57,6 +58,7 @@ impl Router {
         Self {
             kind,
             class: Class::Secret,
+            feature_level: 0,
             endpoints: Vec::new(),
             routes: OnceLock::new(),
             jobs: Vec::new(),
@@ -74,6 +76,11 @@ impl Router {
     /// An auth method of type `kind`.
     pub fn auth(kind: &'static str) -> Self {
         Self { class: Class::Auth, ..Self::secrets(kind) }
+    }
+
+    /// Sets the feature level that introduced this type. See [`Engine::feature_level`].
+    pub fn since_level(self, feature_level: u32) -> Self {
+        Self { feature_level, ..self }
     }
 
     /// Adds routes.
@@ -148,6 +155,10 @@ impl Engine for Router {
 
     fn class(&self) -> Class {
         self.class
+    }
+
+    fn feature_level(&self) -> u32 {
+        self.feature_level
     }
 
     fn routes(&self, _: &MountOptions) -> &'static [Route] {

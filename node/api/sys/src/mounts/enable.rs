@@ -25,6 +25,7 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
             "plugin not found in the catalog: {kind:?}; this version has no such engine"
         )));
     };
+    cx.kernel.require_feature_level(engine.feature_level(), &format!("the type {kind:?}"))?;
     let table = cx.kernel.mounts.at(cx.tx)?;
     check_free(cx, &path)?;
     let mut mount = MountRecord {

@@ -58,6 +58,7 @@ pub mod identity;
 pub mod mounts;
 pub mod namespaces;
 pub mod password_policy;
+pub mod pause;
 pub mod policy_store;
 pub mod tokens;
 

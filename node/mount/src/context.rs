@@ -136,6 +136,14 @@ pub trait Host: Storage {
         Ok(())
     }
 
+    /// See [`Context::restored_ms`].
+    ///
+    /// # Errors
+    /// As a read.
+    fn restored_ms(&self) -> Result<u64, EngineError> {
+        Ok(0)
+    }
+
     /// See [`Context::set_reply`].
     fn set_reply(&mut self, _data: bytes::Bytes) {}
 }
@@ -367,6 +375,15 @@ impl<'a> Context<'a> {
     /// certificates, schedules. Leases use the cluster time in [`Request::now_ms`].
     pub fn wall_time_ms(&self) -> u64 {
         self.backend.services().ports.clock.wall_ms()
+    }
+
+    /// The wall time of the latest restore in Unix milliseconds, or 0. It rises with each restore, so
+    /// it can be the floor of a counter that must never go back.
+    ///
+    /// # Errors
+    /// As a read.
+    pub fn restored_ms(&mut self) -> Result<u64, EngineError> {
+        self.backend.host().restored_ms()
     }
 
     /// Outbound connections.

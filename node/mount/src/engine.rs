@@ -296,6 +296,23 @@ pub trait Engine: Send + Sync + 'static {
         ready(Ok(())).boxed()
     }
 
+    /// Whether the job changes no external system, so that it runs while the cluster is paused.
+    fn is_local_job(&self, _job: &str) -> bool {
+        false
+    }
+
+    /// Reports the changes that restoring an earlier backup would undo. Must only read.
+    ///
+    /// # Errors
+    /// As a read.
+    fn undone(
+        &self,
+        _storage: &mut dyn Storage,
+        _undone: &mut crate::Undone,
+    ) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// [`Engine::renew`] with a context. The core calls this.
     fn renew_lease<'a>(
         &'a self,

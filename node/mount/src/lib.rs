@@ -94,6 +94,7 @@ pub mod testing;
 mod time;
 mod token_fields;
 mod transactional;
+mod undone;
 mod workers;
 
 pub use body_fields::{BodyFields, Field, Kind, Word, word};
@@ -122,4 +123,5 @@ pub use storage::{Entry, ListPage, Storage, StorageError};
 pub use time::format_time;
 pub use token_fields::{TokenFields, TokenFieldsBody, TokenFieldsView, check_policy_name};
 pub use transactional::Transactional;
+pub use undone::{Change, Undone};
 pub use workers::Workers;

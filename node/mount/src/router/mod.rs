@@ -20,13 +20,14 @@ pub use table::RouteTable;
 
 use crate::{
     Access, Class, Context, Engine, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions,
-    Operation, Request, Response, Route, Storage, TokenFields, pattern,
+    Operation, Request, Response, Route, Storage, TokenFields, Undone, pattern,
 };
 use handler::{BoxedHandler, Renewing};
 
 type Done<'a> = BoxFuture<'a, Result<(), EngineError>>;
 type LeaseHook = Box<dyn for<'a> Fn(Context<'a>, &'a Lease) -> Done<'a> + Send + Sync>;
 type LoginRoleHook = fn(&Request, &mut dyn Storage) -> Option<String>;
+type UndoneHook = fn(&mut dyn Storage, &mut Undone) -> Result<(), EngineError>;
 type CaseHook = fn(&mut dyn Storage) -> Result<bool, EngineError>;
 type TokenFieldsHook =
     fn(&BTreeMap<String, String>, &mut dyn Storage) -> Result<Option<TokenFields>, EngineError>;
@@ -42,6 +43,8 @@ pub struct Router {
     /// Made at first use and never freed: a program builds each engine once.
     routes: OnceLock<&'static [Route]>,
     jobs: Vec<(&'static str, BoxedHandler)>,
+    local_jobs: Vec<&'static str>,
+    undone: Vec<UndoneHook>,
     renew: Option<LeaseHook>,
     revoke: Option<LeaseHook>,
     renew_login: Option<Box<dyn for<'a> RenewalHandler<'a>>>,
@@ -62,6 +65,8 @@ impl Router {
             endpoints: Vec::new(),
             routes: OnceLock::new(),
             jobs: Vec::new(),
+            local_jobs: Vec::new(),
+            undone: Vec::new(),
             renew: None,
             revoke: None,
             renew_login: None,
@@ -92,6 +97,22 @@ impl Router {
     /// Runs the jobs whose names match `pattern`, such as `rotate/:name`. See [`Context::schedule`].
     pub fn job(mut self, pattern: &'static str, run: impl for<'a> Handler<'a, (), ()>) -> Self {
         self.jobs.push((pattern, handler::boxed(run)));
+        self
+    }
+
+    /// [`Router::job`] for a job that changes no external system. See [`Engine::is_local_job`].
+    pub fn local_job(
+        mut self,
+        pattern: &'static str,
+        run: impl for<'a> Handler<'a, (), ()>,
+    ) -> Self {
+        self.local_jobs.push(pattern);
+        self.job(pattern, run)
+    }
+
+    /// Adds a hook that reports what a restore would undo. See [`Engine::undone`].
+    pub fn with_undone(mut self, hook: UndoneHook) -> Self {
+        self.undone.push(hook);
         self
     }
 
@@ -247,6 +268,14 @@ impl Engine for Router {
         };
         cx.pattern = pattern;
         run(cx).map(|outcome| outcome.map(drop)).boxed()
+    }
+
+    fn is_local_job(&self, job: &str) -> bool {
+        self.local_jobs.iter().any(|local| pattern::matches(local, job))
+    }
+
+    fn undone(&self, storage: &mut dyn Storage, undone: &mut Undone) -> Result<(), EngineError> {
+        self.undone.iter().try_for_each(|hook| hook(storage, undone))
     }
 
     fn lends_outside(&self) -> bool {

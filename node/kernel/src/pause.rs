@@ -1,0 +1,199 @@
+//! Whether the cluster may change external systems.
+//!
+//! | State | Background revocations and jobs | Those that a request waits for |
+//! |---|---|---|
+//! | running | run | run |
+//! | paused by an operator | wait | run |
+//! | restored copy | wait | refused, except for leases that the copy issued |
+//!
+//! The state describes the cluster, not its data, so a restore stages a new record in place of the
+//! backup's. The restoring node may lack the backup's keys. The record is therefore not encrypted,
+//! and a sealed node can report it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conclave_barrier::ledger::{Batch, Key, Ledger, LedgerView, Write};
+use conclave_barrier::{MountId, NamespaceId, Transaction};
+use conclave_mount::Engine;
+use prost::Message;
+
+use crate::{Error, errors};
+
+/// The feature level at which every member observes a pause.
+pub const FEATURE_LEVEL: u32 = 3;
+
+/// The pause state, as it is stored. Tags are never reused.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Pause {
+    /// When the pause began, in wall time.
+    #[prost(uint64, optional, tag = "1")]
+    since_ms: Option<u64>,
+    /// On a restored copy, the cluster time of the backup.
+    #[prost(uint64, optional, tag = "2")]
+    backup_ms: Option<u64>,
+    /// The wall time of the latest restore.
+    #[prost(uint64, tag = "3")]
+    restored_ms: u64,
+}
+
+/// What starts a change to an external system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Trigger {
+    /// The leader's background work.
+    Background,
+    /// A request that names the lease or job, and waits for the result.
+    Request,
+}
+
+impl Pause {
+    /// The state in the transaction's view. Check it in the transaction that reads the lease or job,
+    /// because a restore replaces both in one step.
+    pub fn at(tx: &Transaction) -> Result<Self, Error> {
+        Self::load(tx.view().as_ref())
+    }
+
+    /// The state in a view.
+    pub fn load(view: &dyn LedgerView) -> Result<Self, Error> {
+        let row = view.get(&Self::key()).map_err(errors::from_ledger)?;
+        Self::decode(row.map(|row| row.value).unwrap_or_default())
+            .map_err(|error| Error::internal(format!("cannot decode the pause state: {error}")))
+    }
+
+    /// Replaces the stored state. Runs on the leader.
+    pub async fn store(self, ledger: &dyn Ledger) -> Result<(), Error> {
+        let write = Write { key: Self::key(), value: Some(self.encode_to_vec().into()) };
+        let batch = Batch { writes: vec![write], ..Batch::default() };
+        ledger.commit(batch).await.map(drop).map_err(errors::from_ledger)
+    }
+
+    /// The row. It is flat, so a restore can add it without changing a directory. No encrypted name
+    /// begins with a zero byte.
+    pub fn key() -> Key {
+        let segments: [&[u8]; 4] = [&NamespaceId::ROOT.0, &MountId::CORE.0, b"\0cluster", b"pause"];
+        Key { segments: Arc::new(segments.map(Bytes::copy_from_slice)), flat: true }
+    }
+
+    /// Whether background changes to external systems are stopped.
+    pub fn is_paused(self) -> bool {
+        self.since_ms.is_some()
+    }
+
+    /// Whether this is another cluster's data, and nobody has resumed it.
+    pub fn is_copy(self) -> bool {
+        self.backup_ms.is_some()
+    }
+
+    /// When the pause began, in wall time.
+    pub fn paused_since_ms(self) -> Option<u64> {
+        self.since_ms
+    }
+
+    /// Why the cluster is paused: `operator` or `restore`.
+    pub fn cause(self) -> Option<&'static str> {
+        self.since_ms.map(|_| if self.is_copy() { "restore" } else { "operator" })
+    }
+
+    /// The wall time of the latest restore; 0 if none is recorded.
+    pub fn restored_ms(self) -> u64 {
+        self.restored_ms
+    }
+
+    /// Whether `engine` must not be called to revoke or renew a lease that was issued at `issued_ms`.
+    pub fn holds_lease(self, engine: &dyn Engine, issued_ms: u64, trigger: Trigger) -> bool {
+        let is_restored = self.backup_ms.is_some_and(|backup_ms| issued_ms <= backup_ms);
+        self.holds(is_restored, trigger) && engine.lends_outside()
+    }
+
+    /// Whether `engine` must not run this job.
+    pub fn holds_job(self, engine: &dyn Engine, job: &str, trigger: Trigger) -> bool {
+        self.holds(self.is_copy(), trigger) && !engine.is_local_job(job)
+    }
+
+    fn holds(self, is_restored: bool, trigger: Trigger) -> bool {
+        match trigger {
+            Trigger::Background => self.is_paused(),
+            Trigger::Request => is_restored,
+        }
+    }
+
+    /// The error for a request that is held.
+    pub fn refusal() -> Error {
+        Error::invalid(
+            "this cluster is a paused copy of another cluster, and does not change that cluster's \
+             external accounts; if the original is gone, run `conclave operator resume`",
+        )
+    }
+
+    /// The state after `operator pause`. An earlier pause keeps its time and cause.
+    #[must_use]
+    pub fn paused(self, wall_ms: u64) -> Self {
+        Self { since_ms: self.since_ms.or(Some(wall_ms)), ..self }
+    }
+
+    /// The state after `operator resume`.
+    #[must_use]
+    pub fn resumed(self) -> Self {
+        Self { since_ms: None, backup_ms: None, ..self }
+    }
+
+    /// The state after a restore. The time of the restore rises even if the clock went back.
+    #[must_use]
+    pub fn restored(self, wall_ms: u64) -> Self {
+        Self { restored_ms: wall_ms.max(self.restored_ms + 1000), ..self }
+    }
+
+    /// The state of a copy of another cluster, whose backup has the cluster time `backup_ms`.
+    #[must_use]
+    pub fn copied(self, backup_ms: u64, wall_ms: u64) -> Self {
+        Self { since_ms: Some(wall_ms), backup_ms: Some(backup_ms), ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_mount::{Context, EngineError, Lease, Router};
+
+    use super::Trigger::{Background, Request};
+    use super::*;
+
+    async fn job(_: Context<'_>) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    async fn revoke(_: Context<'_>, _: &Lease) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    #[test]
+    fn golden_layout() {
+        let pause = Pause::default().restored(1003).copied(2, 1);
+        assert_eq!(hex::encode(pause.encode_to_vec()), "0801100218eb07");
+        assert_eq!(Pause::key().segments[2..], [&b"\0cluster"[..], b"pause"]);
+    }
+
+    #[test]
+    fn only_a_copy_holds_what_a_request_waits_for() {
+        let engine = Router::secrets("e").job("rotate", job).local_job("tidy", job);
+        let engine = engine.on_revoke(revoke);
+        let (paused, copy) = (Pause::default().paused(1), Pause::default().copied(10, 1));
+        let cases = [
+            (Pause::default(), false, false),
+            (paused, true, false),
+            (copy, true, true),
+            (copy.paused(2), true, true),
+            (copy.restored(2), true, true),
+            (copy.resumed(), false, false),
+        ];
+        for (pause, background, request) in cases {
+            for (trigger, is_held) in [(Background, background), (Request, request)] {
+                assert_eq!(pause.holds_job(&engine, "rotate", trigger), is_held);
+                assert_eq!(pause.holds_lease(&engine, 10, trigger), is_held);
+                assert!(!pause.holds_job(&engine, "tidy", trigger));
+                assert!(!pause.holds_lease(&Router::secrets("local"), 10, trigger));
+            }
+            assert!(!pause.holds_lease(&engine, 11, Request), "the copy issued it");
+        }
+    }
+}

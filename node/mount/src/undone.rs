@@ -1,0 +1,94 @@
+//! The changes that a restore undoes although they had an effect outside the cluster.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use crate::{EngineError, Storage};
+
+/// Collects the changes that were made after a backup. See [`Engine::undone`](crate::Engine::undone).
+#[derive(Default, Serialize)]
+pub struct Undone {
+    #[serde(skip)]
+    backup_ms: u64,
+    #[serde(skip)]
+    backup_wall_ms: u64,
+    #[serde(skip)]
+    prefix: String,
+    #[serde(flatten)]
+    changes: BTreeMap<Change, Names>,
+}
+
+/// A kind of change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Change {
+    /// The certificate becomes valid again.
+    RevokedCertificates,
+    /// What the key version encrypted can no longer be decrypted.
+    KeyVersions,
+    /// The stored password or key no longer matches the external system's.
+    RotatedPasswords,
+    /// The credential loses its lease and is never revoked.
+    IssuedCredentials,
+}
+
+#[derive(Default, Serialize)]
+struct Names {
+    count: u64,
+    names: Vec<String>,
+}
+
+impl Undone {
+    /// An empty report for a backup with this cluster time and wall time.
+    pub fn since(backup_ms: u64, backup_wall_ms: u64) -> Self {
+        Self { backup_ms, backup_wall_ms, ..Self::default() }
+    }
+
+    /// The backup's cluster time, for timestamps from [`Request::now_ms`](crate::Request::now_ms).
+    pub fn backup_ms(&self) -> u64 {
+        self.backup_ms
+    }
+
+    /// The backup's wall time, for timestamps from
+    /// [`Context::wall_time_ms`](crate::Context::wall_time_ms).
+    pub fn backup_wall_ms(&self) -> u64 {
+        self.backup_wall_ms
+    }
+
+    /// Sets the path of the namespace and mount for the changes that follow. The core calls this.
+    pub fn enter(&mut self, prefix: String) {
+        self.prefix = prefix;
+    }
+
+    /// Counts a change. `name` is relative to the mount, and **contains no secret**.
+    pub fn add(&mut self, change: Change, name: &str) {
+        let found = self.changes.entry(change).or_default();
+        found.count += 1;
+        if found.names.len() < NAMES_MAX {
+            found.names.push(format!("{}{name}", self.prefix));
+        }
+    }
+
+    /// Calls `visit` with the name and record of each row in `directory`.
+    ///
+    /// # Errors
+    /// A row cannot be read or decoded.
+    pub fn each_row<M: prost::Message + Default>(
+        storage: &mut dyn Storage,
+        directory: &str,
+        mut visit: impl FnMut(&str, M),
+    ) -> Result<(), EngineError> {
+        let names = storage.list(directory, None, usize::MAX)?.names;
+        for name in names.iter().filter(|name| !name.ends_with('/')) {
+            if let Some(record) = storage.load(&format!("{directory}/{name}"))? {
+                visit(name, record);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Names listed for each kind of change. The rest are only counted.
+const NAMES_MAX: usize = 1000;

@@ -3,13 +3,14 @@
 use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::network::NamespaceNetwork;
 use crate::workers::compute;
 use crate::{EngineError, Workers};
 
 /// What was computed for one request. All attempts at it share this, and it ends with the request.
 /// Else who lost a race while hashing a password would hash it again, and lose the next one.
 #[derive(Clone, Default)]
-pub struct Computed(Arc<Mutex<Vec<Box<dyn Any + Send>>>>);
+pub struct Computed(Arc<Mutex<Vec<Box<dyn Any + Send>>>>, pub(crate) NamespaceNetwork);
 
 impl Computed {
     /// What `work` returns, computed by a worker unless an earlier attempt did so. `from` is all that

@@ -120,6 +120,12 @@ pub trait Host: Storage {
         false
     }
 
+    /// The path of the mount's namespace, such as `sales/eu/`, for sharing out the node's resources.
+    /// It is empty for the root namespace. It may be stale, so it must not decide on access.
+    fn namespace_path(&self) -> String {
+        String::new()
+    }
+
     /// Where the details of a login are collected, if this host grants logins.
     fn login_details(&mut self) -> Option<&mut LoginDetails> {
         None
@@ -386,9 +392,13 @@ impl<'a> Context<'a> {
         self.backend.host().restored_ms()
     }
 
-    /// Outbound connections.
+    /// Outbound connections, within the share of the mount's namespace.
     pub fn network(&self) -> &'a Arc<dyn Network> {
-        &self.backend.services().network
+        let Backend::Node(host, Services { network, .. }) = &self.backend else {
+            panic!("a storage-only context has no network")
+        };
+        let confine = || network.for_namespace(&host.namespace_path());
+        self.request.computed.1.0.get_or_init(|| confine().unwrap_or_else(|| network.clone()))
     }
 
     /// The clock, for time limits, and the random source and task spawner.

@@ -86,6 +86,7 @@ mod page;
 pub mod path;
 pub mod pattern;
 mod raw;
+mod redact;
 mod request;
 mod router;
 mod storage;
@@ -110,10 +111,11 @@ pub use event::Event;
 pub use issue::{Issued, PendingIssue};
 pub use lease::{EFFECT_LIMIT_MAX, Effect, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease};
 pub use login::{IssuedLogin, LOGIN_PRIVATE_BYTES_MAX, Login, LoginDetails, Renewal, TokenKind};
-pub use network::{Network, Offline, TlsOptions, Validation};
+pub use network::{Network, Offline, Reservation, TlsOptions, Validation};
 pub use networks::Networks;
 pub use page::Page;
 pub use raw::Raw;
+pub use redact::redact;
 pub use request::{Caller, MountOptions, MountView, Operation, Request, Response, Rights};
 pub use router::{
     Endpoint, Handler, IntoResponse, Json, LeaseHandler, RenewalHandler, Reply, RouteTable, Router,

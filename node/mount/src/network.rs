@@ -1,6 +1,8 @@
 //! Outbound connections.
 
 use std::net::{IpAddr, SocketAddr};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, ready};
@@ -64,7 +66,44 @@ pub trait Network: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Vec<String>, EngineError>> {
         ready(Err(offline())).boxed()
     }
+
+    /// Waits for room in the namespace's share of connections. An engine that opens a socket itself
+    /// keeps the reservation until it closes the socket.
+    fn reserve(&self) -> BoxFuture<'_, Result<Box<dyn Reservation>, EngineError>> {
+        ready(Ok(Box::new(Unlimited) as Box<dyn Reservation>)).boxed()
+    }
+
+    /// This network, confined to the share of the namespace at `path`, such as `sales/eu/`. The root
+    /// namespace's path is empty. `None` if this network has no shares.
+    fn for_namespace(&self, _path: &str) -> Option<Arc<dyn Network>> {
+        None
+    }
 }
+
+/// One connection's part of its namespace's share. Dropping it returns that part.
+pub trait Reservation: Send + Sync {
+    /// Accounts for `bytes` more memory that holds responses.
+    ///
+    /// # Errors
+    /// `Busy` if the namespace has used up its share.
+    fn add_bytes(&mut self, bytes: usize) -> Result<(), EngineError>;
+}
+
+struct Unlimited;
+
+impl Reservation for Unlimited {
+    fn add_bytes(&mut self, _: usize) -> Result<(), EngineError> {
+        Ok(())
+    }
+}
+
+/// A request's [`Network::for_namespace`], made when a handler first needs it.
+#[derive(Clone, Default)]
+pub(crate) struct NamespaceNetwork(pub(crate) OnceLock<Arc<dyn Network>>);
+
+// The cell is written once, so a panic cannot leave it inconsistent.
+impl UnwindSafe for NamespaceNetwork {}
+impl RefUnwindSafe for NamespaceNetwork {}
 
 /// A mount's settings for ACME validation. They can only narrow the node's rule.
 #[derive(Debug, Clone, Default)]

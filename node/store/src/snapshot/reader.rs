@@ -101,7 +101,19 @@ impl SnapshotReader {
     /// # Errors
     /// As [`Self::next_chunk`], except that the chain of digests is not checked.
     pub fn find_values(&self, keys: &[Bytes]) -> Result<BTreeMap<Bytes, Bytes>, SnapshotError> {
-        let (mut found, mut offset) = (BTreeMap::new(), self.offset);
+        let found = self.find_records(keys)?.into_iter();
+        Ok(found.map(|record| (record.key, record.value)).collect())
+    }
+
+    /// [`Self::find_values`] with the records' revisions.
+    ///
+    /// # Errors
+    /// As [`Self::find_values`].
+    pub fn find_records(
+        &self,
+        keys: &[Bytes],
+    ) -> Result<Vec<crate::v1::SnapshotRecord>, SnapshotError> {
+        let (mut found, mut offset) = (Vec::new(), self.offset);
         while !self.ended && found.len() < keys.len() {
             let Frame { kind, body, end } = frame::decode(self.file.as_ref(), &self.path, offset)?;
             if kind != Kind::Chunk as u8 {
@@ -109,7 +121,7 @@ impl SnapshotReader {
             }
             let chunk: SnapshotChunk = parse(&self.path, body)?;
             let wanted = chunk.records.into_iter().filter(|record| keys.contains(&record.key));
-            found.extend(wanted.map(|record| (record.key, record.value)));
+            found.extend(wanted);
             offset = end;
         }
         Ok(found)

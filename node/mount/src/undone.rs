@@ -71,6 +71,18 @@ impl Undone {
         }
     }
 
+    /// The number of changes of all kinds.
+    pub fn count(&self) -> u64 {
+        self.changes.values().map(|found| found.count).sum()
+    }
+
+    /// Counts a password or key that was last replaced at this wall time, if that is after the backup.
+    pub fn add_rotation(&mut self, name: &str, rotated_ms: u64) {
+        if rotated_ms > self.backup_wall_ms {
+            self.add(Change::RotatedPasswords, name);
+        }
+    }
+
     /// Calls `visit` with the name and record of each row in `directory`.
     ///
     /// # Errors

@@ -37,7 +37,7 @@ pub fn auth() -> Router {
             post("crls/:name", "Store a CRL, or follow one at a URL.", crls::write),
             delete("crls/:name", "Delete a CRL.", crls::delete),
         ])
-        .job("crls/:name", crls::refresh)
+        .local_job("crls/:name", crls::refresh)
         .on_renew_login(login::renew)
         .with_login_role(login::role_name)
         .with_token_fields(roles::token_fields)

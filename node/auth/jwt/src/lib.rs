@@ -53,7 +53,7 @@ fn router(kind: &'static str) -> Router {
                 .public()
                 .concurrent(),
         ])
-        .job("state/:slot", oidc::expire)
+        .local_job("state/:slot", oidc::expire)
         .with_login_role(login::role_name)
         .with_token_fields(role::token_fields)
 }

@@ -10,6 +10,7 @@ mod credentials;
 mod roles;
 mod root_rotation;
 mod static_roles;
+mod undone;
 
 mod account;
 mod details;
@@ -56,6 +57,7 @@ pub fn engine() -> Router {
         ])
         .job("rotate-root/:name", root_rotation::run)
         .job("rotate-role/:name", static_roles::run)
+        .with_undone(undone::rotations)
         .on_renew(credentials::renew)
         .on_revoke(credentials::revoke)
 }

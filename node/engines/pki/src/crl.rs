@@ -11,6 +11,9 @@
 //! ```
 //!
 //! Whatever else changes a CRL, such as tidy or an issuer's settings, must [`rotate`].
+//!
+//! A restore brings back an old generation. It therefore counts as a rotation, to a generation that
+//! is derived from its time and lies above every earlier one.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -30,6 +33,8 @@ use crate::store::revocations;
 pub(crate) const JOB: &str = "rotate-crl";
 const ROW: &str = "crl";
 const NUMBERS_PER_GENERATION: u64 = 100_000_000;
+/// Allows ten rotations a second on average between two restores, and keeps numbers below 2^63.
+const MS_PER_GENERATION: u64 = 100;
 
 settings! {
     /// CRL and OCSP settings.
@@ -99,7 +104,13 @@ pub(crate) struct State {
 impl State {
     pub(crate) fn load(cx: &mut Context<'_>) -> Result<Self> {
         let initial = || Self { config: CrlConfig::initial(), ..Self::default() };
-        Ok(cx.load(ROW)?.unwrap_or_else(initial))
+        let mut state = cx.load(ROW)?.unwrap_or_else(initial);
+        let restored_ms = cx.restored_ms()?;
+        let floor = restored_ms / MS_PER_GENERATION;
+        if state.generation < floor {
+            (state.generation, state.rotated_at) = (floor, restored_ms / 1000);
+        }
+        Ok(state)
     }
 
     /// Stores the state as a new generation, and schedules the one after it.

@@ -74,5 +74,6 @@ pub fn engine() -> Router {
             get("cache-config", "Read the cache size.", config::read_cache),
             post("cache-config", "Store a cache size; it has no effect.", config::write_cache),
         ])
-        .job("rotate/:name", keys::auto_rotate)
+        .local_job("rotate/:name", keys::auto_rotate)
+        .with_undone(key::store::undone)
 }

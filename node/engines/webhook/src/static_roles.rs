@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_mount::{Context, EngineError, Response, format_time};
+use conclave_mount::{Context, EngineError, Response, Storage, Undone, format_time};
 use conclave_provider::{Map, Schedule, Secret, Setting, existing, make_uuid, require, settings};
 use serde_json::json;
 
@@ -102,6 +102,13 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
         Some(due_ms) => cx.schedule(&row, Duration::from_millis(due_ms - now_ms)),
         None => Ok(()),
     }
+}
+
+/// Reports the credentials that were rotated after a backup.
+pub(crate) fn undone(storage: &mut dyn Storage, undone: &mut Undone) -> Result<(), EngineError> {
+    Undone::each_row(storage, "accounts", |name, account: Account| {
+        undone.add_rotation(&format!("static-roles/{name}"), account.rotated_ms);
+    })
 }
 
 fn begin(

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use conclave_mount::{Context, EngineError, ErrorCode};
+use conclave_mount::{Context, EngineError, ErrorCode, Storage, Undone};
 use prost::{Message, Oneof};
 
 use crate::{Schedule, Secret};
@@ -168,6 +168,19 @@ pub fn plan(cx: &mut Context<'_>, job: &str, schedule: &Schedule) -> Result<(), 
 /// As a read.
 pub fn is_running(cx: &mut Context<'_>, job: &str) -> Result<bool, EngineError> {
     Ok(cx.load::<Rotation>(job)?.is_some_and(|rotation| rotation.phase.is_some()))
+}
+
+/// Reports the keys that were rotated or configured after a backup.
+///
+/// # Errors
+/// As a read.
+pub fn undone(storage: &mut dyn Storage, undone: &mut Undone) -> Result<(), EngineError> {
+    if let Some(rotation) = storage.load::<Rotation>(ROOT)? {
+        undone.add_rotation("config", rotation.last_ms);
+    }
+    Undone::each_row(storage, "rotation/static", |name, rotation: Rotation| {
+        undone.add_rotation(&format!("static-roles/{name}"), rotation.last_ms);
+    })
 }
 
 /// Drops a rotation, because an operator replaced or deleted its key.

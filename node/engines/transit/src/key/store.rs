@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Change, Context, EngineError, Storage, Undone};
 
 use super::record::PageRecord;
 use super::{KeyRecord, VersionRecord};
@@ -138,6 +138,31 @@ pub(crate) fn version(
     let mut page = load_page(cx, name, page_of(number))?.versions.into_iter();
     page.find(|version| version.number == number)
         .ok_or_else(|| EngineError::invalid("version does not exist or cannot be found"))
+}
+
+/// Reports the key versions that a backup lacks.
+pub(crate) fn undone(storage: &mut dyn Storage, undone: &mut Undone) -> Result<(), EngineError> {
+    let backup_ms = undone.backup_wall_ms();
+    let mut changed = Vec::new();
+    Undone::each_row(storage, "keys", |name, key: KeyRecord| {
+        if key.latest.created_ms > backup_ms {
+            changed.push((
+                name.to_owned(),
+                pages_from(&key, key.settings.oldest()),
+                key.latest.number,
+            ));
+        }
+    })?;
+    for (name, pages, latest) in changed {
+        let mut add = |number| undone.add(Change::KeyVersions, &format!("keys/{name} v{number}"));
+        for page in pages {
+            let page: PageRecord = storage.load(&page_row(&name, page))?.unwrap_or_default();
+            let newer = page.versions.iter().filter(|version| version.created_ms > backup_ms);
+            newer.for_each(|version| add(version.number));
+        }
+        add(latest);
+    }
+    Ok(())
 }
 
 /// The time until the key rotates automatically, or `None` if it never does.

@@ -17,7 +17,7 @@ mod role_tag;
 pub(crate) mod tidy;
 
 use conclave_mount::{Router, delete, get, list, post};
-use conclave_provider::rotation::{ROOT, delete_config, run, start};
+use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{delete_row, list_plural, list_rows, login_role, read_row, role_of_token};
 
 use crate::keys::RootKey;
@@ -82,7 +82,8 @@ pub fn auth() -> Router {
         .serving(list_routes!("roletag-denylist"))
         .serving(list_routes!("roletag-blacklist"))
         .job(ROOT, run::<RootKey<Config>>)
-        .job("tidy/:list", tidy::run)
+        .with_undone(undone)
+        .local_job("tidy/:list", tidy::run)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
         .on_renew_login(login::renew)

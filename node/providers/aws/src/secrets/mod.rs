@@ -9,7 +9,7 @@ pub(crate) mod static_roles;
 mod users;
 
 use conclave_mount::{Router, delete, get, list, post};
-use conclave_provider::rotation::{ROOT, run, start};
+use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{delete_row, list_rows, read_row};
 
 use crate::keys::RootKey;
@@ -45,6 +45,7 @@ pub fn engine() -> Router {
             get("static-creds/:name", "Read a static role's key.", static_roles::credentials),
         ])
         .job(ROOT, run::<RootKey<Config>>)
+        .with_undone(undone)
         .job("rotation/static/:name", run::<StaticKey>)
         .job("delete-keys/:user/:ids", static_roles::delete_keys)
         .on_revoke(users::revoke)

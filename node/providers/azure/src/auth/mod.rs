@@ -6,7 +6,7 @@ mod login;
 mod resource;
 
 use conclave_mount::{Router, delete, get, list, post};
-use conclave_provider::rotation::{ROOT, delete_config, run, start};
+use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{delete_row, list_rows, login_role, read_row, role_of_token};
 
 use crate::root::RootSecret;
@@ -27,6 +27,7 @@ pub fn auth() -> Router {
             delete("role/:name", "Delete a role.", delete_row),
         ])
         .job(ROOT, run::<RootSecret<AuthConfig>>)
+        .with_undone(undone)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
 }

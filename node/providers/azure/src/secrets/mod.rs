@@ -6,7 +6,7 @@ mod credentials;
 pub(crate) mod grant;
 
 use conclave_mount::{Context, EngineError, Response, Router, delete, get, list, post};
-use conclave_provider::rotation::{ROOT, delete_config, run, start};
+use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{Setting, list_rows, read_row, settings};
 use serde_json::json;
 
@@ -31,6 +31,7 @@ pub fn engine() -> Router {
             delete("roles/:name", "Delete a role and its persistent application.", roles::delete),
         ])
         .job(ROOT, run::<RootSecret<EngineConfig>>)
+        .with_undone(undone)
         .job("grants/:name", grant::reconcile)
         .on_revoke(credentials::revoke)
 }

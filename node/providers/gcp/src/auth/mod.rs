@@ -8,7 +8,7 @@ mod login;
 mod token;
 
 use conclave_mount::{Router, delete, get, list, post};
-use conclave_provider::rotation::{ROOT, run, start};
+use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{delete_row, list_plural, list_rows, login_role, read_row, role_of_token};
 
 use crate::root::RootKey;
@@ -35,6 +35,7 @@ pub fn auth() -> Router {
                 .lowercase(),
         ])
         .job(ROOT, run::<RootKey<AuthConfig>>)
+        .with_undone(undone)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
         .on_renew_login(login::renew)

@@ -10,7 +10,7 @@ mod policy;
 pub(crate) mod rollout;
 
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
-use conclave_provider::rotation::{ROOT, run, start};
+use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{Seconds, Setting, delete_row, list_plural, list_rows, read_row, settings};
 
 use crate::access::{Access, Config, ROW};
@@ -64,6 +64,7 @@ pub fn engine() -> Router {
             post("impersonated-account/:name/token", TOKEN, impersonation::token).read_only(),
         ])
         .job(ROOT, run::<RootKey<EngineConfig>>)
+        .with_undone(undone)
         .job("rollout/*row", rollout::run)
         .job("revoked-keys/:id", credentials::delete_again)
         .on_renew(credentials::renew)

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use conclave_mount::{Context, EngineError, ErrorCode, JOB_TIME_MAX};
+use conclave_mount::{Context, EngineError, ErrorCode, JOB_TIME_MAX, Storage, Undone};
 use conclave_provider::{Secret, existing, require};
 use prost::Message;
 
@@ -206,6 +206,14 @@ pub(super) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
     }
     account.finish(&mut cx, password)?;
     next_job.map_or(Ok(()), |job| cx.effect(&job))
+}
+
+/// Reports the passwords that were rotated or imported after a backup.
+pub(super) fn undone(storage: &mut dyn Storage, undone: &mut Undone) -> Result<(), EngineError> {
+    Undone::each_row(storage, "account", |_, account: Account| {
+        undone
+            .add_rotation(&format!("{} ({})", account.owner, account.username), account.changed_ms);
+    })
 }
 
 /// Usernames ignore case, and may contain characters that a row's name may not.

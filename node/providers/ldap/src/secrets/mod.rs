@@ -63,7 +63,9 @@ fn router(kind: &'static str) -> Router {
         ])
         .serving(named.map(|endpoint| endpoint.lowercase()))
         .job(rotation::ROOT, rotation::run::<Root<Config>>)
+        .with_undone(rotation::undone)
         .job("account/:id", account::run)
+        .with_undone(account::undone)
         .on_renew(renew)
         .on_revoke(revoke)
 }

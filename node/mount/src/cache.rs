@@ -6,6 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use crate::Context;
+use crate::context::Backend;
+
 /// The estimated memory that the cache may hold.
 const BYTES_MAX: usize = 32 << 20;
 
@@ -19,6 +22,20 @@ pub struct MountKey {
     pub namespace: [u8; 16],
     /// The mount's id.
     pub mount: [u8; 16],
+}
+
+impl Context<'_> {
+    /// Identifies the mount and its namespace. It is all zeros in a storage-only context.
+    pub fn mount_key(&self) -> MountKey {
+        let Backend::Node(host, _) = &self.backend else { return MountKey::default() };
+        host.mount_key()
+    }
+
+    /// See [`Host::namespace_path`](crate::Host::namespace_path).
+    pub fn namespace_path(&self) -> String {
+        let Backend::Node(host, _) = &self.backend else { return String::new() };
+        host.namespace_path()
+    }
 }
 
 /// The epoch and revision of the row that a value was built from.

@@ -15,11 +15,13 @@
 mod pages;
 
 mod allocator;
+mod descriptors;
 mod harden;
 mod locked;
 mod secret;
 
 pub use allocator::WipeOnFree;
+pub use descriptors::close_inherited_descriptors;
 pub use harden::harden_process;
 pub use locked::Locked;
 pub use pages::allocations_unlocked;

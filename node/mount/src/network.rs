@@ -73,6 +73,14 @@ pub trait Network: Send + Sync + 'static {
         ready(Ok(Box::new(Unlimited) as Box<dyn Reservation>)).boxed()
     }
 
+    /// Counts a response that is cached beyond its request against the namespace's share of memory.
+    ///
+    /// # Errors
+    /// As [`Reservation::add_bytes`].
+    fn reserve_bytes(&self, _bytes: usize) -> Result<Box<dyn Reservation>, EngineError> {
+        Ok(Box::new(Unlimited))
+    }
+
     /// This network, confined to the share of the namespace at `path`, such as `sales/eu/`. The root
     /// namespace's path is empty. `None` if this network has no shares.
     fn for_namespace(&self, _path: &str) -> Option<Arc<dyn Network>> {
@@ -80,7 +88,7 @@ pub trait Network: Send + Sync + 'static {
     }
 }
 
-/// One connection's part of its namespace's share. Dropping it returns that part.
+/// A part of a namespace's share. Dropping it returns that part.
 pub trait Reservation: Send + Sync {
     /// Accounts for `bytes` more memory that holds responses.
     ///

@@ -2,6 +2,7 @@
 
 mod s3;
 
+pub use conclave_database::enable_driver_processes;
 pub use conclave_runtime::*;
 
 use std::sync::Arc;

@@ -62,6 +62,7 @@ fn main() -> ExitCode {
     rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
         .expect("nothing installed a provider before main");
+    conclave_server::enable_driver_processes();
     // Whatever the caller's umask: what this process writes is its owner's only, the state's too.
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let outcome = match Arguments::parse_from(std::env::args_os().map(with_two_dashes)).command {

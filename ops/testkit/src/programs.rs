@@ -16,6 +16,7 @@ pub enum Package {
 
 const PROGRAMS: &[(&[&str], Package)] = &[
     (&["postgres", "initdb", "psql"], Package::Debian("postgresql")),
+    (&["pgbouncer"], Package::Debian("pgbouncer")),
     (&["mariadbd", "mariadb-install-db"], Package::Debian("mariadb-server")),
     (&["redis-server", "redis-cli"], Package::Debian("redis-server")),
     (&["nginx"], Package::Debian("nginx")),

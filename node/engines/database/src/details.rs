@@ -77,9 +77,25 @@ impl Details {
     }
 }
 
+/// Whether settings may name files of the node. Those of tenants may not.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum NodeFiles {
+    Allowed,
+    Refused,
+}
+
 /// Reads a CA bundle that a connection URL names. It must exist on every node.
-pub(crate) fn read_ca_file(parameter: &str, path: &str) -> Result<String, EngineError> {
+pub(crate) fn read_ca_file(
+    files: NodeFiles,
+    parameter: &str,
+    path: &str,
+) -> Result<String, EngineError> {
     const BYTES_MAX: u64 = 4 << 20;
+    if files == NodeFiles::Refused {
+        return Err(EngineError::invalid(format!(
+            "{parameter} names a file, which only the root namespace may do; set 'tls_ca' instead"
+        )));
+    }
     let read = || {
         std::fs::metadata(path).ok().filter(|file| file.is_file() && file.len() > 0)?;
         let mut text = String::new();

@@ -4,6 +4,9 @@
 //! Storage is always ahead of the database. A username is stored in its lease before the user is
 //! created, and a password is stored as pending before it is set. So a crash between any two steps
 //! leaves no user without a lease and no password that nobody knows.
+//!
+//! The drivers parse what a database sends, so they run in child processes. See
+//! [`enable_driver_processes`].
 
 mod connections;
 mod credentials;
@@ -15,13 +18,17 @@ mod undone;
 mod account;
 mod details;
 mod driver;
+mod driver_process;
 mod fields;
 mod plugin;
 mod pool;
 mod records;
+mod sessions;
 mod sql;
 
 use conclave_mount::{Router, delete, get, list, post};
+
+pub use driver_process::enable_driver_processes;
 
 /// The engine of type `database`.
 pub fn engine() -> Router {

@@ -1,27 +1,27 @@
 //! Vault's plugin names, and the driver and default username that each stands for.
 
+use std::sync::Arc;
+
 use conclave_mount::EngineError;
 
-use crate::details::Details;
 use crate::driver::{Driver, mongodb, mysql, postgres, redis};
+use crate::sessions::Settings;
 
 /// Builds the plugin's driver, and returns it with the plugin's default username template.
-pub(crate) fn open(
-    name: &str,
-    details: &Details,
-) -> Result<(Box<dyn Driver>, &'static str), EngineError> {
+pub(crate) fn open(settings: &Settings) -> Result<(Arc<dyn Driver>, &'static str), EngineError> {
+    let Settings { plugin_name: name, details, files, .. } = settings;
     details.choice("auth_type", &["password"])?;
     if details.flag("self_managed")? {
         return Err(EngineError::invalid("'self_managed' is not supported; set 'username'"));
     }
     Ok(match name.strip_suffix("-database-plugin").unwrap_or_default() {
-        "postgresql" => (Box::new(postgres::Postgres::new(details)?), POSTGRES),
-        "mysql" => (Box::new(mysql::Mysql::new(details)?), MYSQL),
+        "postgresql" => (Arc::new(postgres::Postgres::new(details, *files)?), POSTGRES),
+        "mysql" => (Arc::new(mysql::Mysql::new(details)?), MYSQL),
         "mysql-aurora" | "mysql-rds" | "mysql-legacy" => {
-            (Box::new(mysql::Mysql::new(details)?), MYSQL_LEGACY)
+            (Arc::new(mysql::Mysql::new(details)?), MYSQL_LEGACY)
         }
-        "redis" | "valkey" => (Box::new(redis::Redis::new(details)?), REDIS),
-        "mongodb" => (Box::new(mongodb::Mongodb::new(details)?), MONGODB),
+        "redis" | "valkey" => (Arc::new(redis::Redis::new(details)?), REDIS),
+        "mongodb" => (Arc::new(mongodb::Mongodb::new(details, *files)?), MONGODB),
         _ => {
             return Err(EngineError::invalid(
                 "plugin not found in the catalog; 'plugin_name' must be postgresql, mysql, \

@@ -1,20 +1,28 @@
-//! A bounded pool of sessions to one database, with a time limit on every operation.
+//! The node's side of a connection: it sends operations to the driver, limits their time, and removes
+//! passwords from their errors.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, redact};
+use conclave_supervisor::{Client, Namespace};
 use conclave_template::{Environment, Template, TemplateError};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use futures::FutureExt;
 
-use crate::details::Details;
-use crate::driver::{Change, Driver, Failure, FailureKind, Login, Node, Session};
+use crate::details::NodeFiles;
+use crate::driver::{Change, Driver, Failure, Login, Node};
+use crate::driver_process::{self, SUPERVISOR};
 use crate::plugin;
 use crate::records::{Account, Connection, connection_row};
+use crate::sessions::{Operation, Sessions, Settings, limited};
 
-/// How long one operation may take, including the wait for a session. It is below the core's limit
-/// for a revocation, so that the error names the connection.
+/// How long one operation may take, including the wait for a session.
 pub(crate) const TIME_MAX: Duration = Duration::from_secs(8);
+
+/// The same for a revocation, whose statements may reassign many objects. It is below the core's
+/// limit, so that the error names the connection.
+pub(crate) const REVOCATION_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// How long to wait for an idle session or a host while there are others to try.
 pub(crate) const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -23,27 +31,32 @@ pub(crate) const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
 pub(crate) struct Pool {
     name: String,
     pub(crate) connection: Connection,
-    pub(crate) driver: Box<dyn Driver>,
+    /// Only [`Sessions`] may connect with it.
+    pub(crate) driver: Arc<dyn Driver>,
     template: Template,
     node: Node,
-    permits: Semaphore,
-    idle: Mutex<Vec<Pooled>>,
-    idle_max: usize,
-    /// Zero for no limit.
-    lifetime_max: Duration,
+    sessions: Location,
 }
 
-struct Pooled {
-    session: Box<dyn Session>,
-    opened: Duration,
-    used: Duration,
+enum Location {
+    DriverProcess(Client),
+    /// For programs that do not call [`crate::enable_driver_processes`].
+    InProcess(Sessions),
+}
+
+/// The mount that a pool belongs to.
+struct Owner<'a> {
+    node: Node,
+    namespace: Namespace,
+    accessor: &'a str,
+    files: NodeFiles,
 }
 
 impl Pool {
     /// The pool of a stored connection.
     pub(crate) fn of(cx: &mut Context<'_>, name: &str) -> Result<Arc<Self>, EngineError> {
-        let node = node(cx);
-        let pool = cx.cached(&connection_row(name), |record| Self::build(name, record, node))?;
+        let owner = Owner::of(cx);
+        let pool = cx.cached(&connection_row(name), |record| Self::build(name, record, owner))?;
         pool.ok_or_else(|| Connection::missing(name))
     }
 
@@ -53,28 +66,40 @@ impl Pool {
         name: &str,
         connection: Connection,
     ) -> Result<Self, EngineError> {
-        let pool = Self::build(name, connection, node(cx))?;
+        let mut pool = Self::build(name, connection, Owner::of(cx))?;
         pool.make_username("display", "role")?;
+        if let Location::DriverProcess(client) = pool.sessions {
+            pool.sessions = Location::DriverProcess(client.on_trial());
+        }
         Ok(pool)
     }
 
-    fn build(name: &str, connection: Connection, node: Node) -> Result<Self, EngineError> {
-        let details = connection.details()?;
-        let (driver, default_template) = plugin::open(&connection.plugin_name, &details)?;
-        let template = details.text("username_template")?;
+    fn build(name: &str, connection: Connection, owner: Owner<'_>) -> Result<Self, EngineError> {
+        let Owner { node, namespace, accessor, files } = owner;
+        let settings = Settings {
+            plugin_name: connection.plugin_name.clone(),
+            details: connection.details()?,
+            files,
+            username: connection.account.username.clone(),
+            password: connection.account.password.clone(),
+            pending: connection.account.pending.clone(),
+        };
+        let (driver, default_template) = plugin::open(&settings)?;
+        let template = settings.details.text("username_template")?;
         let template = if template.is_empty() { default_template } else { &template };
-        let (open_max, idle_max) = sizes(&details)?;
-        Ok(Self {
-            name: name.to_owned(),
-            connection,
-            driver,
-            template: Template::parse(template).map_err(invalid_template)?,
-            node,
-            permits: Semaphore::new(open_max),
-            idle: Mutex::default(),
-            idle_max,
-            lifetime_max: details.duration("max_connection_lifetime")?,
-        })
+        let template = Template::parse(template).map_err(invalid_template)?;
+        // This also validates the settings for a driver process.
+        let in_process = Sessions::new(driver.clone(), &settings)?;
+        let sessions = if SUPERVISOR.is_enabled() {
+            let (label, setup) = (format!("{accessor}/{name}"), driver_process::encode(&settings));
+            let client = Client::new(&SUPERVISOR, node.ports.clone(), namespace, label, setup);
+            Location::DriverProcess(client)
+        } else {
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| tracing::warn!("{NOT_CONTAINED}"));
+            Location::InProcess(in_process)
+        };
+        Ok(Self { name: name.to_owned(), connection, driver, template, node, sessions })
     }
 
     pub(crate) fn make_username(&self, display: &str, role: &str) -> Result<String, EngineError> {
@@ -98,32 +123,21 @@ impl Pool {
     }
 
     pub(crate) async fn ping(&self) -> Result<(), Failure> {
-        self.limited(TIME_MAX, async {
-            let (mut pooled, _permit) = self.check_out().await?;
-            pooled.session.ping().await.inspect(|()| self.check_in(pooled))
-        })
-        .await
+        self.run(TIME_MAX, Operation::Ping).await.map(drop)
     }
 
     pub(crate) async fn exists(&self, creation: &Change) -> Result<bool, Failure> {
-        self.limited(TIME_MAX, async {
-            let (mut pooled, _permit) = self.check_out().await?;
-            pooled.session.exists(creation).await.inspect(|_| self.check_in(pooled))
-        })
-        .await
+        self.run(TIME_MAX, Operation::Exists(creation.clone())).await
     }
 
     pub(crate) async fn apply(&self, change: &Change) -> Result<(), Failure> {
-        let applied = self.limited(TIME_MAX, async {
-            let (mut pooled, _permit) = self.check_out().await?;
-            pooled.session.apply(change).await.inspect(|()| self.check_in(pooled))
-        });
-        applied.await.map_err(|failure| failure.without(change.password.as_deref().unwrap_or("")))
+        self.run(change.action.time_max(), Operation::Apply(change.clone())).await.map(drop)
     }
 
     /// Logs in as the connection's user on a new session.
     pub(crate) async fn try_password(&self, password: &str) -> Result<(), Failure> {
-        self.limited(PROBE_TIME_MAX, self.connect(password)).await.map(drop)
+        let login = self.driver.login().fill(&self.connection.account.username, password);
+        self.run(PROBE_TIME_MAX, Operation::LogIn(login)).await.map(drop)
     }
 
     /// Whether an account's pending password has replaced its current one. Both are tried, because a
@@ -131,7 +145,7 @@ impl Pool {
     pub(crate) async fn has_pending_password(&self, account: &Account) -> bool {
         let accepts = async |password: &str| {
             let login = Login { username: account.username.clone(), password: password.to_owned() };
-            self.limited(PROBE_TIME_MAX, self.driver.connect(&login, &self.node)).await.is_ok()
+            self.run(PROBE_TIME_MAX, Operation::LogIn(login)).await.is_ok()
         };
         accepts(&account.pending).await && !accepts(&account.password).await
     }
@@ -140,83 +154,41 @@ impl Pool {
         failure.into_error(&self.name)
     }
 
-    async fn limited<T>(
-        &self,
-        limit: Duration,
-        work: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
-        self.node.ports.within(limit, work).await.unwrap_or_else(|_| {
-            Err(FailureKind::Unknown.with(format!("timed out after {} s", limit.as_secs())))
-        })
-    }
-
-    /// A session that is not checked in again is closed: its state is unknown.
-    async fn check_out(&self) -> Result<(Pooled, SemaphorePermit<'_>), Failure> {
-        let permit = self.permits.acquire().await.expect("the semaphore is never closed");
-        let now = self.node.ports.clock.monotonic();
-        let is_young = |pooled: &Pooled| {
-            self.lifetime_max.is_zero() || now.saturating_sub(pooled.opened) < self.lifetime_max
-        };
-        let reusable = self.idle().pop().filter(is_young);
-        if let Some(mut pooled) = reusable {
-            let is_fresh = now.saturating_sub(pooled.used) < UNCHECKED_TIME_MAX;
-            if is_fresh || self.limited(PROBE_TIME_MAX, pooled.session.ping()).await.is_ok() {
-                return Ok((pooled, permit));
+    /// All text from a database passes through here.
+    async fn run(&self, limit: Duration, operation: Operation) -> Result<bool, Failure> {
+        let work = match &self.sessions {
+            Location::DriverProcess(client) => {
+                driver_process::call(client, &operation, &self.node).boxed()
             }
-            // The others have been idle for longer.
-            self.idle().clear();
-        }
-        let account = &self.connection.account;
-        // During a rotation, the database has one of two passwords.
-        let session = match self.connect(&account.password).await {
-            Err(failure) if failure.kind == FailureKind::Denied && account.is_rotating() => {
-                self.connect(&account.pending).await?
-            }
-            connected => connected?,
+            Location::InProcess(sessions) => AssertUnwindSafe(sessions.run(&operation, &self.node))
+                .catch_unwind()
+                .map(|caught| caught.unwrap_or_else(|_| Err(driver_process::panicked())))
+                .boxed(),
         };
-        Ok((Pooled { session, opened: now, used: now }, permit))
+        let work = work.map(|result| result.map_err(|failure| self.redacted(failure, &operation)));
+        limited(&self.node.ports, limit, work).await
     }
 
-    fn check_in(&self, pooled: Pooled) {
-        let mut idle = self.idle();
-        if idle.len() < self.idle_max {
-            idle.push(Pooled { used: self.node.ports.clock.monotonic(), ..pooled });
-        }
-    }
-
-    async fn connect(&self, password: &str) -> Result<Box<dyn Session>, Failure> {
-        let login: Login = self.driver.login().fill(&self.connection.account.username, password);
-        self.driver.connect(&login, &self.node).await
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Pooled>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    fn redacted(&self, failure: Failure, operation: &Operation) -> Failure {
+        let Account { password, pending, .. } = &self.connection.account;
+        let in_url = self.driver.login().fill("", password).password;
+        let own = [password, pending, &in_url].map(String::as_str);
+        failure.kind.with(redact(&failure.message, own.into_iter().chain(operation.password())))
     }
 }
 
-fn node(cx: &Context<'_>) -> Node {
-    Node { network: cx.network().clone(), ports: cx.ports().clone() }
-}
-
-/// The most open and idle sessions. As in Vault, a negative number means as many as possible open
-/// sessions, and no idle ones.
-fn sizes(details: &Details) -> Result<(usize, usize), EngineError> {
-    let open = match details.integer("max_open_connections")? {
-        0 => 4,
-        number => usize::try_from(number).unwrap_or(SESSIONS_MAX).min(SESSIONS_MAX),
-    };
-    let idle = match details.integer("max_idle_connections")? {
-        0 => open,
-        number => usize::try_from(number).unwrap_or(0).min(open),
-    };
-    Ok((open, idle))
+impl<'a> Owner<'a> {
+    fn of(cx: &Context<'a>) -> Self {
+        let node = Node { resolver: Arc::new(cx.network().clone()), ports: cx.ports().clone() };
+        let files = if cx.is_root_namespace() { NodeFiles::Allowed } else { NodeFiles::Refused };
+        let namespace = Namespace::new(cx.mount_key().namespace, cx.namespace_path());
+        Self { node, namespace, accessor: &cx.request.mount.accessor, files }
+    }
 }
 
 fn invalid_template(error: TemplateError) -> EngineError {
     EngineError::invalid(format!("invalid 'username_template': {error}"))
 }
 
-const SESSIONS_MAX: usize = 256;
-
-/// A session that was used this recently is reused without a ping.
-const UNCHECKED_TIME_MAX: Duration = Duration::from_millis(50);
+const NOT_CONTAINED: &str = "database drivers run inside this process, so a database can crash it; \
+                             call `enable_driver_processes` at the start of `main`, and mount /proc";

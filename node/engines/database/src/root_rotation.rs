@@ -80,10 +80,8 @@ async fn set_password(pool: &Pool) -> Result<Option<Failure>, Failure> {
         Err(refusal) if matches!(refusal.kind, FailureKind::Rejected | FailureKind::Invalid) => {
             match pool.try_password(&account.password).await {
                 Ok(()) => Ok(Some(refusal)),
-                Err(failure) if failure.kind == FailureKind::Denied => {
-                    pool.try_password(&account.pending).await.map(|()| None)
-                }
-                Err(failure) => Err(failure),
+                // A proxy may report a wrong password as any kind of failure.
+                Err(_) => pool.try_password(&account.pending).await.map(|()| None),
             }
         }
         Err(failure) => Err(failure),

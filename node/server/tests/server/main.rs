@@ -11,6 +11,7 @@ mod audited;
 mod canary_sinks;
 mod cross_origin;
 mod database;
+mod driver_processes;
 mod format_1;
 mod headers;
 mod host;
@@ -33,6 +34,7 @@ mod transit;
 mod vault_setups;
 
 // What they stand on.
+mod broken_databases;
 mod cluster;
 mod node;
 mod operator;

@@ -6,16 +6,20 @@ mod mysql_dsn;
 pub(crate) mod postgres;
 mod postgres_url;
 pub(crate) mod redis;
+mod tls_relay;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine as _;
 use conclave_mount::{EngineError, ErrorCode, Network};
 use conclave_ports::Ports;
 use futures::future::{BoxFuture, FutureExt, RemoteHandle};
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 
+use crate::pool::{REVOCATION_TIME_MAX, TIME_MAX};
 use crate::sql::{self, Dialect, Values};
 
 /// Opens sessions to one configured database.
@@ -50,19 +54,24 @@ pub(crate) type Outcome<'a, T> = BoxFuture<'a, Result<T, Failure>>;
 /// The node's services that a driver uses.
 #[derive(Clone)]
 pub(crate) struct Node {
-    pub(crate) network: Arc<dyn Network>,
+    pub(crate) resolver: Arc<dyn Resolver>,
     pub(crate) ports: Ports,
 }
 
+/// Returns the addresses of a host that the node's outbound rule permits. Drivers dial no others.
+pub(crate) trait Resolver: Send + Sync {
+    fn resolve<'a>(&'a self, host: &'a str, port: u16) -> Outcome<'a, Vec<SocketAddr>>;
+}
+
 /// A username and a password.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Login {
     pub(crate) username: String,
     pub(crate) password: String,
 }
 
 /// A change to one database user.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Change {
     pub(crate) action: Action,
     pub(crate) username: String,
@@ -73,7 +82,7 @@ pub(crate) struct Change {
     pub(crate) statements: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Action {
     Create,
     Renew,
@@ -84,13 +93,13 @@ pub(crate) enum Action {
 }
 
 /// Why a database operation failed.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Failure {
     pub(crate) kind: FailureKind,
     pub(crate) message: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum FailureKind {
     /// The settings or statements are unusable. Nothing was sent.
     Invalid,
@@ -102,16 +111,24 @@ pub(crate) enum FailureKind {
     Unknown,
 }
 
+impl Resolver for Arc<dyn Network> {
+    fn resolve<'a>(&'a self, host: &'a str, port: u16) -> Outcome<'a, Vec<SocketAddr>> {
+        let addresses = Network::resolve(&**self, host, port);
+        addresses
+            .map(|found| found.map_err(|error| FailureKind::Unknown.with(error.message)))
+            .boxed()
+    }
+}
+
 impl Node {
-    async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, Failure> {
-        let addresses = self.network.resolve(host, port).await;
-        addresses.map_err(|error| FailureKind::Unknown.with(error.message))
+    pub(crate) async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, Failure> {
+        self.resolver.resolve(host, port).await
     }
 
     /// Runs a connection's I/O task until the handle is dropped, even if the server hangs.
     fn drive(&self, task: impl Future<Output = ()> + Send + 'static) -> RemoteHandle<()> {
         let (task, handle) = task.remote_handle();
-        self.ports.spawn.spawn("database connection", task.boxed());
+        self.ports.spawn.spawn_contained("database connection", task.boxed());
         handle
     }
 }
@@ -139,6 +156,12 @@ impl Login {
 
     pub(crate) fn has_literal_password(&self) -> bool {
         !self.password.is_empty() && !self.password.contains(PASSWORD)
+    }
+}
+
+impl Action {
+    pub(crate) fn time_max(self) -> Duration {
+        if self == Self::Revoke { REVOCATION_TIME_MAX } else { TIME_MAX }
     }
 }
 
@@ -190,18 +213,6 @@ impl Failure {
             _ => ErrorCode::Internal,
         };
         EngineError::new(code, format!("database \"{connection}\": {text}"))
-    }
-
-    /// Removes a password that the database quoted in its message.
-    pub(crate) fn without(mut self, password: &str) -> Self {
-        let doubled = password.replace('\'', "''");
-        let forms = [doubled.replace('\\', "\\\\"), doubled, password.replace('"', "\"\"")];
-        for form in forms.iter().map(String::as_str).chain([password]) {
-            if !form.is_empty() {
-                self.message = self.message.replace(form, "[password]");
-            }
-        }
-        self
     }
 }
 

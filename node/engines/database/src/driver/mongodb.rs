@@ -1,27 +1,28 @@
 //! MongoDB.
 //!
 //! Each session connects directly to the primary. The driver's own discovery would connect to any
-//! address that a server names, without the node's outbound address rule.
+//! address that a server names, without the node's outbound address rule. For the same reason, TLS
+//! goes through a [`TlsRelay`].
 
-use std::fs::File;
-use std::path::PathBuf;
+use std::net::SocketAddr;
 
-use conclave_mount::EngineError;
+use conclave_mount::{EngineError, TlsOptions};
 use futures::future::FutureExt;
 use mongodb::Client;
 use mongodb::bson::{Bson, Document, doc};
 use mongodb::error::{Error, ErrorKind};
 use mongodb::options::{
     AuthMechanism, ClientOptions, ConnectionString, Credential, HostInfo, ServerAddress, Tls,
-    TlsOptions,
 };
 use serde::Deserialize;
+use tokio_rustls::TlsConnector;
 
+use super::tls_relay::TlsRelay;
 use super::{
     Action, Change, Driver, Failure, FailureKind, Login, NO_CREATION_STATEMENTS, NO_SOCKETS, Node,
     Outcome, Session, decoded, invalid, invalid_url, split_host, split_login,
 };
-use crate::details::{self, Details};
+use crate::details::{self, Details, NodeFiles};
 use crate::pool::PROBE_TIME_MAX;
 
 pub(crate) struct Mongodb {
@@ -29,10 +30,8 @@ pub(crate) struct Mongodb {
     login: Login,
     credential: Credential,
     replica_set: Option<String>,
-    tls: Option<TlsOptions>,
+    tls: Option<TlsConnector>,
     defaults: Defaults,
-    /// Keeps the paths in `tls` valid.
-    _files: Vec<File>,
 }
 
 #[derive(Clone)]
@@ -47,6 +46,7 @@ struct Defaults {
 struct MongodbSession {
     client: Client,
     defaults: Defaults,
+    _relay: Option<TlsRelay>,
 }
 
 #[derive(Default, Deserialize)]
@@ -64,7 +64,7 @@ struct Role {
 }
 
 impl Mongodb {
-    pub(crate) fn new(details: &Details) -> Result<Self, EngineError> {
+    pub(crate) fn new(details: &Details, files: NodeFiles) -> Result<Self, EngineError> {
         let (login, url) = parse_url(details.required("connection_url")?.trim())?;
         let HostInfo::HostIdentifiers(seeds) = &url.host_info else {
             return Err(invalid_url(FORM));
@@ -85,10 +85,9 @@ impl Mongodb {
         let source = if is_external { "$external" } else { &database };
         let own_database = credential.source.get_or_insert_with(|| source.to_owned()).clone();
         let defaults = Defaults { own_database, database, write_concern: write_concern(details)? };
-        let mut files = Vec::new();
-        let tls = tls(url.tls, details, &mut files)?;
+        let tls = tls(url.tls, details, files)?;
         let replica_set = url.replica_set;
-        Ok(Self { seeds, login, credential, replica_set, tls, defaults, _files: files })
+        Ok(Self { seeds, login, credential, replica_set, tls, defaults })
     }
 
     async fn open(&self, login: &Login, node: &Node) -> Result<Box<dyn Session>, Failure> {
@@ -126,35 +125,50 @@ impl Mongodb {
         login: &Login,
         node: &Node,
     ) -> Result<(MongodbSession, Document), Failure> {
-        let addresses = node.resolve(host, port).await?;
-        // The driver verifies the certificate against the name that it dials.
-        let hosts: Vec<String> = match self.tls {
-            Some(_) => vec![host.to_owned()],
-            None => addresses.iter().map(|address| address.ip().to_string()).collect(),
-        };
         let mut last = FailureKind::Unknown.with(NO_PRIMARY);
-        for host in hosts {
-            let client = Client::with_options(self.options(host, port, login)).map_err(failure)?;
-            let mut session = MongodbSession { client, defaults: self.defaults.clone() };
-            match session.hello().await {
-                Ok(hello) => return Ok((session, hello)),
-                Err(failure) if failure.kind == FailureKind::Denied => return Err(failure),
-                Err(failure) => last = failure,
+        for address in node.resolve(host, port).await? {
+            match self.open_address(host, address, login, node).await {
+                Err(failure) if failure.kind != FailureKind::Denied => last = failure,
+                outcome => return outcome,
             }
         }
         Err(last)
     }
 
-    fn options(&self, host: String, port: u16, login: &Login) -> ClientOptions {
+    async fn open_address(
+        &self,
+        host: &str,
+        address: SocketAddr,
+        login: &Login,
+        node: &Node,
+    ) -> Result<(MongodbSession, Document), Failure> {
+        let relay = self.tls.clone().map(|tls| TlsRelay::start(tls, host, address, node));
+        let mut relay =
+            relay.transpose().map_err(|error| FailureKind::Unknown.with(error.to_string()))?;
+        let to_relay = |relay: &TlsRelay| ServerAddress::Unix { path: relay.path.clone() };
+        let options = self.options(relay.as_ref().map_or(address.into(), to_relay), login);
+        let client = Client::with_options(options).map_err(failure)?;
+        let mut session = MongodbSession { client, defaults: self.defaults.clone(), _relay: None };
+        let hello = match &mut relay {
+            Some(relay) => tokio::select! {
+                biased;
+                hello = session.hello() => hello,
+                failure = relay.failure() => Err(failure),
+            },
+            None => session.hello().await,
+        }?;
+        Ok((MongodbSession { _relay: relay, ..session }, hello))
+    }
+
+    fn options(&self, address: ServerAddress, login: &Login) -> ClientOptions {
         let mut credential = self.credential.clone();
         let is_certificate = credential.mechanism == Some(AuthMechanism::MongoDbX509);
         credential.username = Some(login.username.clone()).filter(|name| !name.is_empty());
         credential.password = Some(login.password.clone()).filter(|_| !is_certificate);
         let mut options = ClientOptions::default();
-        options.hosts = vec![ServerAddress::Tcp { host, port: Some(port) }];
+        options.hosts = vec![address];
         options.credential =
             (is_certificate || credential.username.is_some()).then_some(credential);
-        options.tls = self.tls.clone().map(Tls::Enabled);
         options.repl_set_name = self.replica_set.clone();
         options.app_name = Some("conclave".to_owned());
         options.direct_connection = Some(true);
@@ -308,60 +322,31 @@ fn write_concern(details: &Details) -> Result<Document, EngineError> {
 fn tls(
     from_url: Option<Tls>,
     details: &Details,
-    files: &mut Vec<File>,
-) -> Result<Option<TlsOptions>, EngineError> {
+    files: NodeFiles,
+) -> Result<Option<TlsConnector>, EngineError> {
     let (mut ca_pem, identity) = (details.text("tls_ca")?, details.text("tls_certificate_key")?);
-    let mut options = match from_url {
+    let from_url = match from_url {
         Some(Tls::Enabled(options)) => options,
         _ if ca_pem.is_empty() && identity.is_empty() => return Ok(None),
-        _ => TlsOptions::default(),
+        _ => Default::default(),
     };
     // A key file would let a mount's administrator log in with the node's own key.
-    if options.cert_key_file_path.is_some() {
+    if from_url.cert_key_file_path.is_some() {
         return Err(invalid_url(
             "tlsCertificateKeyFile is not supported; set 'tls_certificate_key'",
         ));
     }
-    if let Some(path) = options.ca_file_path.take() {
-        ca_pem = details::read_ca_file("tlsCAFile", &path.to_string_lossy())?;
+    if let Some(path) = from_url.ca_file_path {
+        ca_pem = details::read_ca_file(files, "tlsCAFile", &path.to_string_lossy())?;
     }
-    let pem = conclave_mount::TlsOptions {
+    let options = TlsOptions {
         ca_pem,
         client_certificate_pem: identity.clone(),
         client_key_pem: identity,
-        ..Default::default()
+        skip_verify: from_url.allow_invalid_certificates == Some(true),
+        ..TlsOptions::default()
     };
-    // The driver builds its own configuration; this call reports unusable PEM early.
-    conclave_network::tls_config(&pem)?;
-    let mut path_of = |text: &str| -> Result<Option<PathBuf>, EngineError> {
-        if text.is_empty() {
-            return Ok(None);
-        }
-        let (file, path) = memory_file(text)
-            .map_err(|error| EngineError::invalid(format!("cannot use TLS material: {error}")))?;
-        files.push(file);
-        Ok(Some(path))
-    };
-    options.ca_file_path = path_of(&pem.ca_pem)?;
-    options.cert_key_file_path = path_of(&pem.client_key_pem)?;
-    Ok(Some(options))
-}
-
-/// The driver reads TLS material only from paths, and a key must not reach a disk.
-#[cfg(target_os = "linux")]
-fn memory_file(text: &str) -> std::io::Result<(File, PathBuf)> {
-    use std::io::Write as _;
-    use std::os::fd::AsRawFd as _;
-
-    let mut file = File::from(rustix::fs::memfd_create("pem", rustix::fs::MemfdFlags::CLOEXEC)?);
-    file.write_all(text.as_bytes())?;
-    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    Ok((file, path.into()))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn memory_file(_: &str) -> std::io::Result<(File, PathBuf)> {
-    Err(std::io::Error::other("a custom CA or client certificate for MongoDB requires Linux"))
+    Ok(Some(conclave_network::tls_config(&options)?.into()))
 }
 
 fn is_primary(hello: &Document) -> bool {

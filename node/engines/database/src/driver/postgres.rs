@@ -2,8 +2,10 @@
 
 use std::error::Error as _;
 use std::sync::Arc;
+use std::time::Duration;
 
-use conclave_mount::EngineError;
+use conclave_mount::{EngineError, redact};
+use conclave_ports::Ports;
 use futures::future::{FutureExt, RemoteHandle};
 use tokio::sync::Mutex;
 use tokio_postgres::error::{Severity, SqlState};
@@ -12,7 +14,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::postgres_url::{self, Target};
 use super::{Action, Change, Driver, Failure, FailureKind, Login, Node, Outcome, Session};
-use crate::details::Details;
+use crate::details::{Details, NodeFiles};
 use crate::sql::Dialect;
 
 pub(crate) struct Postgres {
@@ -27,12 +29,15 @@ struct PostgresSession {
     client: Client,
     hashes_passwords: bool,
     grants: Arc<Mutex<()>>,
+    /// The limit of the change in progress.
+    time_max: Duration,
+    ports: Ports,
     _task: RemoteHandle<()>,
 }
 
 impl Postgres {
-    pub(crate) fn new(details: &Details) -> Result<Self, EngineError> {
-        let target = postgres_url::parse(details)?;
+    pub(crate) fn new(details: &Details, files: NodeFiles) -> Result<Self, EngineError> {
+        let target = postgres_url::parse(details, files)?;
         let tls = MakeRustlsConnect::new((*conclave_network::tls_config(&target.tls)?).clone());
         let scheme = details.choice("password_authentication", &["password", "scram-sha-256"])?;
         let hashes_passwords = scheme == "scram-sha-256";
@@ -74,6 +79,8 @@ impl Postgres {
             client,
             hashes_passwords: self.hashes_passwords,
             grants: self.grants.clone(),
+            time_max: crate::pool::TIME_MAX,
+            ports: node.ports.clone(),
             _task: node.drive(connection.map(drop)),
         }))
     }
@@ -107,6 +114,7 @@ impl Session for PostgresSession {
     fn apply<'a>(&'a mut self, change: &'a Change) -> Outcome<'a, ()> {
         async move {
             let mut change = change.clone();
+            self.time_max = change.action.time_max();
             if self.hashes_passwords {
                 let hash = |text: String| postgres_protocol::password::scram_sha_256(text.as_ref());
                 change.password = change.password.map(hash);
@@ -116,7 +124,12 @@ impl Session for PostgresSession {
                 Action::Revoke => self.revoke(&change.username, &statements).await,
                 _ => self.transaction(&statements).await,
             };
-            done.map_err(|error| failure(&error).without(change.password()))
+            // The node does not know the hash, so it could not remove it.
+            let hash = change.password.filter(|_| self.hashes_passwords);
+            done.map_err(|error| match (failure(&error), hash) {
+                (failure, Some(hash)) => failure.kind.with(redact(&failure.message, [hash])),
+                (failure, None) => failure,
+            })
         }
         .boxed()
     }
@@ -159,7 +172,7 @@ impl PostgresSession {
     /// Waits for a creation whose commit may still arrive from a crashed node. Creating the same role
     /// blocks on the catalog's unique index until that transaction has ended.
     async fn is_being_created(&self, name: &str) -> Result<bool, Error> {
-        let probe = format!("{BEGIN}; CREATE ROLE {}", SQL.identifier(name));
+        let probe = format!("{}; CREATE ROLE {}", self.begin(), SQL.identifier(name));
         let outcome = self.client.batch_execute(&probe).await;
         self.client.batch_execute("ROLLBACK").await?;
         match outcome {
@@ -220,13 +233,23 @@ impl PostgresSession {
         // Hashing the password is the slow part, and it needs no turn.
         let own = statements.iter().take_while(|statement| changes_one_role(statement)).count();
         let (own, shared) = statements.split_at(own);
-        self.client.batch_execute(&format!("{BEGIN}; {}", own.join(";"))).await?;
+        self.client.batch_execute(&format!("{}; {}", self.begin(), own.join(";"))).await?;
         if shared.is_empty() {
             return self.client.batch_execute("COMMIT").await;
         }
-        let _turn = self.grants.lock().await;
+        // A slow revocation must not hold up the others. A conflict with it is retried.
+        let _turn = self.ports.within(GRANTS_WAIT_MAX, self.grants.lock()).await;
         self.client.batch_execute(&shared.join(";")).await?;
         self.client.batch_execute("COMMIT").await
+    }
+
+    /// The server ends a transaction that a lost client left open, which frees its locks.
+    fn begin(&self) -> String {
+        format!(
+            "BEGIN; SET LOCAL statement_timeout = '{}s'; \
+             SET LOCAL idle_in_transaction_session_timeout = '10s'",
+            self.time_max.as_secs() + 2
+        )
     }
 }
 
@@ -279,10 +302,7 @@ fn failure(error: &Error) -> Failure {
 const SQL: Dialect = Dialect::Postgres;
 
 const ATTEMPTS_MAX: u32 = 5;
-
-/// The server ends a transaction that a lost client left open, which frees its locks.
-const BEGIN: &str = "BEGIN; SET LOCAL statement_timeout = '10s'; \
-                     SET LOCAL idle_in_transaction_session_timeout = '10s'";
+const GRANTS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The start of a `REVOKE` for each object on which the role `$name` has privileges.
 const GRANTS: &str = "

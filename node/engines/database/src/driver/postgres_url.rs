@@ -7,7 +7,7 @@ use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, SslMode, TargetSessionAttrs};
 
 use super::{Login, NO_SOCKETS, invalid_url, parse_port, percent_decoded, split_host, split_login};
-use crate::details::{self, Details};
+use crate::details::{self, Details, NodeFiles};
 
 /// A parsed connection string.
 pub(super) struct Target {
@@ -21,14 +21,14 @@ pub(super) struct Target {
 
 type Parameters = BTreeMap<String, String>;
 
-pub(super) fn parse(details: &Details) -> Result<Target, EngineError> {
+pub(super) fn parse(details: &Details, files: NodeFiles) -> Result<Target, EngineError> {
     let text = details.required("connection_url")?;
     let text = text.trim();
     let url = text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"));
     let mut parameters = url.map_or_else(|| pairs(text), from_url)?;
     let hosts = hosts(&mut parameters)?;
     let login = Login::from_url(parameters.remove("user"), parameters.remove("password"));
-    let (mode, tls) = tls(&mut parameters, details)?;
+    let (mode, tls) = tls(&mut parameters, details, files)?;
     let mut config = Config::new();
     config.ssl_mode(mode).application_name("conclave");
     configure(&mut config, parameters)?;
@@ -98,6 +98,7 @@ fn hosts(parameters: &mut Parameters) -> Result<Vec<(String, u16)>, EngineError>
 fn tls(
     parameters: &mut Parameters,
     details: &Details,
+    files: NodeFiles,
 ) -> Result<(SslMode, TlsOptions), EngineError> {
     // A key file would let a mount's administrator log in with the node's own key.
     if parameters.contains_key("sslkey") || parameters.contains_key("sslcert") {
@@ -109,7 +110,7 @@ fn tls(
     let ca_pem = match root.as_str() {
         "" | "system" => details.text("tls_ca")?,
         pem if pem.contains("-----BEGIN") => pem.to_owned(),
-        path => details::read_ca_file("sslrootcert", path)?,
+        path => details::read_ca_file(files, "sslrootcert", path)?,
     };
     let has_ca = !ca_pem.is_empty() || root == "system";
     let (mode, verify_chain, verify_name) = match parameters.remove("sslmode").as_deref() {
@@ -195,7 +196,10 @@ mod tests {
     use super::*;
 
     fn target(url: &str) -> Result<Target, EngineError> {
-        parse(&serde_json::from_value(json!({ "connection_url": url })).unwrap())
+        parse(
+            &serde_json::from_value(json!({ "connection_url": url })).unwrap(),
+            NodeFiles::Allowed,
+        )
     }
 
     #[test]

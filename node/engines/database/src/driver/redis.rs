@@ -167,5 +167,6 @@ fn failure(error: &RedisError) -> Failure {
         Some("ERR" | "NOPERM") => FailureKind::Rejected,
         _ => FailureKind::Unknown,
     };
-    kind.with(error.to_string())
+    // An unknown command is quoted with its arguments, which may be cut anywhere in a password.
+    kind.with(error.to_string().split(", with args beginning").next().unwrap_or_default())
 }

@@ -3,7 +3,9 @@
 #![cfg(test)]
 
 mod api;
+mod confidentiality;
 mod mariadb;
+mod pgbouncer;
 mod postgres;
 
 mod certificates;

@@ -1,0 +1,101 @@
+//! Runs code that may crash, hang or exhaust memory in child processes of the node's own binary.
+//!
+//! The node creates a [`Client`] for each configured thing, such as a database connection. The first
+//! call starts a child, which opens an [`Instance`] from the client's setup message. The clients of
+//! one namespace share a child until it crashes; then they are separated to find the cause.
+//!
+//! Invariants:
+//!
+//! - A child serves one namespace, and knows only the messages of its own clients.
+//! - Nothing that a child sends or fails to send can stop the node or grow its memory.
+//! - A child ends with its last client, after five idle minutes, and with the node.
+//!
+//! Messages are opaque bytes. This crate knows nothing about mounts, storage or databases.
+
+mod client;
+mod placement;
+mod supervisor;
+
+mod child;
+mod frame;
+mod process;
+mod serve;
+
+use std::time::Duration;
+
+pub use client::Client;
+pub use serve::{Instance, Parent, serve_if_child};
+pub use supervisor::{Namespace, Supervisor};
+
+/// Why a call has no response. Unless the variant says otherwise, the call may have taken effect.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CallError {
+    /// The child ended while the call was in flight.
+    #[error("{0}")]
+    Ended(Exit),
+    /// The call panicked. The child goes on.
+    #[error("panicked")]
+    Panicked,
+    /// The client crashed its child repeatedly. Nothing was sent.
+    #[error("{exit}; the next attempt is in {} s", wait.as_secs() + 1)]
+    BackingOff {
+        /// How the last child ended.
+        exit: Exit,
+        /// The time until calls are accepted again.
+        wait: Duration,
+    },
+    /// The child has too many calls in flight. Nothing was sent.
+    #[error("has too many calls in flight")]
+    Busy,
+}
+
+/// How a child ended. It holds no text that the child wrote.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Exit {
+    /// An allocation failed.
+    #[error("exceeded its memory limit")]
+    Memory,
+    /// A thread overflowed its stack.
+    #[error("overflowed its stack")]
+    Stack,
+    /// It missed its heartbeats and was killed.
+    #[error("stopped responding")]
+    Hung,
+    /// It broke the protocol and was killed.
+    #[error("sent an invalid message")]
+    Protocol,
+    /// It ended with this signal or status.
+    #[error("crashed ({0})")]
+    Crashed(String),
+    /// The operating system refused to start it.
+    #[error("cannot be started: {0}")]
+    NotStarted(String),
+    /// The supervisor stopped it, because it was idle or another namespace needed its slot.
+    #[error("was stopped to make room for another namespace")]
+    Stopped,
+}
+
+impl Exit {
+    /// The `reason` label of the metric.
+    fn label(&self) -> &'static str {
+        match self {
+            Self::Memory => "memory",
+            Self::Stack => "stack",
+            Self::Hung => "hung",
+            Self::Protocol => "protocol",
+            Self::Crashed(_) => "crashed",
+            Self::NotStarted(_) => "not_started",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
+/// The first argument of a child's command line. The second is the kind of child.
+const ARGUMENT: &str = "child-process";
+
+/// Locks a mutex whose data stays valid if a holder panics.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

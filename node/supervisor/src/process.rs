@@ -1,0 +1,93 @@
+//! Starts one child, moves its frames, and reaps it.
+
+use std::process::Stdio;
+
+use rustix::process::{Pid, setpriority_process};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::{ChildStdin, ChildStdout, Command};
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use crate::child::Child;
+use crate::frame::{Frame, RESPONSE_BYTES_MAX};
+use crate::{ARGUMENT, Exit};
+
+/// Runs a child until it ends or `watch` completes. The process is gone when this returns.
+pub(crate) async fn run(
+    kind: &'static str,
+    has_low_priority: bool,
+    child: &Child,
+    mut frames: UnboundedReceiver<Frame>,
+    watch: impl Future<Output = Exit>,
+) -> Exit {
+    let mut process = match command(kind).spawn() {
+        Ok(process) => process,
+        Err(error) => return Exit::NotStarted(error.to_string()),
+    };
+    let pid = process.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
+    if has_low_priority && pid.is_some() {
+        _ = setpriority_process(pid, LOW_PRIORITY);
+    }
+    let running = metrics::gauge!("conclave_child_processes", "kind" => kind);
+    running.increment(1);
+    let mut input = process.stdin.take().expect("standard input is piped");
+    let mut output = process.stdout.take().expect("standard output is piped");
+    let errors = process.stderr.take().expect("standard error is piped");
+    let verdict = tokio::select! {
+        verdict = read(child, &mut output) => verdict.err(),
+        () = write(&mut frames, &mut input) => None,
+        exit = watch => Some(exit),
+    };
+    // A process that is already exiting keeps its own status.
+    _ = process.start_kill();
+    let status = process.wait().await;
+    running.decrement(1);
+    if let Some(exit) = verdict {
+        return exit;
+    }
+    // Only the runtime's own messages are recognized. Any other text might quote a secret.
+    let mut text = Vec::new();
+    _ = errors.take(ERROR_BYTES_MAX).read_to_end(&mut text).await;
+    match String::from_utf8_lossy(&text) {
+        text if text.contains("memory allocation of") => Exit::Memory,
+        text if text.contains("has overflowed its stack") => Exit::Stack,
+        _ => Exit::Crashed(status.map_or_else(|error| error.to_string(), |end| end.to_string())),
+    }
+}
+
+fn command(kind: &str) -> Command {
+    let mut command = Command::new(PROGRAM);
+    command.arg0(std::env::args_os().next().unwrap_or_default()).args([ARGUMENT, kind]);
+    let kept = VARIABLES.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
+    command.env_clear().envs(kept);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    command
+}
+
+async fn read(child: &Child, output: &mut ChildStdout) -> Result<(), Exit> {
+    let mut output = BufReader::new(output);
+    while let Some(frame) = Frame::read(&mut output, RESPONSE_BYTES_MAX).await? {
+        child.receive(frame)?;
+    }
+    Ok(())
+}
+
+/// Frames that are waiting together are written together.
+async fn write(frames: &mut UnboundedReceiver<Frame>, input: &mut ChildStdin) {
+    let mut batch = Vec::new();
+    while frames.recv_many(&mut batch, BATCH_FRAMES_MAX).await > 0 {
+        let encoded: Vec<_> = batch.drain(..).map(|frame| frame.encode()).collect();
+        if input.write_all(&encoded.concat()).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The running binary, even after an upgrade has replaced or deleted its file.
+pub(crate) const PROGRAM: &str = "/proc/self/exe";
+
+/// All that a child gets of the environment: where the libraries and the trusted CAs are.
+const VARIABLES: [&str; 3] = ["LD_LIBRARY_PATH", "SSL_CERT_DIR", "SSL_CERT_FILE"];
+
+const LOW_PRIORITY: i32 = 10;
+const BATCH_FRAMES_MAX: usize = 32;
+const ERROR_BYTES_MAX: u64 = 4096;

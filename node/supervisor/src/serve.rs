@@ -1,0 +1,173 @@
+//! The child's side: it confines itself, then serves calls until its standard input ends.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use conclave_ports::Ports;
+use futures::FutureExt;
+use futures::channel::oneshot;
+use futures::future::{AbortHandle, BoxFuture, abortable};
+use rustix::process::{Resource, Rlimit, getppid, getrlimit, setrlimit};
+use tokio::io::BufReader;
+use tokio::net::unix::pipe;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::frame::{CALLBACK_BYTES_MAX, CALLBACKS_MAX, Frame, Kind};
+use crate::process::PROGRAM;
+use crate::{ARGUMENT, Supervisor, lock};
+
+/// The counterpart of a [`Client`](crate::Client) in the child.
+pub trait Instance: Send + Sync {
+    /// Handles one request. Calls run concurrently on one thread. A child whose thread is blocked for
+    /// five seconds, or that responds with more than 64 KiB, is killed.
+    fn call(&self, request: Vec<u8>, parent: Parent) -> BoxFuture<'_, Vec<u8>>;
+}
+
+/// A call's access to the node.
+pub struct Parent {
+    link: Arc<Link>,
+    call: u64,
+    requests: AtomicUsize,
+}
+
+/// Creates an instance from its client's setup message.
+type Open = fn(&[u8], &Ports) -> Arc<dyn Instance>;
+
+struct Link {
+    output: File,
+    calls: Mutex<BTreeMap<u64, AbortHandle>>,
+    /// The last callback's id, and the open callbacks with their calls.
+    callbacks: Mutex<(u64, BTreeMap<u64, Waiter>)>,
+}
+
+type Waiter = (u64, oneshot::Sender<Vec<u8>>);
+
+/// In a child of `supervisor`, serves its calls and exits. In any other process, enables the
+/// supervisor, if `/proc` is mounted, and returns. **Call it at the start of `main`.**
+pub fn serve_if_child(supervisor: &Supervisor, open: Open) {
+    if !std::env::args_os().skip(1).eq([ARGUMENT, supervisor.kind]) {
+        supervisor.enabled.store(std::fs::exists(PROGRAM).unwrap_or(false), Ordering::Relaxed);
+        return;
+    }
+    let node = getppid();
+    // The main thread's stack may be unlimited.
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+    let serving = confine().and_then(|()| thread.spawn(move || serve(open)));
+    // A serving thread that is stuck would not notice that the node has died.
+    while serving.as_ref().is_ok_and(|thread| !thread.is_finished()) && getppid() == node {
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    std::process::exit(1);
+}
+
+impl Parent {
+    /// Sends `body` to the caller's callback. Returns `None` if it exceeds 512 bytes, after 64
+    /// requests, or if the call has ended.
+    pub async fn request(&self, body: Vec<u8>) -> Option<Vec<u8>> {
+        if body.len() > CALLBACK_BYTES_MAX
+            || self.requests.fetch_add(1, Ordering::Relaxed) >= CALLBACKS_MAX
+            || !lock(&self.link.calls).contains_key(&self.call)
+        {
+            return None;
+        }
+        let (sender, response) = oneshot::channel();
+        let id = {
+            let (last, waiters) = &mut *lock(&self.link.callbacks);
+            *last += 1;
+            waiters.insert(*last, (self.call, sender));
+            *last
+        };
+        self.link.send(&Frame { kind: Kind::Callback, id, target: self.call, body });
+        response.await.ok()
+    }
+}
+
+fn confine() -> io::Result<()> {
+    conclave_memory::close_inherited_descriptors()?;
+    // These files belong to root once the process is hardened. Neither is essential.
+    _ = std::fs::write("/proc/self/oom_score_adj", "1000");
+    _ = std::fs::write("/proc/self/comm", "conclave-child");
+    drop(conclave_memory::harden_process());
+    let inherited = getrlimit(Resource::Data).current.unwrap_or(u64::MAX);
+    let limit = Some(inherited.min(MEMORY_BYTES_MAX));
+    setrlimit(Resource::Data, Rlimit { current: limit, maximum: limit })?;
+    // A panic's message may quote a secret, and nobody drains standard error.
+    std::panic::set_hook(Box::new(|_| {}));
+    Ok(())
+}
+
+fn serve(open: Open) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let served = runtime.and_then(|runtime| runtime.block_on(receive(open)));
+    std::process::exit(served.is_err().into());
+}
+
+async fn receive(open: Open) -> io::Result<()> {
+    // Service managers and terminals signal every process, but the node still has requests to finish.
+    for kind in [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()] {
+        drop(signal(kind)?);
+    }
+    let input = pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
+    let output = io::stdout().as_fd().try_clone_to_owned()?.into();
+    let link = Arc::new(Link { output, calls: Mutex::default(), callbacks: Mutex::default() });
+    let (mut input, ports) = (BufReader::new(input), conclave_system::ports());
+    let mut instances = BTreeMap::new();
+    while let Some(frame) = Frame::read(&mut input, usize::MAX).await.map_err(io::Error::other)? {
+        match frame.kind {
+            Kind::Open => {
+                let opened = catch_unwind(AssertUnwindSafe(|| open(&frame.body, &ports)));
+                instances.extend(opened.ok().map(|instance| (frame.id, instance)));
+            }
+            Kind::Close => drop(instances.remove(&frame.id)),
+            Kind::Call => match instances.get(&frame.target) {
+                Some(instance) => link.start(instance.clone(), frame, &ports),
+                None => link.send(&Frame::new(Kind::Failed, frame.id)),
+            },
+            Kind::Cancel => {
+                lock(&link.calls).get(&frame.id).into_iter().for_each(AbortHandle::abort)
+            }
+            Kind::Callback => {
+                if let Some((_, waiter)) = lock(&link.callbacks).1.remove(&frame.id) {
+                    drop(waiter.send(frame.body));
+                }
+            }
+            Kind::Ping => link.send(&frame),
+            Kind::Done | Kind::Failed => return Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+    Ok(())
+}
+
+impl Link {
+    /// Every call ends with one frame, also if it is cancelled.
+    fn start(self: &Arc<Self>, instance: Arc<dyn Instance>, call: Frame, ports: &Ports) {
+        let (link, id) = (self.clone(), call.id);
+        let parent = Parent { link: self.clone(), call: id, requests: AtomicUsize::new(0) };
+        let (work, handle) = abortable(async move { instance.call(call.body, parent).await });
+        lock(&self.calls).insert(id, handle);
+        let task = AssertUnwindSafe(work).catch_unwind().map(move |outcome| {
+            lock(&link.calls).remove(&id);
+            lock(&link.callbacks).1.retain(|_, (call, _)| *call != id);
+            link.send(&match outcome {
+                Ok(Ok(body)) => Frame { body, ..Frame::new(Kind::Done, id) },
+                _ => Frame::new(Kind::Failed, id),
+            });
+        });
+        ports.spawn.spawn("call", task.boxed());
+    }
+
+    /// Blocks, which is brief: the node always reads. If it has gone, the main thread exits.
+    fn send(&self, frame: &Frame) {
+        _ = (&self.output).write_all(&frame.encode());
+    }
+}
+
+/// Counts the heap and the stacks of threads, but not the program's code.
+const MEMORY_BYTES_MAX: u64 = 256 << 20;
+const STACK_BYTES: usize = 4 << 20;

@@ -1,6 +1,7 @@
 //! Transactions that the kernel runs outside a request's own.
 
 use std::sync::Arc;
+use std::task::Poll;
 
 use conclave_barrier::ledger::ReadPoint;
 use conclave_barrier::{Barrier, CommitOutcome, Path, Transaction};
@@ -57,6 +58,48 @@ pub async fn begin(barrier: &Arc<Barrier>) -> Result<(Transaction, u64), Error> 
 pub fn now_ms(point: &ReadPoint, tx: &Transaction) -> u64 {
     point.leader_ms.max(tx.view().stamped_ms())
 }
+
+/// A transaction with the view and namespace of `tx`, whose reads are no conditions of `tx`.
+pub fn aside(barrier: &Arc<Barrier>, tx: &mut Transaction) -> Transaction {
+    let home = tx.enter(None);
+    tx.enter(home.clone());
+    let mut aside = barrier.transaction(tx.view().clone());
+    aside.enter(home);
+    aside
+}
+
+/// Calls `read` for each item on the view of `tx`, and lets other tasks run between batches. What
+/// it reads is no condition of the commit, so the number of items is not limited by a log entry.
+pub async fn read_each<T>(
+    barrier: &Arc<Barrier>,
+    tx: &mut Transaction,
+    items: &[T],
+    mut read: impl FnMut(&mut Transaction, &T) -> Result<(), Error>,
+) -> Result<(), Error> {
+    for batch in items.chunks(READ_BATCH) {
+        let mut aside = aside(barrier, tx);
+        batch.iter().try_for_each(|item| read(&mut aside, item))?;
+        if batch.len() == READ_BATCH {
+            yield_now().await;
+        }
+    }
+    Ok(())
+}
+
+async fn yield_now() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// Items read without yielding: about a millisecond of work.
+pub(crate) const READ_BATCH: usize = 128;
 
 /// Rows deleted per log entry.
 pub(crate) const ROWS_MAX: usize = 256;

@@ -4,15 +4,12 @@ use std::collections::BTreeMap;
 
 use conclave_kernel::authorization::ChildAccess;
 use conclave_kernel::router::Context;
-use conclave_kernel::{Error, Response, errors, rows, tokens};
+use conclave_kernel::{Error, Response, tokens};
 use conclave_policy::MergedRule;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::API_VERSION;
-
-/// The most tokens that a count scans.
-const TOKENS_MAX: usize = 100_000;
 
 #[derive(Serialize)]
 struct RuleView {
@@ -48,18 +45,8 @@ pub(crate) fn feature_flags(_: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"feature_flags": []}))
 }
 
-pub(crate) fn count_tokens(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let found = cx.tx.survey(&rows::tokens(), TOKENS_MAX).map_err(errors::from_barrier)?;
-    if found.more {
-        return Err(Error::invalid(format!(
-            "cannot count more than {TOKENS_MAX} tokens; list their accessors instead"
-        )));
-    }
+pub(crate) async fn count_tokens(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut total = 0_u64;
-    for hash in found.names.iter().filter_map(|name| rows::decode_hash(name)) {
-        let Some(record) = tokens::load(cx.tx, &hash)? else { continue };
-        let is_active = record.has_accessor() && tokens::is_valid(cx.tx, &record, cx.call.now_ms)?;
-        total += u64::from(is_active);
-    }
+    tokens::visit_all(&cx.kernel.barrier, cx.tx, cx.call.now_ms, |_, _, _| total += 1).await?;
     Response::json(&json!({"counters": {"service_tokens": {"total": total}}}))
 }

@@ -4,13 +4,16 @@ use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, tokens};
 use serde::Serialize;
 
-pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) async fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut keys = Vec::new();
-    let warning = tokens::visit(cx.tx, cx.call.now_ms, |_, record| keys.push(record.accessor))?;
+    tokens::visit_all(&cx.kernel.barrier, cx.tx, cx.call.now_ms, |tx, _, token| {
+        if token.is_of(tx) {
+            keys.push(token.accessor);
+        }
+    })
+    .await?;
     keys.sort_unstable();
-    let mut response = Response::json(&View { keys })?;
-    response.warnings.extend(warning);
-    Ok(response)
+    Response::json(&View { keys })
 }
 
 #[derive(Serialize)]

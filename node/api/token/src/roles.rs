@@ -12,11 +12,12 @@ use serde::{Deserialize, Serialize};
 const ROLES_MAX: usize = 100_000;
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let page = cx.tx.list(&rows::token_roles(), None, ROLES_MAX).map_err(errors::from_barrier)?;
+    let (after, limit) = (cx.request.page.after.as_deref(), cx.request.page.names(ROLES_MAX));
+    let page = cx.tx.list(&rows::token_roles(), after, limit).map_err(errors::from_barrier)?;
     if page.names.is_empty() {
         return Err(Error::not_found());
     }
-    Response::json(&ListView { keys: page.names })
+    Ok(Response { has_more: page.more, ..Response::json(&ListView { keys: page.names })? })
 }
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {

@@ -23,6 +23,8 @@ struct State {
     directories: BTreeMap<Vec<Bytes>, u64>,
     sessions: BTreeMap<Bytes, Session>,
     restores: u64,
+    /// Shared by all views.
+    reads: Arc<AtomicU64>,
 }
 
 #[derive(Clone, Default)]
@@ -52,7 +54,7 @@ type BeforeCommit = Box<dyn FnMut() + Send>;
 
 /// The replicated map without the replication.
 pub struct MemoryLedger {
-    state: Mutex<State>,
+    state: Mutex<Arc<State>>,
     pub now_ms: AtomicU64,
     pub faults: Mutex<Faults>,
     /// Runs before a batch is applied: what a rival does meanwhile.
@@ -64,7 +66,8 @@ pub struct MemoryLedger {
     /// Whether this node says that another leads.
     pub follows: AtomicBool,
     /// What this node still sees, until its next barrier.
-    behind: Mutex<Option<State>>,
+    behind: Mutex<Option<Arc<State>>>,
+    entry_bytes: Mutex<Vec<usize>>,
 }
 
 impl MemoryLedger {
@@ -100,6 +103,7 @@ impl MemoryLedger {
             leads: AtomicBool::new(false),
             follows: AtomicBool::new(false),
             behind: Mutex::default(),
+            entry_bytes: Mutex::default(),
         }
     }
 
@@ -131,6 +135,7 @@ impl MemoryLedger {
     /// Begins another epoch with the rows as they are, as a restore of a backup made just now.
     pub fn restore(&self) {
         let mut state = self.state.lock().unwrap();
+        let state = Arc::make_mut(&mut state);
         state.revision += 1;
         state.restores += 1;
         let revision = state.revision;
@@ -138,6 +143,16 @@ impl MemoryLedger {
         state.rows.values_mut().for_each(|row| row.revision = revision);
         state.directories.values_mut().for_each(|directory| *directory = revision);
         state.sessions.clear();
+    }
+
+    /// Returns and resets the number of rows and names that were read.
+    pub fn take_reads(&self) -> u64 {
+        self.state.lock().unwrap().reads.swap(0, Ordering::Relaxed)
+    }
+
+    /// Returns and resets the approximate size of each log entry.
+    pub fn take_entry_bytes(&self) -> Vec<usize> {
+        std::mem::take(&mut self.entry_bytes.lock().unwrap())
     }
 
     pub fn revision(&self) -> u64 {
@@ -161,8 +176,23 @@ impl MemoryLedger {
         }
         self.commits.fetch_add(1, Ordering::Relaxed);
         let now_ms = self.now_ms.load(Ordering::Relaxed);
-        self.state.lock().unwrap().apply(batch, now_ms)
+        self.entry_bytes.lock().unwrap().push(entry_bytes(&batch));
+        Arc::make_mut(&mut self.state.lock().unwrap()).apply(batch, now_ms)
     }
+}
+
+/// Includes the framing of each segment, condition and write.
+fn entry_bytes(batch: &Batch) -> usize {
+    let path = |segments: &[Bytes]| 12 + segments.iter().map(|one| one.len() + 2).sum::<usize>();
+    let conditions = batch.conditions.iter().map(|condition| match condition {
+        Condition::Key { key, .. } => path(&key.segments),
+        Condition::Children { directory, .. } => path(directory),
+    });
+    let writes = batch
+        .writes
+        .iter()
+        .map(|write| path(&write.key.segments) + write.value.as_ref().map_or(0, Bytes::len));
+    conditions.chain(writes).sum()
 }
 
 impl State {
@@ -235,49 +265,41 @@ impl State {
     }
 
     fn write(&mut self, key: Key, value: Option<Bytes>) {
-        let before: Vec<_> = prefixes(&key).map(|d| (d.clone(), self.children(&d))).collect();
         let revision = self.revision;
         if key.segments.get(1).is_none_or(|mount| **mount == MountId::CORE.0) {
             self.core_revision = revision;
         }
-        match value {
-            Some(value) => self.rows.insert(key, Row { value, revision }),
-            None => self.rows.remove(&key),
+        // From the row upwards, each directory changes as long as its child appears or goes.
+        let is_put = value.is_some();
+        let mut changes = match value {
+            Some(value) => self.rows.insert(key.clone(), Row { value, revision }).is_none(),
+            None => self.rows.remove(&key).is_some(),
         };
-        for (directory, children) in before {
-            let now = self.children(&directory);
-            if now.is_empty() {
-                self.directories.remove(&directory);
-            } else if now != children {
-                self.directories.insert(directory, revision);
+        for length in (0..key.segments.len()).rev() {
+            if !changes || key.flat {
+                return;
             }
+            let directory = &key.segments[..length];
+            changes = match is_put || self.rows_below(directory, None).next().is_some() {
+                true => self.directories.insert(directory.to_vec(), revision).is_none(),
+                false => self.directories.remove(directory).is_some(),
+            };
         }
     }
 
-    fn children(&self, directory: &[Bytes]) -> BTreeSet<Child> {
-        let below = |key: &&Key| !key.flat && key.segments.starts_with(directory);
-        self.rows
-            .keys()
-            .filter(below)
-            .filter(|key| key.segments.len() > directory.len())
-            .map(|key| Child {
-                name: key.segments[directory.len()].clone(),
-                directory: key.segments.len() > directory.len() + 1,
-            })
-            .collect()
+    /// The rows below a directory that are not flat, from its child `from` on.
+    fn rows_below(&self, directory: &[Bytes], from: Option<&Bytes>) -> impl Iterator<Item = &Key> {
+        let first = Key { segments: directory.iter().chain(from).cloned().collect(), flat: false };
+        let keys = self.rows.range(first..).map(|(key, _)| key);
+        keys.take_while(move |key| key.segments.starts_with(directory))
+            .filter(move |key| !key.flat && key.segments.len() > directory.len())
     }
-}
-
-fn prefixes(key: &Key) -> impl Iterator<Item = Vec<Bytes>> {
-    let lengths = if key.flat { 0..0 } else { 0..key.segments.len() };
-    let segments = key.segments.clone();
-    lengths.map(move |length| segments[..length].to_vec())
 }
 
 impl Ledger for MemoryLedger {
     fn view(&self) -> Arc<dyn LedgerView> {
         let behind = self.behind.lock().unwrap().clone();
-        Arc::new(behind.unwrap_or_else(|| self.state.lock().unwrap().clone()))
+        behind.unwrap_or_else(|| self.state.lock().unwrap().clone())
     }
 
     fn follows(&self) -> bool {
@@ -340,6 +362,7 @@ impl LedgerView for State {
     }
 
     fn get(&self, key: &Key) -> Result<Option<Row>, LedgerError> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
         Ok(self.rows.get(key).cloned())
     }
 
@@ -365,7 +388,18 @@ impl LedgerView for State {
         after: Option<&Child>,
         limit: usize,
     ) -> Result<Vec<Child>, LedgerError> {
-        let children = Self::children(self, directory).into_iter();
-        Ok(children.filter(|child| after.is_none_or(|after| child > after)).take(limit).collect())
+        let mut children = Vec::new();
+        for key in self.rows_below(directory, after.map(|child| &child.name)) {
+            if children.len() == limit {
+                break;
+            }
+            let name = key.segments[directory.len()].clone();
+            let child = Child { name, directory: key.segments.len() > directory.len() + 1 };
+            if Some(&child) > children.last().or(after) {
+                children.push(child);
+            }
+        }
+        self.reads.fetch_add(children.len() as u64, Ordering::Relaxed);
+        Ok(children)
     }
 }

@@ -2,8 +2,10 @@
 
 mod ledger;
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use conclave_barrier::{Barrier, NewBarrier, NewRecipient, SealKey};
@@ -97,9 +99,22 @@ pub fn new_barrier(ledger: &Arc<MemoryLedger>, ports: &Ports) -> NewBarrier {
         .unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Runs what needs no waiting here.
+/// Runs a future that may yield, but never waits.
 pub fn finish<F: Future>(future: F) -> F::Output {
-    future.now_or_never().expect("nothing in these tests waits for ever")
+    struct Woken(AtomicBool);
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    let woken = Arc::new(Woken(AtomicBool::new(false)));
+    let (waker, mut future) = (Waker::from(woken.clone()), pin!(future));
+    loop {
+        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return output;
+        }
+        assert!(woken.0.swap(false, Ordering::Relaxed), "nothing in these tests waits for ever");
+    }
 }
 
 /// An open barrier on an empty ledger.

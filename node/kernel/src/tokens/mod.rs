@@ -34,7 +34,7 @@ pub use record::{Kind, TokenRecord};
 pub use role::RoleRecord;
 pub use store::{
     delete, delete_role, find, find_by_accessor, hash, load, load_role, put, put_role,
-    revoke_alone, visit,
+    revoke_alone, visit, visit_all,
 };
 pub(crate) use wrapping_jwt::{Claims as JwtClaims, seal as seal_jwt};
 

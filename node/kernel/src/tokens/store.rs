@@ -1,11 +1,14 @@
 //! Rows of tokens, accessors and roles.
 
+use std::sync::Arc;
+
 use conclave_barrier::{Barrier, HashPurpose, Path, Transaction};
 
 use super::authenticate::is_valid;
 use super::record::{AccessorRecord, TokenRecord};
 use super::role::RoleRecord;
 use super::{TEXT_BYTES_MAX, batch, wrapping_jwt};
+use crate::transaction::{READ_BATCH, read_each};
 use crate::{Error, errors, expiration, rows};
 
 /// The keyed hash under which a token is stored. `None` if the string cannot be a stored token.
@@ -113,10 +116,40 @@ fn accessor_row(barrier: &Barrier, accessor: &str) -> Path {
     rows::accessor(&barrier.keyed_hash(HashPurpose::Accessor, accessor.as_bytes()))
 }
 
-/// Tokens that one listing examines.
+/// Visits the valid tokens with accessors in all namespaces, however many there are.
+pub async fn visit_all(
+    barrier: &Arc<Barrier>,
+    tx: &mut Transaction,
+    now_ms: u64,
+    mut show: impl FnMut(&Transaction, &[u8; 32], TokenRecord),
+) -> Result<(), Error> {
+    let mut mark = None;
+    loop {
+        let piece = tx.survey_piece(&rows::tokens(), mark.as_ref(), READ_BATCH);
+        let (names, next) = piece.map_err(errors::from_barrier)?;
+        read_each(barrier, tx, &names, |tx, name| {
+            if let Some(hash) = rows::decode_hash(name)
+                && let Some(token) = load(tx, &hash)?
+                && token.has_accessor()
+                && is_valid(tx, &token, now_ms)?
+            {
+                show(tx, &hash, token);
+            }
+            Ok(())
+        })
+        .await?;
+        mark = next;
+        if mark.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// Tokens that [`visit`] examines.
 const SURVEY_MAX: usize = 100_000;
 
-/// Visits the valid tokens of the namespace. Returns a warning if there were too many.
+/// Visits the valid tokens of the namespace. Returns a warning if there were too many; prefer
+/// [`visit_all`].
 pub fn visit(
     tx: &mut Transaction,
     now_ms: u64,

@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use crate::path::NamespaceId;
 
-/// All sorted names kept, in bytes.
-const LISTING_BYTES_MAX: usize = 16 << 20;
-/// One directory may take a quarter; a larger one is streamed each time.
-pub(crate) const DIRECTORY_BYTES_MAX: usize = LISTING_BYTES_MAX / 4;
+/// All sorted names kept, in bytes. Unit tests reach the bound with fewer rows.
+const LISTING_BYTES_MAX: usize = if cfg!(test) { 4 << 20 } else { 64 << 20 };
+/// One directory may take half. Of a larger one, the cache keeps a window.
+pub(crate) const DIRECTORY_BYTES_MAX: usize = LISTING_BYTES_MAX / 2;
 /// What a name costs besides its letters: string header and allocation.
 const NAME_OVERHEAD_BYTES: usize = 40;
 
@@ -24,7 +24,7 @@ pub struct Names {
 }
 
 /// What a name counts for in the bounds above.
-pub(crate) fn name_bytes(name: &str) -> usize {
+fn name_bytes(name: &str) -> usize {
     name.len() + NAME_OVERHEAD_BYTES
 }
 
@@ -79,6 +79,70 @@ impl<'a> Selection<'a> {
     }
 }
 
+/// The sorted names of a directory, or a window of consecutive ones.
+///
+/// Storage orders names by ciphertext, so finding any page means decrypting all of them. A window
+/// shares that cost among the pages that follow.
+#[derive(Default)]
+pub(crate) struct Listing {
+    /// Names up to and including this one are left out.
+    after: Option<String>,
+    /// Names from this one on are left out.
+    end: Option<String>,
+    names: Vec<String>,
+    bytes: usize,
+}
+
+impl Listing {
+    /// Sorts `all`. If they exceed the bound, keeps a window of at least `needed` names that follow
+    /// `after`.
+    pub(crate) fn collect<E>(
+        all: impl Iterator<Item = Result<String, E>>,
+        after: Option<&str>,
+        needed: usize,
+    ) -> Result<Self, E> {
+        let mut listing = Self::default();
+        for name in all {
+            let name = name?;
+            if listing.after.as_ref().is_some_and(|after| name <= *after)
+                || listing.end.as_ref().is_some_and(|end| name >= *end)
+            {
+                continue;
+            }
+            listing.bytes += name_bytes(&name);
+            listing.names.push(name);
+            if listing.bytes > DIRECTORY_BYTES_MAX && listing.names.len() / 2 > needed {
+                listing.narrow(after, needed);
+            }
+        }
+        listing.names.sort_unstable();
+        Ok(listing)
+    }
+
+    /// Whether it has the `needed` names that follow `after`, or all that do.
+    pub(crate) fn covers(&self, after: Option<&str>, needed: usize) -> bool {
+        self.after.as_deref() <= after
+            && (self.end.is_none() || self.following(after).len() >= needed)
+    }
+
+    /// Its names that sort after `after`.
+    pub(crate) fn following(&self, after: Option<&str>) -> &[String] {
+        &self.names[self.names.partition_point(|name| Some(name.as_str()) <= after)..]
+    }
+
+    /// Shrinks to half the bound, so that sorting is rare.
+    fn narrow(&mut self, after: Option<&str>, needed: usize) {
+        self.after = after.map(str::to_owned);
+        self.names.retain(|name| Some(name.as_str()) > after);
+        self.names.sort_unstable();
+        self.bytes = self.names.iter().map(|name| name_bytes(name)).sum();
+        while self.bytes > DIRECTORY_BYTES_MAX / 2 && self.names.len() > needed {
+            self.end = self.names.pop();
+            self.bytes -= self.end.as_deref().map_or(0, name_bytes);
+        }
+    }
+}
+
 /// Sorted names of directories, by directory and its revision; the least recently used go first.
 ///
 /// A revision names one set of children for ever, so an entry is never wrong, only old.
@@ -93,14 +157,14 @@ pub(crate) struct ListingCache {
 
 struct Entry {
     revision: u64,
-    names: Arc<Vec<String>>,
+    names: Arc<Listing>,
     bytes: usize,
     used: u64,
 }
 
 impl ListingCache {
     /// The directory's names at exactly this revision.
-    pub(crate) fn get(&mut self, directory: &[Bytes], revision: u64) -> Option<Arc<Vec<String>>> {
+    pub(crate) fn get(&mut self, directory: &[Bytes], revision: u64) -> Option<Arc<Listing>> {
         let entry = self.entries.get_mut(directory).filter(|entry| entry.revision == revision)?;
         self.ticks += 1;
         let uses = self.uses.remove(&entry.used)?;
@@ -109,14 +173,16 @@ impl ListingCache {
         Some(Arc::clone(&entry.names))
     }
 
-    /// Keeps a directory's names, unless newer ones are kept already.
-    pub(crate) fn put(&mut self, directory: &[Bytes], revision: u64, names: Arc<Vec<String>>) {
-        if self.entries.get(directory).is_some_and(|entry| entry.revision >= revision) {
+    /// Keeps a directory's names, unless they exceed the bound or newer ones are kept already.
+    pub(crate) fn put(&mut self, directory: &[Bytes], revision: u64, names: Arc<Listing>) {
+        let is_outdated =
+            self.entries.get(directory).is_some_and(|entry| entry.revision > revision);
+        if is_outdated || names.bytes > DIRECTORY_BYTES_MAX {
             return;
         }
         self.remove(directory);
         let place: usize = directory.iter().map(Bytes::len).sum();
-        let bytes = 2 * place + names.iter().map(|name| name_bytes(name)).sum::<usize>();
+        let bytes = 2 * place + names.bytes;
         self.ticks += 1;
         let entry = Entry { revision, names, bytes, used: self.ticks };
         self.uses.insert(self.ticks, directory.to_vec());

@@ -13,7 +13,7 @@ use crate::error::{BarrierError, damaged};
 use crate::event::PendingEvent;
 use crate::keyring::Keyring;
 use crate::ledger::{Child, Key, LedgerView, SessionChange};
-use crate::listing::{DIRECTORY_BYTES_MAX, Names, Selection, name_bytes};
+use crate::listing::{Listing, Names, Selection};
 use crate::names::NameKey;
 use crate::namespace::{self, NamespaceKeys};
 use crate::path::{MountId, NamespaceId, Owner, Path};
@@ -251,15 +251,13 @@ impl Transaction {
                 selection.push(name);
             }
         }
+        // Own writes may hide names, and one more name shows whether any follow.
+        let needed = limit.saturating_add(own.len() + 1);
         for (_, segments) in self.spellings(directory)? {
             let revision = self.note_directory(&segments)?;
-            let listing = self.listing(directory, &segments, revision, &own, &mut selection)?;
-            if let Some(names) = listing {
-                let from =
-                    after.map_or(0, |after| names.partition_point(|name| name.as_str() <= after));
-                let names = names[from..].iter().map(String::as_str);
-                selection.push_sorted(names.filter(|name| !own.contains_key(*name)));
-            }
+            let listing = self.listing(directory, &segments, revision, after, needed)?;
+            let names = listing.following(after).iter().map(String::as_str);
+            selection.push_sorted(names.filter(|name| !own.contains_key(*name)));
         }
         Ok(selection.finish())
     }
@@ -390,44 +388,29 @@ impl Transaction {
         Ok(revision)
     }
 
-    /// The view's names of a directory, from the cache or decrypted now. None where they are too
-    /// many to keep: then they were streamed into `selection`, without those of `own`.
+    /// The view's names of a directory, from the cache or decrypted now. They include the `needed`
+    /// names that follow `after`.
     fn listing(
         &self,
         directory: &Path,
         segments: &[Bytes],
         revision: u64,
-        own: &BTreeMap<String, bool>,
-        selection: &mut Selection<'_>,
-    ) -> Result<Option<Arc<Vec<String>>>, BarrierError> {
+        after: Option<&str>,
+        needed: usize,
+    ) -> Result<Arc<Listing>, BarrierError> {
         if revision == 0 {
-            return Ok(Some(Arc::default()));
+            return Ok(Arc::default());
         }
         let cache = &self.barrier.listings;
         let cached = cache.lock().unwrap_or_else(PoisonError::into_inner).get(segments, revision);
-        if cached.is_some() {
+        if let Some(cached) = cached.filter(|cached| cached.covers(after, needed)) {
             return Ok(cached);
         }
-        let (mut names, mut bytes) = (Vec::new(), 0);
-        for name in self.children(directory, segments)? {
-            let (name, _) = name?;
-            bytes += name_bytes(&name);
-            names.push(name);
-            if bytes > DIRECTORY_BYTES_MAX {
-                for name in names.drain(..).filter(|name| !own.contains_key(name)) {
-                    selection.push(&name);
-                }
-            }
-        }
-        if bytes > DIRECTORY_BYTES_MAX {
-            names.iter().filter(|name| !own.contains_key(*name)).for_each(|n| selection.push(n));
-            return Ok(None);
-        }
-        names.sort_unstable();
-        let names = Arc::new(names);
+        let names = self.children(directory, segments)?.map(|child| child.map(|(name, _)| name));
+        let listing = Arc::new(Listing::collect(names, after, needed)?);
         let mut cache = cache.lock().unwrap_or_else(PoisonError::into_inner);
-        cache.put(segments, revision, Arc::clone(&names));
-        Ok(Some(names))
+        cache.put(segments, revision, Arc::clone(&listing));
+        Ok(listing)
     }
 
     /// The view's children of a directory in the order of their sealed names, each with its name in

@@ -13,6 +13,7 @@ mod identity;
 mod join_tokens;
 mod leases;
 mod letter_case;
+mod listing;
 mod lockout;
 mod mounting;
 mod name_rotation;

@@ -8,23 +8,50 @@ fn directory(number: u8) -> Vec<Bytes> {
     vec![Bytes::copy_from_slice(&[number])]
 }
 
-fn names(count: usize, letters: usize) -> Arc<Vec<String>> {
-    Arc::new((0..count).map(|at| format!("{at:0letters$}")).collect())
+fn names(count: usize, letters: usize) -> Arc<Listing> {
+    let names = (0..count).map(|at| Ok::<_, ()>(format!("{at:0letters$}")));
+    Arc::new(Listing::collect(names, None, count).unwrap())
+}
+
+#[test]
+fn paging_beyond_the_bound_reads_the_directory_once_per_window() {
+    // Three times the bound, in an order that is not the sorted one.
+    let count = 3 * DIRECTORY_BYTES_MAX / 1000;
+    let name = |at: usize| format!("{at:06}{}", "n".repeat(1000 - NAME_OVERHEAD_BYTES - 6));
+    let stored = || (0..count).map(|at| Ok::<_, ()>(name(at * 7919 % count)));
+    let mut window = Listing::collect(stored(), None, 11).unwrap();
+    let (mut listed, mut reads) = (Vec::<String>::new(), 1);
+    loop {
+        let after = listed.last().map(String::as_str);
+        if !window.covers(after, 11) {
+            window = Listing::collect(stored(), after, 11).unwrap();
+            reads += 1;
+        }
+        assert!(window.bytes <= DIRECTORY_BYTES_MAX);
+        let rest = window.following(after);
+        listed.extend(rest.iter().take(10).cloned());
+        if rest.len() <= 10 {
+            break;
+        }
+    }
+    assert!(listed.into_iter().eq((0..count).map(name)));
+    assert!(reads <= 7, "{reads}");
+    assert!(!window.covers(None, 1));
 }
 
 #[test]
 fn the_cache_answers_for_one_revision() {
     let mut cache = ListingCache::default();
     cache.put(&directory(1), 5, names(2, 1));
-    assert_eq!(cache.get(&directory(1), 5).unwrap().len(), 2);
+    assert_eq!(cache.get(&directory(1), 5).unwrap().names.len(), 2);
     assert!(cache.get(&directory(1), 4).is_none());
     assert!(cache.get(&directory(2), 5).is_none());
     // An old view lists after a new one.
     cache.put(&directory(1), 4, names(9, 1));
-    assert_eq!(cache.get(&directory(1), 5).unwrap().len(), 2);
+    assert_eq!(cache.get(&directory(1), 5).unwrap().names.len(), 2);
     cache.put(&directory(1), 6, names(3, 1));
     assert!(cache.get(&directory(1), 5).is_none());
-    assert_eq!(cache.get(&directory(1), 6).unwrap().len(), 3);
+    assert_eq!(cache.get(&directory(1), 6).unwrap().names.len(), 3);
     assert_eq!((cache.entries.len(), cache.uses.len()), (1, 1));
 }
 

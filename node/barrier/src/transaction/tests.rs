@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::ledger::{Condition, Ledger, Row};
+use crate::listing::DIRECTORY_BYTES_MAX;
 use crate::testing::{MemoryLedger, block_on, initialised, opened, path, ports, static_recipient};
 use crate::{CommitOutcome, HashPurpose, RootKey, SealKey, seal_record, unwrap_root_key};
 
@@ -333,7 +334,7 @@ fn every_view_has_its_own_listing() {
 
 /// A directory above the cache's budget is streamed, and gives the same pages.
 #[test]
-fn a_large_directory_is_streamed() {
+fn a_directory_beyond_the_cache_is_listed_through_windows() {
     let cluster = cluster();
     let long = "n".repeat(900);
     let count = DIRECTORY_BYTES_MAX / 900 + 50;
@@ -352,7 +353,9 @@ fn a_large_directory_is_streamed() {
     assert!(!last.more);
     let segments = tx.spelled(&path(""), 1).unwrap();
     let revision = tx.view.directory_revision(&segments).unwrap();
-    assert!(cluster.barrier.listings.lock().unwrap().get(&segments, revision).is_none());
+    let window = cluster.barrier.listings.lock().unwrap().get(&segments, revision).unwrap();
+    assert_eq!(window.following(None), &names[count - 1..]);
+    assert_eq!(tx.list(&path(""), None, 3).unwrap().names, first.names);
 }
 
 #[test]

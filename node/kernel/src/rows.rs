@@ -18,7 +18,8 @@
 //! Cluster-wide:
 //!
 //! ```text
-//! namespaces                    the namespace table
+//! namespaces                    the head of the namespace table
+//! namespace-shards/<number>     its records
 //! cluster-secrets/<name>        a secret of the cluster itself
 //! tokens/<hash>       flat      a token, under the keyed hash of its text
 //! accessors/<hash>    flat      the hash of an accessor's token
@@ -105,6 +106,10 @@ pub fn held_request(accessor: &str) -> Path {
 
 pub(crate) fn namespaces() -> Path {
     cluster(&["namespaces"], false)
+}
+
+pub(crate) fn namespace_shard(shard: u8) -> Path {
+    cluster(&["namespace-shards", &format!("{shard:02x}")], false)
 }
 
 /// A namespace's secret, stored in its parent.

@@ -1,6 +1,7 @@
 //! Tenants of one cluster: what each has to itself, and who reaches whom.
 
 mod from_above;
+mod many;
 mod seals;
 
 use std::sync::atomic::Ordering;

@@ -1,7 +1,8 @@
 //! Namespaces: tenants with their own mounts, policies and identities.
 //!
 //! ```text
-//! namespaces                  the table of all namespaces but the root
+//! namespaces                  the head of the table of all namespaces but the root
+//! namespace-shards/<number>   its records
 //! namespace-secrets/<id>      in the parent: the secret from which a namespace's keys derive
 //! ```
 //!
@@ -12,8 +13,10 @@
 //! - IDs are never reused.
 
 mod record;
+mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use conclave_barrier::{Barrier, NamespaceId, NamespaceKeys, Plain, Transaction};
@@ -22,7 +25,8 @@ use subtle::ConstantTimeEq;
 use crate::key_ceremonies::{RekeyPlan, Share};
 use crate::{Error, ErrorCode, errors, rows};
 
-pub use record::{NamespaceRecord, NamespaceTable, ShareRecord};
+pub use record::{NamespaceRecord, ShareRecord};
+pub use table::NamespaceTable;
 
 /// Namespaces whose keys are cached.
 const KEYS_MAX: usize = 512;
@@ -39,6 +43,8 @@ pub struct Namespaces {
     keys: Mutex<BTreeMap<NamespaceId, (u64, Arc<NamespaceKeys>)>>,
     /// Namespaces whose decrypted names may be cached on this node.
     opened: Mutex<BTreeSet<NamespaceId>>,
+    /// The core revision at which all of `opened` were last checked, or 0 if one was added since.
+    checked: AtomicU64,
     /// Unseal and rekey attempts, held by the current leader.
     attempts: Mutex<BTreeMap<NamespaceId, Attempt>>,
     /// The cursor of the maintenance rounds.
@@ -79,7 +85,7 @@ impl Namespaces {
         }
         let row = tx.get(&rows::namespaces()).map_err(errors::from_barrier)?;
         let Some(row) = row else { return Ok(Arc::default()) };
-        let table = Arc::new(NamespaceTable::decode(row)?);
+        let table = Arc::new(NamespaceTable::load(tx, row, &newest)?);
         if table.revision > newest.revision {
             *self.newest.write().unwrap_or_else(PoisonError::into_inner) = table.clone();
         }
@@ -125,11 +131,8 @@ impl Namespaces {
     pub fn next_round(&self, barrier: &Arc<Barrier>) -> Result<Vec<NamespaceId>, Error> {
         let table = self.at(&mut barrier.transaction(barrier.ledger().view()))?;
         let mut last = self.cursor.lock().unwrap_or_else(PoisonError::into_inner);
-        let ids = table.all().map(|namespace| namespace.id()).collect::<Result<Vec<_>, _>>()?;
-        let after = last.and_then(|last| ids.iter().position(|id| *id == last));
-        let from = after.map_or(0, |after| after + 1);
-        let round = ids.iter().cycle().skip(from).take(ids.len().min(ROUND_NAMESPACES));
-        let round: Vec<_> = round.copied().collect();
+        let round = table.ids_after(last.unwrap_or(NamespaceId::ROOT));
+        let round: Vec<_> = round.take(ROUND_NAMESPACES).collect();
         *last = round.last().copied();
         Ok(round)
     }
@@ -176,16 +179,42 @@ impl Namespaces {
     /// Drops the keys of namespaces that were sealed or deleted through other nodes.
     pub fn forget_sealed(&self, barrier: &Arc<Barrier>) -> Result<(), Error> {
         let view = barrier.ledger().view();
-        let opened = self.opened().clone();
-        for id in opened {
-            match self.enter(barrier, &mut barrier.transaction(view.clone()), id) {
-                Err(Error { code: ErrorCode::NotFound, .. }) => self.forget(barrier, id),
-                // Entering a sealed namespace drops its keys.
-                Err(Error { code: ErrorCode::Sealed, .. }) | Ok(()) => {}
-                Err(error) => return Err(error),
-            }
+        if self.checked.swap(view.core_revision(), Ordering::SeqCst) == view.core_revision() {
+            return Ok(());
         }
-        Ok(())
+        let opened = self.opened().clone();
+        let mut tx = barrier.transaction(view);
+        let checked = self.at(&mut tx).and_then(|table| {
+            for id in opened {
+                if !self.is_unsealed(barrier, &mut tx, &table, id)? {
+                    self.forget(barrier, id);
+                }
+            }
+            Ok(())
+        });
+        checked.inspect_err(|_| self.checked.store(0, Ordering::SeqCst))
+    }
+
+    /// Whether a namespace could be entered. It reads rows only for those that have their own seal.
+    fn is_unsealed(
+        &self,
+        barrier: &Barrier,
+        tx: &mut Transaction,
+        table: &NamespaceTable,
+        id: NamespaceId,
+    ) -> Result<bool, Error> {
+        if id == NamespaceId::ROOT {
+            return Ok(true);
+        }
+        let Some(namespace) = table.by_id(id) else { return Ok(false) };
+        if !self.is_unsealed(barrier, tx, table, namespace.parent()?)? {
+            return Ok(false);
+        }
+        if namespace.seal.is_none() {
+            return Ok(true);
+        }
+        self.enter(barrier, tx, namespace.parent()?)?;
+        Ok(tx.revision_of(&rows::namespace_secret(id)).map_err(errors::from_barrier)? > 0)
     }
 
     fn keys(&self, id: NamespaceId, row: &Plain) -> Result<Arc<NamespaceKeys>, Error> {
@@ -202,7 +231,9 @@ impl Namespaces {
             known.pop_first();
         }
         known.insert(id, (row.revision, keys.clone()));
-        self.opened().insert(id);
+        if self.opened().insert(id) {
+            self.checked.store(0, Ordering::SeqCst);
+        }
         Ok(keys)
     }
 

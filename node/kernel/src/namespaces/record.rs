@@ -1,18 +1,28 @@
-//! Namespace records and their table.
+//! The stored records of namespaces.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use conclave_barrier::{NamespaceId, Plain, Transaction, VALUE_BYTES_MAX};
+use conclave_barrier::NamespaceId;
 use prost::Message;
 
-use crate::{Error, errors, rows};
+use crate::Error;
 
-/// All namespaces below the root, in one row. Tags are never reused.
+/// The namespaces of one shard or, before the table is split, all of them. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-struct TableRecord {
+pub(super) struct TableRecord {
     #[prost(message, repeated, tag = "1")]
-    namespaces: Vec<NamespaceRecord>,
+    pub(super) namespaces: Vec<NamespaceRecord>,
+}
+
+/// Takes the place of a [`TableRecord`] when the table is split. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct HeadRecord {
+    /// Always 1. Its wire type keeps an older version from reading this as an empty table.
+    #[prost(uint32, tag = "1")]
+    pub(super) format: u32,
+    /// How often each shard was written.
+    #[prost(uint64, repeated, tag = "2")]
+    pub(super) versions: Vec<u64>,
 }
 
 /// A namespace. Tags are never reused.
@@ -88,7 +98,7 @@ impl NamespaceRecord {
 }
 
 /// An empty ID is the root namespace.
-fn id_of(bytes: &[u8]) -> Result<NamespaceId, Error> {
+pub(super) fn id_of(bytes: &[u8]) -> Result<NamespaceId, Error> {
     if bytes.is_empty() {
         return Ok(NamespaceId::ROOT);
     }
@@ -96,137 +106,9 @@ fn id_of(bytes: &[u8]) -> Result<NamespaceId, Error> {
     id.map_err(|_| Error::internal("a namespace's id has the wrong length"))
 }
 
-/// All namespaces at one revision of their row.
-#[derive(Default)]
-pub struct NamespaceTable {
-    pub(crate) revision: u64,
-    /// Excludes deleted namespaces.
-    by_path: BTreeMap<String, Arc<NamespaceRecord>>,
-    /// Includes deleted namespaces.
-    by_id: BTreeMap<NamespaceId, Arc<NamespaceRecord>>,
-}
-
-impl NamespaceTable {
-    pub(crate) fn decode(row: Plain) -> Result<Self, Error> {
-        let table = TableRecord::decode(row.value)
-            .map_err(|error| Error::internal(format!("the namespaces cannot be read: {error}")))?;
-        let mut decoded = Self { revision: row.revision, ..Self::default() };
-        for namespace in table.namespaces {
-            let namespace = Arc::new(namespace);
-            decoded.by_id.insert(namespace.id()?, namespace.clone());
-            if !namespace.removed {
-                decoded.by_path.insert(namespace.path.clone(), namespace);
-            }
-        }
-        Ok(decoded)
-    }
-
-    /// Whether only the root namespace exists.
-    pub fn is_empty(&self) -> bool {
-        self.by_path.is_empty()
-    }
-
-    /// The namespace at exactly this path, with its slash.
-    pub fn get(&self, path: &str) -> Option<&Arc<NamespaceRecord>> {
-        self.by_path.get(path)
-    }
-
-    /// Finds a namespace, even one that is being deleted.
-    pub fn by_id(&self, id: NamespaceId) -> Option<&Arc<NamespaceRecord>> {
-        self.by_id.get(&id)
-    }
-
-    /// The path of a namespace, unless it is deleted.
-    pub fn path_of(&self, id: NamespaceId) -> Option<&str> {
-        let namespace = self.by_id.get(&id).filter(|namespace| !namespace.removed)?;
-        Some(&namespace.path)
-    }
-
-    /// All descendants of `above`, sorted.
-    pub fn below(&self, above: &str) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
-        let from = self.by_path.range(above.to_owned()..).map(|(_, namespace)| namespace);
-        from.take_while(move |namespace| namespace.path.starts_with(above))
-            .filter(move |namespace| namespace.path.len() > above.len())
-    }
-
-    /// Like [`Self::below`], but a locked namespace hides its descendants.
-    pub fn listed_below(&self, above: &str) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
-        self.below(above).filter(move |one| self.lock_on(one).is_none_or(|lock| lock.id == one.id))
-    }
-
-    /// The outermost locked namespace among this one and its ancestors.
-    pub fn lock_on(&self, namespace: &NamespaceRecord) -> Option<&Arc<NamespaceRecord>> {
-        let own = &namespace.path;
-        let mut above = own.match_indices('/').filter_map(|(slash, _)| self.get(&own[..=slash]));
-        above.find(|namespace| namespace.is_locked())
-    }
-
-    /// All namespaces that are not deleted.
-    pub fn all(&self) -> impl Iterator<Item = &Arc<NamespaceRecord>> {
-        self.by_path.values()
-    }
-
-    /// A deleted namespace that has no children left.
-    pub fn first_removed(&self) -> Option<&Arc<NamespaceRecord>> {
-        let removed = self.by_id.values().filter(|namespace| namespace.removed);
-        removed.max_by_key(|namespace| namespace.path.len())
-    }
-
-    /// The deepest namespace that a path from the root leads into, and the rest of the path.
-    pub fn split<'p>(&self, path: &'p str) -> (Option<&Arc<NamespaceRecord>>, &'p str) {
-        let (mut found, mut end) = (None, 0);
-        for (slash, _) in path.match_indices('/') {
-            let Some(namespace) = self.by_path.get(&path[..=slash]) else { break };
-            (found, end) = (Some(namespace), slash + 1);
-        }
-        (found, &path[end..])
-    }
-
-    /// Writes the table with its namespaces changed.
-    pub fn rewrite(
-        &self,
-        tx: &mut Transaction,
-        change: impl FnOnce(&mut Vec<NamespaceRecord>),
-    ) -> Result<(), Error> {
-        let mut namespaces = self.by_id.values().map(|one| NamespaceRecord::clone(one)).collect();
-        change(&mut namespaces);
-        let table = TableRecord { namespaces }.encode_to_vec();
-        if table.len() > VALUE_BYTES_MAX {
-            return Err(Error::invalid(
-                "the namespace table is full; delete namespaces or shorten their custom_metadata",
-            ));
-        }
-        tx.put(&rows::namespaces(), table.into()).map_err(errors::from_barrier)
-    }
-
-    /// Writes the table with one namespace changed.
-    pub fn change(
-        &self,
-        tx: &mut Transaction,
-        id: &[u8],
-        change: impl FnOnce(&mut NamespaceRecord),
-    ) -> Result<(), Error> {
-        self.rewrite(tx, |all| {
-            if let Some(namespace) = all.iter_mut().find(|namespace| namespace.id == id) {
-                change(namespace);
-            }
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn table(paths: &[&str]) -> NamespaceTable {
-        let namespaces = (1..).zip(paths).map(|(id, path)| NamespaceRecord {
-            id: vec![id; 16],
-            path: (*path).to_owned(),
-            ..NamespaceRecord::default()
-        });
-        let value = TableRecord { namespaces: namespaces.collect() }.encode_to_vec().into();
-        NamespaceTable::decode(Plain { value, revision: 1 }).unwrap()
-    }
 
     /// The layout on disk: a change here loses every tenant.
     #[test]
@@ -252,38 +134,9 @@ mod tests {
     }
 
     #[test]
-    fn a_path_leads_into_the_deepest_namespace() {
-        let table = table(&["a/", "a/b/", "c/"]);
-        let split = |path| {
-            let (found, rest) = table.split(path);
-            (found.map_or("", |namespace| namespace.path.as_str()), rest)
-        };
-        assert_eq!(split("a/b/kv/x"), ("a/b/", "kv/x"));
-        assert_eq!(split("a/bc/kv"), ("a/", "bc/kv"));
-        assert_eq!(split("b/kv"), ("", "b/kv"));
-        assert_eq!(split("a"), ("", "a"));
-        assert_eq!(split("kv/a/b/x"), ("", "kv/a/b/x"), "only from the beginning");
-    }
-
-    #[test]
-    fn those_below_are_found_at_any_depth_and_no_others() {
-        let table = table(&["a/", "a/b/", "a/b/c/", "ab/", "b/"]);
-        let below = |above: &str| {
-            let found = table.below(above).map(|namespace| namespace.path.as_str());
-            found.collect::<Vec<_>>()
-        };
-        assert_eq!(below("a/"), ["a/b/", "a/b/c/"]);
-        assert_eq!(below(""), ["a/", "a/b/", "a/b/c/", "ab/", "b/"]);
-        assert!(below("b/").is_empty());
-    }
-
-    #[test]
-    fn a_damaged_table_is_a_fault_and_no_panic() {
-        let decode = |value: Vec<u8>| {
-            NamespaceTable::decode(Plain { value: value.into(), revision: 1 }).is_err()
-        };
-        assert!(decode(vec![0xff; 4]));
-        let short = NamespaceRecord { id: vec![7; 15], ..NamespaceRecord::default() };
-        assert!(decode(TableRecord { namespaces: vec![short] }.encode_to_vec()));
+    fn golden_head_which_is_no_valid_list() {
+        let head = HeadRecord { format: 1, versions: vec![0, 2, 300] }.encode_to_vec();
+        assert_eq!(hex::encode(&head), "080112040002ac02");
+        assert!(TableRecord::decode(head.as_slice()).is_err());
     }
 }

@@ -197,7 +197,7 @@ fn create(
         made_after: cx.tx.view().revision(),
         ..new
     };
-    table.rewrite(cx.tx, |all| all.push(namespace.clone()))?;
+    table.insert(cx.tx, namespace.clone(), kernel.operator.feature_level())?;
     Ok(namespace)
 }
 

@@ -6,12 +6,14 @@
 //!
 //! A number is hashed as its shortest decimal form, a boolean as `true` or `false`, and a string as
 //! UTF-8, so `sys/audit-hash` matches all three. A body that is not JSON or exceeds a limit becomes
-//! a single hash.
+//! a single hash. If only a group's member lists are too long, each of them becomes one hash.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::object::write_text;
 use crate::{HashKey, names};
@@ -21,6 +23,10 @@ const DEPTH_MAX: usize = 66;
 
 /// The most values of one body that are hashed one by one.
 const VALUES_MAX: usize = 20_000;
+
+/// The fields that the gateway exempts from its limit on values.
+const MEMBER_LISTS: [&str; 2] = ["member_entity_ids", "member_group_ids"];
+const TOO_MANY_VALUES: &str = "too many values";
 
 /// How one body is written.
 #[derive(Clone, Copy)]
@@ -63,6 +69,19 @@ pub(crate) enum Form {
 
 /// Writes an untrusted body.
 pub(crate) fn write_body(body: &[u8], rules: Rules<'_>, out: &mut Vec<u8>) -> Form {
+    let Err(fault) = write_values(body, rules, out) else { return Form::Values };
+    if fault == TOO_MANY_VALUES
+        && let Some(body) = with_member_lists_as_strings(body)
+        && write_values(&body, rules, out).is_ok()
+    {
+        return Form::Values;
+    }
+    write_whole(body, rules.key, out);
+    Form::Whole(fault)
+}
+
+/// Writes nothing if it fails.
+fn write_values(body: &[u8], rules: Rules<'_>, out: &mut Vec<u8>) -> Result<(), &'static str> {
     let start = out.len();
     let mut state = State { out, rules, values: 0, fault: None };
     let mut deserializer = serde_json::Deserializer::from_slice(body);
@@ -70,12 +89,27 @@ pub(crate) fn write_body(body: &[u8], rules: Rules<'_>, out: &mut Vec<u8>) -> Fo
         .deserialize(&mut deserializer)
         .and_then(|()| deserializer.end());
     let fault = state.fault.unwrap_or("not JSON");
-    if outcome.is_ok() {
-        return Form::Values;
+    outcome.map_err(|_| {
+        out.truncate(start);
+        fault
+    })
+}
+
+/// Replaces each member list by its JSON text, so that a long one cannot hide the other fields.
+fn with_member_lists_as_strings(body: &[u8]) -> Option<Vec<u8>> {
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(body).ok()?;
+    if !MEMBER_LISTS.iter().any(|name| fields.contains_key(*name)) {
+        return None;
     }
-    out.truncate(start);
-    write_whole(body, rules.key, out);
-    Form::Whole(fault)
+    let mut replaced = BTreeMap::new();
+    for (name, value) in fields {
+        let value = match MEMBER_LISTS.contains(&name.as_str()) && value.get().starts_with('[') {
+            true => Cow::Owned(to_raw_value(value.get()).ok()?),
+            false => Cow::Borrowed(value),
+        };
+        replaced.insert(name, value);
+    }
+    serde_json::to_vec(&replaced).ok()
 }
 
 /// Writes an object with one hash of the whole body, so that `data` is an object in every line.
@@ -103,7 +137,7 @@ impl State<'_> {
 
     fn count<E: de::Error>(&mut self) -> Result<(), E> {
         self.values += 1;
-        if self.values > VALUES_MAX { Err(self.fail("too many values")) } else { Ok(()) }
+        if self.values > VALUES_MAX { Err(self.fail(TOO_MANY_VALUES)) } else { Ok(()) }
     }
 
     fn fail<E: de::Error>(&mut self, fault: &'static str) -> E {
@@ -343,6 +377,15 @@ mod tests {
         let expected =
             format!(r#"{{"a":["x",1,{{"a":{}}}],"b":{{"a":{}}}}}"#, hashed("y"), hashed("z"));
         assert_eq!(String::from_utf8(out).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_long_member_list_hides_no_other_field() {
+        let ids = format!("[{}\"b\"]", "\"a\",".repeat(VALUES_MAX));
+        let body = format!(r#"{{"member_entity_ids":{ids},"policies":["admin"]}}"#);
+        let expected =
+            format!(r#"{{"member_entity_ids":{},"policies":[{}]}}"#, hashed(&ids), hashed("admin"));
+        assert_eq!(written(&body, |_| ()), (expected, Form::Values));
     }
 
     #[test]

@@ -63,6 +63,14 @@ pub struct JsonLimits {
 }
 
 impl JsonLimits {
+    /// Whether the listener allows fewer elements, values or strings than the default.
+    pub(crate) fn lowers_counts(&self) -> bool {
+        let default = Self::default();
+        self.array_elements_max < default.array_elements_max
+            || self.values_max < default.values_max
+            || self.strings_max < default.strings_max
+    }
+
     /// The same within the fixed bounds.
     pub(crate) fn bounded(self) -> Self {
         Self {

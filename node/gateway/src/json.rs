@@ -36,7 +36,7 @@ pub(crate) fn check_beginning(body: &[u8], limits: &JsonLimits) -> Result<(), Re
 fn scan(body: &[u8], limits: &JsonLimits) -> Result<(), Fault> {
     let mut scan = Scan { limits, values: 0, strings: 0, memory_bytes: 0, fault: None };
     let mut deserializer = serde_json::Deserializer::from_slice(body);
-    let outcome = ValueSeed { scan: &mut scan, depth: 0 }
+    let outcome = ValueSeed::new(&mut scan, 0)
         .deserialize(&mut deserializer)
         .and_then(|()| deserializer.end());
     outcome.map_err(|error| Fault { error, bound: scan.fault })
@@ -104,9 +104,15 @@ impl Scan<'_> {
 struct ValueSeed<'s, 'l> {
     scan: &'s mut Scan<'l>,
     depth: usize,
+    /// Whether the value is a group's member list, whose IDs count only as memory.
+    is_member_list: bool,
 }
 
-impl ValueSeed<'_, '_> {
+impl<'s, 'l> ValueSeed<'s, 'l> {
+    fn new(scan: &'s mut Scan<'l>, depth: usize) -> Self {
+        Self { scan, depth, is_member_list: false }
+    }
+
     fn enter<E: de::Error>(&mut self) -> Result<(), E> {
         if self.depth >= self.scan.limits.depth_max {
             return Err(self.scan.fail("the body is nested too deeply"));
@@ -157,21 +163,29 @@ impl<'de> Visitor<'de> for ValueSeed<'_, '_> {
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut access: A) -> Result<(), A::Error> {
         self.enter()?;
-        let Self { scan, depth } = self;
+        let Self { scan, depth, is_member_list } = self;
         let mut elements = 0;
-        while access.next_element_seed(ValueSeed { scan: &mut *scan, depth: depth + 1 })?.is_some()
-        {
+        loop {
+            let (values, strings, memory_bytes) = (scan.values, scan.strings, scan.memory_bytes);
+            if access.next_element_seed(ValueSeed::new(scan, depth + 1))?.is_none() {
+                return Ok(());
+            }
+            let is_id = scan.values == values + 1
+                && scan.memory_bytes == memory_bytes + VALUE_BYTES + UUID_BYTES;
+            if is_member_list && is_id {
+                (scan.values, scan.strings) = (values, strings);
+                continue;
+            }
             elements += 1;
             if elements > scan.limits.array_elements_max {
                 return Err(scan.fail("an array has too many elements"));
             }
         }
-        Ok(())
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut access: A) -> Result<(), A::Error> {
         self.enter()?;
-        let Self { scan, depth } = self;
+        let Self { scan, depth, .. } = self;
         let mut keys = BTreeSet::new();
         while let Some(Key(key)) = access.next_key::<Key<'de>>()? {
             scan.count()?;
@@ -182,10 +196,13 @@ impl<'de> Visitor<'de> for ValueSeed<'_, '_> {
             if key.starts_with(RESERVED_KEYS) {
                 return Err(scan.fail("keys that begin with '$serde_json::' are reserved"));
             }
+            let is_member_list =
+                depth == 0 && MEMBER_LISTS.contains(&&*key) && !scan.limits.lowers_counts();
             if !keys.insert(key) {
                 return Err(scan.fail("duplicate key in an object"));
             }
-            access.next_value_seed(ValueSeed { scan: &mut *scan, depth: depth + 1 })?;
+            access
+                .next_value_seed(ValueSeed { is_member_list, ..ValueSeed::new(scan, depth + 1) })?;
         }
         Ok(())
     }
@@ -201,6 +218,9 @@ struct Key<'a>(#[serde(borrow)] std::borrow::Cow<'a, str>);
 const RESERVED_KEYS: &str = "$serde_json::";
 /// What a key or value takes in memory beside its text.
 const VALUE_BYTES: usize = 24;
+/// The fields that name a group's members. The size of the body bounds them.
+const MEMBER_LISTS: [&str; 2] = ["member_entity_ids", "member_group_ids"];
+const UUID_BYTES: usize = 36;
 
 #[cfg(test)]
 mod tests {
@@ -227,6 +247,24 @@ mod tests {
         assert!(check(&deep).is_ok());
         let long = format!("{{\"a\":\"{}\"}}", "x".repeat(1 << 20));
         assert!(check(&long).is_ok());
+    }
+
+    #[test]
+    fn only_the_ids_in_a_member_list_are_exempt_from_the_default_counts() {
+        let list = |item: &str| format!("[{}]", vec![item; 50_000].join(","));
+        let ids = list(r#""8d6a45e5-572f-8f13-d226-cd0d1ec57297""#);
+        let group = format!(r#"{{"member_entity_ids":{ids},"member_group_ids":{ids}}}"#);
+        assert!(check(&group).is_ok());
+        for body in [
+            format!(r#"{{"policies":{ids}}}"#),
+            format!(r#"{{"data":{{"member_entity_ids":{ids}}}}}"#),
+            format!(r#"{{"member_entity_ids":[{ids}]}}"#),
+            format!(r#"{{"member_entity_ids":{}}}"#, list(r#""a""#)),
+        ] {
+            assert!(refused(body.as_bytes()).contains("too many elements"));
+        }
+        let strict = JsonLimits { array_elements_max: 500, ..JsonLimits::default() };
+        assert!(check_object(group.as_bytes(), &strict).is_err());
     }
 
     /// A name of a limit and a change to it, a body that just passes, one that does not, and why.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
-use conclave_kernel::identity::{ENTITY_ALIASES, GROUP_ALIASES, membership};
+use conclave_kernel::identity::{ENTITY_ALIASES, GROUP_ALIASES, membership, staged_roster};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows};
 
@@ -25,7 +25,10 @@ pub fn note_disabled(tx: &mut Transaction, accessor: &str) -> Result<(), Error> 
 pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error> {
     let mut tx = kernel.transaction();
     kernel.enter(&mut tx, namespace)?;
-    if membership::first_abandoned(&mut tx)?.is_none() && first_disabled(&mut tx)?.is_none() {
+    if !staged_roster::any(&tx)?
+        && membership::first_abandoned(&mut tx)?.is_none()
+        && first_disabled(&mut tx)?.is_none()
+    {
         return Ok(());
     }
     drop(tx);
@@ -33,6 +36,7 @@ pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error>
     loop {
         let step = |tx: &mut Transaction, now_ms| {
             kernel.enter(tx, namespace)?;
+            staged_roster::expire(tx, now_ms)?;
             if membership::sweep(tx, count)? {
                 return Ok(());
             }

@@ -1,12 +1,8 @@
 //! `identity/group`: entities and groups that share policies.
 
-use std::collections::BTreeSet;
-
 use conclave_barrier::Transaction;
 use conclave_kernel::identity::membership::{self, Member};
-use conclave_kernel::identity::{
-    ENTITIES, GROUP_ALIASES, GROUPS, GroupRecord, Indexed, Table, validate,
-};
+use conclave_kernel::identity::{GROUP_ALIASES, GROUPS, GroupRecord, validate};
 use conclave_kernel::ids::make_id;
 use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, policy_store};
@@ -14,20 +10,21 @@ use conclave_mount::fields::{Object, Pairs, TextList};
 use conclave_mount::{BodyFields, word};
 use serde::{Deserialize, Serialize};
 
+use crate::member_lists::{self, MemberLists, Replacement};
 use crate::views;
 
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
-    update(cx, body)
+    update(cx, body).await
 }
 
-pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) async fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     let id = Some(cx.name().to_owned());
-    update(cx, Body { id, ..body })
+    update(cx, Body { id, ..body }).await
 }
 
-pub(crate) fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) async fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     // The path is lowercased, but policy templates need the original case.
     let name = Some(
@@ -36,22 +33,22 @@ pub(crate) fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
             .map_or_else(|| cx.name_as_sent().to_owned(), |group| group.name),
     );
     // Policies authorized the path, so an ID in the body must not override it.
-    update(cx, Body { id: None, name, ..body })
+    update(cx, Body { id: None, name, ..body }).await
 }
 
-fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+async fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let before = GROUPS.meant(cx.tx, body.id.as_deref(), body.name.as_deref())?;
     let mut group = before.clone().unwrap_or_default();
     let members = body.apply(before.is_none(), &mut group)?;
     let is_same = before.as_ref() == Some(&group);
     if before.is_none() {
-        group.id = make_id(&cx.kernel.ports);
+        group.id = member_lists::staged_group_id(cx)?.unwrap_or_else(|| make_id(&cx.kernel.ports));
     }
-    let mut changed = before.is_some() && !is_same;
-    for (kind, ids) in members {
-        let ids = known_members(cx, kind, ids)?;
-        changed |= membership::set_members(cx.tx, &group, kind, &ids)?;
-    }
+    let changed = match Box::pin(member_lists::replace(cx, &mut group, members)).await? {
+        Replacement::Unchanged => before.is_some() && !is_same,
+        Replacement::Changed => true,
+        Replacement::Staged => return cx.restart(),
+    };
     if changed {
         policy_store::invalidate_acls(cx.tx)?;
     }
@@ -86,34 +83,6 @@ pub(crate) fn replace(
     group.updated_ms = now_ms;
     group.version += 1;
     GROUPS.replace(tx, before, &group)
-}
-
-fn known_members(
-    cx: &mut Context<'_>,
-    kind: Member,
-    ids: Vec<String>,
-) -> Result<BTreeSet<String>, Error> {
-    match kind {
-        Member::Entity => check_exist(cx, &ENTITIES, &ids)?,
-        Member::Group => check_exist(cx, &GROUPS, &ids)?,
-    }
-    Ok(ids.into_iter().collect())
-}
-
-fn check_exist<T: Indexed>(
-    cx: &mut Context<'_>,
-    records: &Table<T>,
-    ids: &[String],
-) -> Result<(), Error> {
-    for id in ids {
-        if records.load(cx.tx, id)?.is_none() {
-            return Err(Error::invalid(format!(
-                "invalid {} ID among the members; remove IDs that no longer exist",
-                records.what()
-            )));
-        }
-    }
-    Ok(())
 }
 
 pub(crate) fn read_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -172,11 +141,7 @@ struct Body {
 
 impl Body {
     /// Updates the group and returns the member lists to replace.
-    fn apply(
-        self,
-        is_new: bool,
-        group: &mut GroupRecord,
-    ) -> Result<Vec<(Member, Vec<String>)>, Error> {
+    fn apply(self, is_new: bool, group: &mut GroupRecord) -> Result<MemberLists, Error> {
         if let Some(kind) = self.kind.filter(|kind| !kind.is_empty()) {
             let external = match kind.as_str() {
                 "internal" => false,
@@ -207,7 +172,7 @@ impl Body {
             [(Member::Entity, self.member_entity_ids), (Member::Group, self.member_group_ids)];
         let members: Vec<_> = requested
             .into_iter()
-            .filter_map(|(kind, ids)| ids.map(|TextList(ids)| (kind, ids)))
+            .filter_map(|(kind, ids)| ids.map(|TextList(ids)| (kind, ids.into_iter().collect())))
             .collect();
         if group.external && !members.is_empty() {
             return Err(Error::invalid(

@@ -7,6 +7,7 @@ mod group_aliases;
 mod groups;
 mod lists;
 mod lookup;
+mod member_lists;
 mod merge;
 mod views;
 

@@ -2,41 +2,43 @@
 
 use std::collections::BTreeMap;
 
+use conclave_barrier::Transaction;
 use conclave_kernel::identity::{
     AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, GROUP_ALIASES, GROUPS, GroupRecord,
     Indexed, Table,
 };
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::router::Context;
+use conclave_kernel::transaction::read_each;
 use conclave_kernel::{Error, Response};
 use serde::Serialize;
 use serde_json::json;
 
-/// Limits both a response and the records loaded to sort by name.
-const RESULTS_MAX: usize = 20_000;
+/// Keys in one response; `after` continues.
+const RESULTS_MAX: usize = 100_000;
 
-pub(crate) fn entities_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
-    by_id(cx, &ENTITIES, entity_info)
+pub(crate) async fn entities_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    by_id(cx, &ENTITIES, entity_info).await
 }
 
-pub(crate) fn entities_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
-    by_name(cx, &ENTITIES, |entity| &entity.name, entity_info)
+pub(crate) async fn entities_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
+    by_name(cx, &ENTITIES, |entity| &entity.name, entity_info).await
 }
 
-pub(crate) fn groups_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
-    by_id(cx, &GROUPS, group_info)
+pub(crate) async fn groups_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
+    by_id(cx, &GROUPS, group_info).await
 }
 
-pub(crate) fn groups_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
-    by_name(cx, &GROUPS, |group| &group.name, group_info)
+pub(crate) async fn groups_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
+    by_name(cx, &GROUPS, |group| &group.name, group_info).await
 }
 
-pub(crate) fn entity_aliases(cx: &mut Context<'_>) -> Result<Response, Error> {
-    by_id(cx, &ENTITY_ALIASES, alias_info)
+pub(crate) async fn entity_aliases(cx: &mut Context<'_>) -> Result<Response, Error> {
+    by_id(cx, &ENTITY_ALIASES, alias_info).await
 }
 
-pub(crate) fn group_aliases(cx: &mut Context<'_>) -> Result<Response, Error> {
-    by_id(cx, &GROUP_ALIASES, alias_info)
+pub(crate) async fn group_aliases(cx: &mut Context<'_>) -> Result<Response, Error> {
+    by_id(cx, &GROUP_ALIASES, alias_info).await
 }
 
 /// Counts the entities of the namespace.
@@ -46,104 +48,97 @@ pub fn count_entities(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Builds a record's `key_info`.
-type Describe<T> = fn(&mut Context<'_>, &MountTable, &T) -> Result<Info, Error>;
+type Describe<T> = fn(&mut Transaction, &MountTable, &T) -> Result<Info, Error>;
 
-fn by_id<T: Indexed>(
+async fn by_id<T: Indexed>(
     cx: &mut Context<'_>,
     records: &Table<T>,
     describe: Describe<T>,
 ) -> Result<Response, Error> {
-    let (after, limit) = page(cx);
-    let mut found = Vec::new();
-    for id in check_count(records.ids(cx.tx, Some(&after), limit.min(RESULTS_MAX + 1))?)? {
-        found.extend(records.load(cx.tx, &id)?);
-    }
-    show(cx, &found, Indexed::id, describe)
+    let page = &cx.request.page;
+    let ids = records.ids(cx.tx, page.after.as_deref(), page.names(RESULTS_MAX) + 1)?;
+    show(cx, records, ids, Indexed::id, describe).await
 }
 
-/// Every page loads all records in order to sort them.
-fn by_name<T: Indexed>(
+/// The name index holds hashes, so every page reads all records to find the next names.
+async fn by_name<T: Indexed>(
     cx: &mut Context<'_>,
     records: &Table<T>,
     name: fn(&T) -> &str,
     describe: Describe<T>,
 ) -> Result<Response, Error> {
-    let (after, limit) = page(cx);
-    let mut found = Vec::new();
-    for id in check_count(records.ids(cx.tx, None, RESULTS_MAX + 1)?)? {
-        let record = records.load(cx.tx, &id)?;
-        found.extend(record.filter(|record| name(record) > after.as_str()));
-    }
-    found.sort_by(|one, other| name(one).cmp(name(other)));
-    found.truncate(limit);
-    show(cx, &found, name, describe)
+    let (page, all) = (&cx.request.page, records.ids(cx.tx, None, usize::MAX)?);
+    let mut ids_by_name = BTreeMap::new();
+    read_each(&cx.kernel.barrier, cx.tx, &all, |tx, id| {
+        if let Some(record) = records.load(tx, id)?.filter(|record| page.reaches(name(record))) {
+            ids_by_name.insert(name(&record).to_owned(), id.clone());
+        }
+        if ids_by_name.len() > page.names(RESULTS_MAX) + 1 {
+            ids_by_name.pop_last();
+        }
+        Ok(())
+    })
+    .await?;
+    show(cx, records, ids_by_name.into_values().collect(), name, describe).await
 }
 
-fn check_count(ids: Vec<String>) -> Result<Vec<String>, Error> {
-    if ids.len() <= RESULTS_MAX {
-        return Ok(ids);
-    }
-    Err(Error::invalid(format!(
-        "there are more than {RESULTS_MAX} results; list by ID in pages, with 'limit' and 'after'"
-    )))
-}
-
-/// Includes one extra item, so the pipeline can detect a next page when it truncates.
-fn page(cx: &Context<'_>) -> (String, usize) {
-    let page = &cx.request.page;
-    let limit = page.names(usize::MAX);
-    (page.after.clone().unwrap_or_default(), if limit < RESULTS_MAX { limit + 1 } else { limit })
-}
-
-fn show<T: Indexed>(
+/// `ids` has one more item than the page if another page follows.
+async fn show<T: Indexed>(
     cx: &mut Context<'_>,
-    found: &[T],
+    records: &Table<T>,
+    mut ids: Vec<String>,
     key: fn(&T) -> &str,
     describe: Describe<T>,
 ) -> Result<Response, Error> {
-    if found.is_empty() {
+    if ids.is_empty() {
         return Err(Error::not_found());
     }
-    let table = cx.kernel.mounts.at(cx.tx)?;
-    let mut key_info = BTreeMap::new();
-    for record in found {
-        key_info.insert(record.id().to_owned(), describe(cx, &table, record)?);
-    }
-    Response::json(&ListView { keys: found.iter().map(key).collect(), key_info })
+    let limit = cx.request.page.names(RESULTS_MAX);
+    let has_more = ids.len() > limit;
+    ids.truncate(limit);
+    let (table, mut view) = (cx.kernel.mounts.at(cx.tx)?, ListView::default());
+    read_each(&cx.kernel.barrier, cx.tx, &ids, |tx, id| {
+        let Some(record) = records.load(tx, id)? else { return Ok(()) };
+        view.keys.push(key(&record).to_owned());
+        view.key_info.insert(id.clone(), describe(tx, &table, &record)?);
+        Ok(())
+    })
+    .await?;
+    Ok(Response { has_more, ..Response::json(&view)? })
 }
 
 fn entity_info(
-    cx: &mut Context<'_>,
+    tx: &mut Transaction,
     table: &MountTable,
     entity: &EntityRecord,
 ) -> Result<Info, Error> {
     let mut aliases = Vec::with_capacity(entity.alias_ids.len());
     for id in &entity.alias_ids {
-        let alias = ENTITY_ALIASES.load(cx.tx, id)?;
+        let alias = ENTITY_ALIASES.load(tx, id)?;
         aliases.extend(alias.map(|alias| AliasInfo::new(&alias, table)));
     }
     Ok(Info { name: entity.name.clone(), aliases, ..Info::default() })
 }
 
 fn group_info(
-    cx: &mut Context<'_>,
+    tx: &mut Transaction,
     table: &MountTable,
     group: &GroupRecord,
 ) -> Result<Info, Error> {
-    let alias = GROUP_ALIASES.load(cx.tx, &group.alias_id)?;
+    let alias = GROUP_ALIASES.load(tx, &group.alias_id)?;
     let alias = alias.map(|alias| AliasInfo::new(&alias, table));
     Ok(Info { name: group.name.clone(), alias, ..Info::default() })
 }
 
-fn alias_info(_: &mut Context<'_>, table: &MountTable, alias: &AliasRecord) -> Result<Info, Error> {
+fn alias_info(_: &mut Transaction, table: &MountTable, alias: &AliasRecord) -> Result<Info, Error> {
     let canonical_id = Some(alias.owner_id.clone());
     let mount = Some(AliasInfo::new(alias, table).mount);
     Ok(Info { name: alias.name.clone(), canonical_id, mount, ..Info::default() })
 }
 
-#[derive(Serialize)]
-struct ListView<'a> {
-    keys: Vec<&'a str>,
+#[derive(Serialize, Default)]
+struct ListView {
+    keys: Vec<String>,
     key_info: BTreeMap<String, Info>,
 }
 

@@ -3,6 +3,7 @@
 
 mod access;
 mod api;
+mod large;
 mod revocation;
 mod rows;
 mod second_factors;

@@ -17,7 +17,7 @@ use conclave_core::Standing;
 use conclave_ports::Ports;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_server::{self, KvServer};
-use conclave_proto::v1::logical_server::LogicalServer;
+use conclave_proto::v1::logical_server::{self, LogicalServer};
 use conclave_proto::v1::operator_server::{self, OperatorServer};
 use conclave_proto::v1::session_server::{self, SessionServer};
 use conclave_proto::v1::txn_server::{self, TxnServer};
@@ -125,8 +125,12 @@ impl GrpcDoor {
             (body, self.admission.admit()?)
         } else {
             let (message, permit) = self.admission.read_body(body).await?;
-            if message.len() > UNARY_BYTES_MAX {
-                return Err(too_large(UNARY_BYTES_MAX));
+            let bytes_max = match parts.uri.path().split('/').nth(1) {
+                Some(logical_server::SERVICE_NAME) => LOGICAL_BYTES_MAX,
+                _ => UNARY_BYTES_MAX,
+            };
+            if message.len() > bytes_max {
+                return Err(too_large(bytes_max));
             }
             (Body::new(Full::new(message)), permit)
         };
@@ -234,6 +238,9 @@ const RETRY_AFTER_KEY: &str = "retry-after";
 /// The longest request of one message: what the core takes, and room for the fields around it. It is decoded
 /// before anybody is asked for a token, into many times its length.
 const UNARY_BYTES_MAX: usize = 3 << 19;
+
+/// The same for a request to any path, which may name all members of a group.
+const LOGICAL_BYTES_MAX: usize = (4 << 20) + (256 << 10);
 
 /// The longest part of a backup.
 const BACKUP_PART_BYTES_MAX: usize = 33 << 20;

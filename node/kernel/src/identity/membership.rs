@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A membership is valid only while its group exists and its roster is current. Writing one row
-//! therefore deletes or empties a group of any size.
+//! therefore deletes, empties or replaces the members of a group of any size.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +18,7 @@ use prost::Message;
 
 use super::record::{GroupRecord, Membership, MembershipsRecord};
 use super::table::GROUPS;
+use crate::ids::is_uuid;
 use crate::{Error, errors, rows};
 
 /// The kind of a group member.
@@ -29,10 +30,12 @@ pub enum Member {
     Group,
 }
 
-const MEMBERS_MAX: usize = 100_000;
+/// Membership changes per call of [`set_members`]. They must fit into one log entry.
+pub const CHANGES_MAX: usize = 1000;
 
-/// Membership changes per request. They must fit into one log entry.
-const CHANGES_MAX: usize = 1000;
+/// What adding a member takes in a log entry besides its other memberships: two conditions and two
+/// writes.
+const CHANGE_BYTES: usize = 1200;
 
 /// A member's groups, without duplicates.
 #[derive(Default)]
@@ -77,7 +80,7 @@ pub fn members(
     kind: Member,
 ) -> Result<Vec<String>, Error> {
     let list = list(&group.id, group.roster, kind);
-    Ok(tx.list(&list, None, MEMBERS_MAX).map_err(errors::from_barrier)?.names)
+    Ok(tx.list(&list, None, usize::MAX).map_err(errors::from_barrier)?.names)
 }
 
 /// Replaces a group's members of this kind, and returns whether they changed. The caller must check
@@ -97,7 +100,7 @@ pub fn set_members(
         )));
     }
     if kind == Member::Group && !joining.is_empty() {
-        refuse_cycle(tx, group, &joining)?;
+        refuse_cycle(tx, group, wanted)?;
     }
     for id in &joining {
         join(tx, group, kind, id)?;
@@ -108,15 +111,23 @@ pub fn set_members(
     Ok(!joining.is_empty() || !leaving.is_empty())
 }
 
-/// Rejects a group that would contain itself, directly or indirectly.
-fn refuse_cycle(
+/// An upper bound on the bytes that adding or removing this member takes in a log entry.
+pub fn change_bytes(tx: &mut Transaction, id: &str) -> Result<usize, Error> {
+    let groups = if is_uuid(id) { memberships(tx, id)? } else { Vec::new() };
+    // During a name rotation, each row is read and written under two names.
+    let names = if tx.respelling().map_err(errors::from_barrier)?.is_some() { 2 } else { 1 };
+    Ok(names * CHANGE_BYTES + MembershipsRecord { groups }.encoded_len())
+}
+
+/// Rejects subgroups with which a group would contain itself, directly or indirectly.
+pub fn refuse_cycle(
     tx: &mut Transaction,
     group: &GroupRecord,
-    joining: &[&String],
+    subgroups: &BTreeSet<String>,
 ) -> Result<(), Error> {
     let Above { direct, inherited } = above(tx, &group.id)?;
     let mut above = direct.iter().chain(&inherited).map(|group| &group.id).chain([&group.id]);
-    match above.find(|id| joining.contains(id)) {
+    match above.find(|id| subgroups.contains(*id)) {
         Some(id) => Err(Error::invalid(format!(
             "cycle detected in group memberships: {id} would contain itself"
         ))),
@@ -124,7 +135,7 @@ fn refuse_cycle(
     }
 }
 
-/// Adds a member to a group.
+/// Adds a member to the roster of `group`. Its entries for other rosters stay until they are swept.
 pub fn join(
     tx: &mut Transaction,
     group: &GroupRecord,
@@ -133,7 +144,7 @@ pub fn join(
 ) -> Result<(), Error> {
     let membership = Membership { group_id: group.id.clone(), roster: group.roster };
     let mut memberships = memberships(tx, id)?;
-    memberships.retain(|known| known.group_id != group.id);
+    memberships.retain(|known| *known != membership);
     memberships.push(membership);
     put_memberships(tx, id, memberships)?;
     let row = member(&group.id, group.roster, kind, id);
@@ -148,7 +159,7 @@ pub(crate) fn leave(
     id: &str,
 ) -> Result<(), Error> {
     let mut memberships = memberships(tx, id)?;
-    memberships.retain(|known| known.group_id != group.id);
+    memberships.retain(|known| known.group_id != group.id || known.roster != group.roster);
     put_memberships(tx, id, memberships)?;
     let row = member(&group.id, group.roster, kind, id);
     tx.delete(&row).map_err(errors::from_barrier)
@@ -179,7 +190,8 @@ pub fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     let mut left = count;
     for kind in [Member::Entity, Member::Group] {
         let list = list(group_id, roster, kind);
-        let page = tx.list(&list, None, left).map_err(errors::from_barrier)?;
+        // An obsolete roster gains no members, and a sorted list would decrypt all of them.
+        let page = tx.survey(&list, left).map_err(errors::from_barrier)?;
         left -= page.names.len();
         for id in &page.names {
             let mut memberships = memberships(tx, id)?;

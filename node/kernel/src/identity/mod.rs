@@ -6,6 +6,7 @@
 //! identity/told/<alias id>                        the alias metadata of the last login
 //! identity/{groups,group-aliases}/<id>            the same for groups
 //! identity/{memberships,members,old-rosters}/…    group membership
+//! identity/staged-rosters/<request>               a large membership change in progress
 //! identity/merged/<id>                            the entity that this one was merged into
 //! identity/disabled-mounts/<accessor>             an auth mount whose aliases are being deleted
 //! ```
@@ -16,6 +17,7 @@ pub mod alias_metadata;
 pub mod membership;
 mod record;
 mod resolve;
+pub mod staged_roster;
 mod table;
 pub mod validate;
 

@@ -4,7 +4,7 @@ use conclave_barrier::Transaction;
 use conclave_mount::RouteTable;
 
 use super::retry::Interrupt;
-use super::{Execution, Pipeline};
+use super::{Execution, Pipeline, limits};
 use crate::call::Call;
 use crate::engine_call::{self, FollowUp};
 use crate::router::Context;
@@ -20,7 +20,11 @@ pub(super) async fn dispatch(
 ) -> Result<(Result<Response, Error>, FollowUp), Interrupt> {
     let writes = target.writes_rows(call.request.operation) || run.audit.is_write();
     let mut follow_up = FollowUp { is_read: !writes, ..FollowUp::default() };
-    let result = run_handler(run, call, target, tx, &mut follow_up).await;
+    let mut restarts = false;
+    let result = run_handler(run, call, target, tx, &mut follow_up, &mut restarts).await;
+    if restarts {
+        return Err(Interrupt::Retry);
+    }
     if !writes && follow_up.has_written {
         // A read-only route wrote. It runs again as a write, which only the leader serves.
         run.audit.restart_as_write();
@@ -36,8 +40,10 @@ async fn run_handler(
     target: &Target,
     tx: &mut Transaction,
     follow_up: &mut FollowUp,
+    restarts: &mut bool,
 ) -> Result<Response, Error> {
     let Pipeline { kernel, quotas, endpoints, second_factor } = run.pipeline;
+    limits::check_target(call.request, target)?;
     if let Some(factors) = call.permit.awaited() {
         return Box::pin(control_group::hold(kernel, call, factors, tx)).await;
     }
@@ -60,6 +66,7 @@ async fn run_handler(
         tx,
         route,
         released: &mut follow_up.released,
+        restarts,
         quotas,
         second_factor: *second_factor,
     };

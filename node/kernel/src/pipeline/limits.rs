@@ -1,9 +1,14 @@
-//! Checks on a request before anything is parsed or read.
+//! Size limits of a request.
 
+use crate::routing::Target;
 use crate::{Error, ErrorCode, Request, idempotency};
 
 /// Allows a 1 MiB value plus the rest of the request.
 const BODY_BYTES_MAX: usize = (1 << 20) + (256 << 10);
+
+/// Allows the IDs of 100,000 members.
+const GROUP_BODY_BYTES_MAX: usize = 4 << 20;
+const GROUP_ROUTES: &str = "identity/group";
 
 const QUERY_BYTES_MAX: usize = 8 << 10;
 
@@ -17,19 +22,28 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
             "the query has {query_bytes} bytes, the limit is {QUERY_BYTES_MAX}"
         )));
     }
-    check_body(&request.body)
+    // The path may begin with a namespace, so only `check_target` can be exact.
+    check_body(&request.body, request.path.contains(GROUP_ROUTES))
+}
+
+/// Refuses a body that only the routes of groups accept.
+pub(super) fn check_target(request: &Request, target: &Target) -> Result<(), Error> {
+    let is_group =
+        matches!(target, Target::System { route, .. } if route.pattern.starts_with(GROUP_ROUTES));
+    check_body(&request.body, is_group)
 }
 
 /// Checks only the size: the HTTP and gRPC APIs have validated the JSON structure.
-fn check_body(body: &[u8]) -> Result<(), Error> {
-    if body.len() <= BODY_BYTES_MAX {
+fn check_body(body: &[u8], is_group: bool) -> Result<(), Error> {
+    let (bytes_max, advice) = match is_group {
+        true => (GROUP_BODY_BYTES_MAX, "divide the members among subgroups"),
+        false => (BODY_BYTES_MAX, "store less in one secret"),
+    };
+    if body.len() <= bytes_max {
         return Ok(());
     }
     Err(Error::new(
         ErrorCode::TooLarge,
-        format!(
-            "the body has {} bytes, the limit is {BODY_BYTES_MAX}; store less in one secret",
-            body.len()
-        ),
+        format!("the body has {} bytes, the limit is {bytes_max}; {advice}", body.len()),
     ))
 }

@@ -12,7 +12,7 @@ use crate::login::SecondFactor;
 use crate::namespaces::NamespaceRecord;
 use crate::quotas::Quotas;
 use crate::tokens::Caller;
-use crate::{Error, Kernel, Token, authorization, errors};
+use crate::{Error, Kernel, Response, Token, authorization, errors};
 
 /// An authorized request to a system route, and its transaction.
 pub struct Context<'a> {
@@ -30,6 +30,7 @@ pub struct Context<'a> {
     pub route: &'a Route,
     /// Set by an unwrap: the approved request that runs after the commit.
     pub released: &'a mut Option<Box<HeldRequest>>,
+    pub(crate) restarts: &'a mut bool,
     // For transactions, whose operations pass through the stages again.
     pub(crate) quotas: &'a Quotas,
     pub(crate) second_factor: SecondFactor,
@@ -47,6 +48,13 @@ impl<'a> Context<'a> {
         let start = sent.rmatch_indices('/').nth(name.matches('/').count());
         let spelled = start.map(|(slash, _)| &sent[slash + 1..]);
         spelled.filter(|spelled| spelled.to_lowercase() == name).unwrap_or(name)
+    }
+
+    /// Discards this attempt and runs the request again on a newer view, which includes the entries
+    /// that the handler committed itself. The handler returns the result, which is never sent.
+    pub fn restart(&mut self) -> Result<Response, Error> {
+        *self.restarts = true;
+        Err(errors::lost_too_many_races())
     }
 
     /// The authenticated caller. Fails on a public route.

@@ -1,6 +1,8 @@
 //! Every command once against a real node, by this program's name and by Vault's: `commands.txt` has
 //! the lines as one would type them.
 
+#[path = "commands/pages.rs"]
+mod pages;
 #[path = "commands/pgp.rs"]
 mod pgp;
 #[path = "commands/proxies.rs"]

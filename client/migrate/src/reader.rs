@@ -61,7 +61,11 @@ impl Reader {
         query: BTreeMap<String, String>,
     ) -> Result<Option<T>, Error> {
         let logical = self.client.logical();
-        match Box::pin(logical.call_with_query(operation, path, &query, None)).await {
+        let response = match operation {
+            Operation::List => Box::pin(logical.list_all(operation, path, &query)).await,
+            _ => Box::pin(logical.call_with_query(operation, path, &query, None)).await,
+        };
+        match response {
             Ok(response) if response.data.is_empty() => Ok(None),
             Ok(response) => response.parse().map_err(self.side),
             Err(error) if error.code() == Some(ErrorCode::NotFound) => Ok(None),

@@ -31,6 +31,7 @@ mod monitor;
 mod mount;
 mod operator;
 mod options;
+mod pages;
 mod paths;
 mod rest;
 mod retry;

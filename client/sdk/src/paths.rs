@@ -58,14 +58,14 @@ impl Client {
         self.logical().call_with_text(Operation::Write, path, &BTreeMap::new(), Some(body)).await
     }
 
-    /// Lists the keys under an API path. Keys that end in `/` are folders.
+    /// Lists all keys under an API path. Keys that end in `/` are folders.
     pub async fn list(&self, path: &str) -> Result<Vec<String>, Error> {
         #[derive(Deserialize)]
         struct Listing {
             keys: Option<Vec<String>>,
         }
         let path = format!("{}/", path.trim_end_matches('/'));
-        match or_absent(self.logical().call(Operation::List, &path, None).await)? {
+        match or_absent(self.logical().list_all(Operation::List, &path, &BTreeMap::new()).await)? {
             Some(found) => Ok(found.parse::<Listing>()?.keys.unwrap_or_default()),
             None => Ok(Vec::new()),
         }

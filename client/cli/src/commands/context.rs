@@ -393,7 +393,12 @@ impl Api {
             return Err(Failure::Shown(curl.line(operation, &url, query, body)));
         }
         let body = body.map(|body| Exact(body).to_string());
-        let answered = self.logical.call_with_text(operation, path, query, body).await;
+        let answered = match operation {
+            Operation::List | Operation::Scan => {
+                Box::pin(self.logical.list_all(operation, path, query)).await
+            }
+            _ => self.logical.call_with_text(operation, path, query, body).await,
+        };
         answered.and_then(Answer::new).map_err(|error| {
             Failure::Api(Box::new(ApiFailure { doing: doing.to_owned(), operation, url, error }))
         })

@@ -134,8 +134,14 @@ export const remove = (path) => write(path, undefined, "DELETE");
 
 /** @type {(path: string, method?: string) => Promise<{keys: string[], key_info?: Json}>} */
 export async function list(path, method = "LIST") {
-  const response = await request(method, path).catch(ignore(404));
-  return { ...response?.data, keys: response?.data?.keys ?? [] };
+  let response = await request(method, path).catch(ignore(404));
+  const all = { ...response?.data, keys: response?.data?.keys ?? [] };
+  while (/more names follow/.test(response?.warnings)) {
+    response = await request(method, path, { query: { after: all.keys.at(-1) } }).catch(ignore(404));
+    all.keys = all.keys.concat(response?.data?.keys ?? []);
+    if (all.key_info) Object.assign(all.key_info, response?.data?.key_info);
+  }
+  return all;
 }
 
 /**

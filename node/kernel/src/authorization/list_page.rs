@@ -45,6 +45,7 @@ impl ListPage {
         }
         let mut response = self.cut_data(acl, path, response)?;
         if std::mem::take(&mut response.has_more) {
+            // Clients recognize the first three words.
             response.warnings.push("more names follow; pass the last one as 'after'".into());
         }
         Ok(response)

@@ -2,15 +2,14 @@
 
 use conclave_barrier::Transaction;
 use conclave_kernel::identity::{
-    AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, Indexed, alias_key, alias_metadata,
-    validate,
+    AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, Indexed, alias_metadata, validate,
 };
 use conclave_kernel::ids::make_id;
 use conclave_kernel::login::refresh_groups;
 use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, policy_store};
 use conclave_mount::fields::{Object, Pairs};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::{BodyFields, login_name, word};
 use serde::Deserialize;
 
 use crate::{entities, non_empty, views};
@@ -42,7 +41,7 @@ fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     };
     validate::alias_name(name)?;
     views::check_accessor(cx, accessor)?;
-    match ENTITY_ALIASES.find(cx.tx, &alias_key(accessor, name))? {
+    match ENTITY_ALIASES.named_or_free(cx.tx, accessor, name)? {
         Some(known) => change(cx, known, body),
         None => create(cx, body),
     }
@@ -103,8 +102,9 @@ fn change(cx: &mut Context<'_>, before: AliasRecord, body: Body) -> Result<Respo
     validate::alias_name(&alias.name)?;
     views::check_accessor(cx, &alias.accessor)?;
     let moves = alias.owner_id != before.owner_id;
-    let renamed = alias.key() != before.key();
-    if renamed && ENTITY_ALIASES.find(cx.tx, &alias.key())?.is_some() {
+    let has_new_key = alias.key() != before.key();
+    let renamed = has_new_key || !login_name::is_same(&alias.name, &before.name);
+    if has_new_key && ENTITY_ALIASES.find(cx.tx, &alias.key())?.is_some() {
         return Err(Error::invalid(
             "alias with combination of mount accessor and name already exists",
         ));

@@ -1,8 +1,7 @@
 //! `identity/lookup`: finds an entity or group by ID, name or alias.
 
 use conclave_kernel::identity::{
-    AliasRecord, ENTITIES, ENTITY_ALIASES, GROUP_ALIASES, GROUPS, Indexed, Table, alias_key,
-    name_key,
+    AliasRecord, ENTITIES, ENTITY_ALIASES, GROUP_ALIASES, GROUPS, Indexed, Table, name_key,
 };
 use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
@@ -46,9 +45,7 @@ fn find<T: Indexed>(
         [Some(id), None, None, None, None] => return records.load(cx.tx, &id),
         [None, Some(name), None, None, None] => return records.find(cx.tx, &name_key(&name)),
         [None, None, Some(id), None, None] => aliases.load(cx.tx, &id)?,
-        [None, None, None, Some(name), Some(accessor)] => {
-            aliases.find(cx.tx, &alias_key(&accessor, &name))?
-        }
+        [None, None, None, Some(name), Some(accessor)] => aliases.named(cx.tx, &accessor, &name)?,
         [None, None, None, _, _] => {
             return Err(Error::invalid(
                 "both 'alias_name' and 'alias_mount_accessor' needs to be set",

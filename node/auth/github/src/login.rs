@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use conclave_mount::{Context, EngineError, IssuedLogin, Login, Renewal, TokenFields, path};
+use conclave_mount::{
+    Context, EngineError, IssuedLogin, Login, Renewal, TokenFields, login_name, path,
+};
 use conclave_provider::{existing, require};
 
 use crate::api::{GitHub, Member};
@@ -42,7 +44,7 @@ async fn verify(cx: &mut Context<'_>, token: &str) -> Result<(Member, TokenField
     let teams = member.teams.iter().map(|team| ("teams", team.as_str()));
     let others = [("teams", "default"), ("users", "default"), ("users", &member.username)];
     for (kind, name) in teams.chain(others) {
-        let row = format!("map/{kind}/{}", name.to_lowercase());
+        let row = format!("map/{kind}/{}", login_name::fold_case(name));
         // A team whose name is not a valid path segment is mapped by its slug.
         if !name.contains('/') && path::check(&row).is_ok() {
             policies.extend(cx.load::<Mapping>(&row)?.unwrap_or_default().value.0);

@@ -14,6 +14,7 @@
 //! Resolved identities are cached in `acl_cache`, so a request normally reads none of these rows.
 
 pub mod alias_metadata;
+pub(crate) mod alias_name;
 pub mod membership;
 mod record;
 mod resolve;

@@ -9,7 +9,7 @@ use crate::identity::alias_metadata::{AliasMetadata, load, row};
 use crate::identity::membership::{self, Member};
 use crate::identity::{
     AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, GROUP_ALIASES, GROUPS, GroupRecord,
-    Identity, alias_key, entity, resolve_without_metadata, validate,
+    Identity, alias_name, entity, resolve_without_metadata, validate,
 };
 use crate::ids::make_id;
 use crate::{Error, Kernel, errors, policy_store, rows};
@@ -27,7 +27,7 @@ pub fn resolve_entity(
         return Ok(None);
     }
     validate::alias_name(&login.alias)?;
-    let (id, changed) = match ENTITY_ALIASES.find(tx, &alias_key(accessor, &login.alias))? {
+    let (id, changed) = match ENTITY_ALIASES.named_or_free(tx, accessor, &login.alias)? {
         Some(alias) => {
             let known = entity(tx, &alias.owner_id)?;
             let known =
@@ -40,6 +40,7 @@ pub fn resolve_entity(
             (known.id.clone(), changed | refresh_groups(tx, &known.id, accessor, &login.groups)?)
         }
         None => {
+            alias_name::check_new(&login.alias)?;
             let id = create_entity(kernel, tx, accessor, login, now_ms)?;
             refresh_groups(tx, &id, accessor, &login.groups)?;
             (id, false)
@@ -106,7 +107,7 @@ pub fn refresh_groups(
 ) -> Result<bool, Error> {
     let mut wanted = Vec::new();
     for name in named {
-        let Some(alias) = GROUP_ALIASES.find(tx, &alias_key(accessor, name))? else { continue };
+        let Some(alias) = GROUP_ALIASES.named(tx, accessor, name)? else { continue };
         wanted.extend(GROUPS.load(tx, &alias.owner_id)?);
     }
     let wanted_ids: BTreeSet<&String> = wanted.iter().map(|group| &group.id).collect();

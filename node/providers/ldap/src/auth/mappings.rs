@@ -1,7 +1,7 @@
 //! The policies that operators assign to directory users and groups.
 
 use conclave_mount::fields::TextList;
-use conclave_mount::{Context, EngineError, Renewal, TokenFields, path};
+use conclave_mount::{Context, EngineError, Renewal, TokenFields, login_name, path};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
@@ -60,7 +60,8 @@ pub(super) fn grant(
     username: &str,
     mut groups: Vec<String>,
 ) -> Result<Renewal, EngineError> {
-    let fold = |row: String| if config.case_sensitive_names { row } else { row.to_lowercase() };
+    let fold =
+        |row: String| if config.case_sensitive_names { row } else { login_name::fold_case(&row) };
     let user: User = cx.load(&fold(format!("users/{username}")))?.unwrap_or_default();
     groups.extend(user.groups);
     groups.sort();

@@ -4,13 +4,15 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::ancestor::Ancestor;
 use crate::capability::{Capabilities, Capability};
 use crate::decision::{AccessRequest, Decision, Denial, TemplateFault};
 use crate::fold;
 use crate::grant::Grant;
 use crate::identity::IdentityView;
 use crate::pattern::Pattern;
-use crate::policy::{Policy, Position, Rule, RulePath};
+use crate::policy::{Policy, Position, RulePath};
+use crate::template::Template;
 use crate::trie::{Rank, Trie};
 
 /// The result of [`Acl::capabilities`] for the `root` policy.
@@ -20,27 +22,31 @@ const ROOT: &str = super::policy::ROOT;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RuleId(pub(crate) u32);
 
-/// Compiled policies.
-#[derive(Debug)]
+/// Compiled policies. A clone shares the rules.
+#[derive(Debug, Clone)]
 pub struct Acl {
     pub(crate) root: bool,
     /// The merged rules, sorted by pattern.
-    pub(crate) rules: Vec<MergedRule>,
+    pub(crate) rules: Arc<[MergedRule]>,
     /// The rules from least to most specific, indexed by their rank in `trie`.
-    by_rank: Vec<RuleId>,
-    trie: Trie,
+    by_rank: Arc<[RuleId]>,
+    trie: Arc<Trie>,
     /// Rules that could not be rendered.
-    pub(crate) unrendered: Vec<UnrenderedRule>,
+    pub(crate) unrendered: Arc<[UnrenderedRule]>,
     /// The prefixes that those rules deny. A rank is an index into `unrendered`.
-    withheld: Trie,
+    withheld: Arc<Trie>,
     valid_until_ms: Option<u64>,
     reads_parameters: bool,
     /// Whether any rule needs [`AccessRequest::usage`].
     pub has_conditions: bool,
+    /// Whether any rule, rendered or not, denies.
+    pub(crate) has_denials: bool,
     /// The rules whose patterns have capitals.
-    pub(crate) capitalized: Vec<RuleId>,
+    pub(crate) capitalized: Arc<[RuleId]>,
     /// The prefix of every request path; see [`Acl::for_namespace`].
     pub(crate) base: Box<str>,
+    /// The ACLs whose restrictions also apply; see [`Acl::inheriting`].
+    pub(crate) ancestors: Vec<Ancestor>,
 }
 
 /// The union of all rules with the same pattern.
@@ -84,6 +90,7 @@ pub(crate) struct UnrenderedRule {
     pub(crate) fault: TemplateFault,
     /// The path prefix to deny; `None` if the rule is ignored.
     pub(crate) withholds: Option<Box<str>>,
+    has_conditions: bool,
 }
 
 /// The result of a path lookup.
@@ -99,9 +106,9 @@ impl Acl {
     ///
     /// A rule that expires by `now_ms` is left out; see [`valid_until_ms`](Self::valid_until_ms).
     ///
-    /// A template that cannot be rendered grants nothing. If it is a deny rule, or if an identity
-    /// value has a forbidden character, every path that it might match is denied. If both hold, all
-    /// paths are denied.
+    /// A template that cannot be rendered grants nothing. If its rule denies or restricts, or if an
+    /// identity value has a forbidden character, every path that it might match is denied. A deny
+    /// rule with a forbidden value denies all paths.
     pub fn compile(policies: &[Arc<Policy>], caller: Option<&IdentityView>, now_ms: u64) -> Self {
         if let [only] = policies
             && only.is_root()
@@ -129,12 +136,13 @@ impl Acl {
                     }
                     RulePath::Template(template) => match template.render(caller) {
                         Ok(pattern) => add(&mut merged, pattern, &rule.grant, vec![source]),
-                        Err(fault) => {
-                            let prefix = fold::fold_path(template.certain_prefix());
-                            let withholds = withholds(rule, fault, &prefix);
-                            let template = template.text().into();
-                            unrendered.push(UnrenderedRule { template, source, fault, withholds });
-                        }
+                        Err(fault) => unrendered.push(UnrenderedRule {
+                            template: template.text().into(),
+                            source,
+                            fault,
+                            withholds: withholds(template, &rule.grant, fault),
+                            has_conditions: !rule.grant.conditions.is_empty(),
+                        }),
                     },
                 }
             }
@@ -178,21 +186,25 @@ impl Acl {
         let (valid_until_ms, base) = (None, Box::default());
         Self {
             root: false,
-            has_conditions: rules.iter().any(|rule| !rule.grant.conditions.is_empty()),
-            rules,
-            by_rank,
-            trie,
-            unrendered,
-            withheld,
+            has_conditions: rules.iter().any(|rule| !rule.grant.conditions.is_empty())
+                || unrendered.iter().any(|rule| rule.has_conditions),
+            has_denials: rules.iter().any(|rule| rule.grant.denies())
+                || unrendered.iter().any(|rule| rule.withholds.is_some()),
+            rules: rules.into(),
+            by_rank: by_rank.into(),
+            trie: trie.into(),
+            unrendered: unrendered.into(),
+            withheld: withheld.into(),
             valid_until_ms,
             reads_parameters,
             capitalized,
             base,
+            ancestors: Vec::new(),
         }
     }
 
     /// Adapts the ACL to paths relative to the descendant namespace `base`, which ends in a slash.
-    pub fn for_namespace(mut self, base: &str) -> Self {
+    pub fn for_namespace(self, base: &str) -> Self {
         if self.root || base.is_empty() {
             return self;
         }
@@ -203,28 +215,34 @@ impl Acl {
             [namespace, &fold::fold_path(own)].concat()
         };
         let mut merged = BTreeMap::new();
-        for rule in self.rules {
+        for rule in self.rules.iter() {
             let pattern = Pattern::derived(&fold(&rule.pattern.text()));
-            add(&mut merged, pattern, &rule.grant, rule.sources);
+            add(&mut merged, pattern, &rule.grant, rule.sources.clone());
         }
         deny_folded_variants(&mut merged, depth);
-        for prefix in self.unrendered.iter_mut().filter_map(|rule| rule.withholds.as_mut()) {
+        let mut unrendered = self.unrendered.to_vec();
+        for prefix in unrendered.iter_mut().filter_map(|rule| rule.withholds.as_mut()) {
             *prefix = fold(prefix).into();
         }
         let (valid_until_ms, base) = (self.valid_until_ms, base.into());
-        Self { valid_until_ms, base, ..Self::of(merged, self.unrendered) }
+        Self { valid_until_ms, base, ancestors: self.ancestors, ..Self::of(merged, unrendered) }
     }
 
     /// Keeps only the capabilities of the policies that `counts` accepts. **Not for
     /// authorization**: the constraints of the other policies stay merged.
     pub fn display_only(&self, counts: impl Fn(&str) -> bool) -> Self {
-        let mut rules = self.rules.clone();
+        let mut rules = self.rules.to_vec();
         for rule in &mut rules {
             rule.grant.capabilities = rule.granted_by(&counts);
         }
         let by_rank = self.by_rank.iter().copied().filter(|id| !exact(&rules, *id)).collect();
         let (root, valid_until_ms, base) = (self.root, self.valid_until_ms, self.base.clone());
-        Self { root, valid_until_ms, base, ..Self::ranked(rules, by_rank, self.unrendered.clone()) }
+        Self {
+            root,
+            valid_until_ms,
+            base,
+            ..Self::ranked(rules, by_rank, self.unrendered.to_vec())
+        }
     }
 
     /// Prepends the namespace.
@@ -260,6 +278,11 @@ impl Acl {
 
     /// Authorizes a request.
     pub fn decide(&self, request: &AccessRequest<'_>) -> Decision<'_> {
+        self.decide_with(request, &[])
+    }
+
+    /// The decision without the restrictions of ancestors.
+    pub(crate) fn decide_own(&self, request: &AccessRequest<'_>) -> Decision<'_> {
         if self.root {
             return Decision { allowed: true, sudo: true, root: true, ..refusal(None) };
         }
@@ -294,8 +317,9 @@ impl Acl {
         if self.root {
             return vec![ROOT];
         }
+        let is_open = self.ancestors.iter().all(|ancestor| ancestor.grant(path, true).is_ok());
         match self.find(path, true) {
-            Found::Rule(id) if self.rule(id).grant.capabilities.grants_any() => {
+            Found::Rule(id) if is_open && self.rule(id).grant.capabilities.grants_any() => {
                 self.rule(id).grant.capabilities.names()
             }
             _ => vec![Capability::Deny.name()],
@@ -303,8 +327,11 @@ impl Acl {
     }
 
     /// Whether the rule for `path` denies it, is an unrendered template that might, or has usage
-    /// conditions.
+    /// conditions. Inherited restrictions count too.
     pub fn denies(&self, path: &str) -> bool {
+        if self.ancestors.iter().any(|ancestor| ancestor.restricts(path)) {
+            return true;
+        }
         match self.find(path, false) {
             Found::Nothing => false,
             Found::Withheld(_) => true,
@@ -403,14 +430,28 @@ fn split_behind(text: &str, segments: usize) -> (&str, &str) {
     text.split_at(text.len() - rest.len())
 }
 
-fn withholds(rule: &Rule, fault: TemplateFault, certain_prefix: &str) -> Option<Box<str>> {
-    match (fault, rule.grant.denies()) {
-        (TemplateFault::Missing, false) => None,
-        (TemplateFault::Forbidden, true) => Some("".into()),
-        (TemplateFault::Missing, true) | (TemplateFault::Forbidden, false) => {
-            Some(certain_prefix.into())
+/// The path prefix that a rule denies when its template cannot be rendered.
+fn withholds(template: &Template, grant: &Grant, fault: TemplateFault) -> Option<Box<str>> {
+    let fails_closed = match fault {
+        TemplateFault::Forbidden if grant.denies() => return Some("".into()),
+        TemplateFault::Forbidden => true,
+        // Vault's rule for changing one's own password must not lock out an administrator who has
+        // no account on that mount.
+        TemplateFault::Missing if names_own_account(template) => {
+            grant.denies() || !grant.conditions.is_empty()
         }
-    }
+        TemplateFault::Missing => grant.restricts(),
+    };
+    fails_closed.then(|| fold::fold_path(template.certain_prefix()).into())
+}
+
+/// Whether it is like `auth/userpass/users/{{identity.entity.aliases.ACCESSOR.name}}`.
+fn names_own_account(template: &Template) -> bool {
+    let is_alias_name = |selector: &str| {
+        let alias = selector.strip_prefix("identity.entity.aliases.");
+        matches!(alias.and_then(|alias| alias.split_once('.')), Some((_, "name")))
+    };
+    template.text().starts_with("auth/") && template.selectors().all(is_alias_name)
 }
 
 fn rule_ids(rules: &[MergedRule]) -> impl Iterator<Item = RuleId> + use<> {

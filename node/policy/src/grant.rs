@@ -62,6 +62,19 @@ impl Grant {
         self.capabilities.contains(Capability::Deny)
     }
 
+    /// Whether it denies, has conditions or constraints, or only overrides wider rules.
+    pub(crate) fn restricts(&self) -> bool {
+        let limits = |grant: &Self| {
+            grant.wrap_ttl_ms_min.or(grant.wrap_ttl_ms_max).or(grant.page_max).is_some()
+        };
+        self.denies()
+            || (!self.capabilities.grants_any() && self.beside.is_none())
+            || !self.conditions.is_empty()
+            || self.reads_parameters()
+            || self.filter().is_some()
+            || self.with_beside().any(limits)
+    }
+
     /// Whether `subscribe_event_types` includes this type.
     pub fn covers_event(&self, event_type: &str) -> bool {
         self.event_types.iter().any(|glob| conclave_mount::pattern::matches_glob(glob, event_type))

@@ -17,6 +17,7 @@ mod parse;
 mod policy;
 
 mod acl;
+mod ancestor;
 mod decision;
 mod explain;
 mod lint;
@@ -40,6 +41,7 @@ pub mod weight;
 mod tests;
 
 pub use acl::{Acl, MergedRule, RuleId, Source};
+pub use ancestor::Ancestor;
 pub use capability::{Capabilities, Capability};
 pub use conditions::{Factor, Usage};
 pub use decision::{AccessRequest, Decision, Denial, PageLimit, TemplateFault};

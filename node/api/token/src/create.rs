@@ -7,10 +7,9 @@ use conclave_kernel::mounts::BuiltIn;
 use conclave_kernel::policy_store::{DEFAULT_POLICY, ROOT_POLICY};
 use conclave_kernel::router::Context;
 use conclave_kernel::tokens::{self, Kind, NewToken, RoleRecord, TokenRecord, tighter};
-use conclave_kernel::{Error, Response, login};
+use conclave_kernel::{Error, Response, authorization, login};
 use conclave_mount::fields::{DurationMs, Flag, Object, Pairs, TextList, Whole};
-use conclave_mount::{BodyFields, Login, Networks, check_policy_name, word};
-use conclave_policy::fold::fold_name;
+use conclave_mount::{BodyFields, Login, Networks, check_policy_name, login_name, word};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
@@ -28,7 +27,8 @@ pub(crate) fn orphan(cx: &mut Context<'_>) -> Result<Response, Error> {
 pub(crate) fn by_role(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     let role = tokens::load_role(cx.tx, &name)?;
-    let role = role.ok_or_else(|| Error::invalid(format!("unknown role {name}")))?;
+    let role = role.ok_or_else(|| Error::invalid(format!("unknown role {name}")));
+    let role = deny_replay(cx, role)?;
     create(cx, role.orphan, Some((&name, &role)))
 }
 
@@ -37,6 +37,28 @@ fn create(
     orphan: bool,
     role: Option<(&str, &RoleRecord)>,
 ) -> Result<Response, Error> {
+    let authorized = authorize(cx, orphan, role);
+    let (new, identity) = deny_replay(cx, authorized)?;
+    let (kernel, now_ms) = (cx.kernel, cx.call.now_ms);
+    let new = new.given_at(kernel.mounts.at(cx.tx)?.of_tokens(), &kernel.settings);
+    let created = tokens::create(&kernel.barrier, &kernel.ports, cx.tx, new, now_ms)?;
+    let mut warnings = created.warnings;
+    warnings.extend(missing_policies(cx, &created.record)?);
+    login::token_response(&created.text, &created.record, identity.as_deref(), warnings, now_ms)
+}
+
+/// A retry does not get a token that its caller could no longer create. These refusals have status
+/// 400, as in Vault, so the pipeline does not recognize them as denials.
+fn deny_replay<T>(cx: &Context<'_>, result: Result<T, Error>) -> Result<T, Error> {
+    result.inspect_err(|error| cx.call.permit.decide_replay(Err(error.clone())))
+}
+
+/// The requested token and its identity, if the caller may create it.
+fn authorize(
+    cx: &mut Context<'_>,
+    orphan: bool,
+    role: Option<(&str, &RoleRecord)>,
+) -> Result<(NewToken, Option<Arc<Identity>>), Error> {
     let Object(body): Object<Body> = cx.request.parse()?;
     let parent: &TokenRecord = &cx.caller()?.record;
     if parent.uses_left > 0 {
@@ -79,18 +101,9 @@ fn create(
     if !orphan && role.is_none() {
         new.bound_cidrs.clone_from(&parent.bound_cidrs);
     }
-    let kernel = cx.kernel;
-    let new = new.given_at(kernel.mounts.at(cx.tx)?.of_tokens(), &kernel.settings);
-    let created = tokens::create(&kernel.barrier, &kernel.ports, cx.tx, new, cx.call.now_ms)?;
-    let mut warnings = created.warnings;
-    warnings.extend(missing_policies(cx, &created.record)?);
-    login::token_response(
-        &created.text,
-        &created.record,
-        identity.as_deref(),
-        warnings,
-        cx.call.now_ms,
-    )
+    let is_subset = !cx.call.permit.sudo && role.is_none_or(|(_, role)| !role.names_policies());
+    authorization::inherit(cx.kernel, cx.call.permit, cx.tx, &mut new, is_subset)?;
+    Ok((new, identity))
 }
 
 /// Finds or creates the entity of an `auth/token/` alias.
@@ -99,7 +112,7 @@ fn by_alias(
     role: &RoleRecord,
     alias: &str,
 ) -> Result<Option<Arc<Identity>>, Error> {
-    let alias = fold_name(alias);
+    let alias = login_name::fold_case(alias);
     roles::check_entity_alias(role, &alias)?;
     let login = Login { alias, ..Login::default() };
     let identity =

@@ -3,7 +3,10 @@
 
 mod access;
 mod api;
+mod inheritance;
 mod large;
+mod names;
+mod replays;
 mod revocation;
 mod rows;
 mod second_factors;
@@ -29,6 +32,10 @@ struct Gate;
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Claims {
+    /// Replaces the name in the path.
+    name: Option<String>,
+    /// Not trimmed, unlike `groups`.
+    exact_groups: Vec<String>,
     groups: TextList,
     metadata: BTreeMap<String, String>,
     policies: TextList,
@@ -55,9 +62,10 @@ impl Engine for Gate {
         _: &'a mut dyn Storage,
     ) -> BoxFuture<'a, Result<Response, EngineError>> {
         Box::pin(async move {
-            let Object(Claims { groups, metadata, policies }) = request.parse()?;
-            let alias = request.path.trim_start_matches("login/").to_owned();
-            let (groups, policies) = (groups.0, policies.0);
+            let Object(Claims { name, exact_groups, groups, metadata, policies }) =
+                request.parse()?;
+            let alias = name.unwrap_or_else(|| request.path.trim_start_matches("login/").into());
+            let (groups, policies) = ([groups.0, exact_groups].concat(), policies.0);
             let login = Login { alias, groups, metadata, policies, ..Login::default() };
             Ok(Response { login: Some(Box::new(login)), ..Response::default() })
         })

@@ -1,6 +1,7 @@
 //! Authenticates a request's token and checks its policies.
 
 mod child_namespaces;
+mod inheritance;
 pub mod letter_case;
 mod list_page;
 mod mount_rights;
@@ -25,6 +26,7 @@ use list_page::ListPage;
 use permit::Basis;
 
 pub use child_namespaces::ChildAccess;
+pub use inheritance::inherit;
 pub(crate) use mount_rights::MountRights;
 pub(crate) use permit::Permit;
 
@@ -90,7 +92,12 @@ fn authorize(
     let requested = AccessRequest::new(location.path.as_str(), capability);
     let acl = deciding_acl(kernel, &requested, &caller.record, &rights, now_ms, tx)?;
     let parameters = acl.reads_parameters().then(|| parameters(request)).transpose()?;
-    let path = letter_case::for_policy(&acl, location.path.as_str(), target.ok(), capability, tx)?;
+    let mut variant_for = |acl: &Acl| {
+        letter_case::for_policy(acl, location.path.as_str(), target.ok(), capability, tx)
+    };
+    let path = variant_for(&acl)?;
+    let variants = acl.ancestors().iter().map(|ancestor| variant_for(ancestor.acl()));
+    let variants = variants.collect::<Result<Vec<_>, _>>()?;
     let usage = acl.has_conditions.then(|| usage(kernel, request, &caller.record, tx));
     let usage = usage.transpose()?.map(Arc::new);
     let access_for = |capability| AccessRequest {
@@ -102,17 +109,17 @@ fn authorize(
         limit: limit(request),
         ..AccessRequest::new(&path, capability)
     };
-    let decision = acl.decide(&access_for(capability));
-    if let (Some(Denial::Approval(_)), Some(rule)) = (decision.denied_because, decision.rule)
+    let decision = acl.decide_with(&access_for(capability), &variants);
+    if let Some(Denial::Approval(_)) = decision.denied_because
         && target.is_ok_and(|target| can_be_held(request, target))
+        && let Some(factors) = acl.required_factors(&access_for(capability), &variants)
     {
-        let basis = Basis::Held(acl.rule(rule).grant.factors(capability).cloned().collect());
-        return Ok(Permit { caller: Some(caller), ..Permit::bare(rights, basis) });
+        return Ok(Permit { caller: Some(caller), ..Permit::bare(rights, Basis::Held(factors)) });
     }
     if !decision.allowed {
         let refusal = denied(&acl, &decision);
         if !may_have_created(request, target, capability)
-            || !acl.decide(&access_for(Capability::Create)).allowed
+            || !acl.decide_with(&access_for(Capability::Create), &variants).allowed
         {
             return Err(refusal);
         }
@@ -126,7 +133,8 @@ fn authorize(
         Err(_) => Vec::new(),
     };
     let is_free = caller.record.uses_left > 0 && is_free(request, target, &caller);
-    Ok(Permit { caller: Some(caller), sudo, shown, usage, ignored, is_free, rights, basis })
+    let permit = Permit::bare(rights, basis);
+    Ok(Permit { caller: Some(caller), sudo, shown, usage, ignored, is_free, ..permit })
 }
 
 /// The values that usage conditions are evaluated against.
@@ -162,10 +170,8 @@ fn deciding_acl(
     {
         return Ok(rights.acl.clone());
     }
-    let in_namespace = kernel.in_namespace(tx, token.namespace()?, |tx| {
-        kernel.policies.rights(tx, &token.policies, &token.entity_id, now_ms)
-    })?;
-    Ok(in_namespace.acl)
+    let home = kernel.namespaces.at(tx)?.by_id(token.namespace()?).cloned().unwrap_or_default();
+    Ok(rights_of(kernel, token, &home, now_ms, tx)?.acl)
 }
 
 /// The ACL of the request's token, for routes that are served without a policy check.
@@ -214,6 +220,18 @@ pub fn token_acl(
 
 /// A token's rights in `namespace`, which must be its own or a descendant.
 fn rights_of(
+    kernel: &Kernel,
+    token: &TokenRecord,
+    namespace: &NamespaceRecord,
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<TokenRights, Error> {
+    let own = own_rights(kernel, token, namespace, now_ms, tx)?;
+    inheritance::restrict(kernel, token, own, namespace, now_ms, tx)
+}
+
+/// The same without inherited restrictions.
+fn own_rights(
     kernel: &Kernel,
     token: &TokenRecord,
     namespace: &NamespaceRecord,

@@ -1,6 +1,6 @@
 //! The proof that a request was authorized.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use conclave_audit::GrantingPolicy;
 use conclave_policy::{Acl, Capability, Factor, RuleId, Usage};
@@ -29,6 +29,8 @@ pub struct Permit {
     pub(super) is_free: bool,
     pub(super) rights: TokenRights,
     pub(super) basis: Basis,
+    /// See [`Self::decide_replay`].
+    pub(super) replay: OnceLock<Result<(), Error>>,
 }
 
 /// Why a request was authorized.
@@ -56,6 +58,7 @@ impl Permit {
             is_free: false,
             rights,
             basis,
+            replay: OnceLock::new(),
         }
     }
 
@@ -66,6 +69,25 @@ impl Permit {
             Basis::Held(_) => Err(errors::permission_denied()),
             Basis::Replay { refusal } => {
                 Err(Error::new(ErrorCode::PermissionDenied, refusal.clone()))
+            }
+        }
+    }
+
+    /// States whether a retry may receive its stored response. It is for handlers whose result does
+    /// not show whether their own authorization checks passed. The first call counts.
+    pub fn decide_replay(&self, verdict: Result<(), Error>) {
+        let _ = self.replay.set(verdict);
+    }
+
+    /// The error that a retry gets instead of its stored response, given the handler's new result.
+    pub(crate) fn replay_denial(&self, result: &Result<Response, Error>) -> Option<Error> {
+        match (&self.basis, self.replay.get()) {
+            (Basis::Open | Basis::Replay { .. }, _) => None,
+            (Basis::Held(_), _) => Some(errors::permission_denied()),
+            (Basis::Policy { .. }, Some(verdict)) => verdict.clone().err(),
+            (Basis::Policy { .. }, None) => {
+                let error = result.as_ref().err();
+                error.filter(|error| error.code == ErrorCode::PermissionDenied).cloned()
             }
         }
     }

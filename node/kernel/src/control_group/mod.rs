@@ -45,10 +45,14 @@ pub(crate) async fn hold(
     }
     let ttl_ms = factors.iter().map(|factor| factor.ttl_ms).min().unwrap_or_default();
     let mut response = wrapping::placeholder(kernel, call, ttl_ms, tx).await?;
-    // The SDK and the console look for the last two words.
-    response.warnings.push("the request has not run, because it needs approval".into());
+    response.warnings.push(HELD_WARNING.into());
     held.store(tx, &WrapInfo::read(&response.wrap_info.clone().unwrap_or_default()).accessor)?;
     Ok(response)
+}
+
+/// Whether this is a response of [`hold`].
+pub(crate) fn is_held(response: &Response) -> bool {
+    response.wrap_info.is_some() && response.warnings.iter().any(|warning| warning == HELD_WARNING)
 }
 
 /// A denial with its reason.
@@ -56,6 +60,8 @@ pub fn denied(reason: &str) -> Error {
     Error::new(ErrorCode::PermissionDenied, format!("permission denied: {reason}"))
 }
 
+/// The SDK and the console look for the last two words.
+const HELD_WARNING: &str = "the request has not run, because it needs approval";
 const PENDING_MAX: usize = 256;
 const PENDING_PER_ENTITY_MAX: usize = 16;
 const REQUEST_BYTES_MAX: usize = 128 << 10;

@@ -5,7 +5,7 @@ use conclave_barrier::{CommitOutcome, Transaction};
 use super::retry::Interrupt;
 use super::{Execution, use_count};
 use crate::call::Call;
-use crate::control_group::HeldRequest;
+use crate::control_group::{self, HeldRequest};
 use crate::engine_call::FollowUp;
 use crate::engine_host::jobs;
 use crate::leases::{self, PendingLease};
@@ -36,7 +36,8 @@ pub(super) async fn commit_if_needed(
 /// Commits the request's writes, then runs the job that its engine asked for.
 ///
 /// A request with an idempotency ID goes through the log even if it fails or writes nothing: only
-/// the state machine knows whether it ran before, in which case the first response is returned.
+/// the state machine knows whether it ran before, in which case the first response is returned
+/// if the caller is still authorized.
 pub(super) async fn commit(
     run: &Execution<'_>,
     call: &Call<'_>,
@@ -67,8 +68,14 @@ pub(super) async fn commit(
     progress.end();
     let outcome = outcome.map_err(errors::from_barrier)?;
     let is_replay = matches!(outcome, CommitOutcome::Replayed { .. });
-    let response = idempotency::conclude(outcome, call.request, response)?;
-    let mut response = response.ok_or(Interrupt::Retry)?;
+    let denial = is_replay.then(|| call.permit.replay_denial(&response)).flatten();
+    let response = idempotency::conclude(outcome, call.request, response);
+    if let Some(denial) = denial
+        && !matches!(&response, Ok(Some(stored)) if reveals_nothing(stored))
+    {
+        return Err(denial.into());
+    }
+    let mut response = response?.ok_or(Interrupt::Retry)?;
     if is_replay {
         let namespace = call.location.namespace.id()?;
         Box::pin(leases::check_replay(kernel, namespace, &response)).await?;
@@ -84,6 +91,12 @@ pub(super) async fn commit(
         response.data = reply.filter(|_| call.request.wrap.is_none()).or(response.data);
     }
     Ok(Outcome { response, pending_lease, released })
+}
+
+/// Whether a stored response is empty, or only says that the request waits for approval.
+fn reveals_nothing(stored: &Response) -> bool {
+    let is_empty = stored.data.is_none() && stored.auth.is_none() && stored.wrap_info.is_none();
+    is_empty || control_group::is_held(stored)
 }
 
 /// A retry's response: the entry is written before the effect's outcome is known.

@@ -60,7 +60,7 @@ pub struct NewToken {
     pub entity_id: String,
     /// Whether it is a wrapping token.
     pub wraps: bool,
-    /// The auth method's data for renewals.
+    /// The auth method's data for renewals, or the ancestors of a token that a token creates.
     pub login_private: bytes::Bytes,
 }
 
@@ -125,7 +125,10 @@ pub fn create(
         path: new.path,
         mount_path_bytes: new.mount_path_bytes,
         metadata: new.metadata,
-        login_private: if is_batch { bytes::Bytes::new() } else { new.login_private },
+        login_private: match is_batch && new.mount_path_bytes > 0 {
+            true => bytes::Bytes::new(),
+            false => new.login_private,
+        },
         ttl_ms,
         expires_ms: if ttl_ms == 0 { 0 } else { now_ms.saturating_add(ttl_ms) },
         explicit_max_ttl_ms: new.explicit_max_ttl_ms,

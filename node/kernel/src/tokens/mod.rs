@@ -10,6 +10,7 @@
 //! a tree of any size. Those records are read in the request's view, and are conditions of its
 //! commit. A batch token is not stored: it carries its own encrypted record.
 
+pub(crate) mod ancestors;
 pub mod auth_mount;
 mod authenticate;
 mod batch;

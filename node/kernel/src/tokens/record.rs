@@ -105,7 +105,8 @@ pub struct TokenRecord {
     /// The length of the auth mount's path within `path`; 0 unless a login issued the token.
     #[prost(uint32, tag = "25")]
     pub mount_path_bytes: u32,
-    /// The auth method's data for renewals. It is never shown.
+    /// The auth method's data for renewals, or the token store's (`ancestors.rs`). It is never
+    /// shown.
     #[prost(bytes = "bytes", tag = "26")]
     pub login_private: bytes::Bytes,
 }

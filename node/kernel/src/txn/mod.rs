@@ -13,6 +13,7 @@ use bytes::Bytes;
 use conclave_barrier::Transaction;
 use conclave_mount::Transactional;
 
+use crate::authorization::Permit;
 use crate::call::Call;
 use crate::canonical::CanonicalPath;
 use crate::engine_call::{self, FollowUp};
@@ -45,6 +46,13 @@ async fn commit(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut results = Vec::new();
     for (index, step) in steps.iter().enumerate() {
         let result = runner.run(index, step).await;
+        if result.is_err() && call.request.idempotency.is_some() {
+            // This may be a retry, and its stored response has the results of all operations.
+            let mut rest = steps.iter().enumerate().skip(index);
+            call.permit.decide_replay(rest.try_for_each(|(index, step)| {
+                runner.authorize_replay(index, step).map_err(|error| step.annotate(index, error))
+            }));
+        }
         results.push(result.map_err(|error| step.annotate(index, error))?);
     }
     Response::json(&Results { dry_run, results })
@@ -105,6 +113,19 @@ impl Runner<'_> {
         Ok(StepResult { version: self.version(&secret)?, data })
     }
 
+    /// Authorizes an operation without running it. As for any retry, `create` suffices for a secret
+    /// that the first attempt may have created.
+    fn authorize_replay(&mut self, index: usize, step: &Step) -> Result<(), Error> {
+        let (kernel, outer) = (self.kernel, self.call);
+        let secret = self.locate(&step.path)?;
+        let mut request = self.request(index, step, &secret)?;
+        request.idempotency.clone_from(&outer.request.idempotency);
+        let path = CanonicalPath::new(&request.path, request.operation)?;
+        let (_, _, permit) =
+            authorization::decide(kernel, &request, &path, &[], outer.now_ms, self.tx)?;
+        check_not_held(&permit)
+    }
+
     /// Only a caller with some access below a path learns what is mounted there.
     fn locate<'p>(&mut self, path: &'p str) -> Result<Secret<'p>, Error> {
         if let Some(mount) = self.kernel.mounts.at(self.tx)?.find(path)
@@ -163,10 +184,7 @@ impl Runner<'_> {
         secret: &Secret<'_>,
         cas: Option<u64>,
     ) -> Result<Response, Error> {
-        if call.permit.awaited().is_some() {
-            let reason = "it is subject to a control group; send it as a separate request";
-            return Err(errors::permission_denied_because(&reason));
-        }
+        check_not_held(call.permit)?;
         if let Some(expected) = cas {
             let unversioned = || Error::invalid("'cas' requires a mount with versions");
             if self.version(secret)?.ok_or_else(unversioned)? != expected {
@@ -197,6 +215,11 @@ impl Runner<'_> {
         }
         Ok(())
     }
+}
+
+fn check_not_held(permit: &Permit) -> Result<(), Error> {
+    let reason = "it is subject to a control group; send it as a separate request";
+    permit.awaited().map_or(Ok(()), |_| Err(errors::permission_denied_because(&reason)))
 }
 
 fn copy_token(request: &Request) -> Option<Token> {

@@ -193,7 +193,7 @@ type Mutant = Box<dyn Fn(&AccessRequest<'_>) -> Outcome>;
 
 /// Rebuilds the matcher after changing its rules.
 fn edited(policies: &[Arc<Policy>], edit: impl Fn(&mut MergedRule)) -> Mutant {
-    let mut rules = Acl::compile(policies, None, 0).rules;
+    let mut rules = Acl::compile(policies, None, 0).rules.to_vec();
     rules.iter_mut().for_each(edit);
     let acl =
         ranked(rules, |p| (p.first_wildcard, p.whole, p.segments, p.length, p.text.to_string()));
@@ -226,7 +226,7 @@ fn reranked<K: Ord>(
     policies: &[Arc<Policy>],
     key: impl Fn(usize, bool, Reverse<usize>, usize, String) -> K,
 ) -> Mutant {
-    let rules = Acl::compile(policies, None, 0).rules;
+    let rules = Acl::compile(policies, None, 0).rules.to_vec();
     let acl =
         ranked(rules, |p| key(p.first_wildcard, p.whole, p.segments, p.length, p.text.to_string()));
     Box::new(move |request| acl.decide(request).into())
@@ -279,7 +279,7 @@ fn mutants() -> Vec<(&'static str, Build)> {
             })
         }),
         ("deny is as nothing", |p| {
-            let mut rules = Acl::compile(p, None, 0).rules;
+            let mut rules = Acl::compile(p, None, 0).rules.to_vec();
             rules.retain(|rule| !rule.grant.denies());
             let acl = ranked(rules, |precedence| precedence.length);
             Box::new(move |request| acl.decide(request).into())
@@ -307,7 +307,7 @@ fn mutants() -> Vec<(&'static str, Build)> {
         }),
         ("prefix before exact", |p| {
             let all = Acl::compile(p, None, 0);
-            let mut rules = all.rules.clone();
+            let mut rules = all.rules.to_vec();
             rules.retain(|rule| !rule.pattern.is_exact());
             let wild = ranked(rules, |p| (p.first_wildcard, p.whole, p.segments, p.length));
             Box::new(move |request| match wild.decide(request) {

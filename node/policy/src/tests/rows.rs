@@ -263,3 +263,40 @@ fn row_002_a_deny_holds_where_its_prefix_ends_in_sigma() {
         }
     }
 }
+
+#[test]
+fn a_restriction_whose_template_lacks_a_value_fails_closed() {
+    let approval = r#"control_group = { factor "f" { identity { group_names = ["g"]
+        approvals = 1 } } }"#;
+    let wide = r#"path "*" { capabilities = ["read"] }"#;
+    let compile =
+        |path: &str, body: &str| acl(&format!("{wide}\npath \"{path}\" {{ {body} }}"), None);
+    let templated = "kv/data/{{identity.entity.metadata.scope}}/*";
+    for restriction in [
+        approval,
+        r#"conditions { source_cidrs = ["192.0.2.0/24"] }"#,
+        r#"allowed_parameters = { "a" = [] }"#,
+        r#"denied_parameters = { "a" = [] }"#,
+        r#"required_parameters = ["a"]"#,
+        r#"min_wrapping_ttl = "1s""#,
+        r#"max_wrapping_ttl = "1h""#,
+        "pagination_limit = 5",
+        r#"list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}""#,
+    ] {
+        let acl =
+            compile(templated, &format!("capabilities = [\"read\", \"list\"]\n{restriction}"));
+        assert!(!may(&acl, Capability::Read, "kv/data/blue/x"), "{restriction}");
+        assert!(may(&acl, Capability::Read, "kv/metadata/blue/x"), "{restriction}");
+    }
+    assert!(!may(&compile(templated, "capabilities = []"), Capability::Read, "kv/data/blue/x"));
+    let plain = compile(templated, r#"capabilities = ["update"]"#);
+    assert!(may(&plain, Capability::Read, "kv/data/blue/x"), "a grant is only ignored");
+
+    let own = "auth/userpass/users/{{identity.entity.aliases.m.name}}";
+    for (restriction, is_allowed) in
+        [(r#"allowed_parameters = { "password" = [] }"#, true), (approval, false)]
+    {
+        let acl = compile(own, &format!("capabilities = [\"update\"]\n{restriction}"));
+        assert_eq!(may(&acl, Capability::Read, "auth/userpass/users/bob"), is_allowed);
+    }
+}

@@ -1,0 +1,75 @@
+//! The tokens whose restrictions a token inherits.
+//!
+//! They are the token store's private data in [`TokenRecord::login_private`], so they outlive the
+//! ancestors and travel in batch tokens.
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::TokenRecord;
+use crate::Error;
+
+/// What determines an ancestor's ACL. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct AncestorRecord {
+    /// The namespace ID; empty for the root namespace.
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) namespace: Vec<u8>,
+    /// Policy names, sorted and deduplicated.
+    #[prost(string, repeated, tag = "2")]
+    pub(crate) policies: Vec<String>,
+    /// The entity ID, or empty.
+    #[prost(string, tag = "3")]
+    pub(crate) entity_id: String,
+    /// Whether its deny rules apply too.
+    #[prost(bool, tag = "4")]
+    pub(crate) keeps_denials: bool,
+}
+
+/// The oldest ancestor comes first.
+#[derive(Clone, PartialEq, Eq, Message)]
+struct AncestorsRecord {
+    #[prost(message, repeated, tag = "1")]
+    ancestors: Vec<AncestorRecord>,
+}
+
+/// A token from a login has none.
+pub(crate) fn of(token: &TokenRecord) -> Result<Vec<AncestorRecord>, Error> {
+    if token.mount_path_bytes > 0 || token.login_private.is_empty() {
+        return Ok(Vec::new());
+    }
+    let record = AncestorsRecord::decode(&token.login_private[..]);
+    Ok(record.map_err(|_| Error::internal("a token's ancestors are corrupt"))?.ancestors)
+}
+
+/// The private data of a new token.
+pub(crate) fn encode(ancestors: Vec<AncestorRecord>) -> Result<Bytes, Error> {
+    if ancestors.len() > super::ANCESTORS_MAX {
+        return Err(Error::invalid(format!(
+            "a token may inherit the restrictions of at most {} tokens; create it from an earlier one",
+            super::ANCESTORS_MAX
+        )));
+    }
+    Ok(AncestorsRecord { ancestors }.encode_to_vec().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let ancestors = vec![AncestorRecord {
+            namespace: vec![9],
+            policies: vec!["p".into()],
+            entity_id: "e".into(),
+            keeps_denials: true,
+        }];
+        let login_private = encode(ancestors.clone()).unwrap();
+        assert_eq!(hex::encode(&login_private), "0a0b0a01091201701a01652001");
+        assert_eq!(
+            of(&TokenRecord { login_private, ..TokenRecord::default() }).unwrap(),
+            ancestors
+        );
+    }
+}

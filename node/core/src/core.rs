@@ -123,7 +123,8 @@ impl Core {
     /// # Errors
     /// `Busy` if this node has too many watchers.
     pub async fn watch(&self, request: Request) -> Result<WatchStream, Error> {
-        watch::subscribe(self.kernel(), &self.watchers, request).await
+        let quotas = &self.pipeline.quotas;
+        watch::subscribe_with_quotas(self.kernel(), &self.watchers, quotas, request).await
     }
 
     /// Whether a request must run on the leader. Any node can refuse an invalid path.

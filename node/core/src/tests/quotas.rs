@@ -1,7 +1,8 @@
-use conclave_kernel::{Operation, Token};
+use conclave_kernel::testing::finish;
+use conclave_kernel::{ErrorCode, Operation, Token};
 use serde_json::json;
 
-use crate::testing::Bench;
+use crate::testing::{Bench, code};
 
 #[test]
 fn quotas_are_read_once_for_each_change() {
@@ -115,4 +116,28 @@ fn quotas_end_with_their_namespace() {
             assert_eq!(left, json!({"keys": ["t2"]}), "{kind}");
         }
     }
+}
+
+#[test]
+fn a_watch_meets_the_quota_of_the_namespace_in_its_prefix() {
+    let bench = Bench::new();
+    for path in ["sys/namespaces/team", "team/sys/namespaces/app", "sys/namespaces/other"] {
+        bench.write(path, &json!({})).unwrap();
+    }
+    let quota = json!({"path": "team/", "rate": 1, "interval": "1h"});
+    bench.write("sys/quotas/rate-limit/team", &quota).unwrap();
+    // Without a token, a request that passes its quota is denied, and starts no stream.
+    let watch = |namespace: &str, prefix: &str| {
+        let mut request = bench.request(Operation::Read, "sys/events/subscribe/*", b"");
+        (request.namespace, request.token) = (namespace.into(), None);
+        request.query.insert("prefix".into(), prefix.into());
+        code(finish(bench.core.watch(request)))
+    };
+    assert_eq!(watch("", "team/secret/"), ErrorCode::PermissionDenied);
+    for prefix in ["team/secret/", "/team/", "team/app/secret/"] {
+        assert_eq!(watch("", prefix), ErrorCode::Busy, "{prefix}");
+    }
+    assert!(!bench.core.within_quota("team/x", None, &|| None, &|| true).unwrap().allowed);
+    assert_eq!(watch("", "other/secret/"), ErrorCode::PermissionDenied);
+    assert_eq!(watch("team", "app/secret/"), ErrorCode::PermissionDenied, "the gateway counted it");
 }

@@ -200,6 +200,31 @@ impl Quotas {
         Some(Standing { shown: rules.shows_headers, ..status })
     }
 
+    /// Charges a request that a parameter has moved to a child namespace. The gateway has charged it
+    /// in `from`, so the same quota is not charged twice.
+    ///
+    /// # Errors
+    /// `Busy` if the child's quota is exceeded.
+    pub(crate) fn charge_moved(
+        &self,
+        kernel: &Kernel,
+        from: &str,
+        request: &Request,
+    ) -> Result<(), Error> {
+        let path_in = |namespace| routing::check_name(namespace).map(|name| name + &request.path);
+        let (before, path) = (path_in(from)?, path_in(&request.namespace)?);
+        let rules = self.known_rules(kernel);
+        let rule_of = |path: &str| rules.find(path, None).map(|rule| rule.id);
+        if !rules.exempts(&before) && rule_of(&before) == rule_of(&path) {
+            return Ok(());
+        }
+        let token = || request.token.as_ref().map(|token| Token::new(token.expose().to_owned()));
+        match self.charge(kernel, &path, request.client, &token, &|| true) {
+            Some(status) if !status.allowed => Err(refusals::exceeded(&request.path)),
+            _ => Ok(()),
+        }
+    }
+
     /// Charges a login to the quota of the role in its body.
     ///
     /// # Errors

@@ -14,6 +14,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 
 use crate::events::WatchEvent;
+use crate::quotas::Quotas;
 use crate::router::{Context, Endpoint, get};
 use crate::{Error, ErrorCode, Kernel, Request, Response, errors, pipeline, routing};
 use watcher::Watcher;
@@ -42,17 +43,33 @@ pub fn routes() -> Vec<Endpoint> {
     ]
 }
 
+/// [`subscribe_with_quotas`] with counters of its own, which limit nothing.
+#[deprecated = "use `subscribe_with_quotas`"]
+pub async fn subscribe(
+    kernel: &Arc<Kernel>,
+    hub: &Arc<Hub>,
+    request: Request,
+) -> Result<WatchStream, Error> {
+    subscribe_with_quotas(kernel, hub, &Quotas::default(), request).await
+}
+
 /// Authorizes and audits a request for `sys/events/subscribe/TYPE`, and starts its stream. The
 /// stream does not keep the core alive.
 ///
 /// # Errors
-/// As a read; `Busy` if this node has too many watchers.
-pub async fn subscribe(
+/// As a read; `Busy` if this node has too many watchers, or the prefix names a child namespace
+/// whose rate quota is exceeded.
+pub async fn subscribe_with_quotas(
     kernel: &Arc<Kernel>,
     hub: &Arc<Hub>,
+    quotas: &Quotas,
     mut request: Request,
 ) -> Result<WatchStream, Error> {
+    let named = request.namespace.clone();
     let child = descend(kernel, &mut request).await?;
+    if !child.is_empty() {
+        quotas.charge_moved(kernel, &named, &request)?;
+    }
     let request = Arc::new(request);
     let admitted = pipeline::admit(kernel, &request).await?;
     let stream = Watcher::start(kernel, hub, request.clone());

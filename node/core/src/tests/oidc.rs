@@ -624,3 +624,13 @@ fn the_default_issuer_is_stored_once() {
     }
     assert_eq!(issuers(), ["https://third/v1/identity/oidc"; 2]);
 }
+
+#[test]
+fn a_client_cannot_have_a_script_as_its_redirect_uri() {
+    let bench = Bench::new();
+    Application::new(&bench, "public");
+    let write = |uri| bench.write("identity/oidc/client/app", &json!({"redirect_uris": [uri]}));
+    let refusal = write("javascript:alert(1)").unwrap_err();
+    assert!(refusal.message.contains("'redirect_uris' cannot contain"), "{refusal}");
+    write("com.example.app:/callback").unwrap();
+}

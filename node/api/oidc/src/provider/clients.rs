@@ -176,6 +176,9 @@ impl Body {
                 *slot = texts;
             }
         };
+        if let Some(TextList(uris)) = &self.redirect_uris {
+            conclave_mount::redirect_uri::check("redirect_uris", uris)?;
+        }
         set(&mut client.redirect_uris, self.redirect_uris);
         set(&mut client.assignments, self.assignments);
         if let Some(key) = self.key {

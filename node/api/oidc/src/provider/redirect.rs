@@ -5,7 +5,7 @@ pub(super) fn is_allowed(uri: &str, allowed: &[String]) -> bool {
         (Some(requested), Some(allowed)) => requested == allowed,
         _ => uri == allowed,
     };
-    allowed.iter().any(matches)
+    conclave_mount::redirect_uri::is_safe(uri) && allowed.iter().any(matches)
 }
 
 /// Splits a loopback URI into scheme, host and rest. Returns `None` for other or ambiguous hosts.
@@ -61,5 +61,11 @@ mod tests {
         ] {
             assert!(!is_allowed(uri, &allowed), "{uri}");
         }
+    }
+
+    #[test]
+    fn a_script_uri_that_an_earlier_version_stored_is_not_allowed() {
+        assert!(!is_allowed("javascript:alert(1)", &["javascript:alert(1)".into()]));
+        assert!(is_allowed("com.example.app:/cb", &["com.example.app:/cb".into()]));
     }
 }

@@ -5,7 +5,9 @@
 /// (RFC 8252, section 7.3).
 pub(super) fn matches(allowed: &str, uri: &str) -> bool {
     let ((allowed_origin, allowed_rest), (origin, rest)) = (split(allowed), split(uri));
-    allowed_origin.eq_ignore_ascii_case(origin) && allowed_rest == rest
+    conclave_mount::redirect_uri::is_safe(uri)
+        && allowed_origin.eq_ignore_ascii_case(origin)
+        && allowed_rest == rest
 }
 
 /// Removes the query parameter `namespace` and returns its value.

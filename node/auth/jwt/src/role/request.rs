@@ -80,6 +80,9 @@ impl RoleRequest {
         set(&mut role.clock_skew_leeway, self.clock_skew_leeway.map(|seconds| seconds.0));
         set(&mut role.expiration_leeway, self.expiration_leeway.map(|seconds| seconds.0));
         set(&mut role.not_before_leeway, self.not_before_leeway.map(|seconds| seconds.0));
+        if let Some(TextList(uris)) = &self.allowed_redirect_uris {
+            conclave_mount::redirect_uri::check("allowed_redirect_uris", uris)?;
+        }
         set(&mut role.allowed_redirect_uris, self.allowed_redirect_uris.map(|list| list.0));
         set(&mut role.oidc_scopes, self.oidc_scopes.map(|list| list.0));
         set(&mut role.max_age, self.max_age.map(|seconds| seconds.0.max(0)));

@@ -100,6 +100,7 @@ async fn a_role_reads_back_as_in_vault_and_updates_keep_omitted_fields() {
 
     for (changes, error) in [
         (json!({"role_type": "other"}), "invalid 'role_type'"),
+        (json!({"allowed_redirect_uris": "app://cb,JavaScript:x"}), "a 'javascript:' URI"),
         (json!({"role_type": null}), "'allowed_redirect_uris' must be set"),
         (json!({"user_claim": null}), "a user claim must be defined on the role"),
         (json!({"bound_audiences": "", "bound_claims": {}}), "at least one bound constraint"),

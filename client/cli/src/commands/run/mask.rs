@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::pattern::Pattern;
 
 #[derive(Clone)]
 pub(super) struct Mask {
-    /// Indexed by their first byte.
-    patterns: Vec<Vec<Vec<u8>>>,
+    patterns: Vec<Pattern>,
+    /// For each byte, the patterns that can start with it.
+    by_first_byte: Vec<Vec<usize>>,
     /// Bytes that are held back because they could be the start of a secret.
     pending: Vec<u8>,
     /// How many of the next bytes belong to a match. Overlapping matches extend it.
@@ -15,19 +19,26 @@ pub(super) struct Mask {
 }
 
 impl Mask {
-    /// Masks each value, its JSON-escaped form, and its lines, which programs often indent.
+    /// Masks each value, its lines, which programs often indent, and its base64 and hex forms.
     pub(super) fn new(values: &[String]) -> Self {
-        let mut forms = BTreeSet::new();
-        for value in values.iter().map(|value| value.trim()).filter(|value| !value.is_empty()) {
-            let json = Value::from(value).to_string();
-            let lines = value.lines().map(str::trim).filter(|line| line.len() >= LINE_BYTES_MIN);
-            forms.extend(lines.chain([value, &json[1..json.len() - 1]]).map(Vec::<u8>::from));
+        let (mut texts, mut encoded) = (BTreeSet::new(), BTreeSet::new());
+        for value in values.iter().filter(|value| !value.trim().is_empty()) {
+            let lines = value.lines().map(str::trim).filter(|line| line.len() >= PART_BYTES_MIN);
+            texts.extend(lines.chain([value.trim()]));
+            if value.trim().len() >= PART_BYTES_MIN {
+                encoded.extend([value.as_str(), value.trim()].into_iter().flat_map(binary_forms));
+            }
         }
-        let mut patterns = vec![Vec::new(); 256];
-        for form in forms {
-            patterns[usize::from(form[0])].push(form);
+        let texts = texts.into_iter().map(|text| Pattern::new(text, false));
+        let patterns: Vec<_> =
+            texts.chain(encoded.iter().map(|text| Pattern::new(text, true))).collect();
+        let mut by_first_byte = vec![Vec::new(); 256];
+        for (index, pattern) in patterns.iter().enumerate() {
+            for byte in pattern.first_bytes() {
+                by_first_byte[usize::from(byte)].push(index);
+            }
         }
-        Self { patterns, pending: Vec::new(), hidden: 0 }
+        Self { patterns, by_first_byte, pending: Vec::new(), hidden: 0 }
     }
 
     /// Takes the next bytes and returns those that can be written now.
@@ -44,14 +55,14 @@ impl Mask {
     fn scan(&mut self, is_end: bool) -> Vec<u8> {
         let (mut output, mut rest) = (Vec::with_capacity(self.pending.len()), &self.pending[..]);
         while let [byte, after @ ..] = rest {
-            let candidates = &self.patterns[usize::from(*byte)];
-            let is_partial =
-                |pattern: &Vec<u8>| pattern.len() > rest.len() && pattern.starts_with(rest);
-            if !is_end && candidates.iter().any(is_partial) {
+            let (mut length, mut is_partial) = (0, false);
+            for index in &self.by_first_byte[usize::from(*byte)] {
+                let found = self.patterns[*index].compare(rest);
+                (length, is_partial) = (length.max(found.length), is_partial || found.is_partial);
+            }
+            if is_partial && !is_end {
                 break;
             }
-            let matches = candidates.iter().filter(|pattern| rest.starts_with(pattern));
-            let length = matches.map(Vec::len).max().unwrap_or(0);
             match (self.hidden, length) {
                 (0, 0) => output.push(*byte),
                 (0, _) => output.extend_from_slice(b"***"),
@@ -65,8 +76,22 @@ impl Mask {
     }
 }
 
-/// Shorter lines, such as the braces of a JSON document, are too common to mask on their own.
-const LINE_BYTES_MIN: usize = 4;
+/// The hex and base64 forms of a value: alone, as `echo` prints it, and inside a longer text.
+fn binary_forms(value: &str) -> Vec<String> {
+    let mut forms = vec![STANDARD.encode(value), STANDARD.encode(format!("{value}\n"))];
+    forms.push(forms[0].trim_end_matches('=').to_owned());
+    // Base64 encodes three bytes at a time. These characters depend on no neighbor of the value.
+    for offset in 0..3_usize {
+        let text = STANDARD.encode(" ".repeat(offset) + value);
+        forms.push(text[(offset * 8).div_ceil(6)..(offset + value.len()) * 8 / 6].to_owned());
+    }
+    let url_safe: Vec<_> =
+        forms.iter().map(|form| form.replace('+', "-").replace('/', "_")).collect();
+    [forms, url_safe, vec![hex::encode(value), hex::encode_upper(value)]].concat()
+}
+
+/// Shorter lines and encoded values, such as the braces of a JSON document, are too common to mask.
+const PART_BYTES_MIN: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -82,6 +107,52 @@ mod tests {
                 text.as_bytes().chunks(size).flat_map(|part| mask.push(part)).collect();
             output.extend(mask.finish());
             assert_eq!(String::from_utf8(output).unwrap(), "ab*** *** ***x *** {> ***} *** é abc");
+        }
+    }
+
+    fn masked(value: &str, text: &str, size: usize) -> String {
+        let mut mask = Mask::new(&[value.into()]);
+        let mut output: Vec<u8> =
+            text.as_bytes().chunks(size).flat_map(|part| mask.push(part)).collect();
+        output.extend(mask.finish());
+        String::from_utf8(output).unwrap()
+    }
+
+    #[test]
+    fn common_encodings_are_masked() {
+        let value = r#"pä/s <w&"'\😀>?-1"#;
+        for (encoder, form) in [
+            ("Python JSON", r#"p\u00e4/s <w&\"'\\\ud83d\ude00>?-1"#),
+            ("PHP JSON", r#"p\u00e4\/s <w&\"'\\\ud83d\ude00>?-1"#),
+            ("Go JSON", r#"pä/s \u003cw\u0026\"'\\😀\u003e?-1"#),
+            (".NET JSON", r"p\u00E4/s \u003Cw\u0026\u0022\u0027\\\uD83D\uDE00\u003E?-1"),
+            ("JSON in JSON", r#"p\\u00e4/s <w&\\\"'\\\\\\ud83d\\ude00>?-1"#),
+            ("Python repr", r#"pä/s <w&"\'\\😀>?-1"#),
+            ("Python ascii", r#"p\xe4/s <w&"\'\\\U0001f600>?-1"#),
+            ("Python bytes", r#"p\xc3\xa4/s <w&"\'\\\xf0\x9f\x98\x80>?-1"#),
+            ("URL", "p%C3%A4/s%20%3Cw%26%22%27%5C%F0%9F%98%80%3E%3F-1"),
+            ("form", "p%C3%A4%2Fs+%3Cw%26%22%27%5C%F0%9F%98%80%3E%3F-1"),
+            ("HTML", r"pä/s &lt;w&amp;&quot;&#x27;\😀&gt;?-1"),
+            ("shell", r#"pä/s <w&"'"'"'\😀>?-1"#),
+            ("base64", "cMOkL3MgPHcmIidc8J+YgD4/LTE="),
+            ("base64 of echo", "cMOkL3MgPHcmIidc8J+YgD4/LTEK"),
+            ("base64url", "cMOkL3MgPHcmIidc8J-YgD4_LTE"),
+            ("hex", "70c3a42f73203c772622275cf09f98803e3f2d31"),
+        ] {
+            for size in [1, 7, 1000] {
+                assert_eq!(masked(value, &format!("[{form}]"), size), "[***]", "{encoder}");
+            }
+        }
+    }
+
+    #[test]
+    fn base64_is_masked_inside_a_longer_text_and_across_lines() {
+        let value = "correct horse battery staple";
+        for user in ["a", "ab", "abc"] {
+            let mut text = STANDARD.encode(format!("{user}:{value}@host"));
+            text.insert_str(20, "\r\n");
+            let output = masked(value, &text, 1);
+            assert!(output.contains("***") && output.len() <= 17, "{output}");
         }
     }
 

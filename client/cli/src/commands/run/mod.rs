@@ -4,6 +4,7 @@ mod files;
 mod mask;
 #[cfg(target_os = "linux")]
 mod namespace;
+mod pattern;
 mod process;
 mod reference;
 mod secrets;

@@ -34,7 +34,11 @@ pub(super) async fn row_049_hostile_json_is_refused(cell: &Cell) -> anyhow::Resu
             let begun = pace::now();
             let tried = caller.call("POST", &path, &[], body.as_bytes()).await?;
             tried.is(&[400], what)?;
-            ensure!(begun.elapsed() < ANSWER_MAX, "{what} took {:?}", begun.elapsed());
+            ensure!(
+                begun.elapsed() < pace::threshold(ANSWER_MAX),
+                "{what} took {:?}",
+                begun.elapsed()
+            );
         }
     }
     for door in &cell.nodes {

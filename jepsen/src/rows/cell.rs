@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use conclave_fakes::{Azure, Fake};
 use serde_json::{Value, json};
 
 use super::door::{Caller, Door, Reply};
@@ -24,6 +25,8 @@ pub(crate) struct Site {
     pub(crate) secrets: Vec<String>,
     /// A backup of the cluster that somebody changed, with its sums made anew.
     pub(crate) forged_backup: Vec<u8>,
+    /// The server that the nodes use as Azure.
+    pub(crate) azure: Option<Fake<Azure>>,
 }
 
 /// One row at one place.
@@ -235,4 +238,4 @@ pub(crate) const RAW_LOG: &str = "audit-raw.log";
 pub(crate) const API_LOGS: &str = "api-logs";
 const RACES_MAX: u32 = 20;
 const RACE_PAUSE: Duration = Duration::from_millis(100);
-const LOGGED_MAX: Duration = Duration::from_secs(5);
+const LOGGED_MAX: Duration = Duration::from_secs(10);

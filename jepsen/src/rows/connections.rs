@@ -109,6 +109,9 @@ pub(super) async fn row_101_answers_are_json_that_nobody_keeps(cell: &Cell) -> a
     for (what, reply) in &replies {
         is_json(reply, what)?;
     }
+    let elsewhere = [("X-Forwarded-Host", "evil.example")];
+    let start = cell.nobody().call_at("GET", "/", &elsewhere, b"").await?.is(&[307], "the root")?;
+    ensure!(start.header("location") == Some("/ui/"), "the root leads elsewhere: {}", start.head);
     let evil = [("Origin", "https://evil.example"), ("Access-Control-Request-Method", "GET")];
     for method in ["GET", "OPTIONS"] {
         let reply = cell.nobody().call(method, "sys/health", &evil, b"").await?;

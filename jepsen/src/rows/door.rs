@@ -244,7 +244,8 @@ impl Caller {
         session.send(&request.bytes("close")).await;
         let reply = session.reply().await.with_context(|| format!("{method} {target}"))?;
         // Only two redirects exist: repeated slashes to the clean path, and `/` to the console.
-        let is_expected = reply.status == 307 && (target.contains("//") || target == "/");
+        let is_console = target == "/" && reply.header("location") == Some("/ui/");
+        let is_expected = reply.status == 307 && (target.contains("//") || is_console);
         ensure!(
             reply.status / 100 != 3 || is_expected,
             "{method} {target} was redirected: {reply}"

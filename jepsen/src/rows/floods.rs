@@ -135,7 +135,11 @@ pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
             );
         }
     }
-    ensure!(begun.elapsed() < Duration::from_secs(15), "it waited: {:?}", begun.elapsed());
+    ensure!(
+        begun.elapsed() < pace::threshold(Duration::from_secs(15)),
+        "it waited: {:?}",
+        begun.elapsed()
+    );
     cell.root().delete(&quota).await?.done("the quota is gone")?;
     Ok(())
 }
@@ -209,7 +213,8 @@ pub(super) async fn row_056_a_head_that_trickles_is_cut_and_floods_of_frames_dis
     cell: &Cell,
 ) -> anyhow::Result<()> {
     let (head_s, ()) = tokio::try_join!(trickle(&cell.node, HEAD), floods(cell))?;
-    ensure!(head_s < HEAD_MAX.as_secs_f64(), "slow headers were read for {head_s:.1} s");
+    let limit = pace::threshold(HEAD_MAX).min(CONNECTION_MAX);
+    ensure!(head_s < limit.as_secs_f64(), "slow headers were read for {head_s:.1} s");
     Ok(())
 }
 
@@ -288,7 +293,7 @@ async fn others(cell: &Cell, what: &str) -> anyhow::Result<()> {
         let reply = session.ask(&request).await.with_context(|| format!("during {what}"))?;
         reply.is(&[200], &format!("a read during {what}"))?;
         let took = begun.elapsed();
-        ensure!(took < OTHERS_MAX, "a read during {what} took {took:?}");
+        ensure!(took < pace::threshold(OTHERS_MAX), "a read during {what} took {took:?}");
         pace::pause(Duration::from_millis(40)).await;
     }
     Ok(())

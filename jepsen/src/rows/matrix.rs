@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::{Row, WAITING, all};
+use super::{Row, all};
 
 /// A place where every row must hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +19,9 @@ pub(crate) enum Place {
 impl Place {
     pub(crate) const ALL: [Self; 4] =
         [Self::Leader, Self::Follower, Self::NewLeader, Self::NewFollower];
+
+    /// Those of a short run, in which requests are forwarded or served after a failover.
+    pub(crate) const SHORT: [Self; 2] = [Self::Follower, Self::NewLeader];
 
     fn title(self) -> &'static str {
         match self {
@@ -41,12 +44,16 @@ impl Place {
 }
 
 /// What became of every cell.
-#[derive(Default)]
 pub(crate) struct Matrix {
+    pub(crate) places: &'static [Place],
     cells: BTreeMap<(u16, Place), Result<(), String>>,
 }
 
 impl Matrix {
+    pub(crate) fn new(places: &'static [Place]) -> Self {
+        Self { places, cells: BTreeMap::new() }
+    }
+
     pub(crate) fn note(&mut self, row: Row, place: Place, outcome: Result<(), String>) {
         self.cells.insert((row.number(), place), outcome);
     }
@@ -55,7 +62,7 @@ impl Matrix {
     pub(crate) fn faults(&self) -> Vec<String> {
         let mut faults = Vec::new();
         for row in sorted() {
-            for place in Place::ALL {
+            for &place in self.places {
                 let seen = match self.cells.get(&(row.number(), place)) {
                     Some(Ok(())) => continue,
                     Some(Err(seen)) => seen.as_str(),
@@ -67,22 +74,18 @@ impl Matrix {
         faults
     }
 
-    /// As Markdown, with what waits below.
+    /// As Markdown.
     pub(crate) fn table(&self) -> String {
-        let titles = Place::ALL.map(Place::title).join(" | ");
-        let mut text = format!("| check | {titles} |\n|---|---|---|---|---|\n");
+        let titles = Vec::from_iter(self.places.iter().map(|place| place.title())).join(" | ");
+        let mut text = format!("| check | {titles} |\n|---|{}\n", "---|".repeat(self.places.len()));
         for row in sorted() {
-            let cell = |place| match self.cells.get(&(row.number(), place)) {
+            let cell = |&place: &Place| match self.cells.get(&(row.number(), place)) {
                 Some(Ok(())) => "ok",
                 Some(Err(_)) => "FAILED",
                 None => "MISSING",
             };
-            let cells = Place::ALL.map(cell).join(" | ");
+            let cells = Vec::from_iter(self.places.iter().map(cell)).join(" | ");
             let _ = writeln!(text, "| {} | {cells} |", title(row));
-        }
-        text.push_str("\n| not checked yet | until |\n|---|---|\n");
-        for waiting in WAITING {
-            let _ = writeln!(text, "| {} | {} |", waiting.lacks, waiting.until);
         }
         text
     }
@@ -105,7 +108,7 @@ mod tests {
 
     #[test]
     fn what_did_not_run_is_a_fault() {
-        let mut matrix = Matrix::default();
+        let mut matrix = Matrix::new(&Place::ALL);
         let rows = sorted();
         assert_eq!(matrix.faults().len(), rows.len() * Place::ALL.len());
         for row in &rows {

@@ -13,6 +13,7 @@ mod bodies;
 mod bystander;
 mod cell;
 mod ceremonies;
+mod cloud_logins;
 mod connections;
 mod descriptors;
 mod door;
@@ -53,16 +54,6 @@ impl Row {
         let digits = self.name.strip_prefix("row_").and_then(|rest| rest.get(..3));
         digits.and_then(|digits| digits.parse().ok()).expect("a row is named row_NNN_…")
     }
-}
-
-/// A row, or a part of one, that cannot be shown yet.
-pub(crate) struct Waiting {
-    #[cfg_attr(not(test), expect(dead_code, reason = "only the test of completeness reads it"))]
-    pub(crate) row: u16,
-    /// What there is not.
-    pub(crate) lacks: &'static str,
-    /// Who brings it.
-    pub(crate) until: &'static str,
 }
 
 macro_rules! rows {
@@ -145,6 +136,7 @@ pub(crate) const TOGETHER: &[Row] = rows![
     machines::row_085_a_role_reaches_no_secret_id_of_another,
     tokens::row_086_a_token_of_a_network_works_from_there_alone,
     machines::row_087_a_secret_id_for_k_logins_yields_k_tokens,
+    cloud_logins::row_099_a_cloud_login_trusts_only_what_the_provider_confirms,
     connections::row_101_answers_are_json_that_nobody_keeps,
     policies::row_105_the_value_that_is_judged_is_the_value_that_is_used,
     kv::row_106_each_route_of_kv_needs_its_own_capability,
@@ -171,10 +163,6 @@ pub(crate) fn all() -> impl Iterator<Item = Row> {
     TOGETHER.iter().chain(ALONE).copied()
 }
 
-/// The one list of what cannot be shown yet. A row stands here and above where a part of it can.
-pub(crate) const WAITING: &[Waiting] =
-    &[Waiting { row: 99, lacks: "cloud auth methods", until: "they exist" }];
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -188,14 +176,9 @@ mod tests {
     }
 
     #[test]
-    fn functions_and_what_waits_are_the_rows_that_were_asked_for() {
+    fn every_row_has_one_check() {
         let shown: BTreeSet<u16> = all().map(Row::number).collect();
-        let waiting: BTreeSet<u16> = WAITING.iter().map(|waiting| waiting.row).collect();
         assert_eq!(shown.len(), all().count(), "a row has one function");
-        assert_eq!(waiting.len(), WAITING.len(), "a row waits once");
-        assert_eq!(&shown | &waiting, asked_for());
-        assert!(
-            WAITING.iter().all(|waiting| !waiting.lacks.is_empty() && !waiting.until.is_empty())
-        );
+        assert_eq!(shown, asked_for());
     }
 }

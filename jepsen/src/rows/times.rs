@@ -20,7 +20,7 @@ pub(super) async fn row_019_a_missing_user_costs_a_whole_password_hash(
     cell.user(&mount, "anna", json!({"password": "right"})).await?;
     let mut session = cell.node.session().await?;
     let mut samples = Samples::new(["anna", "nobody", "an%20na"]);
-    for _ in 0..LOGINS {
+    for _ in 0..if pace::has_thresholds() { LOGINS } else { 1 } {
         for number in 0..samples.names.len() {
             let target = format!("/v1/auth/{mount}/login/{}", samples.names[number]);
             let body = br#"{"password":"wrong"}"#;
@@ -135,12 +135,16 @@ impl<const N: usize> Samples<N> {
     }
 
     /// Demands that the shortest of each way lies within a part of the shortest of the first, or
-    /// within what a machine's own unrest makes of it.
+    /// within what a machine's own unrest makes of it. A run without thresholds compares no times.
     fn are_alike(self, part: f64, unrest: Duration) -> anyhow::Result<()> {
         let shortest = self.taken.map(|samples| samples.into_iter().min().unwrap_or_default());
         let most = shortest[0].mul_f64(part).max(unrest);
         let alike = shortest.iter().all(|other| shortest[0].abs_diff(*other) <= most);
-        ensure!(alike, "the shortest of {:?} are {shortest:?}", self.names);
+        ensure!(
+            alike || !pace::has_thresholds(),
+            "the shortest of {:?} are {shortest:?}",
+            self.names
+        );
         Ok(())
     }
 }

@@ -93,18 +93,21 @@ pub(super) async fn row_028_a_batch_token_ends_on_time_at_every_node(
     cell.arrange(&format!("sys/mounts/{lend}"), &json!({"type": "lender"})).await?;
     let rule = format!("path \"{lend}/*\" {{ capabilities = [\"read\"] }}");
     let policies = ["default".to_owned(), cell.policy("borrower", &rule).await?];
-    let begun = pace::now();
-    let batch = cell.token(json!({"type": "batch", "ttl": "3s", "policies": policies})).await?;
-    let lent = batch.get(&format!("{lend}/for/600")).await?.done("a lease")?;
-    for door in &cell.nodes {
-        let used = batch.at(door).get("auth/token/lookup-self").await?;
-        let ttl = used.done("a valid batch token")?.at("/data/ttl")?;
-        ensure!(ttl.as_u64().is_some_and(|ttl| ttl <= 3), "its TTL is {ttl}");
-    }
-    let end = begun + Duration::from_millis(3000 + SLACK_MS);
+    // A loaded machine may need longer than the TTL to get here, and then gets a longer one.
+    let mut ttl_s = 3;
+    let (batch, lent, end) = loop {
+        let (begun, ttl) = (pace::now(), Duration::from_secs(ttl_s));
+        let batch =
+            cell.token(json!({"type": "batch", "ttl": ttl_s, "policies": policies})).await?;
+        let end = pace::now() + ttl + Duration::from_millis(SLACK_MS);
+        match lease_while_valid(cell, &batch, &lend, ttl_s).await {
+            Err(_) if begun.elapsed() >= ttl => ttl_s *= 2,
+            lent => break (batch, lent?, end),
+        }
+    };
     pace::pause(end.saturating_duration_since(pace::now())).await;
     cell.is_dead(&batch.token, "an expired batch token").await?;
-    let lease = json!({"lease_id": lent.text("/lease_id")?});
+    let lease = json!({"lease_id": lent});
     for door in &cell.nodes {
         let lookup = cell.root().at(door).post("sys/leases/lookup", &lease).await?;
         lookup.is(&[400], "the token's lease, after expiry")?;
@@ -112,11 +115,26 @@ pub(super) async fn row_028_a_batch_token_ends_on_time_at_every_node(
     Ok(())
 }
 
+/// Takes a lease, checks the token's TTL at every node, and returns the lease's ID.
+async fn lease_while_valid(
+    cell: &Cell,
+    batch: &Caller,
+    mount: &str,
+    ttl_s: u64,
+) -> anyhow::Result<String> {
+    let lease = batch.get(&format!("{mount}/for/600")).await?.done("a lease")?;
+    for door in &cell.nodes {
+        let used = batch.at(door).get("auth/token/lookup-self").await?;
+        let ttl = used.done("a valid batch token")?.at("/data/ttl")?;
+        ensure!(ttl.as_u64().is_some_and(|ttl| ttl <= ttl_s), "its TTL is {ttl}");
+    }
+    lease.text("/lease_id")
+}
+
 /// CVE-2021-32923: a renewal in the last second made a token that never ends.
 pub(super) async fn row_029_a_renewal_at_the_end_prolongs_nothing(
     cell: &Cell,
 ) -> anyhow::Result<()> {
-    let begun = pace::now();
     let kinds = [
         json!({"explicit_max_ttl": "4s", "ttl": "4s", "policies": "default"}),
         json!({"explicit_max_ttl": "4s", "ttl": "1h", "policies": "default"}),
@@ -126,6 +144,8 @@ pub(super) async fn row_029_a_renewal_at_the_end_prolongs_nothing(
     for kind in kinds {
         tokens.push(cell.token(kind).await?);
     }
+    // No token is younger than this.
+    let begun = pace::now();
     for at_ms in [1500, 3000, 3300, 3500, 3700, 3800, 3900] {
         let at = begun + Duration::from_millis(at_ms);
         pace::pause(at.saturating_duration_since(pace::now())).await;
@@ -155,7 +175,7 @@ async fn renews_into_its_bound(
         return Ok(());
     }
     let left = renewed.at("/auth/lease_duration")?.as_u64().unwrap_or(u64::MAX);
-    // Whole seconds may be rounded up; the token was made a moment after the clock was read.
+    // Whole seconds may be rounded up.
     let most = 4_u64.saturating_sub(age.as_secs()) + 1;
     ensure!(left <= most, "renewed at {age:?} for {left} s");
     let shown = token.get("auth/token/lookup-self").await?;

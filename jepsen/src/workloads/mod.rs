@@ -222,7 +222,7 @@ impl Workload {
             Self::Scrub => scrub::run(effort).await,
             Self::Recover => recover::run(effort).await,
             Self::Backup => backup::run(effort).await,
-            Self::Rows => rows::run().await.map(Report::from),
+            Self::Rows => rows::run(effort).await.map(Report::from),
             Self::Row(row) => rows::run_at_scale(row, effort).await.map(Report::from),
             Self::CrashRows => crash_rows::run().await.map(Report::from),
             Self::Revocation => revocation::run(effort).await,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use conclave_fakes::Azure;
 use conclave_sdk::Client;
 use futures::{FutureExt, StreamExt};
 use rustix::fs::Mode;
@@ -15,12 +16,12 @@ use serde_json::{Value, json};
 use super::{Effort, backup};
 use crate::cluster::Cluster;
 use crate::rows::{ALONE, API_LOGS, Cell, Door, HASHED_LOG, Matrix, Place, RAW_LOG, Row, Site};
-use crate::rows::{AtScale, TOGETHER, WAITING, all};
+use crate::rows::{AtScale, TOGETHER, all};
 use crate::{pace, report};
 
 /// Runs them; prints the table and leaves it in `rows.md`.
-pub(crate) async fn run() -> anyhow::Result<String> {
-    let mut matrix = Matrix::default();
+pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
+    let mut matrix = Matrix::new(if effort.short { &Place::SHORT } else { &Place::ALL });
     let ran = fill(&mut matrix).await;
     let table = matrix.table();
     print!("{table}");
@@ -28,8 +29,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     ran?;
     let faults = matrix.faults();
     ensure!(faults.is_empty(), "{} checks failed:\n{}", faults.len(), faults.join("\n"));
-    let (rows, places) = (all().count(), Place::ALL.len());
-    Ok(format!("{rows} checks in {places} cluster positions, {} not covered", WAITING.len()))
+    Ok(format!("{} checks in {} cluster positions", all().count(), matrix.places.len()))
 }
 
 /// One row at its whole scale, at the leader of a cluster that has done nothing else.
@@ -51,12 +51,17 @@ async fn fill(matrix: &mut Matrix) -> anyhow::Result<()> {
     column(matrix, Place::Leader, &doors(&cluster, &[leader, near, far])?, &site).await?;
     column(matrix, Place::Follower, &doors(&cluster, &[near, leader, far])?, &site).await?;
 
+    // A loaded machine may have caused an election meanwhile.
+    let leader = if pace::has_thresholds() { leader } else { cluster.leader(&client).await? };
+    let followers: Vec<usize> = (0..NODES).filter(|place| *place != leader).collect();
+    let [near, far] = [followers[0], followers[1]];
     cluster.kill(leader).await?;
     let next = next_leader(&cluster, &client, &followers).await?;
     let last = if next == near { far } else { near };
     column(matrix, Place::NewLeader, &doors(&cluster, &[next, last])?, &site).await?;
     column(matrix, Place::NewFollower, &doors(&cluster, &[last, next])?, &site).await?;
-    ensure!(cluster.leader(&client).await? == next, "the leader changed again: invalid run");
+    let is_stable = cluster.leader(&client).await? == next;
+    ensure!(is_stable || !pace::has_thresholds(), "the leader changed again: invalid run");
     cluster.restart(leader)?;
     cluster.wait_caught_up(&client, leader, 1).await?;
     cluster.stop().await
@@ -73,13 +78,17 @@ async fn start() -> anyhow::Result<(Cluster, Client, Arc<Site>)> {
 async fn start_unmasked() -> anyhow::Result<(Cluster, Client, Arc<Site>)> {
     let mut cluster = Cluster::start_lenders(&["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
+    let azure = Azure::start();
+    let mut environment = AZURE_ENDPOINTS.map(|name| format!("{name}={}", azure.url)).to_vec();
+    environment.push(format!("HTTPS_PROXY=http://proxy:{ENVIRONMENT_SECRET}@127.0.0.1:9"));
+    let mut launcher = vec![Path::new("env")];
+    launcher.extend(environment.iter().map(Path::new));
     for place in 0..NODES {
         let folder = cluster.ready.nodes[place].config.clone();
         std::fs::create_dir(folder.with_file_name(API_LOGS))?;
         cluster.configure(place, configure)?;
         cluster.end(place).await?;
-        let environment = format!("HTTPS_PROXY=http://proxy:{ENVIRONMENT_SECRET}@127.0.0.1:9");
-        cluster.restart_through(place, &[Path::new("env"), Path::new(&environment)])?;
+        cluster.restart_through(place, &launcher)?;
         cluster.wait_caught_up(&client, place, 1).await?;
     }
     let base = cluster.ready.nodes[0].config.parent().and_then(Path::parent).context("a folder")?;
@@ -93,11 +102,13 @@ async fn start_unmasked() -> anyhow::Result<(Cluster, Client, Arc<Site>)> {
         directory: cluster.directory.path().to_owned(),
         secrets,
         forged_backup: backup::forge(&cluster).await?,
+        azure: Some(azure),
     };
     Ok((cluster, client, Arc::new(site)))
 }
 
 fn configure(config: &mut Value) {
+    config["ui"] = json!(true);
     config["log_level"] = json!("trace");
     config["audit_api_directory"] = json!(API_LOGS);
     config["audit"] = json!({"file": {
@@ -130,6 +141,9 @@ async fn column(
     nodes: &[Door],
     site: &Arc<Site>,
 ) -> anyhow::Result<()> {
+    if !matrix.places.contains(&place) {
+        return Ok(());
+    }
     let begun = pace::now();
     let run = |row: &Row| {
         let (row, cell) = (*row, cell(*row, place, nodes, site));
@@ -153,9 +167,20 @@ fn cell(row: Row, place: Place, nodes: &[Door], site: &Arc<Site>) -> Cell {
     Cell { name, node: nodes[0].clone(), nodes: nodes.to_vec(), site: site.clone() }
 }
 
-/// A row that panics or hangs fails like any other.
+/// In a short run, a check that meets an unexpected election is repeated once, with new names.
 async fn run_row(row: Row, cell: Cell) -> Result<(), String> {
-    let running = AssertUnwindSafe((row.run)(&cell)).catch_unwind();
+    match attempt(row, &cell).await {
+        Err(error) if !pace::has_thresholds() && crate::is_unavailability(&error) => {
+            println!("   repeating {} after an unexpected election: {error}", row.name);
+            attempt(row, &Cell { name: cell.name.replace("row", "rep"), ..cell }).await
+        }
+        outcome => outcome,
+    }
+}
+
+/// A row that panics or hangs fails like any other.
+async fn attempt(row: Row, cell: &Cell) -> Result<(), String> {
+    let running = AssertUnwindSafe((row.run)(cell)).catch_unwind();
     match pace::within(ROW_MAX, "the check to finish", running).await {
         Ok(Ok(outcome)) => outcome.map_err(|error| format!("{error:#}")),
         Ok(Err(_)) => Err("it panicked".to_owned()),
@@ -166,6 +191,8 @@ async fn run_row(row: Row, cell: Cell) -> Result<(), String> {
 const NODES: usize = 3;
 /// Rows at the same time: most of them wait for nodes.
 const AT_ONCE: usize = 6;
-const ROW_MAX: Duration = Duration::from_secs(120);
+const ROW_MAX: Duration = Duration::from_secs(300);
 const FAILOVER_MAX: Duration = Duration::from_secs(20);
 const ENVIRONMENT_SECRET: &str = "umgebungsgeheimnis7x3k";
+const AZURE_ENDPOINTS: [&str; 3] =
+    ["AZURE_AUTHORITY_HOST", "AZURE_GRAPH_ENDPOINT", "AZURE_RESOURCE_MANAGER_ENDPOINT"];

@@ -48,6 +48,7 @@ fn test(report: &Report) {
     report.command("unit and integration tests", tests);
     report.step("examples in the manual", || docs::run_pages(docs::PAGES, &step::built_folder()?));
     report.program("fault tests", "conclave-jepsen", &["short"]);
+    report.program("security regression checks", "conclave-jepsen", &["rows", "--short"]);
     for (workload, nemesis) in MATRIX_CELLS {
         let name = format!("linearizability: {workload} under {nemesis}");
         let cell = ["run", "--workload", workload, "--nemesis", nemesis, "--seconds", "15"];

@@ -57,7 +57,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-ui", &[]),
     ("conclave-e2e", &["testkit"]),
     ("conclave-kernel", &["audit", "barrier", "hcl", "memory", "mount", "policy"]),
-    ("conclave-token-api", &["barrier", "kernel", "mount", "policy"]),
+    ("conclave-token-api", &["barrier", "kernel", "mount"]),
     ("conclave-mfa", &["barrier", "kernel", "mount", "otp"]),
     ("conclave-oidc", &["barrier", "kernel", "mount", "policy"]),
     ("conclave-identity-api", &["barrier", "kernel", "mfa", "mount"]),
@@ -122,7 +122,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-sdk", &["proto", "cloud"]),
     ("conclave-cli", &["sdk", "hcl", "agent", "dotenv", "injector", "migrate"]),
     ("conclave-dotenv", &[]),
-    ("conclave-jepsen", &["proto", "sdk", "testkit"]),
+    ("conclave-jepsen", &["fakes", "proto", "sdk", "testkit"]),
     (
         "conclave-benches",
         &[

@@ -15,7 +15,7 @@ use crate::admission::Permit;
 use crate::backup::{self, Bounds};
 use crate::config::{JsonLimits, Limits, TIME_LIMIT_GRACE};
 use crate::refusal::Refusal;
-use crate::{GatewayConfig, NodeStatus, Restrictions, Service, SnapshotBytes};
+use crate::{GatewayConfig, Hangup, NodeStatus, Restrictions, Service, SnapshotBytes};
 
 /// Calls the service for both doors.
 #[derive(Clone)]
@@ -69,8 +69,9 @@ impl Caller {
                 }
             }
             _ => {
+                let (_waiting, hangup) = Hangup::pair();
                 self.detached(permit, |service| {
-                    Box::pin(async move { service.call(request).await })
+                    Box::pin(async move { service.call_detached(request, hangup).await })
                 })
                 .await
             }

@@ -8,6 +8,8 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use zeroize::Zeroizing;
 
+use crate::Hangup;
+
 /// A node's own view of itself and of its cluster; what `seal-status`, `health` and `leader` say.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeStatus {
@@ -111,6 +113,16 @@ pub type SnapshotBytes = BoxStream<'static, std::io::Result<Bytes>>;
 pub trait Service: Send + Sync + 'static {
     /// Serves a client request here or on the leader, as it needs.
     fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>>;
+
+    /// [`call`](Self::call) for a request that runs on after a hangup, because it may write. Costly
+    /// work that has not started by then can be skipped.
+    fn call_detached(
+        &self,
+        request: Request,
+        _hangup: Hangup,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        self.call(request)
+    }
 
     /// The leader's URL, where `request` would be handed to it.
     fn leader_for(&self, _request: &Request) -> Option<String> {

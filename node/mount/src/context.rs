@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use prost::Message;
 use zeroize::Zeroizing;
 
+use crate::identity::Rendered;
 use crate::storage::decode;
 use crate::workers::compute;
 use crate::{
@@ -34,6 +35,7 @@ pub struct Context<'a> {
     pub(crate) pattern: &'static str,
     pub(crate) headers: Option<&'a Headers>,
     pub(crate) backend: Backend<'a>,
+    pub(crate) rendered: Rendered,
 }
 
 /// What a [`Context`] can reach.
@@ -168,7 +170,8 @@ pub enum Plan {
 impl<'a> Context<'a> {
     /// A context for one attempt at `request`.
     pub fn new(request: &'a Request, services: &'a Services, host: &'a mut dyn Host) -> Self {
-        Self { request, pattern: "", headers: None, backend: Backend::Node(host, services) }
+        let backend = Backend::Node(host, services);
+        Self { request, pattern: "", headers: None, backend, rendered: Rendered::default() }
     }
 
     /// A context with only `storage` and `workers`. Using anything else, such as jobs, the network or
@@ -183,6 +186,7 @@ impl<'a> Context<'a> {
             pattern: "",
             headers: None,
             backend: Backend::StorageOnly(storage, workers),
+            rendered: Rendered::default(),
         }
     }
 

@@ -9,12 +9,37 @@ use crate::{Context, EngineError};
 
 const TOKEN_TTL_DEFAULT: Duration = Duration::from_secs(3600);
 
+/// For all identity templates of one request together.
+const PLACEHOLDERS_MAX: usize = 4096;
+const VALUE_BYTES_MAX: usize = 256 << 10;
+
+/// What identity templates have used in one attempt at a request.
+#[derive(Default)]
+pub(crate) struct Rendered {
+    placeholders: usize,
+    value_bytes: usize,
+}
+
+impl Rendered {
+    fn add(&mut self, value: Option<&str>) -> Result<(), EngineError> {
+        self.placeholders += 1;
+        self.value_bytes += value.map_or(0, str::len);
+        if self.placeholders <= PLACEHOLDERS_MAX && self.value_bytes <= VALUE_BYTES_MAX {
+            return Ok(());
+        }
+        Err(EngineError::invalid(format!(
+            "the role's identity templates exceed {PLACEHOLDERS_MAX} placeholders or insert more \
+             than {VALUE_BYTES_MAX} bytes; use fewer placeholders or shorter metadata"
+        )))
+    }
+}
+
 impl Context<'_> {
     /// Fills an identity template, such as `{{identity.entity.name}}.example.com`. Returns `None` if
     /// the caller lacks a value, or if a value contains `*` or `,`, which would widen an allow-list.
     ///
     /// # Errors
-    /// `InvalidRequest` for unbalanced braces.
+    /// `InvalidRequest` for unbalanced braces, or if the request has rendered too much.
     pub fn render(&mut self, template: &str) -> Result<Option<String>, EngineError> {
         self.render_with(template, |value| !value.contains(['*', ',']))
     }
@@ -22,7 +47,7 @@ impl Context<'_> {
     /// [`render`](Self::render) with another rule for acceptable values.
     ///
     /// # Errors
-    /// `InvalidRequest` for unbalanced braces.
+    /// `InvalidRequest` for unbalanced braces, or if the request has rendered too much.
     pub fn render_with(
         &mut self,
         template: &str,
@@ -37,6 +62,7 @@ impl Context<'_> {
                 .backend
                 .host()
                 .identity_value(&self.request.caller.entity_id, selector.trim())?;
+            self.rendered.add(value.as_deref())?;
             let value = value.filter(|value| accepts(value));
             rendered = rendered.zip(value).map(|(start, value)| start + value.as_str() + text);
         }

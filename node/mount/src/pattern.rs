@@ -1,5 +1,10 @@
 //! Route patterns: `config`, `keys/:name`, `data/*path`.
 
+use crate::EngineError;
+
+/// The most bytes that matching one list against another may read.
+const COMPARED_BYTES_MAX: usize = 256 << 20;
+
 /// Whether `path` matches. `:name` matches one segment. `*name` matches the segments that the rest
 /// of the pattern leaves; at the end of a pattern, it also matches the empty segment of a LIST.
 pub fn matches(pattern: &str, path: &str) -> bool {
@@ -23,6 +28,42 @@ pub fn matches_glob(glob: &str, text: &str) -> bool {
     let Some(last) = parts.next_back() else { return rest.is_empty() };
     let rest = parts.try_fold(rest, |rest, part| Some(rest.split_once(part)?.1));
     rest.is_some_and(|rest| rest.ends_with(last))
+}
+
+/// Bounds the work of comparing each of `values` with each entry of the allow-list `field`. One
+/// comparison takes linear time, but their number is the product of two lists.
+///
+/// # Errors
+/// `InvalidRequest` if the lists are too long.
+pub fn check_comparisons(
+    field: &str,
+    allowed: impl IntoIterator<Item = impl AsRef<str>>,
+    values: impl IntoIterator<Item = impl AsRef<str>>,
+) -> Result<(), EngineError> {
+    /// The number of texts and their bytes, with a fixed cost for each.
+    fn measure(texts: impl IntoIterator<Item = impl AsRef<str>>) -> (usize, usize) {
+        let add = |(count, bytes), length| (count + 1, bytes + length + 8);
+        texts.into_iter().map(|text| text.as_ref().len()).fold((0, 0), add)
+    }
+    let ((entries, entry_bytes), (count, bytes)) = (measure(allowed), measure(values));
+    let compared = entries.saturating_mul(bytes).saturating_add(count.saturating_mul(entry_bytes));
+    if compared <= COMPARED_BYTES_MAX {
+        return Ok(());
+    }
+    Err(EngineError::invalid(format!(
+        "matching {count} values against the {entries} entries of '{field}' is too costly; shorten \
+         either list"
+    )))
+}
+
+/// Replaces each `(placeholder, value)` in `template`. `None` if the text would exceed `bytes_max`.
+pub fn substitute(template: &str, values: &[(&str, &str)], bytes_max: usize) -> Option<String> {
+    let text = (template.len() <= bytes_max).then(|| template.to_owned())?;
+    values.iter().try_fold(text, |text, (placeholder, value)| {
+        let growth = value.len().saturating_sub(placeholder.len());
+        let added = text.matches(placeholder).count().saturating_mul(growth);
+        (added <= bytes_max - text.len()).then(|| text.replace(placeholder, value))
+    })
 }
 
 /// The names of the pattern's parameters, in order.

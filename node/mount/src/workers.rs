@@ -1,44 +1,70 @@
 //! Long computations beside the tasks that serve requests.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use futures::channel::oneshot;
 
-use crate::{EngineError, ErrorCode};
+use crate::{Context, EngineError, ErrorCode};
 
-/// Threads for work that computes for milliseconds and more: hashing a password. A task that did it
-/// in place would keep every other request of its thread waiting.
+/// Threads for work that computes for milliseconds or more, such as hashing a password. A task that did
+/// it in place would delay every other request on its thread.
 ///
-/// The composition root hands the real one to the engines that need it; it bounds how many run and
-/// how many wait.
+/// The node's implementation bounds how much runs and waits for each namespace.
 pub trait Workers: Send + Sync + 'static {
-    /// Runs `work` on such a thread. Whether it was taken: false where too much waits already.
+    /// Queues `work`, or returns false if too much waits already. Queued work is dropped without
+    /// running if its request's client disconnects first.
     fn start(&self, work: Box<dyn FnOnce() + Send>) -> bool;
+
+    /// Moves the current request to a worker thread from its next poll on. Returns false if there is
+    /// nothing to move.
+    fn offload(&self) -> bool {
+        false
+    }
 }
 
-/// What `work` returns, computed by a worker. Where the request ends early, the work goes on to its
-/// end and its result is dropped.
+impl Context<'_> {
+    /// Continues the request on a worker thread. Call it before synchronous work of several
+    /// milliseconds, such as building a CRL. It does not wait behind key generation. In a job it does
+    /// nothing; use [`blocking`](Self::blocking) there.
+    pub fn offload(&self) -> impl Future<Output = ()> + use<> {
+        let is_moving = self.workers().offload();
+        async move {
+            if is_moving {
+                conclave_ports::yield_once().await;
+            }
+        }
+    }
+}
+
+/// Runs `work` on a worker. It is not started if this future has been dropped by then.
 ///
 /// # Errors
-/// `Busy` where too much waits; `Internal` where the work ended without a result.
+/// `Busy` if too much waits; `DeadlineExceeded` if the work was abandoned; `Internal` if it panicked.
 pub(crate) async fn compute<T: Send + 'static>(
     workers: &dyn Workers,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, EngineError> {
     let (sender, result) = oneshot::channel();
-    let started = workers.start(Box::new(move || {
-        // Nobody waits any more where the request has ended.
-        let _ = sender.send(work());
+    let is_queued = workers.start(Box::new(move || {
+        if !sender.is_canceled() {
+            drop(sender.send(catch_unwind(AssertUnwindSafe(work))));
+        }
     }));
-    if !started {
+    if !is_queued {
         return Err(EngineError::new(
             ErrorCode::Busy,
             "too many passwords or keys are being computed; try again",
         ));
     }
-    result.await.map_err(|_| EngineError::internal("a computation ended without a result"))
+    let abandoned =
+        |_| EngineError::new(ErrorCode::DeadlineExceeded, "the client disconnected; try again");
+    result.await.map_err(abandoned)?.map_err(|_| EngineError::internal("a computation panicked"))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
+
     use futures::FutureExt;
 
     use super::*;
@@ -52,9 +78,9 @@ mod tests {
         }
     }
 
-    struct Dies;
+    struct Abandons;
 
-    impl Workers for Dies {
+    impl Workers for Abandons {
         fn start(&self, work: Box<dyn FnOnce() + Send>) -> bool {
             drop(work);
             true
@@ -68,6 +94,27 @@ mod tests {
         };
         assert_eq!(run(&Inline), Ok(7));
         assert_eq!(run(&Full), Err(ErrorCode::Busy));
-        assert_eq!(run(&Dies), Err(ErrorCode::Internal));
+        assert_eq!(run(&Abandons), Err(ErrorCode::DeadlineExceeded));
+        let panicked =
+            compute::<()>(&Inline, || panic!("on purpose")).now_or_never().expect("ready");
+        assert_eq!(panicked.unwrap_err().code, ErrorCode::Internal);
+    }
+
+    #[derive(Default)]
+    struct Later(Mutex<Vec<Box<dyn FnOnce() + Send>>>);
+
+    impl Workers for Later {
+        fn start(&self, work: Box<dyn FnOnce() + Send>) -> bool {
+            self.0.lock().unwrap().push(work);
+            true
+        }
+    }
+
+    #[test]
+    fn work_is_not_started_once_its_request_has_ended() {
+        let (workers, (started, was_started)) = (Later::default(), std::sync::mpsc::channel());
+        assert!(compute(&workers, move || started.send(())).now_or_never().is_none());
+        workers.0.into_inner().unwrap().pop().unwrap()();
+        assert!(was_started.recv().is_err());
     }
 }

@@ -104,6 +104,8 @@ const COUNTERS: &[Description] = &[
     ("conclave_connections_delayed_total", Unit::Count, "Connections delayed by flood control"),
     ("conclave_connections_evicted_total", Unit::Count, "Idle connections closed to make room"),
     ("conclave_panics_total", Unit::Count, "Panics that failed a request, job or connection"),
+    ("conclave_namespace_refusals_total", Unit::Count, "Requests beyond a namespace's share"),
+    ("conclave_offloaded_steps_total", Unit::Count, "Request steps moved to a worker thread"),
     ("conclave_alarms_total", Unit::Count, "Suspicious requests, by alarm"),
     ("conclave_audit_records_total", Unit::Count, "Audit records written"),
     ("conclave_audit_refusals_total", Unit::Count, "Requests that no audit device could log"),

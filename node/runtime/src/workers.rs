@@ -1,87 +1,150 @@
-//! Threads for what computes for long: password hashes must not hold up the tasks that serve.
+//! Threads for long computations, which must not delay the tasks that serve requests.
+//!
+//! Namespaces share them fairly. The root namespace has threads of its own. Those of the other
+//! namespaces and of background jobs have a lower priority than the serving threads.
+
+mod meter;
+mod pool;
+mod queue;
+mod scheduler;
 
 use std::io;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use conclave_gateway::Hangup;
 use conclave_mount::Workers;
 
-type Work = Box<dyn FnOnce() + Send>;
+use pool::{Pool, Priority, Work};
+pub(crate) use scheduler::Scheduler;
 
-/// A few threads behind a short queue. They end with the last handle, once the queue is empty.
+/// Threads for one kind of work. They end with the last handle, once their queues are empty.
 #[derive(Clone)]
 pub struct WorkerThreads {
-    queue: SyncSender<Work>,
+    root: Arc<Pool>,
+    tenants: Arc<Pool>,
+}
+
+/// On whose behalf work is started.
+#[derive(Default)]
+struct Requester {
+    /// The namespace's path; empty for the root namespace.
+    namespace: String,
+    hangup: Hangup,
+    /// Whether the request stays off the serving threads, whatever its owner has done.
+    is_offloaded: AtomicBool,
+}
+
+tokio::task_local! {
+    /// The [`Scheduler`] sets it for each request. A background job has none.
+    static REQUESTER: Arc<Requester>;
 }
 
 impl WorkerThreads {
-    /// Starts half as many threads as the machine has, so that a flood of logins leaves the rest to
-    /// everybody else.
+    /// Starts the first threads. A namespace may occupy half as many as the machine has cores.
     ///
     /// # Errors
-    /// Where the operating system gives no thread.
+    /// The operating system refuses a thread.
     pub fn start() -> io::Result<Self> {
-        let threads = std::thread::available_parallelism().map_or(1, |all| all.get().div_ceil(2));
-        let (queue, waiting) = sync_channel(WAITING_MAX);
-        let waiting = Arc::new(Mutex::new(waiting));
-        for _ in 0..threads {
-            let waiting = waiting.clone();
-            let thread = std::thread::Builder::new().name("worker".to_owned());
-            thread.spawn(move || work_on(&waiting))?;
-        }
-        Ok(Self { queue })
+        let pool = |priority| Pool::start(tenant_share(), priority).map(Arc::new);
+        Ok(Self { root: pool(Priority::Same)?, tenants: pool(Priority::Lower)? })
     }
 }
 
 impl Workers for WorkerThreads {
     fn start(&self, work: Work) -> bool {
-        self.queue.try_send(work).is_ok()
-    }
-}
-
-fn work_on(waiting: &Mutex<Receiver<Work>>) {
-    loop {
-        let next = waiting.lock().unwrap_or_else(PoisonError::into_inner).recv();
-        let Ok(work) = next else { return };
-        // Whoever waits for the result learns that it ended without one.
-        if std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).is_err() {
-            tracing::error!("a computation panicked");
+        let is_queued = match REQUESTER.try_get() {
+            Ok(requester) => {
+                let hangup = requester.hangup.clone();
+                let pool = if requester.namespace.is_empty() { &self.root } else { &self.tenants };
+                let unless_abandoned = move || {
+                    if !hangup.has_happened() {
+                        work();
+                    }
+                };
+                pool.offer(&requester.namespace, Box::new(unless_abandoned))
+            }
+            Err(_) => self.tenants.offer(JOBS, work),
+        };
+        if !is_queued {
+            metrics::counter!("conclave_namespace_refusals_total").increment(1);
         }
+        is_queued
+    }
+
+    fn offload(&self) -> bool {
+        REQUESTER.try_with(|requester| !requester.is_offloaded.swap(true, Relaxed)).unwrap_or(false)
     }
 }
 
-/// At 50 ms each, the last one waits for a few seconds.
-const WAITING_MAX: usize = 128;
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+fn tenant_share() -> usize {
+    cores().div_ceil(2)
+}
+
+/// The owner of all background jobs. No tenant's path is empty.
+const JOBS: &str = "";
 
 #[cfg(test)]
 mod tests {
+    use std::sync::RwLock;
+    use std::sync::mpsc::{Receiver, channel};
+
+    use rustix::process::getpriority_process;
+
+    use super::pool::NICENESS;
+    use super::queue::WAITING_MAX;
     use super::*;
+
+    /// The result of `work`, or `None` if it is refused.
+    fn offer<T: Send + 'static>(
+        workers: &WorkerThreads,
+        (namespace, hangup): (&str, Hangup),
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<Receiver<T>> {
+        let (sender, result) = channel();
+        let start = || workers.start(Box::new(move || drop(sender.send(work()))));
+        let requester = Requester { namespace: namespace.into(), hangup, ..Requester::default() };
+        REQUESTER.sync_scope(Arc::new(requester), start).then_some(result)
+    }
 
     #[test]
     fn work_is_done_and_a_panic_ends_no_thread() {
-        let workers = WorkerThreads::start().expect("threads start");
+        let workers = WorkerThreads::start().unwrap();
         for _ in 0..64 {
             assert!(workers.start(Box::new(|| panic!("on purpose"))));
         }
-        let (sender, done) = sync_channel(1);
-        assert!(workers.start(Box::new(move || sender.send(7).expect("the test waits"))));
+        let (sender, done) = channel();
+        assert!(workers.start(Box::new(move || sender.send(7).unwrap())));
         assert_eq!(done.recv(), Ok(7));
     }
 
     #[test]
-    fn what_cannot_wait_is_refused() {
-        let workers = WorkerThreads::start().expect("threads start");
-        let gate = Arc::new(Mutex::new(()));
-        let closed = gate.lock().expect("nobody has it");
-        let mut taken = 0;
-        while taken <= WAITING_MAX * 4 {
+    fn a_backlog_delays_no_other_namespace_and_is_dropped_with_its_callers() {
+        let (workers, gate) = (WorkerThreads::start().unwrap(), Arc::new(RwLock::new(())));
+        let (closed, (connection, hangup)) = (gate.write().unwrap(), Hangup::pair());
+        let blocked = || {
             let gate = gate.clone();
-            if !workers.start(Box::new(move || drop(gate.lock()))) {
-                break;
-            }
-            taken += 1;
+            offer(&workers, ("a/", hangup.clone()), move || drop(gate.read()))
+        };
+        let backlog = Vec::from_iter(std::iter::from_fn(blocked));
+        assert!((WAITING_MAX..=WAITING_MAX + tenant_share()).contains(&backlog.len()));
+        for other in ["", "a/child/", "b/"] {
+            assert_eq!(offer(&workers, (other, Hangup::default()), || 7).unwrap().recv(), Ok(7));
         }
-        assert!((WAITING_MAX..WAITING_MAX * 4).contains(&taken), "{taken}");
-        drop(closed);
+        drop((connection, closed));
+        let started = backlog.iter().filter(|result| result.recv().is_ok()).count();
+        assert!(started <= tenant_share(), "{started}");
+    }
+
+    #[test]
+    fn only_tenants_work_at_a_lower_priority() {
+        let (workers, niceness) = (WorkerThreads::start().unwrap(), || getpriority_process(None));
+        let of = |namespace| offer(&workers, (namespace, Hangup::default()), niceness).unwrap();
+        assert_eq!(of("a/").recv().unwrap(), niceness().map(|own| (own + NICENESS).min(19)));
+        assert_eq!(of("").recv().unwrap(), niceness());
     }
 }

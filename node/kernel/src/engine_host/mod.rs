@@ -23,6 +23,8 @@ pub(crate) struct MountHost<'a> {
     tx: &'a mut Transaction,
     mount: &'a MountRecord,
     now_ms: u64,
+    /// The entity that templates last used, by its ID.
+    identity: Option<(String, Option<Box<identity::Identity>>)>,
     /// The job to run directly after the commit.
     pub(crate) effect: Option<index::JobId>,
     /// Whether the engine's writes are committed even if it fails.
@@ -51,6 +53,7 @@ impl<'a> MountHost<'a> {
             tx,
             mount,
             now_ms,
+            identity: None,
             effect: None,
             commits_on_error: false,
             login: LoginDetails::default(),
@@ -130,7 +133,11 @@ impl Host for MountHost<'_> {
     }
 
     fn identity_value(&mut self, entity_id: &str, selector: &str) -> Result<Option<String>, Error> {
-        let entity = identity::resolve(self.tx, entity_id)?;
+        if self.identity.as_ref().is_none_or(|(id, _)| id != entity_id) {
+            let resolved = identity::resolve(self.tx, entity_id)?;
+            self.identity = Some((entity_id.to_owned(), resolved.map(Box::new)));
+        }
+        let entity = self.identity.as_ref().and_then(|(_, entity)| entity.as_ref());
         Ok(entity.and_then(|entity| entity.view.value(selector).map(str::to_owned)))
     }
 

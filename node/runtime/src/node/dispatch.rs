@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use conclave_barrier::Route;
 use conclave_core::{Access, Core, Error, ErrorCode, Request, Response};
+use conclave_gateway::Hangup;
 use conclave_raft::Target;
 use futures::future::{BoxFuture, Either, select};
 
@@ -18,19 +19,29 @@ use crate::peer::ForwardError;
 impl Node {
     /// Serves `request` on this node, or hands it whole to the leader if it may write. Waits out an
     /// election; never repeats a request that may have been executed.
-    pub(super) fn dispatch(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
-        let phase = self.phase();
+    pub(super) fn dispatch(
+        &self,
+        request: Request,
+        hangup: Hangup,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        let (phase, request) = (self.phase(), Arc::new(request));
         if phase.serving().is_ok_and(|(_, core)| core.access(&request) == Access::Read) {
-            return Box::pin(self.dispatch_here(phase, request));
+            return Box::pin(self.dispatch_here(phase, request, hangup));
         }
         // The phase is not kept while the request waits for a leader: sealing drops the core.
-        Box::pin(self.dispatch_write(request))
+        Box::pin(self.dispatch_write(request, hangup))
     }
 
-    async fn dispatch_here(&self, phase: Phase, request: Request) -> Result<Response, Error> {
+    async fn dispatch_here(
+        &self,
+        phase: Phase,
+        request: Arc<Request>,
+        hangup: Hangup,
+    ) -> Result<Response, Error> {
         let (running, core) = phase.serving()?;
         let began = self.ports.clock.monotonic();
-        let answer = self.while_unsealed(core, pin!(core.handle(&request))).await;
+        let answer =
+            self.while_unsealed(core, pin!(self.scheduler.handle(core, &request, &hangup))).await;
         match answer.unwrap_or_else(|| Err(sealed())) {
             Err(error) if read_elsewhere(core, &request, &error) => {
                 let spent = self.ports.clock.monotonic().saturating_sub(began);
@@ -39,7 +50,7 @@ impl Node {
             }
             Err(error) if writes_after_all(core, &request, &error) => {
                 drop(phase);
-                Box::pin(self.dispatch_write(request)).await
+                Box::pin(self.dispatch_write(request, hangup)).await
             }
             answer => answer,
         }
@@ -71,11 +82,12 @@ impl Node {
         &self,
         running: &Running,
         core: &Arc<Core>,
-        mut request: Request,
+        mut request: Arc<Request>,
         spent: Duration,
     ) -> Option<Result<Response, Error>> {
         let leader = leader_of(running)?;
-        request.time_limit = request.time_limit.checked_sub(spent + LEADER_POLL)?;
+        let time_left = request.time_limit.checked_sub(spent + LEADER_POLL)?;
+        Arc::get_mut(&mut request)?.time_limit = time_left;
         metrics::counter!("conclave_reads_handed_on_total").increment(1);
         let handed_on = self.forward(running, core, &leader, &request);
         let answer = self.while_unsealed(core, pin!(handed_on)).await?;
@@ -84,7 +96,11 @@ impl Node {
         answer.as_ref().err().is_none_or(helps).then_some(answer)
     }
 
-    async fn dispatch_write(&self, request: Request) -> Result<Response, Error> {
+    async fn dispatch_write(
+        &self,
+        request: Arc<Request>,
+        hangup: Hangup,
+    ) -> Result<Response, Error> {
         let (began, limit) = (self.ports.clock.monotonic(), request.time_limit);
         let waits_until = |error: &Error| match error.code {
             ErrorCode::NoLeader => Some(began + LEADER_WAIT_MAX.min(limit)),
@@ -97,7 +113,7 @@ impl Node {
             let (running, core) = phase.serving()?;
             let serve = async {
                 if running.raft.leads() {
-                    return core.handle(&request).await;
+                    return self.scheduler.handle(core, &request, &hangup).await;
                 }
                 match leader_of(running) {
                     Some(target) => Box::pin(self.forward(running, core, &target, &request)).await,
@@ -111,7 +127,9 @@ impl Node {
             if deadline.is_none_or(|deadline| now >= deadline) {
                 return attempt.map_err(|error| warn_of_lost_shares(&request.path, error));
             }
-            request.time_limit = limit.saturating_sub(now - began).max(LEADER_POLL);
+            // A finished attempt has dropped its reference.
+            let Some(unshared) = Arc::get_mut(&mut request) else { return attempt };
+            unshared.time_limit = limit.saturating_sub(now - began).max(LEADER_POLL);
             let _ = self.ports.within(LEADER_POLL, running.raft.changed()).await;
         }
     }

@@ -70,7 +70,7 @@ use crate::files::write_private;
 use crate::metrics::Metrics;
 use crate::peer::{TonicTransport, UnsealKey, read_join_secret};
 use crate::tls::NodeIdentity;
-use crate::workers::WorkerThreads;
+use crate::workers::{Scheduler, WorkerThreads};
 
 use opened::{DAMAGE_NOTE, Opened, WAY_OUT};
 use out::Outside;
@@ -100,6 +100,7 @@ pub struct Node {
     metrics: Metrics,
     workers: WorkerThreads,
     key_workers: WorkerThreads,
+    scheduler: Scheduler,
     network: Arc<Outbound>,
     /// Beside those that every node has.
     more_engines: Vec<Arc<dyn Engine>>,
@@ -187,6 +188,7 @@ impl Node {
             backup::Backups::open(data_dir).context("preparing the backup spool directory")?;
         let workers = WorkerThreads::start().context("starting the worker threads")?;
         let key_workers = WorkerThreads::start().context("starting the key generation threads")?;
+        let scheduler = Scheduler::start(&ports.clock).context("starting the worker threads")?;
         let network = Arc::new(Outbound::new(ports.clone(), config.outbound_allow.clone()));
         let name = config.storage.node_name.as_str().to_owned();
         let audit = Arc::new(AuditDevices::new(config.audit.clone(), name, ports.clone()));
@@ -208,6 +210,7 @@ impl Node {
             metrics,
             workers,
             key_workers,
+            scheduler,
             network,
             more_engines: plugins.engines,
             console: plugins.console,

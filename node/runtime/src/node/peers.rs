@@ -7,6 +7,7 @@ use std::sync::{Arc, MutexGuard};
 use bytes::Bytes;
 use conclave_barrier::{RootKey, Route, SealRecord};
 use conclave_core::{Core, Error, ErrorCode, Response};
+use conclave_gateway::Hangup;
 use conclave_memory::SecretKey;
 use conclave_proto::v1;
 use conclave_raft::{Raft, SnapshotParts, was_removed};
@@ -190,7 +191,9 @@ impl Node {
         let served = match request {
             Ok(Forwarded::Request(mut request)) => {
                 request.forwarded_from = member_name(running, route.from);
-                let answer = self.while_unsealed(core, pin!(core.handle(&request))).await;
+                let (request, hangup) = (Arc::from(request), Hangup::default());
+                let served = self.scheduler.handle(core, &request, &hangup);
+                let answer = self.while_unsealed(core, pin!(served)).await;
                 answer.unwrap_or_else(|| Err(outcome_unknown()))
             }
             Ok(Forwarded::AuditHeads(heads)) => {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use conclave_core::{Access, Error, Request, Response, Standing, Token, WatchStream};
 use conclave_gateway::{
-    InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
+    Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
 };
 use conclave_mount::format_time;
 use conclave_raft::{RaftStatus, was_removed};
@@ -20,8 +20,16 @@ use super::{Node, Running};
 
 impl Service for Node {
     fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
+        self.call_detached(request, Hangup::default())
+    }
+
+    fn call_detached(
+        &self,
+        request: Request,
+        hangup: Hangup,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
         match self.check_not_initializing() {
-            Ok(()) => self.dispatch(request),
+            Ok(()) => self.dispatch(request, hangup),
             Err(error) => Box::pin(async { Err(error) }),
         }
     }

@@ -18,6 +18,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
 use conclave_core::{Error, ErrorCode, Operation, PassCodes, ReadLevel, Request, Token};
+use conclave_gateway::Hangup;
 use conclave_gateway::{InitRequest, Service as _};
 use serde_json::{Value, json};
 
@@ -175,7 +176,7 @@ impl Node {
             kv_mount: String::new(),
             time_limit: REQUEST_TIME_MAX,
         };
-        let response = self.dispatch(request).await.map_err(with_detail)?;
+        let response = self.dispatch(request, Hangup::default()).await.map_err(with_detail)?;
         for warning in &response.warnings {
             tracing::warn!("an `initialize` request returned a warning: {warning}");
         }

@@ -1,0 +1,127 @@
+//! Finds out whose requests are slow.
+//!
+//! A step of a request is slow if it computes for long without yielding. Slow steps add to their
+//! owner's debt, which shrinks by one percent of the elapsed time. An owner is slow while its debt
+//! exceeds an allowance.
+//!
+//! Reading a thread's CPU time costs a system call, so only suspects are metered. An owner becomes
+//! one when a step takes long by the wall clock, which may also be the scheduler's doing.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use conclave_ports::Clock;
+use rustix::time::{ClockId, clock_gettime};
+
+pub(super) struct Meter {
+    clock: Arc<dyn Clock>,
+    /// The longest step that is not slow.
+    step_max: Duration,
+    /// When each suspect's debt will be paid, on the monotonic clock.
+    suspects: RwLock<BTreeMap<String, Duration>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Fast,
+    Suspect,
+    Slow,
+}
+
+impl Meter {
+    pub(super) fn new(clock: Arc<dyn Clock>, step_max: Duration) -> Self {
+        Self { clock, step_max, suspects: RwLock::default() }
+    }
+
+    pub(super) fn verdict(&self, owner: &str) -> Verdict {
+        let suspects = self.suspects.read().unwrap_or_else(PoisonError::into_inner);
+        let Some(paid_at) = suspects.get(owner).copied() else { return Verdict::Fast };
+        match self.clock.monotonic() {
+            now if paid_at > now + ALLOWANCE * REPAYMENT_FACTOR => Verdict::Slow,
+            now if paid_at + SUSPICION_TIME > now => Verdict::Suspect,
+            _ => Verdict::Fast,
+        }
+    }
+
+    /// Runs one step of a request of `owner`.
+    pub(super) fn run<T>(&self, owner: &str, verdict: Verdict, step: impl FnOnce() -> T) -> T {
+        let (began, cpu_before) =
+            (self.clock.monotonic(), (verdict != Verdict::Fast).then(cpu_time));
+        let result = step();
+        if self.clock.monotonic().saturating_sub(began) > self.step_max {
+            match cpu_before.map(|before| cpu_time().saturating_sub(before)) {
+                None => self.charge(owner, Duration::ZERO),
+                Some(spent) if spent > self.step_max => self.charge(owner, spent),
+                Some(_) => {}
+            }
+        }
+        result
+    }
+
+    fn charge(&self, owner: &str, spent: Duration) {
+        let now = self.clock.monotonic();
+        let mut suspects = self.suspects.write().unwrap_or_else(PoisonError::into_inner);
+        if suspects.len() >= SUSPECTS_MAX {
+            suspects.retain(|_, paid_at| *paid_at > now);
+        }
+        let paid_at = suspects.entry(owner.to_owned()).or_default();
+        *paid_at = (now.max(*paid_at) + spent * REPAYMENT_FACTOR).min(now + REPAYMENT_TIME_MAX);
+    }
+}
+
+pub(super) fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+const ALLOWANCE: Duration = Duration::from_millis(10);
+const REPAYMENT_FACTOR: u32 = 100;
+const REPAYMENT_TIME_MAX: Duration = Duration::from_secs(30);
+const SUSPICION_TIME: Duration = Duration::from_secs(600);
+
+/// At this many, those without debt are forgotten.
+const SUSPECTS_MAX: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use futures::future::BoxFuture;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Manual(Mutex<Duration>);
+
+    impl Clock for Manual {
+        fn wall_ms(&self) -> u64 {
+            0
+        }
+
+        fn monotonic(&self) -> Duration {
+            *self.0.lock().unwrap()
+        }
+
+        fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+            *self.0.lock().unwrap() += duration;
+            Box::pin(async {})
+        }
+    }
+
+    #[test]
+    fn only_cpu_time_makes_an_owner_slow_and_only_for_a_while() {
+        let clock = Arc::new(Manual::default());
+        let meter = Meter::new(clock.clone(), Duration::from_millis(50));
+        let pass = |time| drop(clock.sleep(time));
+        for _ in 0..3 {
+            meter.run("a/", meter.verdict("a/"), || pass(Duration::from_secs(1)));
+            assert_eq!(meter.verdict("a/"), Verdict::Suspect);
+        }
+        meter.charge("a/", Duration::from_secs(100));
+        assert_eq!((meter.verdict("a/"), meter.verdict("b/")), (Verdict::Slow, Verdict::Fast));
+        pass(REPAYMENT_TIME_MAX);
+        assert_eq!(meter.verdict("a/"), Verdict::Suspect);
+        pass(SUSPICION_TIME);
+        assert_eq!(meter.verdict("a/"), Verdict::Fast);
+    }
+}

@@ -1,0 +1,115 @@
+//! Threads that serve a [`FairQueue`].
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+
+use super::queue::FairQueue;
+
+pub(super) type Work = Box<dyn FnOnce() + Send>;
+
+/// Threads start on demand. They end once the pool is dropped and its queue is empty.
+pub(super) struct Pool(Arc<Shared>);
+
+/// How the operating system schedules a pool's threads, compared with the serving threads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Priority {
+    Same,
+    Lower,
+}
+
+struct Shared {
+    state: Mutex<State>,
+    changed: Condvar,
+    priority: Priority,
+}
+
+struct State {
+    queue: FairQueue<Work>,
+    threads: usize,
+    is_closed: bool,
+}
+
+impl Pool {
+    /// One owner may occupy `share` threads.
+    pub(super) fn start(share: usize, priority: Priority) -> io::Result<Self> {
+        let state =
+            Mutex::new(State { queue: FairQueue::new(share), threads: 1, is_closed: false });
+        let pool = Self(Arc::new(Shared { state, changed: Condvar::new(), priority }));
+        pool.add_thread().map(|()| pool)
+    }
+
+    /// Queues `work`, unless too much of its owner's waits already.
+    pub(super) fn offer(&self, owner: &str, work: Work) -> bool {
+        let state = self.0.lock();
+        let has_room = state.queue.has_room(owner);
+        if has_room {
+            self.enqueue(state, owner, work);
+        }
+        has_room
+    }
+
+    /// Queues `work`. The caller bounds how much waits.
+    pub(super) fn push(&self, owner: &str, work: Work) {
+        self.enqueue(self.0.lock(), owner, work);
+    }
+
+    fn enqueue(&self, mut state: MutexGuard<'_, State>, owner: &str, work: Work) {
+        state.queue.push(owner, work);
+        if state.threads < state.queue.threads_max() && state.threads < state.queue.demand() {
+            // Without another thread, the work waits for one that exists.
+            state.threads += usize::from(self.add_thread().is_ok());
+        }
+        drop(state);
+        self.0.changed.notify_one();
+    }
+
+    fn add_thread(&self) -> io::Result<()> {
+        let shared = self.0.clone();
+        std::thread::Builder::new().name("worker".into()).spawn(move || shared.serve()).map(drop)
+    }
+}
+
+impl Drop for Pool {
+    fn drop(&mut self) {
+        self.0.lock().is_closed = true;
+        self.0.changed.notify_all();
+    }
+}
+
+impl Shared {
+    fn serve(&self) {
+        if self.priority == Priority::Lower
+            && let Err(error) = lower_priority()
+        {
+            tracing::warn!(%error, "cannot lower the priority of a worker thread");
+        }
+        let mut state = self.lock();
+        loop {
+            if let Some((owner, work)) = state.queue.pop() {
+                drop(state);
+                // The panic hook logs it, and whoever waits learns that there is no result.
+                drop(catch_unwind(AssertUnwindSafe(work)));
+                state = self.lock();
+                state.queue.finish(&owner);
+            } else if state.is_closed {
+                return;
+            } else {
+                state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// On Linux, each thread has its own nice value. The process's ID names the main thread.
+fn lower_priority() -> rustix::io::Result<()> {
+    use rustix::process::{getpid, getpriority_process, setpriority_process};
+    setpriority_process(None, getpriority_process(Some(getpid()))? + NICENESS)
+}
+
+/// Such a thread gets a tenth of a busy core, so it is never starved.
+pub(super) const NICENESS: i32 = 10;

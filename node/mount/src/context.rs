@@ -152,6 +152,22 @@ pub trait Host: Storage {
         Ok(0)
     }
 
+    /// See [`Context::job_failure`].
+    ///
+    /// # Errors
+    /// As a read.
+    fn job_failure(&mut self, _job: &str) -> Result<Option<crate::JobFailure>, EngineError> {
+        Ok(None)
+    }
+
+    /// See [`Context::set_job_label`].
+    fn set_job_label(&mut self, _label: &str) {}
+
+    /// See [`Context::release_connection`].
+    fn release_connection<'a>(&'a mut self, _: &'a str) -> BoxFuture<'a, Result<(), EngineError>> {
+        ready(Ok(())).boxed()
+    }
+
     /// See [`Context::set_reply`].
     fn set_reply(&mut self, _data: bytes::Bytes) {}
 }

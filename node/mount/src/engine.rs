@@ -337,6 +337,22 @@ pub trait Engine: Send + Sync + 'static {
         false
     }
 
+    /// Whether revocation changes no external system, so that it runs while the cluster is paused.
+    fn revokes_locally(&self) -> bool {
+        !self.lends_outside()
+    }
+
+    /// The credential that revoking this lease removes; `None` if there is nothing to remove.
+    fn credential(&self, _lease: &Lease) -> Option<crate::Credential> {
+        None
+    }
+
+    /// Whether `path` holds settings that revocation needs. Operators can read and write them through
+    /// `sys/leases/repair` after the mount was disabled.
+    fn is_repairable(&self, _path: &str) -> bool {
+        false
+    }
+
     /// Prolongs what a lease stands for, where that has an end of its own. The core has checked that
     /// the lease lives and may live until [`Lease::expires_ms`]; it does so once this returns `Ok`.
     ///

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 
-use crate::{EngineError, MountView};
+use crate::{Context, EngineError, MountView};
 
 /// What an engine does outside its own rows: makes a user of a database, say.
 pub struct Effect {
@@ -88,4 +88,39 @@ pub struct Lease {
     pub now_ms: u64,
     /// Where it was made.
     pub mount: Arc<MountView>,
+}
+
+/// What a lease stands for in another system. Operators see it while its revocation is pending.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Credential {
+    /// The name by which that system knows it, such as a username. **It is logged**, so it must
+    /// contain no secret.
+    pub name: String,
+    /// The connection through which it is revoked; empty if the mount has only one. Each connection
+    /// has its own queue and backoff.
+    pub connection: String,
+}
+
+impl Credential {
+    /// A credential of a mount that has one connection.
+    pub fn named(name: impl Into<String>) -> Self {
+        Self { name: name.into(), connection: String::new() }
+    }
+
+    /// Sets the connection.
+    #[must_use]
+    pub fn with_connection(self, connection: impl Into<String>) -> Self {
+        Self { connection: connection.into(), ..self }
+    }
+}
+
+impl Context<'_> {
+    /// Call this before deleting the settings of a [`Credential::connection`].
+    ///
+    /// # Errors
+    /// `InvalidRequest` while leases need the connection for their revocation.
+    pub async fn release_connection(&mut self, connection: &str) -> Result<(), EngineError> {
+        self.backend.host().release_connection(connection).await
+    }
 }

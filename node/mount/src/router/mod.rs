@@ -19,8 +19,8 @@ pub use reply::{IntoResponse, Json, Reply};
 pub use table::RouteTable;
 
 use crate::{
-    Access, Class, Context, Engine, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions,
-    Operation, Request, Response, Route, Storage, TokenFields, Undone, pattern,
+    Access, Class, Context, Credential, Engine, EngineError, ErrorCode, IssuedLogin, Lease,
+    MountOptions, Operation, Request, Response, Route, Storage, TokenFields, Undone, pattern,
 };
 use handler::{BoxedHandler, Renewing};
 
@@ -47,6 +47,9 @@ pub struct Router {
     undone: Vec<UndoneHook>,
     renew: Option<LeaseHook>,
     revoke: Option<LeaseHook>,
+    revokes_locally: bool,
+    credential: fn(&Lease) -> Option<Credential>,
+    repairable: &'static [&'static str],
     renew_login: Option<Box<dyn for<'a> RenewalHandler<'a>>>,
     token_fields: Option<TokenFieldsHook>,
     login_role: Option<LoginRoleHook>,
@@ -69,6 +72,9 @@ impl Router {
             undone: Vec::new(),
             renew: None,
             revoke: None,
+            revokes_locally: false,
+            credential: |_| None,
+            repairable: &[],
             renew_login: None,
             token_fields: None,
             login_role: None,
@@ -124,6 +130,22 @@ impl Router {
     /// Sets the lease revocation hook. See [`Engine::revoke`].
     pub fn on_revoke(self, hook: impl for<'a> LeaseHandler<'a>) -> Self {
         Self { revoke: Some(Box::new(move |cx, lease| hook.call(cx, lease))), ..self }
+    }
+
+    /// [`Router::on_revoke`] for a hook that changes no external system. See
+    /// [`Engine::revokes_locally`].
+    pub fn on_local_revoke(self, hook: impl for<'a> LeaseHandler<'a>) -> Self {
+        Self { revokes_locally: true, ..self.on_revoke(hook) }
+    }
+
+    /// Sets how a lease's external name and connection are found. See [`Engine::credential`].
+    pub fn with_credential(self, credential: fn(&Lease) -> Option<Credential>) -> Self {
+        Self { credential, ..self }
+    }
+
+    /// Lists the route patterns whose settings revocation needs. See [`Engine::is_repairable`].
+    pub fn repairable(self, patterns: &'static [&'static str]) -> Self {
+        Self { repairable: patterns, ..self }
     }
 
     /// Sets an auth method's token renewal hook. See [`Engine::renew_login`].
@@ -280,6 +302,18 @@ impl Engine for Router {
 
     fn lends_outside(&self) -> bool {
         self.revoke.is_some()
+    }
+
+    fn revokes_locally(&self) -> bool {
+        self.revokes_locally || self.revoke.is_none()
+    }
+
+    fn credential(&self, lease: &Lease) -> Option<Credential> {
+        (self.credential)(lease)
+    }
+
+    fn is_repairable(&self, path: &str) -> bool {
+        self.repairable.iter().any(|repairable| pattern::matches(repairable, path))
     }
 
     fn renew_lease<'a>(&'a self, cx: Context<'a>, lease: &'a Lease) -> Done<'a> {

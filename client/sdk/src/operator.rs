@@ -257,7 +257,7 @@ impl Operator {
     }
 }
 
-fn route(address: Option<&str>, otherwise: Route) -> Result<Route, Error> {
+pub(crate) fn route(address: Option<&str>, otherwise: Route) -> Result<Route, Error> {
     match address {
         Some(text) => Ok(Route::Node(text.parse()?)),
         None => Ok(otherwise),

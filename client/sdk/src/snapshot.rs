@@ -66,7 +66,8 @@ impl Operator {
 
     /// Replaces the cluster's data with a snapshot, which is fully verified first. `open` must
     /// return the snapshot from its start, and is called again for each retry. `force` accepts a
-    /// snapshot of another cluster; all nodes are then sealed and need that cluster's keys.
+    /// snapshot of another cluster; all nodes are then sealed and need that cluster's keys, and the
+    /// cluster is paused until [`Self::resume`].
     pub async fn restore_snapshot<R>(
         &self,
         force: bool,
@@ -80,13 +81,12 @@ impl Operator {
         open().map_err(unreadable)?;
         let restored = client
             .call(Route::Leader, Replay::Once, |channel| {
-                let request = open().map(|file| client.request(parts(force, file)));
+                let part = |part| RestoreSnapshotPart { part: Some(part) };
+                let start = part(Part::Start(RestoreSnapshotStart { force }));
+                let messages = |file| parts(start, move |data| part(Part::Data(data)), file);
+                let request = open().map(|file| client.request(messages(file)));
                 async move {
-                    let request = request.map_err(|error| {
-                        tonic::Status::invalid_argument(format!(
-                            "cannot reopen the snapshot: {error}"
-                        ))
-                    })?;
+                    let request = request.map_err(reopen_failed)?;
                     OperatorClient::new(channel).restore_snapshot(request).await
                 }
             })
@@ -97,11 +97,14 @@ impl Operator {
 
 /// The messages of a restore. A file that cannot be read to its end ends them early: the cluster
 /// then refuses what is not whole.
-fn parts(force: bool, mut file: impl Read + Send + 'static) -> ReceiverStream<RestoreSnapshotPart> {
+pub(crate) fn parts<T: Send + 'static>(
+    start: T,
+    data: impl Fn(Bytes) -> T + Send + 'static,
+    mut file: impl Read + Send + 'static,
+) -> ReceiverStream<T> {
     let (sender, receiver) = mpsc::channel(PARTS_WAITING_MAX);
     runtime::spawn_blocking(move || {
-        let part = |part| RestoreSnapshotPart { part: Some(part) };
-        let mut next = Some(part(Part::Start(RestoreSnapshotStart { force })));
+        let mut next = Some(start);
         while let Some(message) = next {
             if sender.blocking_send(message).is_err() {
                 return;
@@ -111,7 +114,7 @@ fn parts(force: bool, mut file: impl Read + Send + 'static) -> ReceiverStream<Re
                 Ok(0) | Err(_) => None,
                 Ok(read) => {
                     piece.truncate(read);
-                    Some(part(Part::Data(piece.into())))
+                    Some(data(piece.into()))
                 }
             };
         }
@@ -119,7 +122,11 @@ fn parts(force: bool, mut file: impl Read + Send + 'static) -> ReceiverStream<Re
     ReceiverStream::new(receiver)
 }
 
-fn unreadable(error: io::Error) -> Error {
+pub(crate) fn reopen_failed(error: io::Error) -> tonic::Status {
+    tonic::Status::invalid_argument(format!("cannot reopen the snapshot: {error}"))
+}
+
+pub(crate) fn unreadable(error: io::Error) -> Error {
     Error::Argument { message: format!("cannot read the snapshot: {error}") }
 }
 

@@ -101,6 +101,20 @@ impl Series {
         Self { prefix: format!("conclave-{schedule}-{}-", hex::encode(&cluster_id[..4])) }
     }
 
+    /// The start of this schedule's file names in every cluster.
+    pub fn schedule_prefix(&self) -> &str {
+        self.prefix.trim_end_matches('-').trim_end_matches(|c| c != '-')
+    }
+
+    /// Whether `names` has backups of this schedule, but only from other clusters.
+    pub fn has_only_others<'a>(&self, names: impl Iterator<Item = &'a str>) -> bool {
+        let length = self.name(0).len();
+        let (own, others): (Vec<_>, Vec<_>) = names
+            .filter(|name| name.len() == length && name.starts_with(self.schedule_prefix()))
+            .partition(|name| name.starts_with(&self.prefix));
+        own.is_empty() && !others.is_empty()
+    }
+
     /// Names sort by time.
     pub fn name(&self, now_ms: u64) -> String {
         let time = jiff::Timestamp::from_millisecond(now_ms as i64).unwrap_or_default();

@@ -18,7 +18,7 @@ use conclave_kernel::{
     Error, Kernel, Operation, Request, Response, Settings, Token, cluster_secrets, errors, mounts,
     placement, routing, tokens, txn,
 };
-use conclave_mount::Access;
+use conclave_mount::{Access, Undone};
 use conclave_oidc::provider;
 use conclave_ports::Ports;
 use conclave_sys_api::{AutopilotConfig, CorsCache, CorsRules};
@@ -251,6 +251,17 @@ impl Core {
     /// The autopilot configuration in this node's newest state.
     pub fn autopilot_config(&self) -> Result<AutopilotConfig, Error> {
         conclave_sys_api::autopilot_config(&mut self.kernel().transaction())
+    }
+
+    /// What restoring a backup with this cluster time would undo, and warnings about data that
+    /// cannot be read. Blocks while it reads every lease.
+    pub fn undone_since(&self, backup_ms: u64) -> (Undone, Vec<String>) {
+        conclave_kernel::restore_effects::undone(self.kernel(), backup_ms)
+    }
+
+    /// Whether the cluster has no namespace, and no data in a secrets engine.
+    pub fn is_empty(&self) -> Result<bool, Error> {
+        conclave_kernel::restore_effects::is_empty(self.kernel())
     }
 
     /// The highest level that all members have reported. A member that is down does not lower it.

@@ -23,6 +23,7 @@ pub use conclave_kernel::kernel::CoreParts;
 pub use conclave_kernel::key_ceremonies;
 pub use conclave_kernel::mounts::EngineRegistry;
 pub use conclave_kernel::operator::{Diagnostics, Member, MemberHealth, MemberList, Operator};
+pub use conclave_kernel::pause::{FEATURE_LEVEL as PAUSE_FEATURE_LEVEL, Pause};
 pub use conclave_kernel::pgp::PgpKey;
 pub use conclave_kernel::pipeline::Admitted;
 pub use conclave_kernel::quotas::Standing;

@@ -59,3 +59,11 @@ pub(crate) fn too_large(bytes_max: u64) -> io::Error {
     let text = format!("the backup exceeds {bytes_max} bytes");
     io::Error::new(io::ErrorKind::FileTooLarge, text)
 }
+
+/// The query of the core request for a restore.
+pub(crate) fn restore_query(resume: bool) -> crate::head::Query {
+    resume.then(|| ("resume".to_owned(), "true".to_owned())).into_iter().collect()
+}
+
+/// A preview has its own path, because an older node would ignore a parameter and restore.
+pub(crate) const PREVIEW: &str = "sys/storage/raft/snapshot-preview";

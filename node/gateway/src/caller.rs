@@ -99,7 +99,12 @@ impl Caller {
     ) -> Result<Response, Refusal> {
         let parts = backup::bounded(parts, self.bounds, self.ports.clone());
         let restored = self.begin(permit, |service| {
-            Box::pin(async move { service.restore_snapshot(request, force, parts).await })
+            Box::pin(async move {
+                match request.path == backup::PREVIEW {
+                    true => service.preview_restore(request, force, parts).await,
+                    false => service.restore_snapshot(request, force, parts).await,
+                }
+            })
         });
         restored.await.map_err(Refusal::from)
     }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use conclave_core::{Error, ErrorCode, Request, Response, Standing, Token, WatchStream};
+use conclave_core::{Error, ErrorCode, Pause, Request, Response, Standing, Token, WatchStream};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use zeroize::Zeroizing;
@@ -176,6 +176,22 @@ pub trait Service: Send + Sync + 'static {
         force: bool,
         backup: SnapshotBytes,
     ) -> BoxFuture<'_, Result<Response, Error>>;
+
+    /// Verifies a backup, and reports what [`Self::restore_snapshot`] would do. Nothing changes.
+    fn preview_restore(
+        &self,
+        _request: Request,
+        _force: bool,
+        _backup: SnapshotBytes,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        let error = Error::new(ErrorCode::UnsupportedOperation, "unsupported operation");
+        Box::pin(std::future::ready(Err(error)))
+    }
+
+    /// The pause state that this node has applied. Must not wait.
+    fn pause(&self) -> Pause {
+        Pause::default()
+    }
 
     /// The node's log from now on, for an authorized caller.
     fn monitor(

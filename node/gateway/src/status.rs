@@ -1,6 +1,7 @@
 //! What the node says of itself, in every state and without a token: the same at both doors.
 
 use bytes::Bytes;
+use conclave_core::{Pause, format_time};
 use serde::Serialize;
 
 use crate::NodeStatus;
@@ -11,11 +12,12 @@ use crate::refusal::Refusal;
 pub(crate) fn document(
     path: &str,
     status: &NodeStatus,
+    pause: Pause,
     now_ms: u64,
 ) -> Option<Result<Bytes, Refusal>> {
     match path {
-        "sys/health" => Some(health_json(status, now_ms)),
-        "sys/seal-status" => Some(seal_status_json(status)),
+        "sys/health" => Some(health_json(status, pause, now_ms)),
+        "sys/seal-status" => Some(seal_status_json(status, pause)),
         "sys/leader" => Some(leader_json(status)),
         "sys/init" => Some(initialized_json(status)),
         _ => None,
@@ -23,7 +25,11 @@ pub(crate) fn document(
 }
 
 /// The body of `sys/health`.
-pub(crate) fn health_json(status: &NodeStatus, now_ms: u64) -> Result<Bytes, Refusal> {
+pub(crate) fn health_json(
+    status: &NodeStatus,
+    pause: Pause,
+    now_ms: u64,
+) -> Result<Bytes, Refusal> {
     to_json(&Health {
         initialized: status.initialized,
         sealed: status.sealed,
@@ -38,6 +44,7 @@ pub(crate) fn health_json(status: &NodeStatus, now_ms: u64) -> Result<Bytes, Ref
         cluster_id: &status.cluster_id,
         removed_from_cluster: status.removed,
         reason: &status.reason,
+        paused: Paused::of(pause),
     })
 }
 
@@ -62,7 +69,7 @@ pub(crate) fn initialized_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
 }
 
 /// The body of `seal-status`, which `unseal` answers too.
-pub(crate) fn seal_status_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
+pub(crate) fn seal_status_json(status: &NodeStatus, pause: Pause) -> Result<Bytes, Refusal> {
     to_json(&SealStatus {
         kind: &status.seal_type,
         initialized: status.initialized,
@@ -80,6 +87,7 @@ pub(crate) fn seal_status_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
         recovery_seal: opens_by_itself(status),
         storage_type: "raft",
         reason: &status.reason,
+        paused: Paused::of(pause),
     })
 }
 
@@ -106,6 +114,21 @@ pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, Refusal> {
     Ok(out.into())
 }
 
+/// The fields that a status has only while the cluster is paused.
+#[derive(Serialize)]
+pub(crate) struct Paused {
+    paused: bool,
+    pub(crate) pause_cause: &'static str,
+    pub(crate) paused_since: String,
+}
+
+impl Paused {
+    pub(crate) fn of(pause: Pause) -> Option<Self> {
+        let paused_since = format_time(pause.paused_since_ms()?);
+        Some(Self { paused: true, pause_cause: pause.cause()?, paused_since })
+    }
+}
+
 #[derive(Serialize)]
 struct Initialized {
     initialized: bool,
@@ -128,6 +151,8 @@ struct Health<'a> {
     removed_from_cluster: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
     reason: &'a str,
+    #[serde(flatten)]
+    paused: Option<Paused>,
 }
 
 #[derive(Serialize)]
@@ -152,6 +177,8 @@ struct SealStatus<'a> {
     storage_type: &'static str,
     #[serde(skip_serializing_if = "str::is_empty")]
     reason: &'a str,
+    #[serde(flatten)]
+    paused: Option<Paused>,
 }
 
 #[derive(Serialize)]

@@ -36,6 +36,7 @@ pub mod cleanup;
 mod engine_host;
 pub mod events;
 pub mod leases;
+pub mod restore_effects;
 
 // From a request to an authorized call.
 pub mod authorization;

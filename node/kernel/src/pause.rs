@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use conclave_barrier::ledger::{Batch, Key, Ledger, LedgerView, Write};
+use conclave_barrier::ledger::{Batch, Committed, Condition, Key, Ledger, LedgerView, Write};
 use conclave_barrier::{MountId, NamespaceId, Transaction};
 use conclave_mount::Engine;
 use prost::Message;
@@ -61,11 +61,22 @@ impl Pause {
             .map_err(|error| Error::internal(format!("cannot decode the pause state: {error}")))
     }
 
-    /// Replaces the stored state. Runs on the leader.
-    pub async fn store(self, ledger: &dyn Ledger) -> Result<(), Error> {
-        let write = Write { key: Self::key(), value: Some(self.encode_to_vec().into()) };
-        let batch = Batch { writes: vec![write], ..Batch::default() };
-        ledger.commit(batch).await.map(drop).map_err(errors::from_ledger)
+    /// Stores this state in place of the one in `view`. Runs on the leader.
+    ///
+    /// # Errors
+    /// `Busy` if a restore or another request has changed the state since that view.
+    pub async fn store(self, ledger: &dyn Ledger, view: &dyn LedgerView) -> Result<(), Error> {
+        let row = view.get(&Self::key()).map_err(errors::from_ledger)?;
+        let revision = row.map_or(0, |row| row.revision);
+        let batch = Batch {
+            conditions: vec![Condition::Key { key: Self::key(), revision }],
+            writes: vec![Write { key: Self::key(), value: Some(self.encode_to_vec().into()) }],
+            ..Batch::default()
+        };
+        match ledger.commit(batch).await.map_err(errors::from_ledger)? {
+            Committed::Applied { .. } => Ok(()),
+            _ => Err(errors::lost_too_many_races()),
+        }
     }
 
     /// The row. It is flat, so a restore can add it without changing a directory. No encrypted name

@@ -89,6 +89,7 @@ impl SystemRoute {
     /// Whether it is served only in the root namespace.
     pub fn is_root_only(&self) -> bool {
         ROOT_ONLY_PREFIXES.iter().any(|prefix| self.pattern.starts_with(prefix))
+            || matches!(self.pattern, "sys/pause" | "sys/resume")
     }
 }
 

@@ -84,6 +84,7 @@ const GAUGES: &[Description] = &[
     ("conclave_backup_age_seconds", Unit::Seconds, "Age of a schedule's latest good backup"),
     ("conclave_backup_interval_seconds", Unit::Seconds, "Configured time between backups"),
     ("conclave_backup_size_bytes", Unit::Bytes, "Size of a schedule's latest good backup"),
+    ("conclave_core_paused", Unit::Count, "1 if revocations, rotations and backups are paused"),
     ("conclave_core_sealed", Unit::Count, "1 if this node is sealed"),
     ("conclave_seal_healthy", Unit::Count, "1 if every seal passed its last check"),
     ("conclave_state_overlay_bytes", Unit::Bytes, "Applied state not yet written to disk"),

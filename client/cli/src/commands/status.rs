@@ -1,7 +1,7 @@
 //! `conclave status`.
 
 use clap::Args;
-use conclave_sdk::NodeStatus;
+use conclave_sdk::{NodeStatus, Paused};
 use serde_json::{Value, json};
 
 use super::{Context, Failure};
@@ -21,22 +21,32 @@ impl Status {
         let format = context.format()?;
         let address = context.node_address()?;
         // Here 2 means sealed, so every error is 1.
-        let asked = async { Ok(context.client().await?.operator().status(Some(&address)).await?) };
-        let mut status =
+        let asked = async {
+            let operator = context.client().await?.operator();
+            Ok((operator.status(Some(&address)).await?, operator.paused(Some(&address)).await?))
+        };
+        let (mut status, paused) =
             asked.await.map_err(|failure: Failure| Failure::local(failure.to_string()))?;
         status.version = context.style.version_of_node(status.version);
-        let Some(field) = &self.field else { return Ok(render(&status, format)) };
-        let shown = answer::one_field(format, document(&status).get(field).cloned(), field)?;
+        let paused = paused.as_ref();
+        let Some(field) = &self.field else { return Ok(render_with(&status, paused, format)) };
+        let mut document = document(&status, paused);
+        document["paused"] = paused.is_some().into();
+        let shown = answer::one_field(format, document.get(field).cloned(), field)?;
         Ok(shown.with_code(exit_code(&status)))
     }
 }
 
 /// The state of a node; the exit code tells whether it is sealed.
 pub(crate) fn render(status: &NodeStatus, format: Format) -> Output {
+    render_with(status, None, format)
+}
+
+fn render_with(status: &NodeStatus, paused: Option<&Paused>, format: Format) -> Output {
     let shown = if format.is_table() {
-        Output::good(output::table(&["Key", "Value"], &rows(status)))
+        Output::good(output::table(&["Key", "Value"], &rows(status, paused)))
     } else {
-        Output::document(format, &document(status))
+        Output::document(format, &document(status, paused))
     };
     shown.with_code(exit_code(status))
 }
@@ -45,7 +55,7 @@ fn exit_code(status: &NodeStatus) -> u8 {
     if status.sealed { EXIT_SEALED } else { crate::EXIT_GOOD }
 }
 
-fn rows(status: &NodeStatus) -> Vec<Vec<String>> {
+fn rows(status: &NodeStatus, paused: Option<&Paused>) -> Vec<Vec<String>> {
     let known = |text: &str| if text.is_empty() { "n/a".to_owned() } else { text.to_owned() };
     let mut rows = vec![
         ("Seal Type", known(&status.seal_type)),
@@ -60,6 +70,9 @@ fn rows(status: &NodeStatus) -> Vec<Vec<String>> {
     }
     if status.seal_migration {
         rows.push(("Seal Migration in Progress", "true".to_owned()));
+    }
+    if let Some(Paused { cause, since, .. }) = paused {
+        rows.push(("Paused", format!("true (by {cause}, since {since})")));
     }
     rows.extend([
         ("Version", known(&status.version)),
@@ -93,7 +106,7 @@ fn leads(status: &NodeStatus) -> bool {
     status.leader_id != 0 && status.leader_id == status.node_id
 }
 
-fn document(status: &NodeStatus) -> Value {
+fn document(status: &NodeStatus, paused: Option<&Paused>) -> Value {
     let mut document = json!({
         "type": status.seal_type,
         "initialized": status.initialized,
@@ -123,6 +136,11 @@ fn document(status: &NodeStatus) -> Value {
     });
     if !status.reason.is_empty() {
         document["reason"] = status.reason.as_str().into();
+    }
+    if let Some(Paused { cause, since, .. }) = paused {
+        document["paused"] = true.into();
+        document["pause_cause"] = cause.as_str().into();
+        document["paused_since"] = since.as_str().into();
     }
     document
 }

@@ -6,6 +6,7 @@
 
 mod forward;
 mod operator;
+mod recovery;
 mod reply;
 mod secrets;
 
@@ -18,6 +19,7 @@ use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_server::{self, KvServer};
 use conclave_proto::v1::logical_server::LogicalServer;
 use conclave_proto::v1::operator_server::{self, OperatorServer};
+use conclave_proto::v1::recovery_server::{self, RecoveryServer};
 use conclave_proto::v1::session_server::{self, SessionServer};
 use conclave_proto::v1::{LogicalResponse, ReadLevel, RequestTag, read_level};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, PROXY_AUTHORIZATION, TE, USER_AGENT};
@@ -56,6 +58,7 @@ impl Rest {
                 KvServer::new(self).max_decoding_message_size(any).call(request)
             }
             Some(operator_server::SERVICE_NAME) => OperatorServer::new(self).call(request),
+            Some(recovery_server::SERVICE_NAME) => RecoveryServer::new(self).call(request),
             Some(session_server::SERVICE_NAME) => SessionServer::new(self).call(request),
             _ => LogicalServer::new(self).max_decoding_message_size(any).call(request),
         };

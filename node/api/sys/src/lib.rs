@@ -24,6 +24,7 @@ pub mod name_rotation;
 mod namespaces;
 mod node;
 mod password_policies;
+mod pause;
 mod plugins;
 mod policies;
 mod quotas;
@@ -69,6 +70,7 @@ pub fn routes() -> Vec<Endpoint> {
         config_routes::routes(),
         wrapping::routes(),
         autopilot::routes(),
+        pause::routes(),
         diagnostics::routes(),
         namespaces::routes(),
         control_groups::routes(),
@@ -105,6 +107,13 @@ fn cluster_routes() -> Vec<Endpoint> {
             not_a_stream,
         )
         .streams(),
+        post(
+            "sys/storage/raft/snapshot-preview",
+            "Verify a backup and report what restoring it would undo.",
+            not_a_stream,
+        )
+        .streams()
+        .sudo(),
         post("sys/storage/raft/join-token", "Create a single-use join token.", join_token::create)
             .takes(&[join_token::JOIN_TOKEN]),
         get("sys/metrics", "Read this node's metrics.", node::metrics).node_read(),

@@ -62,7 +62,7 @@ impl Handlers {
     /// What the node says of itself at this path, in every state and without a token.
     fn of_the_node(&self, path: &str) -> Option<Result<Bytes, Refusal>> {
         let now_ms = self.caller.ports.clock.wall_ms();
-        status::document(path, &self.caller.status(), now_ms)
+        status::document(path, &self.caller.status(), self.caller.service.pause(), now_ms)
     }
 }
 

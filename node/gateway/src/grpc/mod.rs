@@ -5,6 +5,7 @@ mod context;
 mod kv;
 mod logical;
 mod operator;
+mod recovery;
 mod session;
 mod snapshot;
 mod standard;
@@ -19,6 +20,7 @@ use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_server::{self, KvServer};
 use conclave_proto::v1::logical_server::{self, LogicalServer};
 use conclave_proto::v1::operator_server::{self, OperatorServer};
+use conclave_proto::v1::recovery_server::{self, RecoveryServer};
 use conclave_proto::v1::session_server::{self, SessionServer};
 use conclave_proto::v1::txn_server::{self, TxnServer};
 use conclave_proto::v1::watch_server::{self, WatchServer};
@@ -42,6 +44,7 @@ pub(crate) struct GrpcDoor {
     kv: KvServer<Handlers>,
     logical: LogicalServer<Handlers>,
     operator: OperatorServer<Handlers>,
+    recovery: RecoveryServer<Handlers>,
     session: SessionServer<Handlers>,
     txn: TxnServer<Handlers>,
     watch: WatchServer<Handlers>,
@@ -75,6 +78,7 @@ impl GrpcDoor {
             kv: KvServer::new(handlers.clone()).max_decoding_message_size(limit),
             logical: LogicalServer::new(handlers.clone()).max_decoding_message_size(limit),
             operator: OperatorServer::new(handlers.clone()).max_decoding_message_size(limit),
+            recovery: RecoveryServer::new(handlers.clone()).max_decoding_message_size(limit),
             watch: WatchServer::new(handlers.clone()),
             txn: TxnServer::new(handlers.clone()),
             session: SessionServer::new(handlers).max_decoding_message_size(limit),
@@ -120,7 +124,7 @@ impl GrpcDoor {
             return Box::pin(self.standard.serve(request)).await;
         }
         let (parts, body) = request.into_parts();
-        let (body, permit) = if parts.uri.path() == RESTORE {
+        let (body, permit) = if RESTORES.contains(&parts.uri.path()) {
             let body = self.admission.wait_for(Box::pin(snapshot::started(body))).await?;
             (body, self.admission.admit()?)
         } else {
@@ -140,6 +144,7 @@ impl GrpcDoor {
         let answer = match request.uri().path().split('/').nth(1) {
             Some(kv_server::SERVICE_NAME) => self.kv.clone().call(request),
             Some(operator_server::SERVICE_NAME) => self.operator.clone().call(request),
+            Some(recovery_server::SERVICE_NAME) => self.recovery.clone().call(request),
             Some(session_server::SERVICE_NAME) => self.session.clone().call(request),
             Some(watch_server::SERVICE_NAME) => self.watch.clone().call(request),
             Some(txn_server::SERVICE_NAME) => self.txn.clone().call(request),
@@ -200,7 +205,7 @@ fn labels(path: &str) -> (&'static str, &'static str) {
         .unwrap_or(("other", "other"))
 }
 
-const CALLS: [(&str, &str); 22] = [
+const CALLS: [(&str, &str); 24] = [
     ("Call", "Logical"),
     ("Put", "Kv"),
     ("Get", "Kv"),
@@ -223,10 +228,13 @@ const CALLS: [(&str, &str); 22] = [
     ("DemoteMember", "Operator"),
     ("SaveSnapshot", "Operator"),
     ("RestoreSnapshot", "Operator"),
+    ("Restore", "Recovery"),
+    ("PauseStatus", "Recovery"),
 ];
 
-/// The one call whose request is many messages.
-const RESTORE: &str = "/conclave.v1.Operator/RestoreSnapshot";
+/// The calls whose request is many messages.
+const RESTORES: [&str; 2] =
+    ["/conclave.v1.Operator/RestoreSnapshot", "/conclave.v1.Recovery/Restore"];
 
 /// The most of an error's data where the client does not say: clients take 16 KiB of headers in all, and
 /// metadata is longer by a third.

@@ -61,7 +61,11 @@ fn holds_a_message(bytes: &[u8]) -> Result<bool, Refusal> {
     }
 }
 
-fn no_start() -> Refusal {
+pub(super) fn restore_path(force: bool) -> &'static str {
+    if force { "sys/storage/raft/snapshot-force" } else { "sys/storage/raft/snapshot" }
+}
+
+pub(super) fn no_start() -> Refusal {
     Refusal::invalid("the first message of a restore must be 'start'")
 }
 
@@ -75,7 +79,7 @@ pub(super) async fn restore(
     else {
         return Err(no_start().into());
     };
-    let path = if force { "sys/storage/raft/snapshot-force" } else { "sys/storage/raft/snapshot" };
+    let path = restore_path(force);
     let (request, permit) =
         handlers.request(context, Ask::new(Operation::Write, path.to_owned()))?;
     let bytes = parts.map(|message| match message {

@@ -63,7 +63,7 @@ impl HttpDoor {
             })
             .await?;
         let status = self.caller.restrictions.redact(status);
-        Ok(json_answer(StatusCode::OK, seal_status_json(&status)?))
+        Ok(json_answer(StatusCode::OK, seal_status_json(&status, self.caller.service.pause())?))
     }
 
     /// `sys/storage/raft/join`.

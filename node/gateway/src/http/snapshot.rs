@@ -14,7 +14,7 @@ use tonic::body::Body;
 use super::HttpDoor;
 use super::envelope::Shape;
 use super::logical::{enveloped, named};
-use crate::backup::too_large;
+use crate::backup::{PREVIEW, restore_query, too_large};
 use crate::gateway::{AnswerBody, Peer, whole};
 use crate::head;
 use crate::inbound::Inbound;
@@ -25,7 +25,7 @@ type Streamed = Result<Response<AnswerBody>, Refusal>;
 /// Whether `path` is one of these routes, and then whether it forces.
 pub(super) fn route(path: &str) -> Option<bool> {
     match path {
-        "sys/storage/raft/snapshot" => Some(false),
+        "sys/storage/raft/snapshot" | PREVIEW => Some(false),
         "sys/storage/raft/snapshot-force" => Some(true),
         _ => None,
     }
@@ -45,8 +45,8 @@ impl HttpDoor {
         let id = self.caller.service.make_request_id();
         let asked = self.streaming_request(&id, operation, path, request.headers(), peer)?;
         let answer = match operation {
-            Operation::Read if !force => self.save(asked, request).await,
-            Operation::Write => self.restore(asked, force, request).await,
+            Operation::Read if !force && path != PREVIEW => self.save(asked, request).await,
+            Operation::Write => self.restore(asked, force, &query, request).await,
             _ => Err(Refusal::unsupported()),
         };
         answer.map_err(named(&id))
@@ -93,13 +93,20 @@ impl HttpDoor {
         Ok(answer)
     }
 
-    /// Data of the answer is for gRPC; here the status says it.
+    /// Vault's clients expect 204, so they learn of a pause from a header.
     async fn restore(
         &self,
-        asked: core::Request,
+        mut asked: core::Request,
         force: bool,
+        query: &head::Query,
         request: Request<Inbound>,
     ) -> Streamed {
+        let is_preview = asked.path == PREVIEW;
+        if !is_preview && query.keys().any(|name| name.replace('-', "_") == "dry_run") {
+            return Err(Refusal::invalid(format!("for a dry run, send the backup to {PREVIEW}")));
+        }
+        let force = force || (is_preview && flag(query, "force")?);
+        asked.query = restore_query(flag(query, "resume")?);
         let permit = self.admission.admit()?;
         let is_sdk = super::sdk::is_client(request.headers());
         let body = request.into_body();
@@ -109,13 +116,26 @@ impl HttpDoor {
         }
         let parts = body.into_data_stream().map(|part| part.map_err(std::io::Error::other)).boxed();
         let response = self.caller.restore(asked, force, parts, permit.into()).await?;
-        if is_sdk {
+        if is_sdk || is_preview {
             return Ok(enveloped("", &response, Shape::Enveloped).map(whole));
         }
+        let data = serde_json::from_slice(response.data.as_deref().unwrap_or_default());
+        let is_paused = data.is_ok_and(|data: serde_json::Value| data["paused"] == true);
         let mut answer =
             enveloped("", &core::Response { data: None, ..response }, Shape::Enveloped);
         *answer.status_mut() = StatusCode::NO_CONTENT;
+        if is_paused {
+            answer.headers_mut().insert("x-conclave-paused", HeaderValue::from_static("true"));
+        }
         Ok(answer.map(|_| whole(Bytes::new())))
+    }
+}
+
+fn flag(query: &head::Query, name: &str) -> Result<bool, Refusal> {
+    match query.get(name).map(|value| value.to_ascii_lowercase()).as_deref() {
+        None | Some("false" | "0") => Ok(false),
+        Some("true" | "1") => Ok(true),
+        Some(_) => Err(Refusal::invalid(format!("the parameter {name} must be true or false"))),
     }
 }
 

@@ -17,7 +17,7 @@ impl HttpDoor {
         require_method(request.method(), &[Method::GET, Method::HEAD])?;
         let status = self.caller.status();
         let code = health_code(&status, &head::query(request.uri())?)?;
-        let body = health_json(&status, self.ports.clock.wall_ms())?;
+        let body = health_json(&status, self.caller.service.pause(), self.ports.clock.wall_ms())?;
         let bodiless = code == StatusCode::NO_CONTENT || code == StatusCode::NOT_MODIFIED;
         Ok(json_answer(code, if bodiless { Bytes::new() } else { body }))
     }
@@ -26,7 +26,7 @@ impl HttpDoor {
     pub(super) fn seal_status(&self, request: &Request<Inbound>) -> Answer {
         require_method(request.method(), &[Method::GET])?;
         let status = self.caller.status();
-        let mut body = seal_status_json(&status)?;
+        let mut body = seal_status_json(&status, self.caller.service.pause())?;
         if sdk::is_client(request.headers()) {
             body = sdk::with_node_status(&body, &status)?;
         }

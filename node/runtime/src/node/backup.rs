@@ -19,7 +19,8 @@ use super::dispatch::{leader_of, no_leader};
 use super::forward::{open_reply, open_request, outcome_unknown, seal_reply, seal_request};
 use super::init::{CA_CERTIFICATE, CA_KEY};
 use super::peers::member_name;
-use super::restore::restore;
+use super::restore::restore_with;
+use super::restore_plan::RestoreOptions;
 use super::stream_end::StreamEnd;
 use super::{Node, Running};
 use crate::backup::{
@@ -158,6 +159,26 @@ impl Node {
         end.reach(restored).await
     }
 
+    /// Verifies a backup on this node, and reports what restoring it would do.
+    pub(super) async fn preview_backup(
+        &self,
+        request: Request,
+        force: bool,
+        bytes: SnapshotBytes,
+    ) -> Result<Response, Error> {
+        let phase = self.phase();
+        let (running, core) = phase.serving()?;
+        let options = RestoreOptions::of(&request, force);
+        let mut end = self.begin_stream(running, core, Arc::new(request)).await?;
+        let preview = async {
+            let _turn = self.backups.begin_restore()?;
+            let backup = self.take_in(bytes).await?;
+            let plan = self.plan_restore(running, core, &backup, options).await?;
+            Ok(plan.into_response(0, running.state.applied().epoch))
+        };
+        end.reach(preview.await).await
+    }
+
     async fn restore_anywhere(
         &self,
         running: &Arc<Running>,
@@ -167,7 +188,9 @@ impl Node {
         bytes: SnapshotBytes,
     ) -> Result<Response, Error> {
         if running.raft.status().is_leader {
-            return self.restore_here(running, core, force, bytes).await;
+            return self
+                .restore_here(running, core, RestoreOptions::of(request, force), bytes)
+                .await;
         }
         let leader = leader_of(running).ok_or_else(no_leader)?;
         let sealer = core.barrier().peer_sealer();
@@ -213,10 +236,10 @@ impl Node {
         let served = match request {
             Ok(mut request) => {
                 request.forwarded_from = member_name(running, route.from);
-                let force = request.path.ends_with(FORCE_SUFFIX);
+                let options = RestoreOptions::of(&request, request.path.ends_with(FORCE_SUFFIX));
                 match self.begin_stream(running, core, Arc::new(request)).await {
                     Ok(mut end) => {
-                        let restored = self.restore_here(running, core, force, bytes).await;
+                        let restored = self.restore_here(running, core, options, bytes).await;
                         end.reach(restored).await
                     }
                     Err(error) => Err(error),
@@ -233,19 +256,13 @@ impl Node {
         &self,
         running: &Arc<Running>,
         core: &Core,
-        force: bool,
+        options: RestoreOptions,
         bytes: SnapshotBytes,
     ) -> Result<Response, Error> {
         let _turn = self.backups.begin_restore()?;
         let backup = self.take_in(bytes).await?;
-        if !force {
-            check_own(&backup, running, core)?;
-            if let Some(why) = self.restore_would_seal(running, core, &backup.state).await? {
-                return Err(Error::invalid(format!(
-                    "the backup was refused and nothing changed: restoring it would seal every node, because {why}; configure its seal with `disabled = true` or its static key as `previous_key`, or use -force if you have its unseal or recovery shares"
-                )));
-            }
-        }
+        let plan = self.plan_restore(running, core, &backup, options).await?;
+        let force = options.force;
         // Each byte goes through the log, into the state beside the one in force, and with that into
         // the next snapshot.
         self.require_free_bytes(backup.manifest.state_bytes.saturating_mul(3))?;
@@ -255,9 +272,11 @@ impl Node {
         );
         let mut state = backup.state;
         let id = self.ports.random();
-        let revision = restore(&running.raft, &self.ports, id, &mut state).await?;
+        let pause = Some(plan.replacement());
+        let revision = restore_with(&running.raft, &self.ports, id, &mut state, pause).await?;
         let epoch = running.state.applied().epoch;
-        tracing::warn!(revision, epoch, "a backup was restored");
+        let (paused, undone) = (plan.pause.is_paused(), plan.undone.count());
+        tracing::warn!(revision, epoch, paused, undone, "a backup was restored");
         if force {
             self.approve_seal_key(running);
         }
@@ -266,8 +285,7 @@ impl Node {
         if let Err(error) = core.maintain().await {
             tracing::warn!(%error, "the data key has not been rotated after the restore yet");
         }
-        let data = Bytes::from(format!("{{\"epoch\":{epoch}}}"));
-        Ok(Response { data: Some(data), revision, ..Response::default() })
+        Ok(plan.into_response(revision, epoch))
     }
 
     /// Writes the backup to disk and verifies it.

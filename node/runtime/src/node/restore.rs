@@ -19,6 +19,10 @@ use prost::Message as _;
 
 use super::backup::disk_full;
 
+mod replacement;
+
+pub(super) use replacement::Replacement;
+
 /// Makes this the state of the cluster that `raft` leads, under an id that no other restore has.
 /// Returns the revision of the commit.
 ///
@@ -31,12 +35,23 @@ pub async fn restore(
     id: [u8; 16],
     state: &mut SnapshotReader,
 ) -> Result<u64, Error> {
+    restore_with(raft, ports, id, state, None).await
+}
+
+/// [`restore`], with one record that takes the place of the backup's.
+pub(super) async fn restore_with(
+    raft: &Raft,
+    ports: &Ports,
+    id: [u8; 16],
+    state: &mut SnapshotReader,
+    replacement: Option<Replacement>,
+) -> Result<u64, Error> {
     let raft = raft.clone();
     let propose = move |command| {
         let raft = raft.clone();
         async move { raft.propose(command).await }.boxed()
     };
-    Restore { propose: &propose, id, ports }.run(state).await
+    Restore { propose: &propose, id, ports }.run(state, replacement).await
 }
 
 /// One restore on its way through the log.
@@ -53,12 +68,19 @@ type Proposal = BoxFuture<'static, Result<Proposed, ProposeError>>;
 impl Restore<'_> {
     /// Puts a verified state through the log. Returns the revision of the commit. Whatever fails
     /// before that was proposed has changed nothing.
-    async fn run(&self, state: &mut SnapshotReader) -> Result<u64, Error> {
-        let begin =
-            v1::RestoreBegin { restore_id: self.id(), header: Some(state.header().clone()) };
+    async fn run(
+        &self,
+        state: &mut SnapshotReader,
+        replacement: Option<Replacement>,
+    ) -> Result<u64, Error> {
+        let header = match &replacement {
+            Some(replacement) => tokio::task::block_in_place(|| replacement.header(state))?,
+            None => state.header().clone(),
+        };
+        let begin = v1::RestoreBegin { restore_id: self.id(), header: Some(header) };
         let staged = async {
             self.begin(Kind::RestoreBegin(begin)).await?;
-            self.send_chunks(state).await
+            self.send_chunks(state, replacement).await
         };
         if let Err(error) = staged.await {
             self.abort().await;
@@ -90,14 +112,24 @@ impl Restore<'_> {
     }
 
     /// A few chunks at a time are on their way. They are queued in their order, and the log keeps it.
-    async fn send_chunks(&self, state: &mut SnapshotReader) -> Result<(), Error> {
+    async fn send_chunks(
+        &self,
+        state: &mut SnapshotReader,
+        mut replacement: Option<Replacement>,
+    ) -> Result<(), Error> {
         let mut chunks = Chunks::new();
         let mut waiting: VecDeque<Proposal> = VecDeque::new();
         loop {
             let records = tokio::task::block_in_place(|| state.next_chunk());
             let records = records.map_err(|error| Error::internal(error.to_string()))?;
             let ended = records.is_none();
-            for chunk in chunks.push(records.map(|chunk| chunk.records)) {
+            let mut records = records.map(|chunk| chunk.records).unwrap_or_default();
+            Replacement::splice(&mut replacement, &mut records, ended);
+            let mut complete = chunks.push(Some(records));
+            if ended {
+                complete.extend(chunks.push(None));
+            }
+            for chunk in complete {
                 if waiting.len() == CHUNKS_IN_FLIGHT_MAX
                     && let Some(oldest) = waiting.pop_front()
                 {

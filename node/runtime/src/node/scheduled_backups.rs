@@ -59,7 +59,7 @@ impl Node {
 
     async fn back_up_if_due(&self, schedule: &BackupSchedule) -> Result<(), Error> {
         let Phase::Unsealed(running, _) = self.phase() else { return Ok(()) };
-        if !running.raft.leads() || self.check_not_initializing().is_err() {
+        if !running.raft.leads() || self.check_not_initializing().is_err() || !self.is_running() {
             return Ok(());
         }
         let (mut status, now_ms) = (self.load_status(schedule)?, self.ports.clock.wall_ms());
@@ -88,9 +88,15 @@ impl Node {
         let store = self.open_store(&schedule.destination)?;
         let series = Series::new(&schedule.name, &running.cluster_id);
         let name = series.name(self.ports.clock.wall_ms());
+        // The newest file must remain the one to restore into a replacement cluster.
+        if self.unsealed_core()?.is_empty()? {
+            let stored = store.list(series.schedule_prefix()).await.unwrap_or_default();
+            ensure!(!series.has_only_others(stored.keys().map(String::as_str)), EMPTY);
+        }
         let spool = self.backups.spool.make_dir()?;
         let file = spool.path().join(&name);
         let size_bytes = self.write_verified(running, &file).await?;
+        ensure!(self.is_running(), PAUSED);
         let url = store.put(&name, &file).await.context("storing the backup")?;
         let stored = store.list(&series.prefix).await.context("listing the backups")?;
         ensure!(stored.get(&name) == Some(&size_bytes), "{url} is missing or incomplete");
@@ -98,9 +104,14 @@ impl Node {
         status.record_backup(url, size_bytes);
         let names: Vec<_> = stored.keys().map(String::as_str).collect();
         for expired in series.expired(&names, &name, schedule.retain) {
+            ensure!(self.is_running(), PAUSED);
             store.delete(expired).await.context("deleting an expired backup")?;
         }
         Ok(())
+    }
+
+    fn is_running(&self) -> bool {
+        self.pause_state().is_some_and(|pause| !pause.is_paused())
     }
 
     /// Writes a backup to `path`, verifies it as a restore would, and returns its size.
@@ -167,4 +178,7 @@ fn record_name(schedule: &BackupSchedule) -> String {
 }
 
 const FAILURES: &str = "conclave_backup_failures_total";
+const PAUSED: &str = "the cluster was paused during the backup";
+const EMPTY: &str = "this cluster is empty, and the destination has another cluster's backups; \
+                     backups start after a restore or the first secret";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use conclave_core::{Access, Error, Request, Response, Standing, Token, WatchStream};
+use conclave_core::{Access, Error, Pause, Request, Response, Standing, Token, WatchStream};
 use conclave_gateway::{
     Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
 };
@@ -96,6 +96,19 @@ impl Service for Node {
         backup: SnapshotBytes,
     ) -> BoxFuture<'_, Result<Response, Error>> {
         Box::pin(self.restore_backup(request, force, backup))
+    }
+
+    fn preview_restore(
+        &self,
+        request: Request,
+        force: bool,
+        backup: SnapshotBytes,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        Box::pin(self.preview_backup(request, force, backup))
+    }
+
+    fn pause(&self) -> Pause {
+        self.pause_state().unwrap_or_default()
     }
 
     fn monitor(&self, request: Request) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Error>> {

@@ -30,8 +30,10 @@ impl Node {
         let clock = self.ports.clock.clone();
         let housekeeping = async move {
             let (mut setbacks, mut mlock_reported) = (Setbacks::default(), false);
+            let mut pause_logged = None;
             while let Some(node) = node.upgrade() {
                 node.keep_house(&mut setbacks).await;
+                node.report_pause(&mut pause_logged);
                 report_mlock_failures(&mut mlock_reported);
                 drop(node);
                 clock.sleep(HOUSEKEEPING_INTERVAL).await;

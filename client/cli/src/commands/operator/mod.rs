@@ -8,10 +8,12 @@ mod join_token;
 mod key_status;
 mod member;
 mod members;
+mod pause;
 mod peers;
 mod pgp;
 mod raft;
 mod rekey;
+mod restore_report;
 mod rotate;
 mod seal;
 mod snapshot;
@@ -60,6 +62,10 @@ pub(crate) enum Operator {
     JoinToken(join_token::JoinToken),
     /// Transfer leadership to another node
     StepDown(step_down::StepDown),
+    /// Stop revocations, rotations and scheduled backups; requests are still served
+    Pause(pause::Pause),
+    /// Resume revocations, rotations and scheduled backups after a pause or a restore
+    Resume(pause::Resume),
     /// Remove a member; its ID cannot be used again
     RemovePeer(member::Remove),
     /// Save, verify and restore snapshots of the cluster
@@ -89,6 +95,8 @@ impl Operator {
             Self::Members(members) => members.run(context).await,
             Self::JoinToken(join_token) => join_token.run(context).await,
             Self::StepDown(step_down) => step_down.run(context).await,
+            Self::Pause(pause) => pause.run(context).await,
+            Self::Resume(resume) => resume.run(context).await,
             Self::RemovePeer(remove) => remove.run(context).await,
             Self::Snapshot(snapshot) => snapshot.run(context).await,
             Self::Raft(raft) => raft.run(context).await,

@@ -8,12 +8,12 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use conclave_sdk::ErrorCode;
+use conclave_sdk::{ErrorCode, RestoreOptions};
 use rustix::process::geteuid;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use super::{Context, Failure};
+use super::{Context, Failure, restore_report};
 use crate::commands::sibling;
 use crate::output::{self, Format, Output};
 use crate::style::Style;
@@ -48,6 +48,13 @@ pub(crate) struct Restore {
     /// Accept a snapshot of another cluster; all nodes are then sealed and need that cluster's keys
     #[arg(long)]
     force: bool,
+    /// Run revocations, rotations and scheduled backups afterwards. Without it, another cluster's
+    /// snapshot starts paused. Use it only if that cluster is gone
+    #[arg(long)]
+    resume: bool,
+    /// Verify the snapshot and list what a restore would undo; change nothing
+    #[arg(long)]
+    dry_run: bool,
     /// The snapshot file
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -278,21 +285,10 @@ impl Restore {
             Failure::local(format!("cannot read {}: {error}", self.file.display()))
         })?;
         let path = copy.as_ref().map_or(self.file.as_path(), NamedTempFile::path);
-        let restored = operator.restore_snapshot(self.force, || File::open(path)).await?;
-        let mut text = format!(
-            "Success! Restored the snapshot at revision {}, epoch {}.\n",
-            restored.revision, restored.epoch
-        );
-        if self.force {
-            text += "Nodes with different keys are now sealed. Unseal them with the keys of the cluster \
-             that saved the snapshot.\n";
-        }
-        if format.is_table() {
-            return Ok(Output::good(text));
-        }
-        let (revision, epoch) = (restored.revision, restored.epoch);
-        let document = json!({ "success": true, "revision": revision, "epoch": epoch });
-        Ok(Output::document(format, &document))
+        let mut options = RestoreOptions::default();
+        (options.force, options.resume, options.dry_run) = (self.force, self.resume, self.dry_run);
+        let report = operator.restore(options, || File::open(path)).await?;
+        Ok(restore_report::render(&report, options, format))
     }
 }
 

@@ -37,7 +37,7 @@ async fn run(
     };
     let mut backup = check(&save(&state(rows), [9; 32])).expect("it is good");
     let restore = Restore { propose: &propose, id: ID, ports: &ports };
-    let answer = restore.run(&mut backup.state).await;
+    let answer = restore.run(&mut backup.state, None).await;
     let proposed = std::mem::take(&mut *proposed.lock().expect("no panic"));
     (answer, proposed)
 }

@@ -1,0 +1,30 @@
+//! `conclave operator pause` and `resume`.
+
+use clap::Args;
+
+use super::{Context, Failure, success};
+use crate::output::Output;
+
+/// Stop revocations, rotations and scheduled backups
+#[derive(Debug, Args)]
+pub(crate) struct Pause {}
+
+/// Resume revocations, rotations and scheduled backups
+#[derive(Debug, Args)]
+pub(crate) struct Resume {}
+
+impl Pause {
+    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let format = context.sentence_format()?;
+        context.client().await?.operator().pause().await?;
+        Ok(success(format, "Revocations, rotations and scheduled backups are paused."))
+    }
+}
+
+impl Resume {
+    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let format = context.sentence_format()?;
+        context.client().await?.operator().resume().await?;
+        Ok(success(format, "Revocations, rotations and scheduled backups have resumed."))
+    }
+}

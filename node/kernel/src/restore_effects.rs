@@ -1,0 +1,123 @@
+//! What a restore would take from this cluster.
+
+use conclave_barrier::{NamespaceId, Path, Transaction};
+use conclave_mount::{Change, Undone};
+
+use crate::expiration::LeaseId;
+use crate::leases::{self, OutgoingRecord};
+use crate::mounts::MountStorage;
+use crate::namespaces::NamespaceTable;
+use crate::{Error, Kernel, errors, rows};
+
+/// Rows read from one view.
+const PAGE_ROWS: usize = 512;
+
+/// Lists the changes since the cluster time `backup_ms`, by their timestamps, and warns of what
+/// cannot be read. It does not fail, because corrupt data is a reason to restore.
+pub fn undone(kernel: &Kernel, backup_ms: u64) -> (Undone, Vec<String>) {
+    let mut tx = kernel.transaction();
+    let now_ms = tx.view().stamped_ms().max(kernel.wall_ms());
+    let mut undone = Undone::since(backup_ms, kernel.wall_time(now_ms).of(backup_ms));
+    let mut warnings = Vec::new();
+    let mut check = |part: &str, outcome: Result<(), Error>| {
+        if let Err(error) = outcome {
+            warnings.push(format!("the list of undone changes omits {part}: {}", error.message));
+        }
+    };
+    let namespaces = kernel.namespaces.at(&mut tx).unwrap_or_else(|_| kernel.namespaces.current());
+    drop(tx);
+    check("the root namespace", in_engines(kernel, NamespaceId::ROOT, "", &mut undone));
+    for namespace in namespaces.all().filter(|found| !found.is_root() && !found.removed) {
+        let path = &namespace.path;
+        let outcome = namespace.id().and_then(|id| in_engines(kernel, id, path, &mut undone));
+        check(&format!("the namespace {path}"), outcome);
+    }
+    check("leases", in_leases(kernel, &namespaces, &mut undone));
+    (undone, warnings)
+}
+
+/// Whether the cluster has no namespace, and no data in a secrets engine.
+pub fn is_empty(kernel: &Kernel) -> Result<bool, Error> {
+    let mut tx = kernel.transaction();
+    let table = kernel.mounts.at(&mut tx)?;
+    for mount in table.mounts().filter(|mount| !mount.path.starts_with("auth/")) {
+        let page = tx.list(&rows::of_mount(mount.id()), None, 1).map_err(errors::from_barrier)?;
+        if !page.names.is_empty() && mount.kind != "cubbyhole" {
+            return Ok(false);
+        }
+    }
+    Ok(kernel.namespaces.at(&mut tx)?.is_empty())
+}
+
+/// Asks every mount of a namespace, and returns the first error.
+fn in_engines(
+    kernel: &Kernel,
+    namespace: NamespaceId,
+    path: &str,
+    undone: &mut Undone,
+) -> Result<(), Error> {
+    let begin = || {
+        let mut tx = kernel.transaction();
+        kernel.enter(&mut tx, namespace).map(|()| tx)
+    };
+    let table = kernel.mounts.at(&mut begin()?)?;
+    let mut outcome = Ok(());
+    for mount in table.mounts() {
+        let Ok(engine) = kernel.engines.of(mount) else { continue };
+        undone.enter([path, &mount.path].concat());
+        let asked = engine.undone(&mut MountStorage::new(&mut begin()?, mount), undone);
+        outcome = outcome.and(asked);
+    }
+    outcome
+}
+
+/// Finds the active leases and pending revocations that the backup lacks.
+fn in_leases(kernel: &Kernel, names: &NamespaceTable, undone: &mut Undone) -> Result<(), Error> {
+    let mut add = |id: &LeaseId, issued_ms| {
+        if issued_ms > undone.backup_ms() {
+            undone.enter(names.path_of(id.namespace()).unwrap_or_default().to_owned());
+            undone.add(Change::IssuedCredentials, id.shown());
+        }
+    };
+    walk(kernel, &rows::leases(), &mut |tx, row| {
+        if let Some(id) = LeaseId::parse(&row.segments[1..].join("/"))
+            && let Some(lease) = leases::load(tx, &id)?
+        {
+            add(&id, lease.issued_ms);
+        }
+        Ok(())
+    })?;
+    walk(kernel, &rows::lease_outbox(), &mut |tx, row| {
+        if let Some(ended) = rows::read::<OutgoingRecord>(tx, row)?
+            && let Some(id) = LeaseId::parse(&ended.id)
+        {
+            add(&id, ended.lease.issued_ms);
+        }
+        Ok(())
+    })
+}
+
+/// Visits every row below `directory`. Path validation bounds the recursion depth.
+fn walk(
+    kernel: &Kernel,
+    directory: &Path,
+    visit: &mut impl FnMut(&mut Transaction, &Path) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut mark = None;
+    loop {
+        let page = kernel.transaction().survey_piece(directory, mark.as_ref(), PAGE_ROWS);
+        let (names, end) = page.map_err(errors::from_barrier)?;
+        for name in names {
+            let mut below = directory.clone();
+            below.segments.push(name.trim_end_matches('/').to_owned());
+            match name.ends_with('/') {
+                true => walk(kernel, &below, visit)?,
+                false => visit(&mut kernel.transaction(), &below)?,
+            }
+        }
+        mark = end;
+        if mark.is_none() {
+            return Ok(());
+        }
+    }
+}

@@ -41,3 +41,14 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclaveNoFailureTolerance"}', value: 1 }
           - { labels: '{alertname="ConclaveSealed"}', value: 1 }
+  # A pause raises one alert for the cluster.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_core_paused{job="conclave", instance="a"}', values: 1x10 0x5 }
+      - { series: 'conclave_core_paused{job="conclave", instance="b"}', values: 1x10 0x5 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="ConclavePaused"}', value: 1 }
+      - { expr: ALERTS, eval_time: 15m, exp_samples: [] }

@@ -14,6 +14,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is sealed."
+      - alert: ConclavePaused
+        expr: max by (job) (conclave_core_paused) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} is paused: revocations, rotations and scheduled backups are waiting."
       - alert: ConclaveNoLeader
         expr: max by (job) (conclave_raft_leader) == 0
         for: 1m

@@ -1,6 +1,7 @@
 mod cors;
 mod ha_status;
 mod password_policies;
+mod pause;
 mod plugins;
 mod quotas;
 mod tools;

@@ -52,3 +52,14 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclavePaused"}', value: 1 }
       - { expr: ALERTS, eval_time: 15m, exp_samples: [] }
+  # Failing revocations raise one alert, also across a leader change.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_lease_revocations_failing{job="conclave", instance="a"}', values: 0 500 500 0 0 0 }
+      - { series: 'conclave_lease_revocations_failing{job="conclave", instance="b"}', values: 0 0 0 500 500 0 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="ConclaveRevocationFailing"}', value: 1 }
+      - { expr: ALERTS, eval_time: 5m, exp_samples: [] }

@@ -106,7 +106,14 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "A rotation or another background job keeps failing on {{ $labels.instance }}."
+          summary: >-
+            The job {{ $labels.engine_job }} of the mount {{ $labels.mount }} keeps failing on {{ $labels.instance }}.
+      - alert: ConclaveRevocationFailing
+        expr: max by (job) (conclave_lease_revocations_failing) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} cannot revoke {{ $value }} credentials; run `conclave lease failing`."
       - alert: ConclavePanics
         expr: increase(conclave_panics_total[10m]) > 0
         labels: { severity: warning }

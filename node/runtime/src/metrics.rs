@@ -1,7 +1,7 @@
 //! The process's metrics: one recorder, rendered in Prometheus' text format by our own listeners.
 //!
-//! Labels carry operations, route templates, mount *types* and statuses, never a name, a path or
-//! an address of a client.
+//! Labels carry operations, route templates, mount *types* and statuses, never the name of a secret
+//! or the address of a client. Only a failed job is labelled with its namespace, mount and name.
 
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -86,6 +86,8 @@ const GAUGES: &[Description] = &[
     ("conclave_backup_size_bytes", Unit::Bytes, "Size of a schedule's latest good backup"),
     ("conclave_core_paused", Unit::Count, "1 if revocations, rotations and backups are paused"),
     ("conclave_core_sealed", Unit::Count, "1 if this node is sealed"),
+    ("conclave_lease_revocations_pending", Unit::Count, "Ended leases that await revocation"),
+    ("conclave_lease_revocations_failing", Unit::Count, "Leases whose revocation has failed"),
     ("conclave_seal_healthy", Unit::Count, "1 if every seal passed its last check"),
     ("conclave_state_overlay_bytes", Unit::Bytes, "Applied state not yet written to disk"),
     ("conclave_state_engine_bytes", Unit::Bytes, "Size of the state on disk"),

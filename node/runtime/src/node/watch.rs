@@ -63,6 +63,9 @@ impl Node {
             Phase::Unsealed(running, core) if running.raft.status().is_leader => core,
             _ => {
                 *setbacks = Setbacks::default();
+                // Only the leader counts them.
+                metrics::gauge!("conclave_lease_revocations_pending").set(0.0);
+                metrics::gauge!("conclave_lease_revocations_failing").set(0.0);
                 return false;
             }
         };

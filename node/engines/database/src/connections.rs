@@ -1,7 +1,7 @@
 //! `config/`, `reset/` and `reload/`.
 
 use conclave_mount::fields::TextList;
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, JobFailure, Json, Response};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -60,6 +60,8 @@ pub(crate) struct ReadResponse {
     rotation_window: u64,
     skip_static_role_import_rotation: bool,
     verify_connection: bool,
+    #[serde(flatten)]
+    failure: Option<JobFailure>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -94,6 +96,7 @@ pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<ReadResponse>, Engi
         rotation_window: account.window_ms / 1000,
         skip_static_role_import_rotation: connection.skips_import_rotation,
         verify_connection: !connection.skips_verification,
+        failure: cx.job_failure(&root_rotation::job(cx.param("name")))?,
     }))
 }
 
@@ -125,6 +128,9 @@ pub(crate) async fn write(
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     let name = cx.param("name");
+    if cx.storage().contains(&connection_row(name))? {
+        cx.release_connection(name).await?;
+    }
     cx.delete(&connection_row(name))?;
     cx.cancel(&root_rotation::job(name))
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use conclave_mount::{Context, EngineError, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease, Reply};
+use conclave_mount::{
+    Context, Credential, EngineError, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease, Reply,
+};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -72,6 +74,11 @@ pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
     let revocation =
         Change::new(Action::Revoke, &user.username, &current.unwrap_or(user.revocation));
     pool.apply(&revocation).await.map_err(|failure| pool.error(failure))
+}
+
+pub(crate) fn describe(lease: &Lease) -> Option<Credential> {
+    let user = LeasedUser::decode(lease.private.clone()).ok()?;
+    Some(Credential::named(user.username).with_connection(user.db_name))
 }
 
 pub(crate) fn unknown_role(name: &str) -> EngineError {

@@ -67,4 +67,6 @@ pub fn engine() -> Router {
         .with_undone(undone::rotations)
         .on_renew(credentials::renew)
         .on_revoke(credentials::revoke)
+        .with_credential(credentials::describe)
+        .repairable(&["config/:name", "roles/:name"])
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::{Context, EngineError, Json, Response, format_time};
+use conclave_mount::{Context, EngineError, JobFailure, Json, Response, format_time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +42,8 @@ pub(crate) struct ReadResponse {
     skip_import_rotation: bool,
     #[serde(flatten)]
     account: AccountView,
+    #[serde(flatten)]
+    failure: Option<JobFailure>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -79,6 +81,7 @@ pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<ReadResponse>, Engi
         skip_import_rotation: role.skipped_import_rotation,
         account: AccountView::of(&role.account),
         rotation_statements: role.account.statements,
+        failure: cx.job_failure(&job(cx.param("name")))?,
     }))
 }
 

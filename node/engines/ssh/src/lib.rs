@@ -43,7 +43,7 @@ pub fn engine() -> Router {
             ),
             delete("tidy/dynamic-keys", "Remove keys of Vault's former dynamic mode.", roles::tidy),
         ])
-        .on_revoke(otp::revoke)
+        .on_local_revoke(otp::revoke)
 }
 
 /// The entries of a comma-separated list.

@@ -1,7 +1,7 @@
 //! Leased credentials. A lease keeps its role's name and parameters and its username, as JSON.
 
 use conclave_mount::{
-    Context, EngineError, Issued, JOB_TIME_MAX, Lease, NewLease, Reply, format_time,
+    Context, Credential, EngineError, Issued, JOB_TIME_MAX, Lease, NewLease, Reply, format_time,
 };
 use conclave_provider::{Map, Seconds, Setting, existing, require, settings};
 use serde_json::{Value, json};
@@ -61,6 +61,11 @@ pub(crate) async fn renew(mut cx: Context<'_>, lease: &Lease) -> Result<(), Engi
 pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
     let (id, body) = message(lease, "revoke")?;
     Endpoint::load(&mut cx)?.call(&id, body).await.map(drop)
+}
+
+pub(crate) fn describe(lease: &Lease) -> Option<Credential> {
+    let body: Value = serde_json::from_slice(&lease.private).ok()?;
+    body["username"].as_str().map(Credential::named)
 }
 
 /// The ID and body of a request about a lease.

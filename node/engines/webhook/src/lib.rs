@@ -10,8 +10,6 @@ mod static_roles;
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
 use conclave_provider::{Secret, delete_row, list_rows, read_row};
 
-use static_roles::StaticRole;
-
 /// The secrets engine of type `webhook`.
 pub fn engine() -> Router {
     Router::secrets("webhook")
@@ -24,7 +22,7 @@ pub fn engine() -> Router {
             delete("roles/:name", "Delete a role. Its leases stay.", delete_row),
             get("creds/:name", "Create a leased credential.", dynamic::issue).writes().concurrent(),
             list("static-roles/", "List the static roles.", list_rows),
-            get("static-roles/:name", "Read a static role.", read_row::<StaticRole>),
+            get("static-roles/:name", "Read a static role.", static_roles::read),
             post("static-roles/:name", "Manage an existing account.", static_roles::write)
                 .creates("static-roles/:name"),
             delete("static-roles/:name", "Stop managing an account.", static_roles::delete),
@@ -35,6 +33,8 @@ pub fn engine() -> Router {
         .with_undone(static_roles::undone)
         .on_renew(dynamic::renew)
         .on_revoke(dynamic::revoke)
+        .with_credential(dynamic::describe)
+        .repairable(&["config"])
 }
 
 /// Without a policy: 128 random bits, and each character class that password rules ask for.
@@ -53,6 +53,10 @@ mod tests {
 
     #[test]
     fn stored_layouts_are_stable() {
-        assert_layouts(&[endpoint::Config::LAYOUT, dynamic::Role::LAYOUT, StaticRole::LAYOUT]);
+        assert_layouts(&[
+            endpoint::Config::LAYOUT,
+            dynamic::Role::LAYOUT,
+            static_roles::StaticRole::LAYOUT,
+        ]);
     }
 }

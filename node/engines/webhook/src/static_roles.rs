@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_mount::{Context, EngineError, Response, Storage, Undone, format_time};
-use conclave_provider::{Map, Schedule, Secret, Setting, existing, make_uuid, require, settings};
+use conclave_mount::{Context, EngineError, Json, Response, Storage, Undone, format_time};
+use conclave_provider::{
+    Map, Rotated, Schedule, Secret, Setting, existing, make_uuid, require, settings,
+};
 use serde_json::json;
 
 use crate::endpoint::Endpoint;
@@ -38,6 +40,12 @@ struct Account {
     /// The `webhook-id` of the request that sets it.
     #[prost(string, tag = "4")]
     request_id: String,
+}
+
+pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<Rotated<StaticRole>>, EngineError> {
+    let role = cx.load(&cx.request.path)?.ok_or_else(EngineError::not_found)?;
+    let job = format!("accounts/{}", cx.param("name"));
+    Rotated::new(&mut cx, role, &job)
 }
 
 pub(crate) async fn write(mut cx: Context<'_>, body: StaticRoleRequest) -> Result<(), EngineError> {

@@ -11,7 +11,7 @@ mod schedule;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, JobFailure, Json, Response};
 use prost::Message;
 
 pub use federation::{Federation, Proof, Session};
@@ -37,6 +37,25 @@ macro_rules! require {
 /// `NotFound` if there is none.
 pub async fn read_row<M: Message + Default>(mut cx: Context<'_>) -> Result<Json<M>, EngineError> {
     cx.load(&cx.request.path)?.map(Json).ok_or_else(EngineError::not_found)
+}
+
+/// A row, and the last error of the job that rotates it.
+#[derive(serde::Serialize, schemars::JsonSchema)]
+pub struct Rotated<M> {
+    #[serde(flatten)]
+    row: M,
+    #[serde(flatten)]
+    failure: Option<JobFailure>,
+}
+
+impl<M> Rotated<M> {
+    /// The response for `row`, whose rotation is `job`.
+    ///
+    /// # Errors
+    /// As a read.
+    pub fn new(cx: &mut Context<'_>, row: M, job: &str) -> Result<Json<Self>, EngineError> {
+        Ok(Json(Self { row, failure: cx.job_failure(job)? }))
+    }
 }
 
 /// A handler that deletes the row at the request's path.

@@ -195,8 +195,11 @@ pub fn forget(cx: &mut Context<'_>, job: &str) -> Result<(), EngineError> {
 /// A handler that deletes the configuration at the request's path, and its root rotation.
 ///
 /// # Errors
-/// As a write.
+/// `InvalidRequest` while leases need it.
 pub async fn delete_config(mut cx: Context<'_>) -> Result<(), EngineError> {
+    if cx.storage().contains(&cx.request.path)? {
+        cx.release_connection("").await?;
+    }
     forget(&mut cx, ROOT)?;
     cx.delete(&cx.request.path)
 }

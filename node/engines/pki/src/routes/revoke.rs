@@ -1,6 +1,6 @@
 //! Revoking certificates and rotating CRLs.
 
-use conclave_mount::{Context, Endpoint, Lease, Response, format_time, get, post};
+use conclave_mount::{Context, Credential, Endpoint, Lease, Response, format_time, get, post};
 use conclave_x509::{Certificate, PrivateKey, Serial};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -105,6 +105,10 @@ pub(crate) async fn lease(mut cx: Context<'_>, lease: &Lease) -> Result<()> {
         revocations::revoke(&mut cx, &stored.certificate, stored.authority)?;
     }
     Ok(())
+}
+
+pub(crate) fn serial_of(lease: &Lease) -> Credential {
+    Credential::named(Serial::new(&lease.private).to_string())
 }
 
 async fn rotate(mut cx: Context<'_>) -> Result<Response> {

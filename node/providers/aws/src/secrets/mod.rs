@@ -14,7 +14,7 @@ use conclave_provider::{delete_row, list_rows, read_row};
 
 use crate::keys::RootKey;
 use config::Config;
-use static_roles::{StaticKey, StaticRole};
+use static_roles::StaticKey;
 
 /// The secrets engine of type `aws`.
 pub fn engine() -> Router {
@@ -35,7 +35,7 @@ pub fn engine() -> Router {
             post("roles/:name", "Create or update a role.", roles::write),
             delete("roles/:name", "Delete a role.", delete_row),
             list("static-roles/", "List the static roles.", list_rows),
-            get("static-roles/:name", "Read a static role.", read_row::<StaticRole>),
+            get("static-roles/:name", "Read a static role.", static_roles::read),
             post("static-roles/:name", "Manage an IAM user's access key.", static_roles::write),
             delete(
                 "static-roles/:name",
@@ -49,4 +49,6 @@ pub fn engine() -> Router {
         .job("rotation/static/:name", run::<StaticKey>)
         .job("delete-keys/:user/:ids", static_roles::delete_keys)
         .on_revoke(users::revoke)
+        .with_credential(users::describe)
+        .repairable(&["config/root"])
 }

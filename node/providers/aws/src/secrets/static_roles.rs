@@ -2,7 +2,7 @@
 
 use conclave_mount::{Context, EngineError, Json, format_time};
 use conclave_provider::rotation::{self, Key, Rotate};
-use conclave_provider::{Schedule, Seconds, Secret, Setting, existing, require, settings};
+use conclave_provider::{Rotated, Schedule, Seconds, Secret, Setting, existing, require, settings};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -43,6 +43,12 @@ pub(crate) struct StaticCredentials {
 pub(crate) struct StaticKey {
     role: StaticRole,
     keys: UserKeys,
+}
+
+pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<Rotated<StaticRole>>, EngineError> {
+    let (role, job) =
+        (cx.load(&row(&cx))?.ok_or_else(EngineError::not_found)?, StaticKey::job(&cx));
+    Rotated::new(&mut cx, role, &job)
 }
 
 pub(crate) async fn write(

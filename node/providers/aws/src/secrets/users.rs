@@ -1,7 +1,9 @@
 //! IAM users that exist for the duration of a lease. The lease's private data is the user's name.
 
 use conclave_cloud::Error;
-use conclave_mount::{Context, EFFECT_LIMIT_MAX, EngineError, Issued, Lease, NewLease, Reply};
+use conclave_mount::{
+    Context, Credential, EFFECT_LIMIT_MAX, EngineError, Issued, Lease, NewLease, Reply,
+};
 use conclave_provider::rotation::PATIENCE;
 
 use super::config::{Config, LEASE_ROW, LeaseConfig, Root, sanitized};
@@ -54,6 +56,10 @@ pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
         }
     }
     Ok(iam.remove("DeleteUser", &[user]).await?)
+}
+
+pub(crate) fn describe(lease: &Lease) -> Option<Credential> {
+    (!lease.private.is_empty()).then(|| Credential::named(String::from_utf8_lossy(&lease.private)))
 }
 
 /// A failed creation is revoked, which would delete an existing user of the same name.

@@ -1,7 +1,9 @@
 //! `creds/`. A lease's private data is its grant's row, followed by the application's ID once known.
 
 use conclave_cloud::text;
-use conclave_mount::{Context, EFFECT_LIMIT_MAX, EngineError, Issued, Lease, NewLease, Reply};
+use conclave_mount::{
+    Context, Credential, EFFECT_LIMIT_MAX, EngineError, Issued, Lease, NewLease, Reply,
+};
 use conclave_provider::{existing, require};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -54,4 +56,9 @@ pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
         application.clone_into(&mut grant.application);
     }
     grant.revoke(&mut cx).await
+}
+
+/// The display name of the lease's application or password, and the application's object ID.
+pub(crate) fn describe(lease: &Lease) -> Option<Credential> {
+    String::from_utf8_lossy(&lease.private).strip_prefix("grants/").map(Credential::named)
 }

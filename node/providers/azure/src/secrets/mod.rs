@@ -34,6 +34,8 @@ pub fn engine() -> Router {
         .with_undone(undone)
         .job("grants/:name", grant::reconcile)
         .on_revoke(credentials::revoke)
+        .with_credential(credentials::describe)
+        .repairable(&["config"])
 }
 
 settings! {

@@ -8,7 +8,7 @@ use conclave_cloud::gcp::Key;
 use conclave_cloud::{Error, Token};
 use conclave_mount::fields::DurationMs;
 use conclave_mount::{
-    Context, EFFECT_LIMIT_MAX, EngineError, Issued, Json, Lease, NewLease, Reply,
+    Context, Credential, EFFECT_LIMIT_MAX, EngineError, Issued, Json, Lease, NewLease, Reply,
 };
 use conclave_provider::rotation::PATIENCE;
 use conclave_provider::{decode, existing, make_uuid, require};
@@ -116,6 +116,12 @@ pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
         cx.schedule(&job, REPLICATION_TIME_MAX)?;
     }
     Ok(())
+}
+
+/// The key's resource name, or its service account's if the upload has no result.
+pub(crate) fn describe(lease: &Lease) -> Option<Credential> {
+    let PublicKey { account, id, .. } = decode(&lease.private).ok()?;
+    Some(Credential::named(if id.is_empty() { account } else { format!("{account}/keys/{id}") }))
 }
 
 /// The job that [`revoke`] schedules. Its row has the job's name.

@@ -69,6 +69,8 @@ pub fn engine() -> Router {
         .job("revoked-keys/:id", credentials::delete_again)
         .on_renew(credentials::renew)
         .on_revoke(credentials::revoke)
+        .with_credential(credentials::describe)
+        .repairable(&["config"])
 }
 
 settings! {

@@ -40,6 +40,9 @@ pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
 }
 
 pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    if cx.storage().contains(ROW)? {
+        cx.release_connection("").await?;
+    }
     cx.delete(ROW)
 }
 

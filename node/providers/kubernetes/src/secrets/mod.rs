@@ -25,4 +25,6 @@ pub fn engine() -> Router {
                 .concurrent(),
         ])
         .on_revoke(objects::revoke)
+        .with_credential(objects::describe)
+        .repairable(&["config"])
 }

@@ -3,7 +3,7 @@
 //! A name template can yield the name of an object that already exists. Objects are therefore deleted
 //! by UID. After a failure or crash the UID is unknown, and a random annotation identifies them.
 
-use conclave_mount::{Context, EngineError, Lease};
+use conclave_mount::{Context, Credential, EngineError, Lease};
 use http::{Method, StatusCode};
 use prost::Message;
 use serde_json::{Value, json};
@@ -119,6 +119,13 @@ pub(super) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
         }
     }
     Ok(())
+}
+
+/// `NAMESPACE/NAME` of the service account, if the lease created one.
+pub(super) fn describe(lease: &Lease) -> Option<Credential> {
+    let record = LeaseRecord::decode(lease.private.clone()).ok()?;
+    let namespace = record.objects.first()?.collection.rsplit('/').nth(1)?;
+    Some(Credential::named(format!("{namespace}/{}", record.name)))
 }
 
 /// The object's UID, if this lease created it.

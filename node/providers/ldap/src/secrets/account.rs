@@ -189,6 +189,7 @@ pub(super) fn rotate(
 pub(super) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
     let account = cx.load::<Account>(&cx.request.path)?.filter(|it| it.check_out.is_none());
     let Some(mut account) = account else { return Ok(()) };
+    cx.set_job_label(&account.owner);
     let Some(password) = account.next_password.take() else {
         let is_due = account.period_ms > 0 && account.time_left(&cx).is_zero();
         if is_due || account.refusals > 0 {

@@ -41,6 +41,9 @@ pub(super) async fn write(mut cx: Context<'_>, request: ConfigRequest) -> Result
 }
 
 pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
+    if cx.storage().contains(CONFIG)? {
+        cx.release_connection("").await?;
+    }
     root::forget(&mut cx)?;
     cx.delete(CONFIG)
 }

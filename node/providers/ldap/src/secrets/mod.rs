@@ -10,8 +10,8 @@ pub(crate) mod static_roles;
 pub(crate) mod dynamic;
 mod ldif;
 
-use conclave_mount::{Context, EngineError, Lease, Router, delete, get, list, post};
-use conclave_provider::{delete_row, list_rows, read_row, rotation};
+use conclave_mount::{Context, Credential, EngineError, Lease, Router, delete, get, list, post};
+use conclave_provider::{decode, delete_row, list_rows, read_row, rotation};
 
 use crate::root::Root;
 use config::Config;
@@ -68,6 +68,8 @@ fn router(kind: &'static str) -> Router {
         .with_undone(account::undone)
         .on_renew(renew)
         .on_revoke(revoke)
+        .with_credential(describe)
+        .repairable(&["config"])
 }
 
 async fn renew(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
@@ -82,4 +84,15 @@ async fn revoke(cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
         true => dynamic::revoke(cx, lease).await,
         false => check_out::revoke(cx, lease).await,
     }
+}
+
+/// The DNs that the deletion changes, or the name of a checked-out account.
+fn describe(lease: &Lease) -> Option<Credential> {
+    if !lease.path.starts_with("creds/") {
+        return Some(Credential::named(decode::<account::CheckOut>(&lease.private).ok()?.username));
+    }
+    let records = ldif::parse("deletion_ldif", &String::from_utf8_lossy(&lease.private)).ok()?;
+    let mut dns: Vec<_> = records.into_iter().map(|record| record.dn).collect();
+    dns.dedup();
+    Some(Credential::named(dns.join("; ")))
 }

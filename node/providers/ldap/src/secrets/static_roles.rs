@@ -1,7 +1,7 @@
 //! Static roles: one existing account each, with a password that is rotated periodically.
 
 use conclave_mount::{Context, EngineError, Json, format_time};
-use conclave_provider::{Seconds, Setting, existing, require, settings};
+use conclave_provider::{Rotated, Seconds, Setting, existing, require, settings};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -67,10 +67,10 @@ pub(super) async fn write(mut cx: Context<'_>, body: StaticRoleRequest) -> Resul
     account::rotate(&mut cx, [Account { is_importing: true, ..account }])
 }
 
-pub(super) async fn read(mut cx: Context<'_>) -> Result<Json<RoleView>, EngineError> {
+pub(super) async fn read(mut cx: Context<'_>) -> Result<Json<Rotated<RoleView>>, EngineError> {
     let role: StaticRole = cx.load(&cx.request.path)?.ok_or_else(EngineError::not_found)?;
     let account = Account::load(&mut cx, &role.username)?;
-    Ok(Json(view(role, &account)))
+    Rotated::new(&mut cx, view(role, &account), &account::row(&account.username))
 }
 
 pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {

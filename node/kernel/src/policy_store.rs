@@ -24,8 +24,6 @@ pub const NAME_BYTES_MAX: usize = 512;
 
 const NAME_SEGMENTS_MAX: usize = 16;
 
-const NAMES_MAX: usize = 100_000;
-
 /// A policy as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct PolicyRecord {
@@ -153,12 +151,8 @@ fn collect_names(
     prefix: &str,
     names: &mut Vec<String>,
 ) -> Result<(), Error> {
-    let limit = NAMES_MAX.saturating_sub(names.len());
-    let page = tx.list(directory, None, limit).map_err(errors::from_barrier)?;
+    let page = tx.list(directory, None, usize::MAX).map_err(errors::from_barrier)?;
     for name in page.names {
-        if names.len() >= NAMES_MAX {
-            return Ok(());
-        }
         let whole = [prefix, &name].concat();
         match name.strip_suffix('/') {
             None => names.push(whole),

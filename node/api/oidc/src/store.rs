@@ -5,8 +5,6 @@ use conclave_kernel::{Error, Response, errors, rows};
 use prost::Message;
 use serde_json::json;
 
-const NAMES_MAX: usize = 100_000;
-
 const NAME_BYTES_MAX: usize = 256;
 
 pub(crate) trait Named: Message + Default {
@@ -57,7 +55,7 @@ pub(crate) fn list<T: Named>(tx: &mut Transaction) -> Result<Response, Error> {
 
 /// The names below a directory, sorted.
 pub(crate) fn below(tx: &mut Transaction, directory: &[&str]) -> Result<Vec<String>, Error> {
-    let page = tx.list(&rows::oidc(directory), None, NAMES_MAX).map_err(errors::from_barrier)?;
+    let page = tx.list(&rows::oidc(directory), None, usize::MAX).map_err(errors::from_barrier)?;
     Ok(page.names)
 }
 

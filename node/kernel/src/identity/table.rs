@@ -166,7 +166,8 @@ impl<T: Indexed> Table<T> {
 }
 
 impl Table<AliasRecord> {
-    /// Up to `limit` aliases of an auth mount.
+    /// Up to `limit` aliases of a disabled auth mount, in any order. The cost does not depend on how
+    /// many it has.
     pub fn of_mount(
         &self,
         tx: &mut Transaction,
@@ -174,7 +175,7 @@ impl Table<AliasRecord> {
         limit: usize,
     ) -> Result<Vec<AliasRecord>, Error> {
         let mount = digest(accessor);
-        let page = tx.list(&rows::identity(&[self.index, &mount]), None, limit);
+        let page = tx.survey(&rows::identity(&[self.index, &mount]), limit);
         let names = page.map_err(errors::from_barrier)?.names;
         let mut found = Vec::with_capacity(names.len());
         for name in names {

@@ -9,8 +9,6 @@ use crate::{Error, errors, rows};
 /// The maximum size of a policy.
 pub const TEXT_BYTES_MAX: usize = 64 << 10;
 
-const NAMES_MAX: usize = 100_000;
-
 /// The stored form. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct PasswordPolicyRecord {
@@ -45,7 +43,7 @@ pub fn delete(tx: &mut Transaction, name: &str) -> Result<(), Error> {
 
 /// All policy names, sorted.
 pub fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
-    let page = tx.list(&rows::password_policies(), None, NAMES_MAX);
+    let page = tx.list(&rows::password_policies(), None, usize::MAX);
     Ok(page.map_err(errors::from_barrier)?.names)
 }
 

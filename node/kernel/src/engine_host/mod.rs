@@ -154,6 +154,16 @@ impl Host for MountHost<'_> {
         self.tx.namespace() == NamespaceId::ROOT
     }
 
+    fn namespace_path(&self) -> String {
+        let id = self.tx.namespace();
+        if id == NamespaceId::ROOT {
+            return String::new();
+        }
+        // A namespace that was just deleted must not get the root namespace's share.
+        let table = self.kernel.namespaces.current();
+        table.by_id(id).map_or_else(|| "/".to_owned(), |namespace| namespace.path.clone())
+    }
+
     fn login_details(&mut self) -> Option<&mut LoginDetails> {
         Some(&mut self.login)
     }

@@ -35,6 +35,9 @@ pub(crate) fn start(cx: &mut Context<'_>) -> Result<()> {
 }
 
 pub(crate) async fn job(mut cx: Context<'_>) -> Result<()> {
+    if catalog::chain::backfill(&mut cx).await? {
+        return start(&mut cx);
+    }
     cx.schedule(JOB, INTERVAL)?;
     let cache =
         cx.cached(catalog::ROW, |()| Ok(Mutex::<Published>::default()))?.unwrap_or_default();

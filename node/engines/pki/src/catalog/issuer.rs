@@ -1,12 +1,15 @@
 //! A parsed issuer, its chain and its key.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_mount::Context;
+use conclave_mount::pattern::check_comparisons;
 use conclave_x509::{
     Algorithm, AltNames, Certificate, Extension, Hash, PrivateKey, Signer, extension,
 };
 
+use super::chain::{CHAIN_MAX, Hierarchy, Member, ancestry, sole_path};
 use super::name_constraints::NameConstraints;
 use super::{Catalog, CatalogRecord, IssuerRecord, private_key};
 use crate::error::{Cause, Result, ensure};
@@ -31,11 +34,15 @@ pub(crate) struct Issuer {
     pub(crate) subject_key_id: Vec<u8>,
     /// The URL extensions for its certificates, or why their templates cannot be expanded.
     pub(crate) urls: Result<Vec<Extension>>,
-    name_constraints: Vec<NameConstraints>,
+    name_constraints: Vec<Arc<NameConstraints>>,
 }
 
 impl Issuer {
     pub(crate) fn check_names(&self, names: &AltNames) -> Result<()> {
+        let bases = self.name_constraints.iter().flat_map(|constraints| constraints.bases());
+        let texts = [&names.dns, &names.emails, &names.uris].into_iter().flatten();
+        let all = texts.map(String::as_str).chain(names.ips.iter().map(|_| ""));
+        check_comparisons("name constraints", bases, all)?;
         self.name_constraints.iter().try_for_each(|constraints| constraints.check(names))
     }
 
@@ -89,18 +96,23 @@ impl Ca {
 }
 
 pub(super) fn parse_all(catalog: &CatalogRecord) -> Result<Vec<Arc<Issuer>>> {
-    let links = catalog.issuers.iter().map(|record| {
-        let certificate = Certificate::from_der(&record.der).internal()?;
-        let (pem, is_root) = (certificate.to_pem(), certificate.is_self_signed());
-        Ok(Arc::new(Link { certificate, pem, is_root }))
+    let hierarchy = Hierarchy::read(catalog)?;
+    let parents = hierarchy.parents();
+    let links = hierarchy.members.into_iter().map(|Member { certificate, origin, .. }| {
+        Arc::new(Link { pem: certificate.to_pem(), is_root: origin.is_root, certificate })
     });
-    let links: Vec<_> = links.collect::<Result<_>>()?;
-    let parents: Vec<_> = links.iter().map(|link| parents(&link.certificate, &links)).collect();
+    let links = Vec::from_iter(links);
+    let constraints = links.iter().map(|link| NameConstraints::of(&link.certificate).map(Arc::new));
+    let constraints = Vec::from_iter(constraints);
     let position = |id: &String| catalog.issuers.iter().position(|issuer| issuer.id == *id);
     let issuers = catalog.issuers.iter().enumerate().map(|(index, record)| {
+        let mut listed = BTreeSet::new();
         let chain = match record.settings.manual_chain.as_slice() {
-            [] => ancestry(index, &parents),
-            manual => manual.iter().filter_map(position).collect(),
+            [] => ancestry(index, &parents, CHAIN_MAX),
+            manual => {
+                let distinct = manual.iter().filter(|id| listed.insert(*id));
+                distinct.take(CHAIN_MAX).filter_map(position).collect()
+            }
         };
         let (certificate, own_urls) = (&links[index].certificate, record.settings.urls());
         let urls = if own_urls.is_empty() { &catalog.urls } else { &own_urls };
@@ -115,42 +127,9 @@ pub(super) fn parse_all(catalog: &CatalogRecord) -> Result<Vec<Arc<Issuer>>> {
             urls: urls.extensions(&record.id, &catalog.cluster),
             name_constraints: sole_path(index, &parents)
                 .into_iter()
-                .filter_map(|index| NameConstraints::of(&links[index].certificate))
+                .filter_map(|index| constraints[index].clone())
                 .collect(),
         })
     });
     Ok(issuers.collect())
-}
-
-fn parents(child: &Certificate, links: &[Arc<Link>]) -> Vec<usize> {
-    // Rotated CAs share a subject. Comparing key IDs first avoids a signature check for each pair.
-    let wanted = child.authority_key_id();
-    let is_parent = |parent: &Certificate| {
-        wanted.as_ref().zip(parent.subject_key_id()).is_none_or(|(wanted, id)| *wanted == id)
-            && child.is_signed_by(parent)
-    };
-    (0..links.len()).filter(|index| is_parent(&links[*index].certificate)).collect()
-}
-
-/// `start` and its ancestors, nearest first. Cross-signing can form cycles.
-fn ancestry(start: usize, parents: &[Vec<usize>]) -> Vec<usize> {
-    let (mut chain, mut visited) = (vec![start], 0);
-    while let Some(&child) = chain.get(visited) {
-        for parent in &parents[child] {
-            if !chain.contains(parent) {
-                chain.push(*parent);
-            }
-        }
-        visited += 1;
-    }
-    chain
-}
-
-/// `start` and its ancestors, as far as a verifier has no choice of parent.
-fn sole_path(start: usize, parents: &[Vec<usize>]) -> Vec<usize> {
-    let mut path = ancestry(start, parents);
-    if let Some(last) = path.iter().position(|index| parents[*index].len() != 1) {
-        path.truncate(last + 1);
-    }
-    path
 }

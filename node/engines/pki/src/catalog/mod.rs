@@ -3,6 +3,7 @@
 //! Everything but the private keys is one row, so names, defaults and chains are always consistent,
 //! and issuing checks one revision to know that its parsed copy is current.
 
+pub(crate) mod chain;
 mod issuer;
 mod name_constraints;
 mod record;
@@ -47,12 +48,17 @@ impl Catalog {
     }
 
     pub(crate) fn save(cx: &mut Context<'_>, record: &CatalogRecord) -> Result<()> {
-        let fits = record.encoded_len() <= BYTES_MAX;
-        ensure!(fits, "the mount's issuers and keys would exceed 1 MiB; delete unused ones");
+        Self::check_size(record)?;
         record.check_names()?;
         cx.store(ROW, record)?;
         gauges::start(cx)?;
         crl::rotate(cx)
+    }
+
+    pub(crate) fn check_size(record: &CatalogRecord) -> Result<()> {
+        let fits = record.encoded_len() <= BYTES_MAX;
+        ensure!(fits, "the mount's issuers and keys would exceed 1 MiB; delete unused ones");
+        Ok(())
     }
 
     /// Finds an issuer by ID or name. An empty reference means `default`.
@@ -75,7 +81,11 @@ impl Catalog {
     }
 
     pub(crate) fn parent_of(&self, certificate: &Certificate) -> Option<&Arc<Issuer>> {
-        self.issuers.iter().find(|issuer| certificate.is_signed_by(&issuer.own.certificate))
+        // Rotated CAs share a subject, so the key identifier saves most signature checks.
+        let key_id = certificate.authority_key_id();
+        let (named, others): (Vec<_>, Vec<_>) =
+            self.issuers.iter().partition(|issuer| key_id.as_ref() == Some(&issuer.subject_key_id));
+        named.into_iter().chain(others).find(|one| certificate.is_signed_by(&one.own.certificate))
     }
 
     /// The issuer that signs CRLs or OCSP responses for an authority: the default one, if it can.

@@ -23,6 +23,14 @@ impl NameConstraints {
         Some(Self { ca: ca.subject.clone(), permitted, excluded })
     }
 
+    /// Every constraint's text, which is empty for a network.
+    pub(super) fn bases(&self) -> impl Iterator<Item = &str> {
+        [&self.permitted, &self.excluded].into_iter().flat_map(|trees| {
+            let texts = [&trees.dns, &trees.emails, &trees.uris].into_iter().flatten();
+            texts.map(String::as_str).chain(trees.networks.iter().map(|_| ""))
+        })
+    }
+
     pub(super) fn check(&self, names: &AltNames) -> Result<()> {
         let Self { permitted, excluded, .. } = self;
         self.check_kind(&names.dns, &permitted.dns, &excluded.dns, |host, base| is_in(host, base))?;
@@ -30,9 +38,13 @@ impl NameConstraints {
             email.eq_ignore_ascii_case(base)
                 || email.rsplit_once('@').is_some_and(|(_, host)| is_in(host, base))
         })?;
-        self.check_kind(&names.uris, &permitted.uris, &excluded.uris, |uri, base| {
-            Url::parse(uri).is_ok_and(|url| url.host_str().is_some_and(|host| is_in(host, base)))
-        })?;
+        for uri in &names.uris {
+            let url = Url::parse(uri).ok();
+            let host = url.as_ref().and_then(Url::host_str);
+            self.check_kind(&[uri], &permitted.uris, &excluded.uris, |_, base| {
+                host.is_some_and(|host| is_in(host, base))
+            })?;
+        }
         self.check_kind(&names.ips, &permitted.networks, &excluded.networks, |ip, [base, mask]| {
             IpNet::with_netmask(*base, *mask).is_ok_and(|network| network.contains(ip))
         })

@@ -5,6 +5,7 @@ use conclave_x509::{Algorithm, Certificate, Hash, PrivateKey, PublicKey, extensi
 use prost::Message;
 use zeroize::ZeroizeOnDrop;
 
+use super::chain::Origin;
 use super::{Cluster, Urls};
 use crate::error::{Cause, Result, ensure};
 use crate::fields::make_id;
@@ -44,6 +45,9 @@ pub(crate) struct IssuerRecord {
     /// 0 unless it is revoked.
     #[prost(uint64, tag = "4")]
     pub(crate) revoked_ms: u64,
+    /// Absent until the certificate's signature has been checked.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) origin: Option<Origin>,
 }
 
 #[derive(Clone, Message)]
@@ -176,8 +180,8 @@ impl CatalogRecord {
         if becomes_default && self.key_for(&certificate.public_key).is_some() {
             self.default_issuer = id.to_owned();
         }
-        let der = certificate.der.clone();
-        self.issuers.push(IssuerRecord { id: id.to_owned(), der, settings, revoked_ms: 0 });
+        let (id, der) = (id.to_owned(), certificate.der.clone());
+        self.issuers.push(IssuerRecord { id, der, settings, revoked_ms: 0, origin: None });
     }
 
     pub(crate) fn replace_issuer(&mut self, record: IssuerRecord) {
@@ -197,9 +201,20 @@ impl CatalogRecord {
     }
 
     pub(super) fn check_names(&self) -> Result<()> {
+        self.check_issuer_name("")?;
+        self.check_key_name("")
+    }
+
+    /// Checks that a new issuer could have this name, before its key is generated.
+    pub(crate) fn check_issuer_name(&self, name: &str) -> Result<()> {
         let issuers = self.issuers.iter().map(|one| (&*one.id, &*one.settings.issuer_name));
-        check_names("issuer", &issuers.collect::<Vec<_>>())?;
-        check_names("key", &self.keys.iter().map(|key| (&*key.id, &*key.name)).collect::<Vec<_>>())
+        check_names("issuer", &issuers.chain([("", name)]).collect::<Vec<_>>())
+    }
+
+    /// The same for a new key.
+    pub(crate) fn check_key_name(&self, name: &str) -> Result<()> {
+        let keys = self.keys.iter().map(|key| (&*key.id, &*key.name));
+        check_names("key", &keys.chain([("", name)]).collect::<Vec<_>>())
     }
 }
 

@@ -1,8 +1,9 @@
 //! The URLs that issued certificates point to.
 
+use conclave_mount::pattern::substitute;
 use conclave_x509::{Extension, extension, oid};
 
-use crate::error::{Cause, Result, ensure};
+use crate::error::{Cause, Result, ensure, invalid};
 use crate::fields::check_url;
 use crate::settings::settings;
 
@@ -56,8 +57,9 @@ impl Urls {
             ("{{cluster_aia_path}}", cluster.aia_path.trim_end_matches('/')),
         ];
         let variables = if self.enable_templating { &variables[..] } else { &[] };
-        let expand = |urls: &[String], field| -> Result<Vec<String>> {
-            urls.iter().map(|url| expand(url.clone(), variables, field)).collect()
+        let mut bytes_left = BYTES_MAX;
+        let mut expand = |urls: &[String], field| -> Result<Vec<String>> {
+            urls.iter().map(|url| expand(url, variables, field, &mut bytes_left)).collect()
         };
         let ocsp = expand(&self.ocsp_servers, "ocsp_servers")?;
         let issuers = expand(&self.issuing_certificates, "issuing_certificates")?;
@@ -72,11 +74,21 @@ impl Urls {
     }
 }
 
-fn expand(mut url: String, variables: &[(&str, &str)], field: &str) -> Result<String> {
+fn expand(
+    template: &str,
+    variables: &[(&str, &str)],
+    field: &str,
+    bytes_left: &mut usize,
+) -> Result<String> {
+    let url = substitute(template, variables, *bytes_left)
+        .ok_or_else(|| invalid!("{field}: an issuer's URLs exceed {BYTES_MAX} bytes in total"))?;
+    *bytes_left -= url.len();
     for (name, value) in variables {
-        let is_missing = value.is_empty() && url.contains(name);
+        let is_missing = value.is_empty() && template.contains(name);
         ensure!(!is_missing, "{field} uses {name}, which config/cluster does not set");
-        url = url.replace(name, value);
     }
     check_url(&url, field).map(|()| url)
 }
+
+/// For all URLs of one issuer, after expansion.
+const BYTES_MAX: usize = 8 << 10;

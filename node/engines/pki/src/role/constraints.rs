@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use conclave_mount::Context;
-use conclave_mount::pattern::matches_glob;
+use conclave_mount::pattern::{check_comparisons, matches_glob};
 use conclave_x509::{AltNames, KeyType};
 
 use super::Role;
@@ -30,8 +30,13 @@ impl Role {
 
     pub(crate) fn check_names(&self, cx: &mut Context<'_>, names: &Names) -> Result<()> {
         let domains = render(cx, &self.allowed_domains, self.allowed_domains_template)?;
+        let domains = Vec::from_iter(domains.iter().map(|one| to_ascii(one).to_ascii_lowercase()));
         let allows = |name: &str| self.allows(name, &domains, &cx.request.caller.display_name);
         let Names { common_name, serial_number, user_ids, alt } = names;
+        let hosts = alt.dns.iter().chain(&alt.emails).chain([common_name]);
+        check_comparisons("allowed_domains", &domains, hosts)?;
+        check_comparisons("allowed_serial_numbers", &self.allowed_serial_numbers, [serial_number])?;
+        check_comparisons("allowed_user_ids", &self.allowed_user_ids, user_ids)?;
         if !common_name.is_empty() && self.cn_validations != ["disabled"] {
             let kind = if common_name.contains('@') { "email" } else { "hostname" };
             let is_allowed = self.cn_validations.iter().any(|allowed| allowed == kind)
@@ -58,6 +63,8 @@ impl Role {
 
     fn check_other_kinds(&self, cx: &mut Context<'_>, alt: &AltNames) -> Result<()> {
         let networks = fields::networks(&self.allowed_ip_sans_cidr, "allowed_ip_sans_cidr")?;
+        let ips = alt.ips.iter().map(|_| "");
+        check_comparisons("allowed_ip_sans_cidr", &self.allowed_ip_sans_cidr, ips)?;
         for ip in &alt.ips {
             ensure!(
                 self.allow_ip_sans,
@@ -67,21 +74,25 @@ impl Role {
             ensure!(is_allowed, "IP address {ip} not allowed by this role");
         }
         let uris = render(cx, &self.allowed_uri_sans, self.allowed_uri_sans_template)?;
+        check_comparisons("allowed_uri_sans", uris.iter(), &alt.uris)?;
         for uri in &alt.uris {
             ensure!(any_glob(&uris, uri), "URI {uri} not allowed by this role");
         }
+        let others = &self.allowed_other_sans;
+        if alt.others.is_empty() || others.iter().any(|entry| entry == "*") {
+            return Ok(());
+        }
+        check_comparisons("allowed_other_sans", others, alt.others.iter().map(|other| &other.1))?;
+        let others =
+            Vec::from_iter(others.iter().flat_map(|one| other_name(one, "allowed_other_sans")));
         for (oid, value) in &alt.others {
-            let is_allowed = self.allowed_other_sans.iter().any(|entry| {
-                let parsed = other_name(entry, "allowed_other_sans");
-                entry == "*"
-                    || parsed.is_ok_and(|(id, pattern)| id == *oid && matches_glob(&pattern, value))
-            });
+            let is_allowed = others.iter().any(|(id, glob)| id == oid && matches_glob(glob, value));
             ensure!(is_allowed, "other SAN {value} not allowed for OID {oid} by this role");
         }
         Ok(())
     }
 
-    /// Whether a host name or email address is allowed.
+    /// Whether a host name or email address is allowed. `domains` are in lower-case ASCII.
     fn allows(&self, name: &str, domains: &[String], display_name: &str) -> bool {
         let name = name.to_ascii_lowercase();
         let host = name.split_once('@').map_or(&*name, |(_, host)| host);
@@ -104,11 +115,10 @@ impl Role {
                 && (is_within("localhost", true) || is_within("localdomain", true))
             || self.allow_token_displayname && is_within(&display_name.to_ascii_lowercase(), true)
             || domains.iter().any(|domain| {
-                let domain = to_ascii(domain).to_ascii_lowercase();
-                is_within(&domain, self.allow_bare_domains)
+                is_within(domain, self.allow_bare_domains)
                     || self.allow_glob_domains
                         && domain.contains('*')
-                        && matches_glob(&domain, &name)
+                        && matches_glob(domain, &name)
             })
     }
 }

@@ -90,6 +90,7 @@ async fn default_chain(mut cx: Context<'_>) -> Result<Json<Fetched>> {
 }
 
 async fn default_crl(mut cx: Context<'_>) -> Result<Json<Fetched>> {
+    cx.offload().await;
     Ok(Json(Fetched { certificate: crl_pem(&mut cx)?, ..Fetched::default() }))
 }
 
@@ -117,6 +118,7 @@ pub(super) struct CrlResponse {
 }
 
 async fn issuer_crl(mut cx: Context<'_>) -> Result<Json<CrlResponse>> {
+    cx.offload().await;
     Ok(Json(CrlResponse { crl: crl_pem(&mut cx)? + "\n" }))
 }
 
@@ -141,6 +143,7 @@ async fn raw_chain(mut cx: Context<'_>) -> Result<Raw> {
 }
 
 async fn raw_crl(mut cx: Context<'_>) -> Result<Raw> {
+    cx.offload().await;
     let Some(issuer) = optional_issuer(&mut cx)? else { return Ok(Raw::empty(204)) };
     let crl = requested_crl(&mut cx, &issuer)?;
     conditional::respond(&cx, crl.this_update, || CRL.respond(&cx, Some(crl.der)))

@@ -86,6 +86,9 @@ async fn root(mut cx: Context<'_>, body: RootRequest) -> Result<Reply<RootRespon
         Err(error) => draft.warnings.push(format!("the certificate has no URLs: {error}")),
     }
 
+    catalog.check_issuer_name(body.issuer_name.as_deref().unwrap_or_default())?;
+    keys::hash(role.signature_bits)?;
+
     let (key_record, key) = body.key.obtain(&mut cx, &mut catalog).await?;
     draft.set([extension::authority_key_id(&key.public_key().id()).internal()?]);
     let (name, algorithm) = (&draft.subject.clone(), keys::algorithm(&key, &role)?);
@@ -98,6 +101,7 @@ async fn root(mut cx: Context<'_>, body: RootRequest) -> Result<Reply<RootRespon
     settings.issuer_name.clone_from(&issuer_name);
     settings.set_revocation_algorithm(algorithm);
     catalog.add_issuer(&issuer_id, &certificate, settings);
+    catalog::chain::link_new_issuers(&mut catalog)?;
     Catalog::save(&mut cx, &catalog)?;
     let authority = authority_of(&certificate);
     Stored::new(certificate, authority).save(&mut cx)?;
@@ -140,6 +144,7 @@ async fn intermediate(mut cx: Context<'_>, body: CsrRequest) -> Result<Reply<Csr
     if body.add_basic_constraints == Some(true) {
         extensions.push(extension::basic_constraints(true, None).internal()?);
     }
+    keys::hash(role.signature_bits)?;
     let (record, key) = body.key.obtain(&mut cx, &mut catalog).await?;
     Catalog::save(&mut cx, &catalog)?;
     let signer = Signer { name, key: &key, algorithm: keys::algorithm(&key, &role)? };

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::ZeroizeOnDrop;
 
-use crate::catalog::{Catalog, IssuerSettings};
+use crate::catalog::{Catalog, IssuerSettings, chain};
 use crate::error::{Cause, Result, ensure};
 use crate::fields::make_id;
 
@@ -44,14 +44,17 @@ struct Imported {
 }
 
 async fn with_keys(mut cx: Context<'_>, body: BundleRequest) -> Result<Json<Imported>> {
+    cx.offload().await;
     Bundle::parse(&body.pem_bundle, "pem_bundle")?.import(&mut cx)
 }
 
 async fn without_keys(mut cx: Context<'_>, body: BundleRequest) -> Result<Json<Imported>> {
+    cx.offload().await;
     Bundle::parse(&body.pem_bundle, "pem_bundle")?.forbid_keys()?.import(&mut cx)
 }
 
 async fn set_signed(mut cx: Context<'_>, body: SignedRequest) -> Result<Json<Imported>> {
+    cx.offload().await;
     Bundle::parse(&body.certificate, "certificate")?.forbid_keys()?.import(&mut cx)
 }
 
@@ -102,6 +105,11 @@ impl Bundle {
             ids.get_or_insert_default().push(id.clone());
             let key_id = catalog.key_for(&certificate.public_key).map(|key| key.id.clone());
             report.mapping.insert(id, key_id.unwrap_or_default());
+        }
+        // Before the signature checks, which a larger catalog would multiply.
+        Catalog::check_size(&catalog)?;
+        if report.imported_issuers.is_some() {
+            chain::link_new_issuers(&mut catalog)?;
         }
         Catalog::save(cx, &catalog)?;
         Ok(Json(report))

@@ -45,7 +45,7 @@ async fn issue(mut cx: Context<'_>, body: IssueRequest) -> Result<Reply<Issued>>
     let name = cx.param("role");
     let role = Role::load(&mut cx, name)?;
     ensure!(role.key_type != "any", "a role with key_type \"any\" can only sign CSRs");
-    let leaf = Leaf::new(&mut cx, &role, &body)?;
+    let leaf = Leaf::new(&mut cx, &role, &body).await?;
     let names = body.names.resolve(&role, None)?;
     let draft = leaf.draft(&mut cx, &names)?;
     let key = keys::generate(&mut cx, keys::key_type(&role.key_type, role.key_bits)?).await?;
@@ -63,7 +63,7 @@ struct SignRequest {
 async fn sign(mut cx: Context<'_>, body: SignRequest) -> Result<Reply<Issued>> {
     let name = cx.param("role");
     let role = Role::load(&mut cx, name)?;
-    let leaf = Leaf::new(&mut cx, &role, &body.common)?;
+    let leaf = Leaf::new(&mut cx, &role, &body.common).await?;
     let csr = Csr::from_pem(&body.csr).field("csr")?;
     role.check_key(csr.key_type)?;
     let names = body.common.names.resolve(&role, Some(&csr))?;
@@ -111,7 +111,7 @@ async fn sign_verbatim(mut cx: Context<'_>, body: VerbatimRequest) -> Result<Rep
         ..Role::default()
     };
     let SignRequest { csr, common } = body.sign;
-    let leaf = Leaf::new(&mut cx, &role, &common)?;
+    let leaf = Leaf::new(&mut cx, &role, &common).await?;
     let csr = Csr::from_pem(&csr).field("csr")?;
     let mut draft = leaf.draft(&mut cx, &Names::default())?;
     leaf.ca.issuer.check_names(&csr.alt_names)?;
@@ -132,11 +132,15 @@ struct Leaf<'a> {
 }
 
 impl<'a> Leaf<'a> {
-    fn new(cx: &mut Context<'_>, role: &'a Role, request: &'a IssueRequest) -> Result<Self> {
+    async fn new(cx: &mut Context<'_>, role: &'a Role, request: &'a IssueRequest) -> Result<Self> {
         if !role.no_store {
             cx.will_write()?;
         }
-        Ok(Self { role, request, ca: issuing_ca(cx, &role.issuer_ref)? })
+        let ca = issuing_ca(cx, &role.issuer_ref)?;
+        if ca.key.key_type().bits() >= SLOW_KEY_BITS {
+            cx.offload().await;
+        }
+        Ok(Self { role, request, ca })
     }
 
     fn draft(&self, cx: &mut Context<'_>, names: &Names) -> Result<Draft<'a>> {
@@ -170,3 +174,6 @@ impl<'a> Leaf<'a> {
         Ok(reply)
     }
 }
+
+/// A signature with such an RSA key takes several milliseconds.
+const SLOW_KEY_BITS: u32 = 4096;

@@ -1,10 +1,13 @@
 //! Reading, changing, revoking and deleting issuers.
 
+use std::collections::BTreeSet;
+
 use conclave_mount::{Context, Endpoint, EngineError, ErrorCode, Operation, Response, format_time};
 use conclave_mount::{delete, get, list, patch, post};
 use conclave_x509::{Algorithm, KeyType, extension};
 use serde_json::json;
 
+use crate::catalog::chain::CHAIN_MAX;
 use crate::catalog::{CRL_SIGNING, ISSUING, OCSP_SIGNING, READ_ONLY};
 use crate::catalog::{Catalog, Issuer, IssuerRecord, IssuerSettings, IssuerUpdate};
 use crate::error::{Result, ensure, invalid};
@@ -73,11 +76,15 @@ async fn write(mut cx: Context<'_>, body: IssuerUpdate) -> Result<Response> {
     settings.urls().check()?;
     normalize_usage(&mut settings, &issuer)?;
     normalize_algorithm(&mut settings, &issuer)?;
+    let fits = settings.manual_chain.len() <= CHAIN_MAX;
+    ensure!(fits, "manual_chain may have at most {CHAIN_MAX} issuers");
     for (index, link) in settings.manual_chain.iter_mut().enumerate() {
         let id = &issuer.record.id;
         *link = catalog.issuer(if link == "self" { id } else { link })?.record.id.clone();
         ensure!(index > 0 || link == id, "manual_chain must start with the issuer itself");
     }
+    let distinct = BTreeSet::from_iter(&settings.manual_chain).len();
+    ensure!(distinct == settings.manual_chain.len(), "manual_chain lists an issuer twice");
     save(&mut cx, IssuerRecord { settings, ..issuer.record.clone() })
 }
 

@@ -48,6 +48,7 @@ impl NewKey {
         ensure!(matches!(kind, "internal" | "exported"), "a new key must be internal or exported");
         let bits = self.key_bits.map_or(0, |bits| bits.0 as i64);
         let key_type = keys::key_type(given(&self.key_type).unwrap_or("rsa"), bits)?;
+        catalog.check_key_name(given(&self.key_name).unwrap_or_default())?;
         let key = keys::generate(cx, key_type).await?;
         Ok((catalog.add_key(cx, &key, given(&self.key_name).unwrap_or_default())?, key))
     }
@@ -98,6 +99,7 @@ struct ImportRequest {
 }
 
 async fn import(mut cx: Context<'_>, body: ImportRequest) -> Result<Reply<KeyView>> {
+    cx.offload().await;
     let [key] = &Bundle::parse(&body.pem_bundle, "pem_bundle")?.keys[..] else {
         return Err(invalid!("pem_bundle must hold exactly one private key"));
     };

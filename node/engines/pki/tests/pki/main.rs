@@ -2,6 +2,7 @@
 
 mod acme;
 mod acme_client;
+mod budgets;
 mod format;
 mod issuers;
 mod revocation;

@@ -12,7 +12,7 @@ use crate::grant::Grant;
 use crate::identity::IdentityView;
 use crate::pattern::Pattern;
 use crate::policy::{Policy, Position, RulePath};
-use crate::template::Template;
+use crate::template::{Template, Values};
 use crate::trie::{Rank, Trie};
 
 /// The result of [`Acl::capabilities`] for the `root` policy.
@@ -116,7 +116,7 @@ impl Acl {
             return Self { root: true, ..Self::of(BTreeMap::new(), Vec::new()) };
         }
         let mut merged: BTreeMap<Pattern, MergedRule> = BTreeMap::new();
-        let mut unrendered = Vec::new();
+        let (mut unrendered, mut values) = (Vec::new(), Values::of(caller));
         let mut valid_until_ms = None;
         for policy in policies {
             for rule in &policy.rules {
@@ -134,7 +134,7 @@ impl Acl {
                     RulePath::Plain(pattern) => {
                         add(&mut merged, pattern.clone(), &rule.grant, vec![source])
                     }
-                    RulePath::Template(template) => match template.render(caller) {
+                    RulePath::Template(template) => match template.render(&mut values) {
                         Ok(pattern) => add(&mut merged, pattern, &rule.grant, vec![source]),
                         Err(fault) => unrendered.push(UnrenderedRule {
                             template: template.text().into(),

@@ -154,9 +154,10 @@ pub enum TemplateFault {
     /// The caller has no such entity, alias, group or metadata, or the selector is unknown.
     #[error("the caller's identity lacks a value that the template uses")]
     Missing,
-    /// The value would change what the rule covers.
+    /// The value would change what the rule covers, or exceeds a limit.
     #[error(
-        "a value of the caller's identity contains a character that is not allowed in a path rule"
+        "a value of the caller's identity is too long or contains a character that is not allowed \
+         in a path rule"
     )]
     Forbidden,
 }

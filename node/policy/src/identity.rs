@@ -1,5 +1,6 @@
 //! The identity values available to templates.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use crate::fold::fold_name;
@@ -46,10 +47,21 @@ pub struct GroupView {
 impl IdentityView {
     /// Resolves a selector such as `identity.entity.metadata.team`. Empty values are `None`.
     pub fn value(&self, selector: &str) -> Option<&str> {
+        self.value_with(selector, |key| match key {
+            GroupKey::Id(id) => self.groups.iter().find(|group| group.id == id),
+            GroupKey::Name(name) => self.groups.iter().find(|group| fold_name(&group.name) == name),
+        })
+    }
+
+    fn value_with<'a>(
+        &'a self,
+        selector: &str,
+        find_group: impl FnOnce(GroupKey) -> Option<&'a GroupView>,
+    ) -> Option<&'a str> {
         let value = if let Some(rest) = selector.strip_prefix("identity.entity.") {
             self.entity_value(rest)
         } else if let Some(rest) = selector.strip_prefix("identity.groups.") {
-            self.group_value(rest)
+            Self::group_value(rest, find_group)
         } else {
             None
         };
@@ -68,12 +80,15 @@ impl IdentityView {
         }
     }
 
-    fn group_value(&self, selector: &str) -> Option<&String> {
+    fn group_value<'a>(
+        selector: &str,
+        find_group: impl FnOnce(GroupKey) -> Option<&'a GroupView>,
+    ) -> Option<&'a String> {
         let (by, rest) = selector.split_once('.')?;
         let (key, rest) = rest.split_once('.')?;
         let group = match by {
-            "ids" => self.groups.iter().find(|group| group.id == key),
-            "names" => self.groups.iter().find(|group| fold_name(&group.name) == fold_name(key)),
+            "ids" => find_group(GroupKey::Id(key.into())),
+            "names" => find_group(GroupKey::Name(fold_name(key))),
             _ => None,
         }?;
         match rest {
@@ -81,6 +96,36 @@ impl IdentityView {
             "name" => Some(&group.name),
             _ => group.metadata.get(rest.strip_prefix("metadata.")?),
         }
+    }
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum GroupKey {
+    Id(String),
+    /// Case-folded.
+    Name(String),
+}
+
+/// An identity for many lookups, each of which would otherwise scan its groups.
+pub(crate) struct IndexedIdentity<'a> {
+    view: &'a IdentityView,
+    groups: OnceCell<BTreeMap<GroupKey, &'a GroupView>>,
+}
+
+impl<'a> IndexedIdentity<'a> {
+    pub(crate) fn new(view: &'a IdentityView) -> Self {
+        Self { view, groups: OnceCell::new() }
+    }
+
+    /// As [`IdentityView::value`].
+    pub(crate) fn value(&self, selector: &str) -> Option<&'a str> {
+        let entries = |group: &'a GroupView| {
+            [GroupKey::Id(group.id.clone()), GroupKey::Name(fold_name(&group.name))]
+                .map(|key| (key, group))
+        };
+        // Reversed, so that the first group with a key is kept.
+        let index = || self.view.groups.iter().rev().flat_map(entries).collect();
+        self.view.value_with(selector, |key| self.groups.get_or_init(index).get(&key).copied())
     }
 }
 

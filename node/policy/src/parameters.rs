@@ -19,6 +19,14 @@ const ANY: &str = "*";
 /// The maximum number of list elements compared with denied values.
 const PARTS_MAX: usize = 4_096;
 
+/// Roughly the bytes that comparing one parameter with its listed values may read. Beyond it, the
+/// request is denied.
+const COST_MAX: usize = 64 << 20;
+
+/// The fixed cost of comparing with an allowed and with a denied value.
+const ALLOWED_COST: usize = 8;
+const DENIED_COST: usize = 256;
+
 impl ParameterRules {
     pub(crate) fn add(&mut self, name: &str, values: &[Value]) {
         let any = values.is_empty();
@@ -56,12 +64,18 @@ impl ParameterRules {
             return Some(any);
         }
         let (known, values) = self.find(name)?;
-        (values.is_empty() || any_part_in(value, values)).then_some(known)
+        (values.is_empty()
+            || is_too_costly(value, values, DENIED_COST)
+            || any_part_in(value, values))
+        .then_some(known)
     }
 
     /// Read as `allowed_parameters`: whether `name` may be `value`.
     pub(crate) fn permits(&self, name: &str, value: &Value) -> Permitted<'_> {
         match self.find(name) {
+            Some((known, values)) if is_too_costly(value, values, ALLOWED_COST) => {
+                Permitted::ValueMissing(known)
+            }
             Some((_, values)) if values.is_empty() || every_part_in(value, values) => {
                 Permitted::Yes
             }
@@ -91,6 +105,18 @@ pub(crate) enum Permitted<'a> {
     ValueMissing(&'a str),
     /// The name is not listed.
     NameMissing,
+}
+
+/// Each part of `value` is compared with each of `values`, so the cost is their product.
+fn is_too_costly(value: &Value, values: &[Value], fixed_cost: usize) -> bool {
+    let length = |value: &Value| value.as_str().map_or(0, str::len);
+    let (mut parts, mut bytes) = (0, 0);
+    for whole in std::iter::once(value).chain(value.as_array().into_iter().flatten()) {
+        parts += whole.as_str().map_or(1, |text| text.split(',').count());
+        bytes += length(whole);
+    }
+    let listed_bytes: usize = values.iter().map(length).sum();
+    values.len() * (parts * fixed_cost + bytes) + parts * listed_bytes > COST_MAX
 }
 
 /// Whether `value` or all its elements are listed. A list is an array or a comma-separated string,
@@ -234,6 +260,16 @@ mod tests {
         assert!(!same(&json!({"a": 1}), &json!({"a": 1, "b": 2})));
         assert!(!same(&json!(1), &json!("1")));
         assert!(!same(&json!(false), &json!(null)));
+    }
+
+    #[test]
+    fn two_long_lists_are_not_compared() {
+        let listed = Vec::from_iter((0..10_000).map(|number| json!(format!("v{number}"))));
+        let rules = rules(&[("a", &listed)]);
+        assert_eq!(rules.permits("a", &json!(vec!["v1"; 100])), Permitted::Yes);
+        assert_eq!(rules.permits("a", &json!(vec!["v1"; 1000])), Permitted::ValueMissing("a"));
+        assert_eq!(rules.forbids("a", &json!("x,y")), None);
+        assert_eq!(rules.forbids("a", &json!(vec!["x"; 100])), Some("a"));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 use conclave_mount::path::is_plain;
 
 use crate::decision::TemplateFault;
-use crate::identity::IdentityView;
+use crate::identity::{IdentityView, IndexedIdentity};
 use crate::pattern::{Pattern, PatternError};
 
 /// A path with placeholders.
@@ -19,6 +19,29 @@ pub(crate) struct Template {
 enum Part {
     Text(Box<str>),
     Value(Box<str>),
+}
+
+/// The values for all of one caller's templates, and how much of them may still be inserted.
+pub(crate) struct Values<'a> {
+    caller: Option<IndexedIdentity<'a>>,
+    bytes_left: usize,
+}
+
+/// Over all rules of all of a caller's policies.
+const VALUE_BYTES_MAX: usize = 4 << 20;
+
+impl<'a> Values<'a> {
+    pub(crate) fn of(caller: Option<&'a IdentityView>) -> Self {
+        Self { caller: caller.map(IndexedIdentity::new), bytes_left: VALUE_BYTES_MAX }
+    }
+
+    fn take(&mut self, selector: &str) -> Result<&'a str, TemplateFault> {
+        let value = self.caller.as_ref().and_then(|caller| caller.value(selector));
+        let value = value.ok_or(TemplateFault::Missing)?;
+        self.bytes_left =
+            self.bytes_left.checked_sub(value.len()).ok_or(TemplateFault::Forbidden)?;
+        if fits_a_path(value) { Ok(value) } else { Err(TemplateFault::Forbidden) }
+    }
 }
 
 /// An invalid template.
@@ -78,13 +101,9 @@ impl Template {
     /// The pattern for one caller.
     ///
     /// # Errors
-    /// A value is missing or has a forbidden character.
-    pub(crate) fn render(&self, caller: Option<&IdentityView>) -> Result<Pattern, TemplateFault> {
-        let text = self.filled(|selector| {
-            let value = caller.and_then(|caller| caller.value(selector));
-            let value = value.ok_or(TemplateFault::Missing)?;
-            if fits_a_path(value) { Ok(value) } else { Err(TemplateFault::Forbidden) }
-        })?;
+    /// A value is missing, has a forbidden character or exceeds a limit.
+    pub(crate) fn render(&self, values: &mut Values<'_>) -> Result<Pattern, TemplateFault> {
+        let text = self.filled(|selector| values.take(selector))?;
         Pattern::new(&text).map_err(|_| TemplateFault::Forbidden)
     }
 
@@ -172,7 +191,7 @@ mod tests {
 
     fn render(text: &str, caller: Option<&IdentityView>) -> Result<String, TemplateFault> {
         let template = Template::new(text).unwrap().unwrap();
-        template.render(caller).map(|pattern| pattern.text())
+        template.render(&mut Values::of(caller)).map(|pattern| pattern.text())
     }
 
     #[test]
@@ -218,6 +237,16 @@ mod tests {
         {
             assert!(!is_known(selector), "{selector}");
         }
+    }
+
+    #[test]
+    fn the_values_of_all_rules_together_are_bounded() {
+        let caller = IdentityView { name: "a".repeat(4000), ..caller() };
+        let template = Template::new("kv/{{identity.entity.name}}").unwrap().unwrap();
+        let mut values = Values::of(Some(&caller));
+        let rendered = std::iter::from_fn(|| template.render(&mut values).ok());
+        assert_eq!(rendered.count(), VALUE_BYTES_MAX / 4000);
+        assert_eq!(template.render(&mut values), Err(TemplateFault::Forbidden));
     }
 
     #[test]

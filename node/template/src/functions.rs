@@ -1,13 +1,33 @@
 //! The functions that templates can call.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use gotmpl::{Result, Template, TemplateError, Value};
 
 use crate::{Environment, TEXT_BYTES_MAX, layout};
 
+/// The bytes that all calls of one rendering may read and write. Each call and each argument adds
+/// [`OVERHEAD_BYTES`].
+const WORK_BYTES_MAX: usize = 256 << 10;
+const OVERHEAD_BYTES: usize = 32;
+
+/// A template that is being prepared for one rendering.
+struct Rendering {
+    template: Template,
+    work_bytes: Arc<AtomicUsize>,
+}
+
+/// Adds all functions, with a budget for one rendering.
+pub(crate) fn with_all(template: Template, environment: &Environment) -> Template {
+    let rendering = Rendering { template, work_bytes: Arc::default() };
+    with_environment(with_pure(rendering), environment).template
+}
+
 /// Adds the functions whose result depends only on their arguments.
-pub(crate) fn with_pure(mut template: Template) -> Template {
+fn with_pure(mut template: Rendering) -> Rendering {
     let functions: [(&str, Pure); 8] = [
         ("uppercase", |arguments| Ok(arguments.exactly(1)?.text(0)?.to_uppercase())),
         ("lowercase", |arguments| Ok(arguments.exactly(1)?.text(0)?.to_lowercase())),
@@ -29,7 +49,7 @@ pub(crate) fn with_pure(mut template: Template) -> Template {
 }
 
 /// Adds the functions that use time or randomness.
-pub(crate) fn with_environment(template: Template, environment: &Environment) -> Template {
+fn with_environment(template: Rendering, environment: &Environment) -> Rendering {
     let (now_ms, fill) = (environment.now_ms, environment.random.clone());
     let template = add(template, "unix_time", move |arguments| {
         arguments.exactly(0).map(|_| (now_ms / 1000).to_string())
@@ -60,15 +80,24 @@ fn utf16le(arguments: Arguments<'_>) -> Result<String> {
 type Pure = fn(Arguments<'_>) -> Result<String>;
 
 fn add(
-    template: Template,
+    Rendering { template, work_bytes }: Rendering,
     name: &'static str,
     function: impl Fn(Arguments<'_>) -> Result<String> + Send + Sync + 'static,
-) -> Template {
-    template.func(name, move |values| {
+) -> Rendering {
+    let spent = work_bytes.clone();
+    let template = template.func(name, move |values| {
         let arguments = Arguments { name, values };
+        let read = values.iter().map(|value| OVERHEAD_BYTES + printed_bytes(value)).sum();
+        arguments.spend(&spent, read)?;
         let text = function(arguments)?;
-        arguments.fits(text.len()).map(|()| text.into())
-    })
+        arguments.fits(text.len())?;
+        arguments.spend(&spent, OVERHEAD_BYTES + text.len()).map(|()| text.into())
+    });
+    Rendering { template, work_bytes }
+}
+
+fn printed_bytes(value: &Value) -> usize {
+    value.as_str().map_or_else(|| value.to_string().len(), str::len)
 }
 
 #[derive(Clone, Copy)]
@@ -103,6 +132,14 @@ impl<'a> Arguments<'a> {
             return Ok(());
         }
         Err(self.error(&format!("produces more than {TEXT_BYTES_MAX} bytes")))
+    }
+
+    fn spend(self, spent: &AtomicUsize, bytes: usize) -> Result<()> {
+        if spent.fetch_add(bytes, Ordering::Relaxed) + bytes <= WORK_BYTES_MAX {
+            return Ok(());
+        }
+        Err(self
+            .error(&format!("exceeds the template's budget of {WORK_BYTES_MAX} processed bytes")))
     }
 
     fn error(self, problem: &str) -> TemplateError {

@@ -63,13 +63,14 @@ impl Template {
         if !template.templates().is_empty() {
             return Err(TemplateError("'define' and 'block' are not supported".into()));
         }
-        Ok(Self(functions::with_pure(template)))
+        Ok(Self(template))
     }
 
     /// Renders the template with `fields` as its data: `("Name", "x")` is `{{.Name}}`.
     ///
     /// # Errors
-    /// A function or field is unknown, a function fails, or a text exceeds [`TEXT_BYTES_MAX`].
+    /// A function or field is unknown, a function fails, a text exceeds [`TEXT_BYTES_MAX`], or the
+    /// functions do too much work.
     pub fn render(
         &self,
         fields: &[(&str, &str)],
@@ -78,7 +79,7 @@ impl Template {
         let fields = fields.iter().map(|(name, value)| ((*name).to_owned(), Value::from(*value)));
         let data = Value::from(fields.collect::<BTreeMap<String, Value>>());
         let mut output = Output(String::new());
-        functions::with_environment(self.0.clone(), environment).execute_fmt(&mut output, &data)?;
+        functions::with_all(self.0.clone(), environment).execute_fmt(&mut output, &data)?;
         Ok(output.0)
     }
 }

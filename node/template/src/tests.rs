@@ -74,6 +74,31 @@ fn time_and_memory_are_bounded() {
     }
 }
 
+#[test]
+fn work_without_output_is_bounded() {
+    let many = " $x".repeat(1000);
+    for source in [
+        "{{range 200}}{{$x := random 4000}}{{end}}".to_owned(),
+        format!("{{{{$x := random 4000}}}}{{{{printf ``{many}}}}}"),
+    ] {
+        assert!(render(&source).unwrap_err().to_string().contains("processed bytes"), "{source}");
+    }
+    assert_eq!(render("{{range 256}}{{random 8 | lowercase}}{{end}}").unwrap().len(), 2048);
+}
+
+/// The library does not limit `else if`, so only the length of the source does.
+#[test]
+fn the_deepest_templates_fit_into_half_a_stack() {
+    let deepest = || {
+        let chain = "{{else if 0}}".repeat((TEXT_BYTES_MAX - 24) / 13);
+        assert_eq!(render(&format!("{{{{if 0}}}}{chain}{{{{else}}}}a{{{{end}}}}")).unwrap(), "a");
+        for source in [format!("{{{{{}", "(".repeat(4000)), "{{if 1}}".repeat(500)] {
+            assert!(render(&source).unwrap_err().to_string().contains("depth"));
+        }
+    };
+    std::thread::Builder::new().stack_size(1 << 20).spawn(deepest).unwrap().join().unwrap();
+}
+
 /// The library catches a function's panic only in builds that unwind. A release build would abort.
 #[test]
 fn large_precisions_are_refused_before_formatting() {

@@ -19,6 +19,9 @@ const RESERVED: [&str; 10] =
 
 const TEMPLATE_BYTES_MAX: usize = 64 << 10;
 
+/// The JSON that placeholders may insert into one token, over all its templates.
+const VALUE_BYTES_MAX: usize = 512 << 10;
+
 /// Prefixes placeholders during parsing. A template's own strings cannot start with it.
 const MARK: char = '\0';
 
@@ -102,10 +105,30 @@ impl Template {
         self.claims.keys()
     }
 
-    pub(crate) fn fill(self, entity: &IdentityView, now_ms: u64) -> Map<String, Value> {
-        let Self { mut claims, selectors } = self;
-        claims.values_mut().for_each(|value| fill(value, &selectors, entity, now_ms));
-        claims
+    /// The claims of all `templates` for an entity.
+    pub(crate) fn fill_all(
+        templates: impl IntoIterator<Item = Self>,
+        entity: &IdentityView,
+        now_ms: u64,
+    ) -> Result<Map<String, Value>, Error> {
+        let (mut all, mut inserted_bytes) = (Map::new(), 0);
+        for Self { mut claims, selectors } in templates {
+            let mut values = Vec::with_capacity(selectors.len());
+            for selector in &selectors {
+                let value = selector.value(entity, now_ms);
+                inserted_bytes += value.to_string().len();
+                if inserted_bytes > VALUE_BYTES_MAX {
+                    return Err(Error::invalid(format!(
+                        "the claim templates insert more than {VALUE_BYTES_MAX} bytes; use fewer \
+                         placeholders or shorter metadata"
+                    )));
+                }
+                values.push(value);
+            }
+            claims.values_mut().for_each(|claim| fill(claim, &mut values));
+            all.extend(claims);
+        }
+        Ok(all)
     }
 }
 
@@ -149,20 +172,16 @@ fn find_placeholders(name: &str, value: &Value, seen: &mut [bool]) -> bool {
         }
 }
 
-fn fill(value: &mut Value, selectors: &[Selector], entity: &IdentityView, now_ms: u64) {
-    match value {
+fn fill(claim: &mut Value, values: &mut [Value]) {
+    match claim {
         Value::String(text) => {
             let number = text.strip_prefix(MARK).and_then(|number| number.parse::<usize>().ok());
-            if let Some(selector) = number.and_then(|at| selectors.get(at)) {
-                *value = selector.value(entity, now_ms);
+            if let Some(value) = number.and_then(|at| values.get_mut(at)) {
+                *claim = value.take();
             }
         }
-        Value::Array(values) => {
-            values.iter_mut().for_each(|value| fill(value, selectors, entity, now_ms));
-        }
-        Value::Object(members) => {
-            members.values_mut().for_each(|value| fill(value, selectors, entity, now_ms));
-        }
+        Value::Array(items) => items.iter_mut().for_each(|item| fill(item, values)),
+        Value::Object(members) => members.values_mut().for_each(|member| fill(member, values)),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
@@ -279,7 +298,22 @@ mod tests {
     }
 
     fn claims(template: &str) -> Value {
-        Value::Object(Template::new(template).unwrap().fill(&anna(), 1_700_000_000_999))
+        Template::fill_all(Template::new(template), &anna(), 1_700_000_000_999).unwrap().into()
+    }
+
+    #[test]
+    fn inserted_values_are_bounded_over_all_templates() {
+        let metadata = pairs(&[("long", &"a".repeat(15_000))]);
+        let entity = IdentityView { metadata, ..anna() };
+        let fill = |templates: usize, placeholders: usize| {
+            let all = vec!["{{identity.entity.metadata}}"; placeholders].join(",");
+            let parse = |_| Template::new(&format!(r#"{{"a": [{all}]}}"#)).unwrap();
+            Template::fill_all((0..templates).map(parse), &entity, 0).map_err(|error| error.message)
+        };
+        assert_eq!(fill(1, 30).unwrap()["a"][29], json!(entity.metadata));
+        for refused in [fill(1, 2200), fill(2, 30)] {
+            assert!(refused.unwrap_err().contains("insert more than 524288 bytes"));
+        }
     }
 
     #[test]
@@ -349,7 +383,7 @@ mod tests {
         fn no_value_becomes_a_claim(name in "([\"\\\\{},:\\x00-\\x1f]|\\PC){0,24}") {
             let entity = IdentityView { name: name.clone(), ..anna() };
             let template = r#"{"admin": false, "name": {{identity.entity.name}}}"#;
-            let filled = Template::new(template).unwrap().fill(&entity, 0);
+            let filled = Template::fill_all(Template::new(template), &entity, 0).unwrap();
             let text = serde_json::to_string(&filled).unwrap();
             let read: Value = serde_json::from_str(&text).unwrap();
             prop_assert_eq!(read, json!({"admin": false, "name": name}));
@@ -358,7 +392,7 @@ mod tests {
         #[test]
         fn no_template_panics(text in "([{}\":,]|\\{\\{|\\}\\}|identity.entity.|time.now|\\PC){0,24}") {
             if let Ok(template) = Template::new(&text) {
-                template.fill(&anna(), 0);
+                Template::fill_all([template], &anna(), 0).unwrap();
             }
         }
     }

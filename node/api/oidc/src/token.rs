@@ -32,7 +32,7 @@ pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
     let ttl_ms = role.ttl_ms.min(key.verification_ttl_ms);
     let issuer = config::issuer(cx.call, cx.kernel, cx.tx)?;
     let wall_ms = cx.kernel.wall_ms();
-    let mut claims = Template::new(&role.template)?.fill(&identity.view, wall_ms);
+    let mut claims = Template::fill_all([Template::new(&role.template)?], &identity.view, wall_ms)?;
     claims.extend(standard_claims(
         cx.call,
         &issuer,

@@ -6,6 +6,7 @@ use conclave_kernel::router::Context;
 use conclave_kernel::tokens::{self, RoleRecord};
 use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::fields::{DurationMs, Flag, Object, TextList, Whole};
+use conclave_mount::pattern::check_comparisons;
 use conclave_mount::{BodyFields, Networks, check_policy_name, word};
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +63,9 @@ pub(crate) fn policies(
         (true, true) => role.allowed_policies.clone(),
         (true, false) => held.iter().filter(|policy| *policy != DEFAULT_POLICY).cloned().collect(),
     };
+    let names = role.allowed_policies.iter().chain(&role.disallowed_policies);
+    let globs = role.allowed_policies_glob.iter().chain(&role.disallowed_policies_glob);
+    check_comparisons("allowed_policies", names.chain(globs), &policies)?;
     if !policies.iter().all(|policy| role.allows(policy)) {
         return Err(Error::invalid(format!(
             "token policies ({policies:?}) must be subset of the role's allowed policies \

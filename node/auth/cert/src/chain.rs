@@ -6,6 +6,8 @@ use conclave_x509::{Certificate, Oid, extension, oid};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
+use crate::budget::Budget;
+
 const ANY_PURPOSE: Oid = Oid::new_unwrap("2.5.29.37.0");
 
 /// Returns the verified chain, from `leaf` to a certificate in `trusted`.
@@ -17,24 +19,34 @@ pub(crate) fn verify<'a>(
     intermediates: &'a [Certificate],
     trusted: &'a [Certificate],
     now: u64,
+    budget: &mut Budget,
 ) -> Option<Vec<&'a Certificate>> {
     if trusted.iter().any(|pinned| pinned.der == leaf.der) {
-        let issuer = trusted.iter().chain(intermediates).find(|ca| leaf.is_signed_by(ca));
+        let issuer = trusted.iter().chain(intermediates).find(|ca| signed(ca, leaf, budget));
         return Some([leaf].into_iter().chain(issuer).collect());
     }
     if !trusted.iter().all(Certificate::is_ca) {
         return None;
     }
-    let mut anchors = trusted.iter().filter(|ca| is_current(ca, now) && may_certify_clients(ca));
+    let is_named = |ca: &Certificate| {
+        [leaf].into_iter().chain(intermediates).any(|presented| presented.issuer == ca.subject)
+    };
+    let anchors =
+        trusted.iter().filter(|ca| is_named(ca) && is_current(ca, now) && may_certify_clients(ca));
+    let mut anchors = anchors.take_while(|_| budget.attempt());
     let mut chain = anchors.find_map(|anchor| path(leaf, intermediates, anchor, now))?;
     // The role's other CAs that are above the anchor, so that a CRL can revoke them too.
     while let Some(parent) = trusted
         .iter()
-        .find(|ca| !chain.contains(ca) && chain.last().is_some_and(|top| top.is_signed_by(ca)))
+        .find(|ca| !chain.contains(ca) && chain.last().is_some_and(|top| signed(ca, top, budget)))
     {
         chain.push(parent);
     }
     Some(chain)
+}
+
+fn signed(ca: &Certificate, certificate: &Certificate, budget: &mut Budget) -> bool {
+    certificate.issuer == ca.subject && budget.attempt() && certificate.is_signed_by(ca)
 }
 
 pub(crate) fn is_current(certificate: &Certificate, now: u64) -> bool {

@@ -10,6 +10,7 @@ mod roles;
 
 mod login;
 
+mod budget;
 mod chain;
 mod constraints;
 mod ocsp;

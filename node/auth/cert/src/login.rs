@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::budget::Budget;
 use crate::roles::{self, METADATA_KEY, Role};
 use crate::{chain, config, constraints, crls, invalid, names, ocsp};
 
@@ -117,15 +118,22 @@ impl Presented {
                 "the client certificate has expired or is not yet valid",
             ));
         }
+        let mut budget = Budget::default();
         for name in candidates {
-            let role = roles::load(cx, &name)?
-                .filter(|role| constraints::are_met(&role.record, &self.leaf));
-            let Some(role) = role else { continue };
-            let Some(chain) =
-                chain::verify(&self.leaf, &self.intermediates, &role.certificates, now)
-            else {
+            let Some(role) = roles::load(cx, &name)? else { continue };
+            budget.add_role(&role.record, &self.leaf)?;
+            if !constraints::are_met(&role.record, &self.leaf) {
                 continue;
-            };
+            }
+            let chain = chain::verify(
+                &self.leaf,
+                &self.intermediates,
+                &role.certificates,
+                now,
+                &mut budget,
+            );
+            budget.check_attempts()?;
+            let Some(chain) = chain else { continue };
             if crls::lists_any(cx, &chain)? {
                 return Err(EngineError::invalid(
                     "the client certificate or its issuer is revoked",

@@ -127,6 +127,26 @@ fn login(mount: &mut Harness<Router>, chain: &[&Party]) -> Result<Login, String>
 }
 
 #[test]
+fn the_work_of_a_login_is_bounded() {
+    let root = Party::ca("root", None);
+    let leaf = root.issue("a.test");
+    for (name, is_refused) in [("other", false), ("root", true)] {
+        let others = Vec::from_iter((0..100).map(|_| Party::ca(name, None)));
+        let mut mount = trusting(&Vec::from_iter(others.iter().chain([&root])), json!({}));
+        let error = login(&mut mount, &[&leaf]).err();
+        assert_eq!(error.map(|error| error.contains("more than 100")), is_refused.then_some(true));
+    }
+    let large = Party::new(
+        "b.test",
+        Some(&root),
+        vec![extension::raw(Oid::new_unwrap("1.2.3.5"), false, vec![0; 20_000]).unwrap()],
+    );
+    let mut mount = trusting(&[&root], json!({"allowed_names": vec!["*.test"; 15_000]}));
+    assert!(login(&mut mount, &[&leaf]).is_ok());
+    assert!(login(&mut mount, &[&large]).err().unwrap().contains("too costly"));
+}
+
+#[test]
 fn only_a_current_chain_of_cas_is_trusted() {
     let root = Party::ca("root", None);
     let sub = Party::ca("sub", Some(&root));

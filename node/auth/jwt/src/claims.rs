@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::pattern::matches_glob;
+use conclave_mount::pattern::{check_comparisons, matches_glob};
 use serde_json::{Map, Value};
 
 /// Tolerances in seconds, as a role stores them: 0 is the default and a negative value is none.
@@ -72,6 +72,8 @@ pub(crate) fn check_bound(
 ) -> Result<(), String> {
     for (name, expected) in bound {
         let actual = find(claims, name).ok_or_else(|| format!("claim {name:?} is missing"))?;
+        check_comparisons("bound_claims", texts(expected), texts(actual))
+            .map_err(|error| error.message)?;
         let matched =
             |expected| as_list(actual).iter().any(|actual| matches(expected, actual, glob));
         if !as_list(expected).iter().any(matched) {
@@ -79,6 +81,10 @@ pub(crate) fn check_bound(
         }
     }
     Ok(())
+}
+
+fn texts(value: &Value) -> impl Iterator<Item = &str> {
+    as_list(value).iter().map(|entry| entry.as_str().unwrap_or_default())
 }
 
 fn matches(expected: &Value, actual: &Value, glob: bool) -> bool {

@@ -356,6 +356,21 @@ fn redeem(bench: &Bench, exchange: &Value) -> Result<Value, String> {
 }
 
 #[test]
+fn a_scope_that_would_render_megabytes_is_refused() {
+    let bench = Bench::new();
+    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
+    let metadata = Value::from_iter((0..30).map(|key| (key.to_string(), "a".repeat(500))));
+    bench.write("identity/entity/name/anna", &json!({"metadata": metadata})).unwrap();
+    let claims = vec!["{{identity.entity.metadata}}"; 2200].join(",");
+    let scope = json!({"template": format!(r#"{{"all": [{claims}]}}"#)});
+    bench.write("identity/oidc/scope/team", &scope).unwrap();
+    let exchange = app.exchange(&app.code(&bench, &caller));
+    let error = bench.ask_as(None, Operation::Write, TOKEN, &exchange).unwrap_err();
+    assert_eq!(error.code, ErrorCode::InvalidRequest);
+    assert!(error.message.contains("insert more than 524288 bytes"), "{error}");
+}
+
+#[test]
 fn somebody_logs_in_to_an_application() {
     let bench = Bench::new();
     let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));

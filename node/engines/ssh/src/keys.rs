@@ -49,17 +49,41 @@ pub(crate) fn parse_public(text: &str) -> Result<PublicKey, EngineError> {
         .ok_or_else(|| EngineError::invalid("'public_key' is not an SSH public key"))
 }
 
-/// The short names of a key's type in `allowed_user_key_lengths`, and its size if that can vary.
-pub(crate) fn family(key: &PublicKey) -> (&'static [&'static str], Option<u64>) {
-    match key.key_data() {
-        KeyData::Rsa(key) => (&["rsa"], Some(BigUint::from_bytes_be(key.n().as_bytes()).bits())),
-        KeyData::Dsa(key) => (&["dsa"], Some(BigUint::from_bytes_be(key.p().as_bytes()).bits())),
-        KeyData::Ecdsa(key) => {
-            let bits = key.curve().as_str().trim_start_matches("nistp").parse().ok();
-            (&["ec", "ecdsa"], bits)
+/// What `allowed_user_key_lengths` matches a key by.
+pub(crate) struct Family {
+    /// OpenSSH's name of the algorithm, and the short ones.
+    pub(crate) names: Vec<String>,
+    /// The size, if it can vary.
+    pub(crate) bits: Option<u64>,
+}
+
+impl Family {
+    pub(crate) fn of_key(key: &PublicKey) -> Self {
+        let bits = |number: &Mpint| Some(BigUint::from_bytes_be(number.as_bytes()).bits());
+        let (short, bits): (&[&str], _) = match key.key_data() {
+            KeyData::Rsa(key) => (&["rsa"], bits(key.n())),
+            KeyData::Dsa(key) => (&["dsa"], bits(key.p())),
+            KeyData::Ecdsa(key) => {
+                (&["ec", "ecdsa"], key.curve().as_str().trim_start_matches("nistp").parse().ok())
+            }
+            KeyData::Ed25519(_) => (&["ed25519"], None),
+            _ => (&[], None),
+        };
+        Self::new(key.algorithm().as_str(), short, bits)
+    }
+
+    /// The family of a key that has not been generated yet.
+    pub(crate) fn of_type(key_type: KeyType) -> Self {
+        let bits = u64::from(key_type.bits());
+        match key_type {
+            KeyType::Rsa(_) => Self::new("ssh-rsa", &["rsa"], Some(bits)),
+            KeyType::Ed25519 => Self::new("ssh-ed25519", &["ed25519"], None),
+            _ => Self::new(&format!("ecdsa-sha2-nistp{bits}"), &["ec", "ecdsa"], Some(bits)),
         }
-        KeyData::Ed25519(_) => (&["ed25519"], None),
-        _ => (&[], None),
+    }
+
+    fn new(algorithm: &str, short: &[&str], bits: Option<u64>) -> Self {
+        Self { names: short.iter().chain([&algorithm]).map(|name| (*name).into()).collect(), bits }
     }
 }
 

@@ -3,20 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_mount::fields::{DurationMs, Pairs, TextList};
+use conclave_mount::pattern::{check_comparisons, substitute};
 use conclave_mount::{Context, EngineError, Json};
-use conclave_x509::{Hash, PrivateKey};
+use conclave_x509::{Hash, KeyType, PrivateKey};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use ssh_key::certificate::CertType;
 use ssh_key::{LineEnding, PublicKey};
 
 use crate::certificate::Claims;
-use crate::keys::{self, internal};
+use crate::keys::{self, Family, internal};
 use crate::roles::{self, Role};
 use crate::{ca, entries, fields};
 
 /// OpenSSH rejects a certificate with more.
 const PRINCIPALS_MAX: usize = 256;
+
+/// For the result of `key_id_format`.
+const KEY_ID_BYTES_MAX: usize = 4096;
 
 type Options = BTreeMap<String, String>;
 
@@ -80,7 +84,9 @@ pub(crate) async fn sign(
 ) -> Result<Json<Signed>, EngineError> {
     let role = roles::load(&mut cx, "ca")?;
     let claims = body.claims.check(&mut cx, &role)?;
-    certify(&mut cx, &role, claims, &keys::parse_public(&body.public_key)?).map(Json)
+    let key = keys::parse_public(&body.public_key)?;
+    check_key(&role, &Family::of_key(&key))?;
+    certify(&mut cx, &role, claims, &key).await.map(Json)
 }
 
 pub(crate) async fn issue(
@@ -90,52 +96,64 @@ pub(crate) async fn issue(
     let role = roles::load(&mut cx, "ca")?;
     let claims = body.claims.check(&mut cx, &role)?;
     let key_type = keys::key_type(body.key_type.as_deref(), body.key_bits)?;
+    check_key(&role, &Family::of_type(key_type))?;
+    // Fails without a CA, before a key is generated in vain.
+    ca::load(&mut cx)?;
     let generate = move || {
         keys::to_openssh(&PrivateKey::generate(key_type).map_err(internal)?).map_err(internal)
     };
-    let key = cx.once((), cx.blocking(generate)).await?;
+    let key = match key_type {
+        KeyType::Rsa(_) => cx.once((), cx.blocking(generate)).await?,
+        _ => generate()?,
+    };
     Ok(Json(KeyPair {
-        signed: certify(&mut cx, &role, claims, key.public_key())?,
+        signed: certify(&mut cx, &role, claims, key.public_key()).await?,
         private_key: key.to_openssh(LineEnding::LF).map_err(internal)?.to_string(),
         private_key_type: key_type.name(),
     }))
 }
 
-fn certify(
+async fn certify(
     cx: &mut Context<'_>,
     role: &Role,
     mut claims: Claims,
     key: &PublicKey,
 ) -> Result<Signed, EngineError> {
-    if !allows_key(role, key) {
-        return Err(EngineError::invalid(
-            "the key's type or size is not in the role's 'allowed_user_key_lengths'",
-        ));
-    }
     if claims.key_id.is_empty() {
         let format = match role.key_id_format.as_str() {
             "" => "vault-{{token_display_name}}-{{public_key_hash}}",
             format => format,
         };
         let hash = hex::encode(Hash::Sha256.digest(&key.to_bytes().map_err(internal)?));
-        claims.key_id = format
-            .replace("{{public_key_hash}}", &hash)
-            .replace("{{role_name}}", cx.param("role"))
-            .replace("{{token_display_name}}", &cx.request.caller.display_name);
+        let values = [
+            ("{{public_key_hash}}", hash.as_str()),
+            ("{{role_name}}", cx.param("role")),
+            ("{{token_display_name}}", &cx.request.caller.display_name),
+        ];
+        claims.key_id = substitute(format, &values, KEY_ID_BYTES_MAX).ok_or_else(|| {
+            EngineError::invalid(format!("'key_id_format' produces over {KEY_ID_BYTES_MAX} bytes"))
+        })?;
     }
-    let signed_key = claims.sign(key, &*ca::load(cx)?, &role.algorithm_signer).map_err(internal)?;
+    let ca = ca::load(cx)?;
+    if ca.key.key_type().bits() >= 4096 {
+        cx.offload().await;
+    }
+    let signed_key = claims.sign(key, &ca, &role.algorithm_signer).map_err(internal)?;
     Ok(Signed { serial_number: format!("{:x}", claims.serial), signed_key })
 }
 
-fn allows_key(role: &Role, key: &PublicKey) -> bool {
-    let (names, bits) = keys::family(key);
-    role.allowed_user_key_lengths.is_empty()
-        || role.allowed_user_key_lengths.iter().any(|(name, sizes)| {
-            let is_named = name == key.algorithm().as_str() || names.contains(&name.as_str());
-            // The name of a curve implies its size.
-            is_named
-                && (name.contains("nistp") || bits.is_none_or(|bits| sizes.bits.contains(&bits)))
-        })
+fn check_key(role: &Role, Family { names, bits }: &Family) -> Result<(), EngineError> {
+    let is_listed = role.allowed_user_key_lengths.iter().any(|(name, sizes)| {
+        // The name of a curve implies its size.
+        names.contains(name)
+            && (name.contains("nistp") || bits.is_none_or(|bits| sizes.bits.contains(&bits)))
+    });
+    if is_listed || role.allowed_user_key_lengths.is_empty() {
+        return Ok(());
+    }
+    Err(EngineError::invalid(
+        "the key's type or size is not in the role's 'allowed_user_key_lengths'",
+    ))
 }
 
 impl ClaimsRequest {
@@ -200,6 +218,9 @@ fn principals(
     let rendered =
         entries(list).filter_map(|entry| role.render(cx, entry, is_template).transpose());
     let allowed = rendered.collect::<Result<Vec<_>, _>>()?.join(",");
+    let allowed = Vec::from_iter(entries(&allowed));
+    let field = if kind == CertType::Host { "allowed_domains" } else { "allowed_users" };
+    check_comparisons(field, &allowed, &principals)?;
     let matches = |name: &str, entry: &str| match kind {
         CertType::Host if name == entry => role.allow_bare_domains,
         CertType::Host => {
@@ -208,8 +229,7 @@ fn principals(
         }
         _ => name == entry,
     };
-    let is_allowed =
-        |name: &str| list == "*" || entries(&allowed).any(|entry| matches(name, entry));
+    let is_allowed = |name: &str| list == "*" || allowed.iter().any(|entry| matches(name, entry));
     match principals.iter().find(|name| !is_allowed(name)) {
         Some(name) => {
             Err(EngineError::invalid(format!("{name} is not a valid value for valid_principals")))
@@ -254,7 +274,8 @@ fn extensions(
 }
 
 fn check_names(what: &str, options: Options, allowed: &str) -> Result<Options, EngineError> {
-    let is_allowed = |name: &str| allowed == "*" || entries(allowed).any(|entry| entry == name);
+    let listed = BTreeSet::from_iter(entries(allowed));
+    let is_allowed = |name: &str| allowed == "*" || listed.contains(name);
     match options.keys().find(|name| !is_allowed(name)) {
         Some(name) => Err(EngineError::invalid(format!("{what} [{name}] are not on allowed list"))),
         None => Ok(options),

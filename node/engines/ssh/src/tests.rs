@@ -56,6 +56,35 @@ fn a_role_supplies_defaults_and_names_what_it_refuses() {
 }
 
 #[test]
+fn templates_are_bounded() {
+    let name = "{{identity.entity.name}}";
+    for (mut role, cause) in [
+        (json!({"key_id_format": "{{public_key_hash}}".repeat(100)}), "'key_id_format' produces"),
+        (json!({"allowed_users": vec![name; 20].join(",")}), "262144 bytes"),
+        (json!({"allowed_users": "{{identity.entity.id}}".repeat(5000)}), "4096 placeholders"),
+    ] {
+        (role["default_user"], role["allowed_users_template"]) = (json!("app"), json!(true));
+        let mut mount = mount(role);
+        mount.identity.insert("identity.entity.name".into(), "a".repeat(15_000));
+        let error = sign(&mut mount, json!({})).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn a_key_type_is_matched_like_the_keys_that_it_generates() {
+    use conclave_x509::{KeyType, PrivateKey};
+
+    use crate::keys::{Family, to_openssh};
+    for kind in [KeyType::Rsa(2048), KeyType::P256, KeyType::P384, KeyType::P521, KeyType::Ed25519]
+    {
+        let key = to_openssh(&PrivateKey::generate(kind).unwrap()).unwrap();
+        let (before, after) = (Family::of_type(kind), Family::of_key(key.public_key()));
+        assert_eq!((before.names, before.bits), (after.names, after.bits));
+    }
+}
+
+#[test]
 fn maps_are_accepted_in_each_form() {
     for pty in [json!([{"permit-pty": ""}]), json!({"permit-pty": null}), json!(["permit-pty="])] {
         let mut mount = mount(json!({

@@ -86,6 +86,8 @@ pub(crate) async fn write(
 ) -> Result<Response, EngineError> {
     body.read_url()?;
     let key = body.to_key(&cx)?;
+    // The QR code takes milliseconds.
+    cx.offload().await;
     let response = match (body.generate, body.exported) {
         (Some(true), None | Some(true)) => key.export(body.qr_size.unwrap_or(200))?,
         _ => Response::empty(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_barrier::Transaction;
 use conclave_kernel::router::Context;
-use conclave_kernel::{Error, Response};
+use conclave_kernel::{Error, ErrorCode, Response};
 use conclave_mount::fields::Object;
 use conclave_mount::{BodyFields, word};
 use conclave_policy::IdentityView;
@@ -86,24 +86,31 @@ pub(super) fn render_claims(
     entity: &IdentityView,
     now_ms: u64,
 ) -> Result<Map<String, Value>, Error> {
-    let mut rendered = Map::new();
-    let templates = templates(tx, scopes)?;
+    let refuse = |error: Error| match error.code {
+        ErrorCode::InvalidRequest => oauth_error(INVALID_REQUEST, error.message),
+        _ => error,
+    };
+    let templates = templates(tx, scopes).map_err(refuse)?;
     if let Some(conflict) = find_conflict(&templates) {
         return Err(oauth_error(INVALID_REQUEST, conflict));
     }
-    for (_, template) in templates {
-        rendered.extend(template.fill(entity, now_ms));
-    }
-    Ok(rendered)
+    let templates = templates.into_iter().map(|(_, template)| template);
+    Template::fill_all(templates, entity, now_ms).map_err(refuse)
 }
 
 pub(super) fn templates<'a>(
     tx: &mut Transaction,
     scopes: &'a [String],
 ) -> Result<Vec<(&'a str, Template)>, Error> {
-    let mut templates = Vec::new();
+    let (mut templates, mut bytes) = (Vec::new(), 0);
     for name in scopes {
         if let Some(scope) = store::load::<ScopeRecord>(tx, name)? {
+            bytes += scope.template.len();
+            if bytes > TEMPLATES_BYTES_MAX {
+                return Err(Error::invalid(format!(
+                    "the scopes' templates exceed {TEMPLATES_BYTES_MAX} bytes in total; use fewer scopes"
+                )));
+            }
             templates.push((name.as_str(), Template::new(&scope.template)?));
         }
     }
@@ -125,6 +132,9 @@ pub(super) fn find_conflict(templates: &[(&str, Template)]) -> Option<String> {
     }
     None
 }
+
+/// For all scopes of a provider or of a request.
+const TEMPLATES_BYTES_MAX: usize = 1 << 20;
 
 pub(super) const SCOPE: BodyFields = BodyFields::of::<Body>(&[
     word(

@@ -75,6 +75,9 @@ impl<I: Item> Batch<I> {
             Kind::Ed25519 | Kind::Ecdsa(_) | Kind::MlDsa(_) => 8,
         };
         if self.items.len() <= inline_max {
+            if matches!(ring.kind(), Kind::Rsa(bits) if bits > 2048) {
+                cx.offload().await;
+            }
             return self.run_inline(|item| operation(&ring, item));
         }
         let operation = Arc::new(move |item: &I| operation(&ring, item));

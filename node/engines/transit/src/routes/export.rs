@@ -74,6 +74,7 @@ pub(crate) async fn wrapped(
     if !matches!(destination.settings.kind()?, Kind::Rsa(_)) {
         return Err(EngineError::invalid("the destination must be an RSA key"));
     }
+    cx.offload().await;
     let (kind, padding) = (key.settings.kind()?, wrap::padding("hash", body.hash.as_deref())?);
     export(name, kind, &selected(&mut cx, name, &key)?, |version| {
         let private = material::to_transport(kind, version.private_key()?)?;

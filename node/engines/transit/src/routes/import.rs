@@ -61,6 +61,7 @@ pub(crate) struct ImportRequest {
 pub(crate) async fn key(mut cx: Context<'_>, body: ImportRequest) -> Result<(), EngineError> {
     let name = cx.param("name");
     store::check_name(name)?;
+    cx.offload().await;
     let kind = body.kind.map(|kind| kind.to_ascii_lowercase());
     let kind = Kind::parse(kind.as_deref(), &body.parameter_set.unwrap_or_default())?;
     let mut settings = Settings {
@@ -104,6 +105,7 @@ pub(crate) struct VersionRequest {
 }
 
 pub(crate) async fn version(mut cx: Context<'_>, body: VersionRequest) -> Result<(), EngineError> {
+    cx.offload().await;
     let name = cx.param("name");
     let mut key = existing(&mut cx, &format!("no key found with name {name}; use import first"))?;
     if !key.settings.imported {

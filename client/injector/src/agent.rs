@@ -109,7 +109,11 @@ impl<'a> Agent<'a> {
             Some(_) => return Err(invalid("agent-inject-default-template", "must be map or json")),
         };
         let mut templates = Vec::new();
-        for name in BTreeSet::from_iter(secrets.keys().chain(sources.keys()).chain(inline.keys())) {
+        let names = BTreeSet::from_iter(secrets.keys().chain(sources.keys()).chain(inline.keys()));
+        if names.len() > SECRETS_MAX {
+            return Err(format!("a pod can have at most {SECRETS_MAX} injected secrets"));
+        }
+        for name in names {
             let own = |annotation: &str| format!("{annotation}-{name}");
             let directory = self.share(annotations, &own("secret-volume-path"), directory)?;
             let keep_case = annotations.flag(&own("preserve-secret-case"))?.or(keep_case);
@@ -153,6 +157,9 @@ impl<'a> Agent<'a> {
         let directory = annotations.text(name).unwrap_or(default).trim_end_matches('/');
         if !directory.starts_with('/') {
             return Err(invalid(name, "must be an absolute path other than /"));
+        }
+        if directory.len() > DIRECTORY_BYTES_MAX {
+            return Err(invalid(name, &format!("must have at most {DIRECTORY_BYTES_MAX} bytes")));
         }
         if !self.directories.contains(&directory) {
             self.directories.push(directory);
@@ -198,6 +205,9 @@ fn without_nulls(mut object: Value) -> Value {
     }
     object
 }
+
+const SECRETS_MAX: usize = 1000;
+const DIRECTORY_BYTES_MAX: usize = 1024;
 
 pub(crate) const CONFIG_DIRECTORY: &str = "/vault/configs";
 pub(crate) const HOME: &str = "/home/vault";

@@ -15,6 +15,10 @@ impl<'a> Annotations<'a> {
         Self(ours.collect())
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.iter().map(|(name, value)| PREFIX.len() + name.len() + value.len()).sum()
+    }
+
     /// The value, even if it is empty.
     pub(crate) fn raw(&mut self, name: &str) -> Option<&'a str> {
         self.0.remove(name)

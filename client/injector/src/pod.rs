@@ -1,5 +1,7 @@
 //! The containers and volumes that are added to a pod.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use crate::Defaults;
@@ -13,8 +15,12 @@ pub(crate) fn patch(
     defaults: &Defaults,
 ) -> Result<Value, String> {
     let spec = &pod["spec"];
+    if annotations.bytes() > ANNOTATION_BYTES_MAX {
+        return Err(format!("the pod's annotations exceed {ANNOTATION_BYTES_MAX} bytes"));
+    }
     let (token_mount, token_path) = service_account_token(spec, annotations)?.unzip();
     let agent = Agent::new(annotations, defaults, token_path.as_deref())?;
+    check_mounts(spec, agent.directories.len())?;
 
     let mut volumes = Volumes { all: items(&spec["volumes"]).to_vec(), mounts: Vec::new() };
     for (index, directory) in agent.directories.iter().enumerate() {
@@ -50,6 +56,21 @@ pub(crate) fn patch(
     ];
     let fields = fields.into_iter().filter(|(_, value)| !value.is_null());
     Ok(fields.map(|(path, value)| json!({ "op": "add", "path": path, "value": value })).collect())
+}
+
+/// Every secret directory is mounted in every container, so the patch grows with their product.
+fn check_mounts(spec: &Value, directories: usize) -> Result<(), String> {
+    let containers = [&spec["containers"], &spec["initContainers"]].map(items);
+    let containers = containers.into_iter().flatten();
+    let mounts = containers.clone().map(|one| items(&one["volumeMounts"]).len() + directories);
+    if mounts.sum::<usize>() <= MOUNTS_MAX {
+        return Ok(());
+    }
+    Err(format!(
+        "with {directories} secret directories in {} containers, the pod would have more than \
+         {MOUNTS_MAX} volume mounts; use fewer {PREFIX}secret-volume-path annotations",
+        containers.count()
+    ))
 }
 
 /// The agent's entries in `initContainers` and in `containers`.
@@ -161,9 +182,10 @@ fn selected_containers<'a>(
     annotations: &mut Annotations,
 ) -> Result<Option<Vec<&'a Value>>, String> {
     const ANNOTATION: &str = "agent-inject-containers";
-    let container = |name: &str| find(&spec["containers"], name.trim(), ANNOTATION);
+    let container = |name: &str| find(&spec["containers"], name, ANNOTATION);
     let names = annotations.text(ANNOTATION);
-    names.map(|names| names.split_terminator(',').map(container).collect()).transpose()
+    let names = names.map(|names| BTreeSet::from_iter(names.split_terminator(',').map(str::trim)));
+    names.map(|names| names.into_iter().map(container).collect()).transpose()
 }
 
 fn with_mounts(containers: &Value, mounts: &[Value], selected: Option<&[&Value]>) -> Vec<Value> {
@@ -234,6 +256,12 @@ fn items(list: &Value) -> &[Value] {
 fn memory() -> Value {
     json!({ "emptyDir": { "medium": "Memory" } })
 }
+
+/// Kubernetes' own limit, which it checks only after the webhooks.
+const ANNOTATION_BYTES_MAX: usize = 256 << 10;
+
+/// For all of the application's containers together.
+const MOUNTS_MAX: usize = 4096;
 
 /// The prefix of the annotations that hold the agent's files.
 const FILE_PREFIX: &str = "conclave-agent/";

@@ -7,6 +7,20 @@ use serde_json::{Value, json};
 use crate::annotations::Annotations;
 use crate::{Defaults, pod};
 
+/// Parses a review, unless it has too many values. Each takes up to a hundred times its text's size.
+pub(crate) fn parse(body: &[u8]) -> Option<Value> {
+    let (mut values, mut in_string, mut bytes) = (0, false, body.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => in_string = !in_string,
+            b'\\' => _ = bytes.next(),
+            b',' | b'[' | b'{' if !in_string => values += 1,
+            _ => {}
+        }
+    }
+    (values <= VALUES_MAX).then(|| serde_json::from_slice(body).ok())?
+}
+
 /// The response to a review; `None` if it is not one.
 pub(crate) fn respond(review: &Value, defaults: &Defaults) -> Option<Value> {
     let uid = review["request"]["uid"].as_str()?;
@@ -35,3 +49,5 @@ fn admit(pod: &Value, defaults: &Defaults) -> Result<Value, String> {
         "warnings": annotations.into_warnings(),
     }))
 }
+
+const VALUES_MAX: usize = 50_000;

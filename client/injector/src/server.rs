@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -20,6 +20,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
@@ -43,7 +44,7 @@ impl Webhook {
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
         let mut tls = self.load_tls()?;
         self.defaults.ca_file.as_deref().map(read_pem).transpose()?;
-        let webhook = Arc::new(self);
+        let (webhook, large_bodies) = (Arc::new(self), Arc::new(Semaphore::new(LARGE_BODIES_MAX)));
         let mut connections = JoinSet::new();
         loop {
             if connections.len() >= CONNECTIONS_MAX {
@@ -54,7 +55,8 @@ impl Webhook {
                 Ok(current) => tls = current,
                 Err(error) => eprintln!("keeping the previous certificate: {error}"),
             }
-            let connection = webhook.clone().serve_connection(tls.clone(), stream);
+            let connection =
+                webhook.clone().serve_connection(tls.clone(), stream, large_bodies.clone());
             connections.spawn(tokio::time::timeout(CONNECTION_TIME_MAX, connection));
         }
     }
@@ -73,10 +75,15 @@ impl Webhook {
     }
 
     /// Serves one request, so that a single time limit bounds the whole connection.
-    async fn serve_connection(self: Arc<Self>, tls: TlsAcceptor, stream: TcpStream) {
+    async fn serve_connection(
+        self: Arc<Self>,
+        tls: TlsAcceptor,
+        stream: TcpStream,
+        large_bodies: Arc<Semaphore>,
+    ) {
         let Ok(stream) = tls.accept(stream).await else { return };
         let service = service_fn(|request| async {
-            let (status, body) = self.respond(request).await;
+            let (status, body) = self.respond(request, &large_bodies).await;
             let mut response = Response::new(body.to_string());
             *response.status_mut() = status;
             response
@@ -84,22 +91,34 @@ impl Webhook {
                 .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
             Ok::<_, Infallible>(response)
         });
-        let connection =
-            http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .max_buf_size(SMALL_BODY_BYTES)
+            .serve_connection(TokioIo::new(stream), service);
         // The API server reports a broken connection to whoever creates the pod.
         let _ = connection.await;
     }
 
-    async fn respond(&self, request: Request<Incoming>) -> (StatusCode, Value) {
+    async fn respond(
+        &self,
+        request: Request<Incoming>,
+        large_bodies: &Semaphore,
+    ) -> (StatusCode, Value) {
         match (request.method(), request.uri().path()) {
             (&Method::GET, "/health/ready") => (StatusCode::OK, json!({})),
             (&Method::POST, "/mutate") => {
+                let announced = request.body().size_hint().upper();
+                let _permit = match announced.is_some_and(|bytes| bytes <= SMALL_BODY_BYTES as u64)
+                {
+                    true => None,
+                    false => large_bodies.acquire().await.ok(),
+                };
                 let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await.ok();
-                let body = body.and_then(|body| serde_json::from_slice(&body.to_bytes()).ok());
+                let body = body.and_then(|body| review::parse(&body.to_bytes()));
                 match body.and_then(|body| review::respond(&body, &self.defaults)) {
                     Some(response) => (StatusCode::OK, response),
                     None => {
-                        let message = "the body must be an AdmissionReview of at most 4 MiB";
+                        let message = "the body must be an AdmissionReview of at most 4 MiB and 50,000 values";
                         (StatusCode::BAD_REQUEST, json!({ "message": message }))
                     }
                 }
@@ -123,3 +142,6 @@ const CONNECTIONS_MAX: usize = 512;
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(30);
 /// Kubernetes accepts objects of up to 3 MiB.
 const BODY_BYTES_MAX: usize = 4 << 20;
+/// Only a few bodies above this size are read at once. The others wait.
+const SMALL_BODY_BYTES: usize = 64 << 10;
+const LARGE_BODIES_MAX: usize = 8;

@@ -143,3 +143,36 @@ fn mistakes_name_their_annotation() {
     let warning = "the annotation vault.hashicorp.com/agent-typo has no effect";
     assert_eq!(respond(&pod(&[("agent-typo", "x")]))["warnings"], json!([warning]));
 }
+
+#[test]
+fn a_pod_whose_patch_would_be_huge_is_refused() {
+    let with = |secrets: usize, containers: usize, directory: &str| {
+        let mut pod = pod(&[("secret-volume-path", directory)]);
+        for number in 0..secrets {
+            let annotations = &mut pod["metadata"]["annotations"];
+            annotations[format!("{PREFIX}agent-inject-secret-{number}")] = "kv/a".into();
+            annotations[format!("{PREFIX}secret-volume-path-{number}")] =
+                json!(format!("/{number}"));
+        }
+        let more = (0..containers).map(|number| json!({"name": format!("c{number}")}));
+        pod["spec"]["containers"].as_array_mut().unwrap().extend(more);
+        respond(&pod)
+    };
+    assert_eq!(with(100, 30, "/a")["allowed"], true);
+    for (response, cause) in [
+        (with(600, 600, "/a"), "4096 volume mounts"),
+        (with(1001, 0, "/a"), "1000 injected secrets"),
+        (with(5000, 0, "/a"), "262144 bytes"),
+        (with(1, 0, &"/a".repeat(600)), "1024 bytes"),
+    ] {
+        assert!(response["status"]["message"].as_str().unwrap().contains(cause), "{response}");
+    }
+}
+
+#[test]
+fn a_review_with_too_many_values_is_not_parsed() {
+    let many = json!(vec![json!({"a": "\""}); 30_000]);
+    assert_eq!(review::parse(many.to_string().as_bytes()), None);
+    let quoted = json!({"annotation": many.to_string()});
+    assert_eq!(review::parse(quoted.to_string().as_bytes()), Some(quoted));
+}

@@ -41,6 +41,7 @@ server:
   podAnnotations: {}
   podLabels: {}
   serviceAccountAnnotations: {}
+  # With this memory request and no memory limit, the limit is 2Gi. If you change the request, set a limit too.
   resources:
     requests: { cpu: 250m, memory: 256Mi }
   storage:
@@ -68,6 +69,7 @@ injector:
   namespaceSelector: {}
   resources:
     requests: { cpu: 10m, memory: 16Mi }
+    limits: { memory: 256Mi }
 
 # Needs the Prometheus Operator. Metrics are then served on port 9102 without a token or TLS.
 serviceMonitor:

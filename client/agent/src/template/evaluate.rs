@@ -2,6 +2,7 @@
 
 use gotmpl::parse::{BranchNode, Expr, ListNode, Node, Number, PipeNode, SmolStr};
 
+use super::budget::{self, Budget};
 use super::functions::{self, Args};
 use super::value::{Map, Value};
 use super::{ExtraFile, Lookup, OUTPUT_BYTES_MAX, Rendered, Stop, Template, secrets};
@@ -18,6 +19,7 @@ pub(super) fn run(template: &Template, lookup: Lookup<'_>) -> Result<Rendered, S
         scratch: Map::default(),
         line: 1,
         depth: 0,
+        budget: Budget::default(),
     };
     let outcome = evaluator.list(&template.body, &Value::Nil);
     let locate = |message| format!("template {}:{}: {message}", template.name, evaluator.line);
@@ -38,6 +40,7 @@ struct Evaluator<'a> {
     scratch: Map,
     line: usize,
     depth: usize,
+    budget: Budget,
 }
 
 #[derive(PartialEq)]
@@ -49,17 +52,20 @@ enum Flow {
 
 impl<'a> Evaluator<'a> {
     fn list(&mut self, list: &'a ListNode, dot: &Value) -> Result<Flow, Stop> {
+        self.budget.enter()?;
+        let mut flow = Flow::Next;
         for node in &list.nodes {
             let scope = self.variables.len();
-            let flow = self.node(node, dot)?;
+            flow = self.node(node, dot)?;
             if !matches!(node, Node::Action(_)) {
                 self.variables.truncate(scope);
             }
             if flow != Flow::Next {
-                return Ok(flow);
+                break;
             }
         }
-        Ok(Flow::Next)
+        self.budget.leave();
+        Ok(flow)
     }
 
     fn node(&mut self, node: &'a Node, dot: &Value) -> Result<Flow, Stop> {
@@ -111,6 +117,7 @@ impl<'a> Evaluator<'a> {
             }
             other => return Err(format!("cannot range over a {}", other.kind()).into()),
         };
+        self.budget.spend(pairs.len())?;
         let scope = self.variables.len();
         for pair in &pairs {
             self.variables.truncate(scope);
@@ -154,10 +161,12 @@ impl<'a> Evaluator<'a> {
     }
 
     fn pipeline(&mut self, pipe: &PipeNode, dot: &Value) -> Result<Value, Stop> {
+        self.budget.enter()?;
         let mut piped = None;
         for (head, rest) in pipe.commands.iter().filter_map(|it| it.args.split_first()) {
             piped = Some(self.command(head, rest, piped, dot)?);
         }
+        self.budget.leave();
         Ok(piped.unwrap_or_default())
     }
 
@@ -181,7 +190,7 @@ impl<'a> Evaluator<'a> {
         self.line = head.pos().line;
         let (receiver, fields): (Value, &[SmolStr]) = match head {
             Expr::Identifier(_, name) => {
-                return self.call(name, Args(&arguments)).map_err(|stop| match stop {
+                return self.bounded_call(name, Args(&arguments)).map_err(|stop| match stop {
                     Stop::Invalid(message) => format!("{name}: {message}").into(),
                     other => other,
                 });
@@ -226,6 +235,14 @@ impl<'a> Evaluator<'a> {
             };
         }
         Ok(value)
+    }
+
+    fn bounded_call(&mut self, name: &str, args: Args) -> Result<Value, Stop> {
+        // Half, because two values of the largest size can be compared.
+        budget::check_size(args.0.iter().filter_map(Value::length).sum::<usize>() / 2)?;
+        let result = self.call(name, args)?;
+        self.budget.add_result(&result)?;
+        Ok(result)
     }
 
     fn call(&mut self, name: &str, args: Args) -> Result<Value, Stop> {
@@ -284,6 +301,8 @@ impl<'a> Evaluator<'a> {
                 (contents, append) = ([earlier.contents, contents].concat(), earlier.append);
             }
         }
+        let written = self.output.files.iter().map(|file| file.contents.len()).sum::<usize>();
+        budget::check_size(written + contents.len())?;
         self.output.files.push(ExtraFile { path, contents, attributes, append });
         Ok("".into())
     }

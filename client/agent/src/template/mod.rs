@@ -5,6 +5,7 @@
 //!
 //! Rendering writes no file and sends no request. **An error never quotes a value.**
 
+mod budget;
 mod evaluate;
 mod formats;
 mod functions;
@@ -81,6 +82,12 @@ impl Template {
         options.destination.take_if(|_| source.contains("writeToFile"));
         let left = options.left_delimiter.as_deref().unwrap_or("{{");
         let right = options.right_delimiter.as_deref().unwrap_or("}}");
+        // The parser recurses for each `else if` and `else with`, and does not limit that.
+        let is_chained =
+            |rest: &&str| ["if", "with"].iter().any(|it| rest.trim_start().starts_with(it));
+        if source.split("else").skip(1).filter(is_chained).count() > ELSE_IF_MAX {
+            return Err(format!("template {name}: more than {ELSE_IF_MAX} uses of `else if`"));
+        }
         // The parser stops silently at a stray `end` and accepts a missing one. In both cases, an
         // appended action is not the last node at the top level.
         let marked = format!("{source} {left}0{right}");
@@ -115,8 +122,10 @@ fn last_line(node: &Node) -> usize {
     }
 }
 
-/// The largest output, and the largest string that one function call may repeat or pad to.
+/// The largest output, and the largest result of a function.
 const OUTPUT_BYTES_MAX: usize = 64 << 20;
+
+const ELSE_IF_MAX: usize = 1000;
 
 #[cfg(test)]
 mod tests;

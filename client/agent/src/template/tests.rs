@@ -35,6 +35,39 @@ fn errors_name_the_template_and_line() {
 }
 
 #[test]
+fn time_memory_and_depth_are_bounded() {
+    let long = "{{ $x := sprig_repeat 100000 `a` }}";
+    let ifs = |inner: &str| format!("{}{inner}{}", "{{ if 1 }}".repeat(90), "{{ end }}".repeat(90));
+    for (source, expected) in [
+        (format!("{long}{{{{ range 99 }}}}{{{{ $x = print $x $x }}}}{{{{ end }}}}"), "exceeds"),
+        (
+            format!("{long}{{{{ range 99 }}}}{{{{ $x = sprig_list $x $x }}}}{{{{ end }}}}"),
+            "exceeds",
+        ),
+        (format!("{long}{{{{ replaceAll `a` $x $x }}}}"), "exceeds"),
+        (format!("{long}{{{{ regexReplaceAll `a` $x $x }}}}"), "exceeds"),
+        (format!("{long}{{{{ join $x (loop 1000) }}}}"), "exceeds"),
+        (format!("{long}{{{{ range 1000000 }}}}{{{{ $x = or $x }}}}{{{{ end }}}}"), "steps"),
+        ("{{ $x := 1 }}{{ range 999 }}{{ $x = sprig_list $x }}{{ end }}".into(), "200 deep"),
+        (
+            format!(
+                "{{{{ define `a` }}}}{}{{{{ end }}}}{{{{ template `a` }}}}",
+                ifs("{{ template `a` }}")
+            ),
+            "400 deep",
+        ),
+        (format!("{{{{ if 0 }}}}{}{{{{ end }}}}", "{{ else if 0 }}".repeat(100_000)), "`else if`"),
+        (
+            format!("{{{{ if 0 }}}}{}{{{{ end }}}}", "{{ else if 0 }}".repeat(ELSE_IF_MAX)),
+            "400 deep",
+        ),
+    ] {
+        let error = render(&source).err().unwrap_or_default();
+        assert!(error.contains(expected), "{source:.100}: {error}");
+    }
+}
+
+#[test]
 fn no_function_panics_or_quotes_its_arguments() {
     let operands = ["$s", "-1", "nil", "(sprig_list $s)", "$m"];
     let mut calls = vec![String::new()];

@@ -1,5 +1,10 @@
 {{- $name := include "conclave.name" . }}
 {{- $server := .Values.server }}
+{{- $resources := deepCopy ($server.resources | default dict) }}
+{{- /* A default limit in values.yaml would be invalid beside a larger request. */}}
+{{- if eq (dig "requests" "memory" "" $resources | toString) "256Mi" }}
+{{- $resources = merge $resources (dict "limits" (dict "memory" "2Gi")) }}
+{{- end }}
 {{- range $role, $count := dict "voter" .Values.voters "replica" .Values.readReplicas }}
 {{- if int $count }}
 {{- $isVoter := eq $role "voter" }}
@@ -84,7 +89,7 @@ spec:
           # Keep serving until the Service has stopped sending connections.
           lifecycle:
             preStop: { sleep: { seconds: 5 } }
-          resources: {{ toJson $server.resources }}
+          resources: {{ toJson $resources }}
           volumeMounts:
             - { name: data, mountPath: /vault/data }
             - { name: config, mountPath: /vault/config }

@@ -5,7 +5,7 @@ use regex::{NoExpand, Regex};
 
 use super::builtin::printf;
 use super::{ANY, Args, Function, Outcome, Value, list, ok};
-use crate::template::OUTPUT_BYTES_MAX;
+use crate::template::budget::check_size;
 
 pub(super) const ALL: &[Function] = &[
     ("toLower sprig_lower", 1, |a| ok(map_case(a.text(0)?, char::to_lowercase))),
@@ -26,7 +26,7 @@ pub(super) const ALL: &[Function] = &[
         ok(a.text(1)?.strip_suffix(a.text(0)?).unwrap_or(a.text(1)?))
     }),
     ("sprig_nospace", 1, |a| ok(a.text(0)?.replace(char::is_whitespace, ""))),
-    ("replaceAll sprig_replace", 3, |a| ok(a.text(2)?.replace(a.text(0)?, a.text(1)?))),
+    ("replaceAll sprig_replace", 3, |a| replace(a.text(2)?, a.text(0)?, a.text(1)?)),
     ("sprig_contains", 2, |a| ok(a.text(1)?.contains(a.text(0)?))),
     ("sprig_hasPrefix", 2, |a| ok(a.text(1)?.starts_with(a.text(0)?))),
     ("sprig_hasSuffix", 2, |a| ok(a.text(1)?.ends_with(a.text(0)?))),
@@ -71,10 +71,10 @@ pub(super) const ALL: &[Function] = &[
         ok(name.rfind('.').map_or("", |dot| &name[dot..]))
     }),
     ("regexMatch sprig_regexMatch", 2, |a| ok(regex(a)?.is_match(a.text(1)?))),
-    ("regexReplaceAll", 3, |a| ok(&*regex(a)?.replace_all(a.text(2)?, a.text(1)?))),
-    ("sprig_regexReplaceAll", 3, |a| ok(&*regex(a)?.replace_all(a.text(1)?, a.text(2)?))),
+    ("regexReplaceAll", 3, |a| replace_matches(&regex(a)?, a.text(2)?, a.text(1)?, true)),
+    ("sprig_regexReplaceAll", 3, |a| replace_matches(&regex(a)?, a.text(1)?, a.text(2)?, true)),
     ("sprig_regexReplaceAllLiteral", 3, |a| {
-        ok(&*regex(a)?.replace_all(a.text(1)?, NoExpand(a.text(2)?)))
+        replace_matches(&regex(a)?, a.text(1)?, a.text(2)?, false)
     }),
     ("sprig_regexFind", 2, |a| ok(regex(a)?.find(a.text(1)?).map_or("", |it| it.as_str()))),
     ("sprig_regexFindAll", 3, |a| {
@@ -103,10 +103,19 @@ fn title(text: &str, joiners: &str) -> String {
 }
 
 fn repeat(text: &str, count: usize) -> Result<String, String> {
-    if text.len().saturating_mul(count) > OUTPUT_BYTES_MAX {
-        return Err(format!("the result exceeds {OUTPUT_BYTES_MAX} bytes"));
-    }
-    Ok(text.repeat(count))
+    check_size(text.len().saturating_mul(count)).map(|()| text.repeat(count))
+}
+
+fn replace(text: &str, from: &str, to: &str) -> Outcome {
+    check_size(text.matches(from).count().saturating_mul(to.len()))?;
+    ok(text.replace(from, to))
+}
+
+/// With `expands`, `$1` in `to` is a group, which is at most as long as its match.
+fn replace_matches(regex: &Regex, text: &str, to: &str, expands: bool) -> Outcome {
+    let groups = if expands { to.matches('$').count() } else { 0 };
+    check_size(regex.find_iter(text).map(|found| to.len() + groups * found.len()).sum())?;
+    ok(&*if expands { regex.replace_all(text, to) } else { regex.replace_all(text, NoExpand(to)) })
 }
 
 /// A negative bound means the start or the end.
@@ -117,11 +126,13 @@ fn substring(text: &[u8], start: i64, end: i64) -> Outcome {
 
 fn indent(args: Args, applies: fn(&str) -> bool) -> Result<String, String> {
     let padding = repeat(" ", args.count(0)?)?;
+    check_size(args.text(1)?.split('\n').count().saturating_mul(padding.len()))?;
     let pad = |line| format!("{}{line}", if applies(line) { &padding } else { "" });
     Ok(args.text(1)?.split('\n').map(pad).collect::<Vec<_>>().join("\n"))
 }
 
 fn join(values: &[Value], separator: &str, map: fn(String) -> Result<String, String>) -> Outcome {
+    check_size(values.len().saturating_mul(separator.len()))?;
     let parts = values.iter().filter(|it| **it != Value::Nil).map(|it| map(it.to_string()));
     ok(parts.collect::<Result<Vec<_>, _>>()?.join(separator))
 }

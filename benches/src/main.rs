@@ -20,6 +20,7 @@ mod local;
 mod logins;
 mod memory;
 mod metrics;
+mod noisy_tenant;
 mod openbao;
 mod pace;
 mod pki;
@@ -77,6 +78,8 @@ enum Command {
     Logins(logins::Arguments),
     /// The leader's memory use per secret and per token.
     Memory(memory::Arguments),
+    /// One tenant's read latency while another sends the costliest requests that it may.
+    NoisyTenant(noisy_tenant::Arguments),
     /// Issuing P-256 certificates, stored and unstored.
     Pki(pki::Arguments),
     /// Issuing, failover and memory with many stored and revoked certificates.
@@ -130,6 +133,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Leases(arguments)) => leases::run(arguments).await,
         Some(Command::Logins(arguments)) => logins::run(arguments).await,
         Some(Command::Memory(arguments)) => memory::run(arguments).await,
+        Some(Command::NoisyTenant(arguments)) => noisy_tenant::run(arguments).await,
         Some(Command::Pki(arguments)) => pki::run(arguments).await,
         Some(Command::PkiLarge(arguments)) => pki::run_large(arguments).await,
         Some(Command::Plot(arguments)) => plot::run(&arguments),

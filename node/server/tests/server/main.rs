@@ -13,6 +13,7 @@ mod cross_origin;
 mod database;
 mod driver_processes;
 mod format_1;
+mod formats;
 mod headers;
 mod host;
 mod idempotency_keys;

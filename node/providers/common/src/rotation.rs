@@ -197,7 +197,8 @@ pub fn forget(cx: &mut Context<'_>, job: &str) -> Result<(), EngineError> {
 /// # Errors
 /// `InvalidRequest` while leases need it.
 pub async fn delete_config(mut cx: Context<'_>) -> Result<(), EngineError> {
-    if cx.storage().contains(&cx.request.path)? {
+    let request = cx.request;
+    if cx.storage().contains(&request.path)? {
         cx.release_connection("").await?;
     }
     forget(&mut cx, ROOT)?;

@@ -116,6 +116,7 @@ pub fn create(
             bounds.cap(new.ttl_ms, new.period_ms, now_ms, &mut warnings)
         }
     };
+    let is_batch_login = is_batch && new.mount_path_bytes > 0;
     let record = TokenRecord {
         created_ms: now_ms,
         display_name: new.display_name,
@@ -125,10 +126,7 @@ pub fn create(
         path: new.path,
         mount_path_bytes: new.mount_path_bytes,
         metadata: new.metadata,
-        login_private: match is_batch && new.mount_path_bytes > 0 {
-            true => bytes::Bytes::new(),
-            false => new.login_private,
-        },
+        login_private: if is_batch_login { bytes::Bytes::new() } else { new.login_private },
         ttl_ms,
         expires_ms: if ttl_ms == 0 { 0 } else { now_ms.saturating_add(ttl_ms) },
         explicit_max_ttl_ms: new.explicit_max_ttl_ms,

@@ -57,7 +57,7 @@ async fn exchange(server: SocketAddr, request: &Message) -> Result<Message, Fail
     socket.send(&encoded).await?;
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     let length = socket.recv(&mut buffer).await?;
-    let response = match Message::from_vec(&buffer[..length]) {
+    let response = match parse(&buffer[..length]) {
         Ok(response) if !response.metadata.truncation => response,
         _ => {
             let mut stream = TcpStream::connect(server).await?;
@@ -65,7 +65,7 @@ async fn exchange(server: SocketAddr, request: &Message) -> Result<Message, Fail
             stream.write_all(&[&length[..], &encoded].concat()).await?;
             buffer.resize(stream.read_u16().await?.into(), 0);
             stream.read_exact(&mut buffer).await?;
-            Message::from_vec(&buffer)?
+            parse(&buffer)?
         }
     };
     if response.metadata.id != request.metadata.id || response.queries != request.queries {
@@ -74,6 +74,17 @@ async fn exchange(server: SocketAddr, request: &Message) -> Result<Message, Fail
     Ok(response)
 }
 
+/// Each record's name can lead through thousands of compression pointers, so records are counted first.
+fn parse(response: &[u8]) -> Result<Message, Failure> {
+    let counts = response.get(4..12).unwrap_or_default().as_chunks().0;
+    let records: usize = counts.iter().map(|count| usize::from(u16::from_be_bytes(*count))).sum();
+    if records > RECORDS_MAX {
+        return Err(format!("the response has more than {RECORDS_MAX} records").into());
+    }
+    Ok(Message::from_vec(response)?)
+}
+
+const RECORDS_MAX: usize = 256;
 const ATTEMPTS_MAX: usize = 3;
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3);
 const DATAGRAM_BYTES_MAX: usize = 4096;

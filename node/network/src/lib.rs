@@ -2,11 +2,14 @@
 //!
 //! A connection goes only to an address that the node's [`AddressRule`] permits. The rule is applied
 //! to the resolved address that is dialled, and again after each redirect. Every request has a time
-//! limit and a size limit. This crate knows nothing about mounts, storage or callers.
+//! limit and a size limit, and stays within its namespace's share of connections, resolver threads
+//! and memory. This crate knows nothing about mounts, storage or callers.
 
 mod dns;
+mod footprint;
 mod outbound;
 mod rule;
+mod shares;
 mod tls;
 mod transport;
 mod validation;

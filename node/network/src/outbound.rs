@@ -1,29 +1,43 @@
 //! The node's implementation of [`Network`].
 
-use std::net::{IpAddr, SocketAddr};
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_mount::{EngineError, ErrorCode, Network, TlsOptions, Validation};
+use conclave_mount::{
+    EngineError, ErrorCode, Network, Reservation, TlsOptions, Validation, redact,
+};
 use conclave_ports::Ports;
 use futures::future::{BoxFuture, FutureExt};
-use http::header::{AUTHORIZATION, COOKIE, HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT};
+use http::header::{ACCEPT, AUTHORIZATION, HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT};
 use http::{HeaderValue, Method, Request, Response, Uri};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::net::TcpStream;
 use url::{Position, Url};
 
 use crate::rule::{AddressRule, unbracketed};
+use crate::shares::{Held, Resource, Share, Shares};
 use crate::transport::{self, Failure, Stream};
 
 /// Resolves names and makes HTTP requests under an [`AddressRule`].
 ///
 /// A request may take 10 seconds and return 4 MiB. `GET` and `HEAD` follow five redirects, but none
 /// from HTTPS to HTTP; other methods return the redirect.
+///
+/// [`Network::for_namespace`] returns a copy for one request or job. Its responses count against
+/// the namespace's memory until it is dropped, because the handler may keep what it has parsed.
 pub struct Outbound {
     pub(crate) ports: Ports,
-    pub(crate) rule: AddressRule,
-    proxies: Matcher,
+    pub(crate) rule: Arc<AddressRule>,
+    /// The system's resolver, which blocks.
+    pub(crate) resolver: fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
+    proxies: Arc<Matcher>,
+    shares: Arc<Shares>,
+    share: Share,
+    memory: Mutex<Held>,
+    is_child_namespace: bool,
 }
 
 impl Outbound {
@@ -33,15 +47,27 @@ impl Outbound {
     }
 
     pub(crate) fn with_proxies(ports: Ports, rule: AddressRule, proxies: Matcher) -> Self {
-        Self { ports, rule, proxies }
+        Self {
+            ports,
+            rule: Arc::new(rule),
+            resolver: |host, port| Ok((host, port).to_socket_addrs()?.collect()),
+            proxies: Arc::new(proxies),
+            shares: Arc::new(Shares::new()),
+            share: Share::default(),
+            memory: Mutex::new(Share::default().hold(Resource::Bytes)),
+            is_child_namespace: false,
+        }
     }
 
+    /// Runs `work` as one connection, within the time limit.
     fn limited<'a, T>(
         &'a self,
         host: String,
         work: impl Future<Output = Result<T, EngineError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, EngineError>> {
+        let work = Box::pin(work);
         async move {
+            let _connection = self.share.connection(&self.ports).await?;
             self.ports.within(REQUEST_TIME_MAX, work).await.unwrap_or_else(|_| {
                 Err(failed(&host, &format!("timed out after {} s", REQUEST_TIME_MAX.as_secs())))
             })
@@ -56,8 +82,17 @@ impl Outbound {
     ) -> Result<Response<Bytes>, EngineError> {
         let mut url = checked(Url::parse(&request.uri().to_string()))?;
         let mut tls = tls.clone();
-        for _ in 0..=REDIRECTS_MAX {
-            let response = self.request(&url, request.clone(), &tls).await?;
+        let authorization = request.headers().get(AUTHORIZATION).cloned();
+        for hop in 0..=REDIRECTS_MAX {
+            // After a redirect, the host in an error is text from the server.
+            let quote = |error: EngineError| match authorization.as_ref().filter(|_| hop > 0) {
+                Some(header) => {
+                    let token = header.as_bytes().rsplit(|byte| *byte == b' ').next();
+                    EngineError { message: redact(&error.message, token), ..error }
+                }
+                None => error,
+            };
+            let response = self.request(&url, request.clone(), &tls).await.map_err(quote)?;
             let follows = matches!(*request.method(), Method::GET | Method::HEAD)
                 && matches!(response.status().as_u16(), 301..=303 | 307 | 308);
             let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok());
@@ -67,9 +102,11 @@ impl Outbound {
                 return Err(failed(host_of(&url), "it redirects from HTTPS to HTTP"));
             }
             if next.origin() != url.origin() {
-                for name in [AUTHORIZATION, COOKIE, HOST] {
-                    request.headers_mut().remove(name);
-                }
+                // Any other header may hold a credential.
+                let headers = std::mem::take(request.headers_mut());
+                let kept = [ACCEPT, USER_AGENT].map(|name| (headers.get(&name).cloned(), name));
+                let kept = kept.into_iter().filter_map(|(value, name)| Some((name, value?)));
+                request.headers_mut().extend(kept);
                 tls.server_name.clear();
             }
             url = next;
@@ -92,8 +129,8 @@ impl Outbound {
             }
             None => self.dial(&self.resolve(host, port_of(url)).await?).await,
         };
-        let response = async { send(stream?, url, proxy, request, tls).await };
-        response.await.map_err(|error: Failure| failed(host, &error.to_string()))
+        let response = async { self.send(stream?, url, proxy, request, tls).await };
+        response.await.map_err(|error| explain(host, error))
     }
 
     /// A proxy's loopback is not this node's, so loopback is always dialled directly.
@@ -107,8 +144,11 @@ impl Outbound {
 
     /// The proxy chooses the address, so every address that this node can see must be permitted.
     async fn check_proxied(&self, host: &str, port: u16) -> Result<(), EngineError> {
-        let Ok(addresses) = self.lookup(host, port, PROXIED_LOOKUP_TIME_MAX).await else {
-            return self.rule.check(host, None);
+        let addresses = match self.lookup(host, port, PROXIED_LOOKUP_TIME_MAX).await {
+            Ok(addresses) => addresses,
+            // A namespace must not escape the check by using up its lookups.
+            Err(error) if error.is::<EngineError>() => return Err(explain(host, error)),
+            Err(_) => return self.rule.check(host, None),
         };
         addresses.iter().try_for_each(|address| self.rule.check(host, Some(address.ip())))
     }
@@ -150,8 +190,55 @@ impl Outbound {
         port: u16,
         limit: Duration,
     ) -> Result<Vec<SocketAddr>, Failure> {
-        let lookup = self.ports.within(limit, tokio::net::lookup_host((host, port)));
-        Ok(lookup.await.map_err(|_| "the name lookup timed out")??.collect())
+        if let Ok(address) = host.parse::<IpAddr>() {
+            return Ok(vec![(address, port).into()]);
+        }
+        let thread = self.share.take(Resource::Lookups, &self.ports).await?;
+        let (resolver, host) = (self.resolver, host.to_owned());
+        // The resolver cannot be interrupted, so a lookup that has timed out still counts.
+        let lookup = tokio::task::spawn_blocking(move || {
+            let _thread = thread;
+            resolver(&host, port)
+        });
+        let addresses = self.ports.within(limit, lookup).await;
+        let mut addresses = addresses.map_err(|_| "the name lookup timed out")???;
+        addresses.truncate(ADDRESSES_MAX);
+        Ok(addresses)
+    }
+
+    /// Sends the request on a connection to the URL's host or to the proxy.
+    pub(crate) async fn send(
+        &self,
+        mut stream: Stream,
+        url: &Url,
+        proxy: Option<Intercept>,
+        mut request: Request<Bytes>,
+        tls: &TlsOptions,
+    ) -> Result<Response<Bytes>, Failure> {
+        let authority = &url[Position::BeforeHost..Position::AfterPort];
+        let mut target = url[Position::BeforePath..Position::AfterQuery].to_owned();
+        if url.scheme() == "https" {
+            if let Some(proxy) = proxy {
+                let authority = format!("{}:{}", url.host_str().unwrap_or_default(), port_of(url));
+                stream = transport::tunnel(stream, &authority, proxy.basic_auth()).await?;
+            }
+            stream = transport::secure(stream, host_of(url), tls).await?;
+        } else if let Some(proxy) = proxy {
+            target = format!("http://{authority}{target}");
+            if let Some(credentials) = proxy.basic_auth() {
+                request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
+            }
+        }
+        *request.uri_mut() = Uri::try_from(target)?;
+        request.headers_mut().entry(HOST).or_insert(HeaderValue::from_str(authority)?);
+        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("conclave"));
+        // The node's own network lives as long as the node, so only this response counts.
+        let mut alone = self.share.is_unlimited().then(|| self.share.hold(Resource::Bytes));
+        let charge = |bytes| match &mut alone {
+            Some(memory) => memory.try_add(bytes),
+            None => self.memory.lock().unwrap_or_else(PoisonError::into_inner).try_add(bytes),
+        };
+        transport::send(stream, request, charge).await
     }
 }
 
@@ -164,7 +251,7 @@ impl Network for Outbound {
         async move {
             let host = unbracketed(host);
             let addresses = self.lookup(host, port, LOOKUP_TIME_MAX).await;
-            let mut addresses = addresses.map_err(|error| failed(host, &error.to_string()))?;
+            let mut addresses = addresses.map_err(|error| explain(host, error))?;
             let mut refusal = failed(host, "the name has no address");
             addresses.retain(|address| {
                 self.rule.check(host, Some(address.ip())).map_err(|error| refusal = error).is_ok()
@@ -188,6 +275,10 @@ impl Network for Outbound {
         request: Request<Bytes>,
     ) -> BoxFuture<'_, Result<Response<Bytes>, EngineError>> {
         self.limited(request.uri().host().unwrap_or_default().to_owned(), async move {
+            if self.is_child_namespace {
+                let message = "only the root namespace may use the node's credentials";
+                return Err(EngineError::invalid(message));
+            }
             let url = checked(Url::parse(&request.uri().to_string()))?;
             let exchange = async {
                 let connect = TcpStream::connect((host_of(&url), port_of(&url)));
@@ -196,9 +287,9 @@ impl Network for Outbound {
                     .within(METADATA_CONNECT_TIME_MAX, connect)
                     .await
                     .map_err(|_| "timed out")??;
-                send(Box::new(stream), &url, None, request, &TlsOptions::default()).await
+                self.send(Box::new(stream), &url, None, request, &TlsOptions::default()).await
             };
-            exchange.await.map_err(|error| failed(host_of(&url), &error.to_string()))
+            exchange.await.map_err(|error| explain(host_of(&url), error))
         })
     }
 
@@ -229,36 +320,31 @@ impl Network for Outbound {
         name: &'a str,
         resolver: Option<SocketAddr>,
     ) -> BoxFuture<'a, Result<Vec<String>, EngineError>> {
-        self.txt(name, resolver).boxed()
+        self.limited(name.to_owned(), self.txt(name, resolver))
     }
-}
 
-/// Sends the request on a connection to the URL's host or to the proxy.
-pub(crate) async fn send(
-    mut stream: Stream,
-    url: &Url,
-    proxy: Option<Intercept>,
-    mut request: Request<Bytes>,
-    tls: &TlsOptions,
-) -> Result<Response<Bytes>, Failure> {
-    let authority = &url[Position::BeforeHost..Position::AfterPort];
-    let mut target = url[Position::BeforePath..Position::AfterQuery].to_owned();
-    if url.scheme() == "https" {
-        if let Some(proxy) = proxy {
-            let authority = format!("{}:{}", url.host_str().unwrap_or_default(), port_of(url));
-            stream = transport::tunnel(stream, &authority, proxy.basic_auth()).await?;
-        }
-        stream = transport::secure(stream, host_of(url), tls).await?;
-    } else if let Some(proxy) = proxy {
-        target = format!("http://{authority}{target}");
-        if let Some(credentials) = proxy.basic_auth() {
-            request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
-        }
+    fn reserve(&self) -> BoxFuture<'_, Result<Box<dyn Reservation>, EngineError>> {
+        async { Ok(Box::new(self.share.connection(&self.ports).await?) as Box<dyn Reservation>) }
+            .boxed()
     }
-    *request.uri_mut() = Uri::try_from(target)?;
-    request.headers_mut().entry(HOST).or_insert(HeaderValue::from_str(authority)?);
-    request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("conclave"));
-    transport::send(stream, request).await
+
+    fn reserve_bytes(&self, bytes: usize) -> Result<Box<dyn Reservation>, EngineError> {
+        Ok(Box::new(self.share.memory(bytes)?))
+    }
+
+    fn for_namespace(&self, path: &str) -> Option<Arc<dyn Network>> {
+        let share = self.shares.of(path);
+        Some(Arc::new(Self {
+            ports: self.ports.clone(),
+            rule: self.rule.clone(),
+            resolver: self.resolver,
+            proxies: self.proxies.clone(),
+            shares: self.shares.clone(),
+            memory: Mutex::new(share.hold(Resource::Bytes)),
+            share,
+            is_child_namespace: !path.is_empty(),
+        }))
+    }
 }
 
 pub(crate) fn checked(url: Result<Url, url::ParseError>) -> Result<Url, EngineError> {
@@ -280,6 +366,14 @@ pub(crate) fn failed(host: &str, cause: &str) -> EngineError {
     EngineError::new(ErrorCode::Internal, format!("connection to {host} failed: {cause}"))
 }
 
+/// Like [`failed`], but a used-up share stays `Busy`.
+pub(crate) fn explain(host: &str, error: Failure) -> EngineError {
+    match error.downcast_ref::<EngineError>() {
+        Some(busy) if busy.code == ErrorCode::Busy => busy.clone(),
+        _ => failed(host, &error.to_string()),
+    }
+}
+
 /// For a whole request: lookups, redirects and the response body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 pub(crate) const LOOKUP_TIME_MAX: Duration = Duration::from_secs(6);
@@ -289,3 +383,4 @@ const FALLBACK_DELAY: Duration = Duration::from_secs(2);
 /// Outside a cloud, nothing responds at a metadata address.
 const METADATA_CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 const REDIRECTS_MAX: usize = 5;
+const ADDRESSES_MAX: usize = 64;

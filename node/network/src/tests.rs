@@ -1,5 +1,8 @@
 //! Requests against servers on loopback.
 
+mod hostile;
+mod shares;
+
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -202,11 +205,12 @@ async fn requests_go_through_the_proxy_unless_excluded() {
 }
 
 async fn get(
-    outbound: &Outbound,
+    outbound: &dyn Network,
     url: &str,
     tls: &TlsOptions,
 ) -> Result<Response<Bytes>, EngineError> {
     let request = Request::get(url).header("authorization", "Bearer secret");
+    let request = request.header("x-amz-security-token", "secret");
     outbound.http(request.body(Bytes::new()).unwrap(), tls).await
 }
 
@@ -354,8 +358,8 @@ impl Clock for Timers {
 }
 
 impl Rng for Timers {
-    fn fill(&self, _: &mut [u8]) {
-        unreachable!("requests need no randomness from the ports");
+    fn fill(&self, out: &mut [u8]) {
+        out.fill(7);
     }
 }
 

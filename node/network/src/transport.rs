@@ -4,20 +4,23 @@ use std::error::Error;
 use std::pin::pin;
 
 use bytes::Bytes;
-use conclave_mount::TlsOptions;
+use conclave_mount::{EngineError, TlsOptions};
 use futures::future::{Either, select};
 use http::header::{HOST, PROXY_AUTHORIZATION};
 use http::{HeaderValue, Request, Response};
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
+use crate::footprint::structure_bytes;
 use crate::tls::{server_name, tls_config};
 
 /// The largest response body.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// The largest response head.
+const HEAD_BYTES_MAX: usize = 128 << 10;
 
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 pub(crate) type Stream = Box<dyn Duplex>;
@@ -55,20 +58,27 @@ pub(crate) async fn tunnel(
     .await
 }
 
-/// Sends the request and reads the whole response.
+/// Sends the request and reads the whole response. `charge` accounts for its memory as it arrives.
 pub(crate) async fn send(
     stream: Stream,
     request: Request<Bytes>,
+    mut charge: impl FnMut(usize) -> Result<(), EngineError>,
 ) -> Result<Response<Bytes>, Failure> {
     exchange(stream, request, |response| async move {
-        let (head, body) = response.into_parts();
-        match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
-            Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
-            Err(error) if error.is::<LengthLimitError>() => {
-                Err(format!("the response is larger than {} MiB", RESPONSE_BYTES_MAX >> 20).into())
+        let ((head, mut frames), mut body) = (response.into_parts(), Vec::new());
+        // Frames are copied, because each keeps a whole read buffer alive.
+        while let Some(frame) = frames.frame().await {
+            let data = frame?.into_data().unwrap_or_default();
+            if body.len() + data.len() > RESPONSE_BYTES_MAX {
+                let mib = RESPONSE_BYTES_MAX >> 20;
+                return Err(format!("the response is larger than {mib} MiB").into());
             }
-            Err(error) => Err(error),
+            // Once for the body, and once for the strings that are parsed from it.
+            charge(2 * data.len())?;
+            body.extend_from_slice(&data);
         }
+        charge(structure_bytes(&body))?;
+        Ok(Response::from_parts(head, body.into()))
     })
     .await
 }
@@ -79,8 +89,9 @@ async fn exchange<T, F: Future<Output = Result<T, Failure>>>(
     request: Request<Bytes>,
     read: impl FnOnce(Response<Incoming>) -> F,
 ) -> Result<T, Failure> {
+    let mut http = hyper::client::conn::http1::Builder::new();
     let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        http.max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream)).await?;
     let response =
         pin!(async move { read(sender.send_request(request.map(Full::new)).await?).await });
     match select(response, Box::pin(connection.with_upgrades())).await {

@@ -12,7 +12,7 @@ use http::{Request, Response};
 use tokio_rustls::TlsConnector;
 use url::Url;
 
-use crate::outbound::{LOOKUP_TIME_MAX, checked, failed, host_of, port_of, send};
+use crate::outbound::{LOOKUP_TIME_MAX, checked, explain, failed, host_of, port_of};
 use crate::transport::{Failure, Stream};
 use crate::{Outbound, dns, tls};
 
@@ -64,8 +64,8 @@ impl Outbound {
         let mut url = checked(Url::parse(url))?;
         for _ in 0..=REDIRECTS_MAX {
             let stream = self.dial_untrusted(host_of(&url), port_of(&url), options).await?;
-            let response = send(stream, &url, None, Request::default(), &tls).await;
-            let response = response.map_err(|error| failed(host_of(&url), &error.to_string()))?;
+            let response = self.send(stream, &url, None, Request::default(), &tls).await;
+            let response = response.map_err(|error| explain(host_of(&url), error))?;
             let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok());
             match location.filter(|_| response.status().is_redirection()) {
                 Some(location) => url = checked(url.join(location))?,
@@ -115,7 +115,7 @@ impl Outbound {
         port: u16,
         options: &Validation,
     ) -> Result<Stream, EngineError> {
-        let unreachable = |error: Failure| failed(host, &error.to_string());
+        let unreachable = |error: Failure| explain(host, error);
         let refused = |why| EngineError::invalid(format!("connection to {host} refused: {why}"));
         let (mut targets, mut refusal) = (Vec::new(), failed(host, "the name has no address"));
         for address in self.addresses(host, options.resolver).await.map_err(unreachable)? {

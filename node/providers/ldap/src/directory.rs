@@ -94,15 +94,14 @@ impl Directory {
         dn: &str,
         password: &str,
     ) -> Result<(), Error> {
-        let redact = |error: Error| error.redact(password);
         if self.settings.schema == "openldap" {
             match client.modify_password(dn, password).await {
                 // Some servers lack that operation, or allow it only over TLS.
                 Err(e) if e.is(&[Error::PROTOCOL, Error::TLS_REQUIRED, Error::UNWILLING]) => {}
-                outcome => return outcome.map_err(redact),
+                outcome => return outcome,
             }
         }
-        client.change(dn, &password_change(&self.settings, password)).await.map_err(redact)
+        client.change(dn, &password_change(&self.settings, password)).await
     }
 
     /// Like [`Directory::set_password`], but succeeds if an earlier attempt has set the password and
@@ -142,10 +141,15 @@ impl Directory {
 
     async fn dial(&self, server: &Server, address: SocketAddr) -> Result<Client, Error> {
         let settings = &self.settings;
+        let reservation = self.network.reserve().await.map_err(Error::other)?;
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let mut client =
-            Client::new(stream, self.ports.clone(), settings.request_timeout.duration());
+        let mut client = Client::new(
+            stream,
+            reservation,
+            self.ports.clone(),
+            settings.request_timeout.duration(),
+        );
         client.dereference = settings.dereference();
         if settings.starttls && !server.is_ldaps {
             client.start_tls().await?;

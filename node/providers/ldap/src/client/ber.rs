@@ -1,5 +1,7 @@
 //! The subset of BER that LDAP uses (RFC 4511, section 5.1): one-byte tags and definite lengths.
 
+use std::cell::Cell;
+
 use tokio::io::{AsyncRead, AsyncReadExt};
 use zeroize::Zeroizing;
 
@@ -35,10 +37,10 @@ pub(super) fn constructed(tag: u8, parts: &[impl AsRef<[u8]>]) -> Encoded {
     element
 }
 
-/// Reads the content of one message, and subtracts its size from `budget`.
+/// Reads the content of one message, if `charge` accepts its size.
 pub(super) async fn receive(
     stream: &mut (impl AsyncRead + Unpin),
-    budget: &mut usize,
+    charge: impl FnOnce(usize) -> Result<(), Error>,
 ) -> Result<Vec<u8>, Error> {
     let length = match stream.read_u16().await?.to_be_bytes() {
         [SEQUENCE, short @ 0..=0x7f] => usize::from(short),
@@ -49,8 +51,7 @@ pub(super) async fn receive(
         }
         _ => return Err(Error::malformed()),
     };
-    *budget =
-        budget.checked_sub(length).ok_or_else(|| Error::other("the response is too large"))?;
+    charge(length)?;
     let mut content = vec![0; length];
     stream.read_exact(&mut content).await?;
     Ok(content)
@@ -86,12 +87,18 @@ impl Reader<'_> {
         if (1..=4).contains(&digits.len()) { Ok(number(digits)) } else { Err(Error::malformed()) }
     }
 
-    /// Calls `read` until no element is left.
+    /// Calls `read` until no element is left, and subtracts their number from `budget`.
     pub(super) fn all<T>(
         mut self,
+        budget: &Cell<usize>,
         read: impl Fn(&mut Self) -> Result<T, Error>,
     ) -> Result<Vec<T>, Error> {
-        std::iter::from_fn(|| (!self.0.is_empty()).then(|| read(&mut self))).collect()
+        let mut items = Vec::new();
+        while !self.0.is_empty() {
+            budget.set(budget.get().checked_sub(1).ok_or_else(Error::too_large)?);
+            items.push(read(&mut self)?);
+        }
+        Ok(items)
     }
 }
 

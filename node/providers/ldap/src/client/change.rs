@@ -27,7 +27,23 @@ pub(crate) struct Attribute {
 
 impl Client {
     pub(crate) async fn change(&mut self, dn: &str, change: &Change) -> Result<(), Error> {
+        match change {
+            Change::Add(attributes) => attributes.iter().for_each(|one| self.conceal_values(one)),
+            Change::Modify(edits) => edits.iter().for_each(|(_, one)| self.conceal_values(one)),
+            Change::Rename { .. } | Change::Delete => {}
+        }
         self.call(change.encode(dn)).await
+    }
+
+    fn conceal_values(&mut self, attribute: &Attribute) {
+        let name = attribute.name.to_ascii_lowercase();
+        if name.contains("pass") || name.contains("pwd") {
+            for value in &attribute.values {
+                // Active Directory takes a password in quotes, as UTF-16.
+                let unquoted = value.strip_prefix(b"\"\0").and_then(|v| v.strip_suffix(b"\"\0"));
+                self.conceal(unquoted.unwrap_or(value));
+            }
+        }
     }
 }
 

@@ -36,9 +36,8 @@ impl Error {
         Self::other("the response is not valid LDAP")
     }
 
-    /// Removes a password that the server may have quoted.
-    pub(crate) fn redact(self, password: &str) -> Self {
-        Self { message: self.message.replace(password, "[redacted]"), ..self }
+    pub(super) fn too_large() -> Self {
+        Self::other("the response is too large")
     }
 
     pub(crate) fn is(&self, codes: &[usize]) -> bool {

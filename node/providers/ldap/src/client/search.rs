@@ -1,5 +1,7 @@
 //! Searches (RFC 4511, section 4.5) with paged results (RFC 2696). Referrals are not followed.
 
+use std::cell::Cell;
+
 use bytes::BytesMut;
 use ldap3::asn1::{ASNTag, write};
 
@@ -100,12 +102,13 @@ impl Entry {
         self.values(name).filter_map(|value| str::from_utf8(value).ok())
     }
 
-    pub(super) fn decode(mut entry: Reader<'_>) -> Result<Self, Error> {
+    pub(super) fn decode(mut entry: Reader<'_>, budget: &Cell<usize>) -> Result<Self, Error> {
         let dn = entry.text()?;
-        let attributes = entry.take(SEQUENCE)?.all(|list| {
+        let attributes = entry.take(SEQUENCE)?.all(budget, |list| {
             let mut attribute = list.take(SEQUENCE)?;
             let name = attribute.text()?;
-            let values = attribute.take(ber::SET)?.all(|set| Ok(set.take(STRING)?.0.to_vec()))?;
+            let values =
+                attribute.take(ber::SET)?.all(budget, |set| Ok(set.take(STRING)?.0.to_vec()))?;
             Ok(Attribute { name, values })
         })?;
         Ok(Self { dn, attributes })
@@ -125,10 +128,12 @@ fn next_cookie(controls: &[u8]) -> Result<Vec<u8>, Error> {
     if controls.is_empty() {
         return Ok(Vec::new());
     }
-    for mut control in Reader(controls).take(CONTROLS)?.all(|list| list.take(SEQUENCE))? {
+    let budget = &Cell::new(CONTROL_ELEMENTS_MAX);
+    for mut control in Reader(controls).take(CONTROLS)?.all(budget, |list| list.take(SEQUENCE))? {
         if control.text()? == PAGED_RESULTS {
             // The value follows an optional criticality.
-            let (_, mut value) = control.all(Reader::any)?.pop().ok_or_else(Error::malformed)?;
+            let (_, mut value) =
+                control.all(budget, Reader::any)?.pop().ok_or_else(Error::malformed)?;
             let mut value = value.take(SEQUENCE)?;
             value.take(ber::INTEGER)?;
             return Ok(value.take(STRING)?.0.to_vec());
@@ -138,6 +143,7 @@ fn next_cookie(controls: &[u8]) -> Result<Vec<u8>, Error> {
 }
 
 const OPERATORS_MAX: usize = 100;
+const CONTROL_ELEMENTS_MAX: usize = 64;
 
 const SEARCH: u8 = 0x63;
 const CONTROLS: u8 = 0xa0;

@@ -90,9 +90,10 @@ pub(super) async fn issue(mut cx: Context<'_>) -> Result<Reply<Credentials>, Eng
         effect: None,
     };
     Ok(cx.issue(lease, EFFECT_LIMIT_MAX, async move {
+        client.conceal(&password.0);
         let mut distinguished_names = Vec::new();
         for Record { dn, change } in creation {
-            client.change(&dn, &change).await.map_err(|error| error.redact(&password))?;
+            client.change(&dn, &change).await?;
             distinguished_names.push(dn);
         }
         let data = Credentials { username, password: password.0.clone(), distinguished_names };

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conclave_mount::Services;
 use conclave_mount::testing::Harness;
 use conclave_provider::testing::{assert_fails, merged};
 use conclave_testkit::Slapd;
@@ -81,11 +82,7 @@ async fn root_rotation_survives_a_crash_at_every_commit() {
 
 #[tokio::test]
 async fn malformed_responses_are_errors() {
-    let ports = Harness::new(crate::auth()).services.ports;
-    let read = async |response: Vec<u8>| {
-        let stream = tokio::io::join(std::io::Cursor::new(response), tokio::io::sink());
-        Client::new(stream, ports.clone(), Duration::from_secs(60)).read("", "a").await
-    };
+    let read = async |response: Vec<u8>| scripted(response).await.read("", "a").await;
     // An entry, a referral and the result, which has Active Directory's four-byte lengths.
     let valid = hex::decode(
         "3014020101640f040178300a30080401613103040162\
@@ -104,6 +101,64 @@ async fn malformed_responses_are_errors() {
     assert_fails(read(b"\x30\x84\xff\xff\xff\xff".into()).await.map_err(Into::into), "too large");
     let nested = |depth| Filter::parse(&("(&".repeat(depth) + "(a=b)" + &")".repeat(depth)));
     assert!(nested(100).is_some() && nested(1000).is_none());
+}
+
+#[tokio::test]
+async fn endless_and_overly_complex_responses_are_errors() {
+    let read = async |response| scripted(response).await.read("", "a").await.map_err(Into::into);
+    let entry = |values: &[u8]| {
+        let attribute = element(0x30, &[b"\x04\x01a", &element(0x31, &[values])]);
+        message(1, &element(0x64, &[b"\x04\x00", &element(0x30, &[&attribute])]))
+    };
+    assert_fails(read(entry(&b"\x04\x00".repeat(100_000))).await, "too large");
+    assert_fails(read(entry(b"").repeat(50_001)).await, "too large");
+    let referral = message(1, &element(0x73, &[&vec![0; 1 << 20]]));
+    assert_fails(read(referral.repeat(8)).await, "too large");
+    let nested = (0..20_000).fold(Vec::new(), |inner, _| element(0x30, &[&inner]));
+    assert_fails(read(entry(&nested)).await, "not valid LDAP");
+
+    let paged = element(0x04, &[b"1.2.840.113556.1.4.319"]);
+    let control = element(0x30, &[&paged, b"\x04\x08\x30\x06\x02\x01\x00\x04\x01c"]);
+    let page = [result(0, ""), element(0xa0, &[&control])].concat();
+    let pages = (1..=20_001).flat_map(|id| message(id, &page));
+    assert_fails(read(pages.collect()).await, "more than 20000 pages");
+}
+
+#[tokio::test]
+async fn a_diagnostic_message_cannot_repeat_a_password() {
+    let (old, new) = ("Bind-Pw-83kdq01", "Next-Pw-5");
+    let quoting = result(53, &format!("no {} nor '{new}' here", hex::encode(&old[..10])));
+    let ad = Connection { schema: "ad".into(), ..Connection::default() };
+    for change in [None, Some(password_change(&ad, new))] {
+        let mut client =
+            scripted([message(1, &result(0, "")), message(2, &quoting)].concat()).await;
+        client.bind("cn=admin", old).await.unwrap();
+        let outcome = match change {
+            Some(change) => client.change("cn=a", &change).await,
+            None => client.modify_password("cn=a", new).await,
+        };
+        assert_eq!(outcome.unwrap_err().message, "no [redacted] nor [redacted] here");
+    }
+}
+
+/// A client whose server sends these bytes.
+async fn scripted(responses: Vec<u8>) -> Client {
+    let Services { ports, network, .. } = Harness::new(crate::auth()).services;
+    let stream = tokio::io::join(std::io::Cursor::new(responses), tokio::io::sink());
+    Client::new(stream, network.reserve().await.unwrap(), ports, Duration::from_secs(60))
+}
+
+fn message(id: u32, content: &[u8]) -> Vec<u8> {
+    element(0x30, &[b"\x02\x04", &id.to_be_bytes(), content])
+}
+
+fn result(code: u8, diagnostic: &str) -> Vec<u8> {
+    element(0x65, &[&[0x0a, 1, code, 0x04, 0], &element(0x04, &[diagnostic.as_bytes()])])
+}
+
+fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let content = parts.concat();
+    [&[tag, 0x84], &(content.len() as u32).to_be_bytes()[..], &content].concat()
 }
 
 #[test]

@@ -55,9 +55,12 @@ impl Error {
 
     pub(crate) fn from_response(request: &Request<Bytes>, response: &Response<Bytes>) -> Self {
         let (code, detail) = code_and_detail(&String::from_utf8_lossy(response.body()));
+        let detail = detail.lines().next().unwrap_or_default();
+        #[cfg(feature = "node")]
+        let [code, detail] = &crate::node::without_credentials([&code, detail], request);
         let code: String = code.chars().filter(char::is_ascii_graphic).take(80).collect();
         let (host, status) = (request.uri().host().unwrap_or_default(), response.status().as_u16());
-        let message = format!("{host} returned {status} {code}: {}", redact(&detail, request));
+        let message = format!("{host} returned {status} {code}: {}", redact(detail, request));
         Self { status, code, ..Self::other(message.trim_end_matches([':', ' '])) }
     }
 }

@@ -11,7 +11,7 @@ use futures::lock::Mutex;
 use http::{Method, Request};
 use serde_json::{Value, json};
 
-use crate::token::{is_fresh, parse_expiry, read_text};
+use crate::token::{bounded, is_fresh, parse_expiry, read_text};
 use crate::{Assertion, Cloud, Error, Token, text};
 
 /// The OAuth scope that covers every Google Cloud API.
@@ -225,7 +225,7 @@ pub async fn impersonate(
 ) -> Result<Token, Error> {
     let body = json!({"scope": scopes, "lifetime": format!("{lifetime_seconds}s")});
     let response = cloud.json(Method::POST, url, &caller.value, Some(&body)).await?;
-    let value = text(&response, "accessToken")?.to_owned().into();
+    let value = bounded(text(&response, "accessToken")?)?.to_owned().into();
     Ok(Token { value, expires_ms: parse_expiry(text(&response, "expireTime")?)? })
 }
 

@@ -32,7 +32,7 @@ impl Token {
         let seconds = |value: &Value| value.as_u64().or_else(|| value.as_str()?.parse().ok());
         let ms = |field: &str| seconds(&body[field]).map(|seconds| seconds.saturating_mul(1000));
         let relative = cloud.now_ms().saturating_add(ms("expires_in").unwrap_or(0));
-        let value = text(&body, "access_token")?.to_owned().into();
+        let value = bounded(text(&body, "access_token")?)?.to_owned().into();
         Ok(Self { value, expires_ms: ms("expires_on").unwrap_or(relative) })
     }
 }
@@ -73,6 +73,14 @@ pub(crate) fn read_text(path: &str) -> Result<Zeroizing<String>, Error> {
     Ok(text.trim_start_matches('\u{feff}').trim().to_owned().into())
 }
 
+/// Checks the size of a credential that will be cached.
+pub(crate) fn bounded(credential: &str) -> Result<&str, Error> {
+    if credential.len() > CREDENTIAL_BYTES_MAX {
+        return Err(Error::other("the provider returned a credential of more than 32 KiB"));
+    }
+    Ok(credential)
+}
+
 /// Whether a cached credential is far enough from its expiry to be used.
 pub(crate) fn is_fresh(cloud: &Cloud, expires_ms: u64) -> bool {
     cloud.now_ms() + REFRESH_MARGIN_MS < expires_ms
@@ -87,4 +95,5 @@ pub(crate) fn parse_expiry(text: &str) -> Result<u64, Error> {
 
 /// Metadata services renew their credentials about five minutes before expiry.
 const REFRESH_MARGIN_MS: u64 = 180_000;
+const CREDENTIAL_BYTES_MAX: usize = 32 << 10;
 const QUOTED_PATH_BYTES_MAX: usize = 200;

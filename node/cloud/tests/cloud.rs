@@ -216,7 +216,36 @@ async fn errors_have_the_code_and_no_secret() {
     ] {
         let (_, cloud) = Script::new(&[(403, &body.replace("SECRET", secret))], &[]);
         let error = cloud.json(Method::GET, LOCAL, secret, None).await.unwrap_err();
-        assert_eq!(error.to_string(), "localhost returned 403 Denied: bad [redacted].");
+        assert_eq!(error.to_string(), "localhost returned 403 Denied: bad [redacted]");
+    }
+}
+
+#[tokio::test]
+async fn errors_have_no_short_truncated_or_encoded_secret() {
+    let refusal = |code: &str, text: &str| json!({"error": code, "error_description": text});
+    for quoted in ["k9~Qx2.w&7Lp", "k9~Qx2.w", "k9~Qx2.w%267Lp", "azl+UXgyLncmN0xw"] {
+        let body = refusal(quoted, &format!("bad {quoted}")).to_string();
+        let (_, cloud) = Script::new(&[(401, &body)], &[]);
+        let source = azure::Source::Secret("k9~Qx2.w&7Lp".into());
+        let error = azure::Identity::new(LOCAL, "t", "c", source).token(&cloud, "api").await.err();
+        assert_eq!(error.unwrap().message, "localhost returned 401 [redacted]: bad [redacted]");
+    }
+    let (_, cloud) = Script::new(&[(400, &refusal("", "bad 726f6f742d6b6579").to_string())], &[]);
+    let key = json!({"plaintext": "cm9vdC1rZXk="});
+    let error = cloud.json(Method::POST, LOCAL, "", Some(&key)).await.unwrap_err();
+    assert!(error.message.ends_with("bad [redacted]"), "{error}");
+}
+
+#[tokio::test]
+async fn deep_documents_and_huge_tokens_are_errors() {
+    let xml = "<a>".repeat(60_000) + &"</a>".repeat(60_000);
+    assert!(aws::parse_xml::<serde_json::Value>(xml.as_bytes()).is_err());
+    assert!(aws::parse_xml::<aws::Session>(xml.as_bytes()).is_err());
+    let huge = json!({"access_token": "t".repeat(33 << 10)}).to_string();
+    for (body, cause) in [("[".repeat(60_000), "not JSON"), (huge, "32 KiB")] {
+        let (_, cloud) = Script::new(&[(200, &body)], &[]);
+        let identity = azure::Identity::new(LOCAL, "t", "c", azure::Source::Secret("s".into()));
+        assert!(identity.token(&cloud, "api").await.err().unwrap().message.contains(cause));
     }
 }
 

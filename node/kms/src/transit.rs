@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_cloud::{Error, escape, text};
-use conclave_mount::{Network, TlsOptions};
+use conclave_mount::{Network, TlsOptions, redact};
 use conclave_seal::{Ciphertext, KeyService};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
@@ -93,6 +93,7 @@ impl Transit {
         let (request, tls) = (request.body(body.to_string().into())?, self.read_tls()?);
         let response =
             self.network.http(request, &tls).await.map_err(|error| Error::other(error.message))?;
+        let key = body["plaintext"].as_str().unwrap_or_default();
         let (status, body) = (
             response.status(),
             serde_json::from_slice::<Value>(response.body()).unwrap_or_default(),
@@ -100,12 +101,9 @@ impl Transit {
         if status.is_success() {
             return Ok(body);
         }
-        let words = body["errors"][0].as_str().unwrap_or_default().split_whitespace();
-        // A server may quote the request, whose token and key are long words.
-        let is_safe = |word: &&str| {
-            word.len() < 24 && (self.token.is_empty() || !word.contains(&*self.token))
-        };
-        let detail = words.filter(is_safe).take(40).collect::<Vec<_>>().join(" ");
+        let decoded = Zeroizing::new(STANDARD.decode(key).unwrap_or_default());
+        let sent = [self.token.as_bytes(), key.as_bytes(), &decoded];
+        let detail = redact(body["errors"][0].as_str().unwrap_or_default(), sent);
         let mut error = Error::other(format!("{path} returned {}: {detail}", status.as_u16()));
         error.status = status.as_u16();
         Err(error)

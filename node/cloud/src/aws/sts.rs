@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use super::{Credentials, Service, parse_xml};
-use crate::token::parse_expiry;
+use crate::token::{bounded, parse_expiry};
 use crate::{Assertion, Cloud, Error};
 
 /// The response to any STS action that issues credentials.
@@ -46,9 +46,12 @@ impl Session {
     /// The session's credentials.
     ///
     /// # Errors
-    /// Their expiry is not a time.
+    /// They are too large, or their expiry is not a time.
     pub fn into_credentials(self) -> Result<Credentials, Error> {
         let key = self.result.credentials;
+        for part in [&key.access_key_id, &key.secret_access_key, &key.session_token] {
+            bounded(part)?;
+        }
         Ok(Credentials {
             expires_ms: parse_expiry(key.expiration.trim())?,
             ..Credentials::new(key.access_key_id, key.secret_access_key, key.session_token.trim())

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use conclave_mount::{Context, EngineError, ErrorCode, Network, TlsOptions};
+use conclave_mount::{Context, EngineError, ErrorCode, Network, TlsOptions, redact};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, StatusCode, Uri};
 use serde_json::Value;
@@ -109,8 +109,11 @@ impl Api {
             .body(Bytes::from(body.map(Value::to_string).unwrap_or_default()))
             .map_err(|_| EngineError::invalid("the token contains invalid characters"))?;
         let response = self.network.http(request, &self.tls).await?;
-        let body = serde_json::from_slice(response.body()).unwrap_or_default();
-        Ok(ApiResponse { status: response.status(), body })
+        let reviewed = body.and_then(|body| body["spec"]["token"].as_str()).unwrap_or_default();
+        let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        let reason = body["message"].as_str().filter(|_| body["kind"] == "Status");
+        let reason = reason.map(|reason| redact(reason, [self.bearer.as_str(), reviewed]));
+        Ok(ApiResponse { status: response.status(), body, reason })
     }
 }
 
@@ -118,6 +121,8 @@ impl Api {
 pub(crate) struct ApiResponse {
     pub(crate) status: StatusCode,
     body: Value,
+    /// The message of a `Status` object, without the tokens that were sent.
+    reason: Option<String>,
 }
 
 impl ApiResponse {
@@ -129,8 +134,7 @@ impl ApiResponse {
             400..500 => ErrorCode::InvalidRequest,
             _ => ErrorCode::Internal,
         };
-        let reason = self.body["message"].as_str().filter(|_| self.body["kind"] == "Status");
-        let reason = reason.unwrap_or("the response is not a Kubernetes object");
+        let reason = self.reason.as_deref().unwrap_or("the response is not a Kubernetes object");
         let message = format!("the Kubernetes API server returned {}: {reason:.500}", self.status);
         Err(EngineError::new(code, message))
     }

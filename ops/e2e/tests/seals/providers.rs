@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use conclave_e2e::{Api, Cluster};
+use conclave_fakes::Fake;
 use conclave_testkit::{Moto, Service, free_port, program, wait_for};
 use serde_json::{Value, json};
 
@@ -109,6 +110,24 @@ fn transit_verifies_tls_and_migrates_to_vault() {
         ("VAULT_TRANSIT_SEAL_KEY_NAME", "unseal".into()),
     ];
     server.restart("").serves();
+}
+
+#[test]
+fn a_transit_error_cannot_repeat_the_token_or_the_key() {
+    let service = Fake::start((), |(), request| {
+        let (token, key) = (request.get("x-vault-token"), request.json["plaintext"].as_str());
+        (403, json!({"errors": [format!("denied {token:.12} for {:.12}", key.unwrap_or(token))]}))
+    });
+    let seal = format!(
+        r#"seal "transit" {{ address = "{}" token = "Jq81LmZx04TtPw7v" mount_path = "t" key_name = "k" }}
+        initialize "access" {{
+            request "enable" {{ operation = "update" path = "sys/auth/userpass" data = {{ type = "userpass" }} }}
+        }}"#,
+        service.url
+    );
+    let mut server = Server::new();
+    server.restart(&seal).logs("encrypt/k returned 403: denied [redacted] for [redacted]");
+    assert!(!server.log().contains("Jq81LmZx"));
 }
 
 #[test]

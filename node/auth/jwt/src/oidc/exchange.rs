@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use conclave_mount::EngineError;
+use conclave_mount::{EngineError, redact};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Request, StatusCode};
 use serde_json::Value;
@@ -76,7 +76,7 @@ async fn request_tokens(
         let body = form(&fields);
         (status, response) = client.send(post(), body).await?;
     }
-    if status.is_success() { Ok(response) } else { Err(describe(status, &response)) }
+    if status.is_success() { Ok(response) } else { Err(describe(status, &response, config)) }
 }
 
 /// RFC 6749, section 2.3.1.
@@ -87,11 +87,13 @@ fn basic_credentials(config: &ConfigRecord) -> String {
 }
 
 /// Names the error code only: a provider's description may quote the request.
-fn describe(status: StatusCode, response: &Value) -> String {
+fn describe(status: StatusCode, response: &Value, config: &ConfigRecord) -> String {
     let is_code =
         |code: &&str| code.len() <= 40 && code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
     match response["error"].as_str().filter(is_code) {
-        Some(code) => format!("the provider responded with {code}"),
+        Some(code) => {
+            format!("the provider responded with {}", redact(code, [&config.client_secret]))
+        }
         None => format!("the provider responded with {status}"),
     }
 }

@@ -14,6 +14,8 @@ use crate::{invalid, names, roles};
 
 const REFRESH_SECONDS_MIN: u64 = 60;
 const REFRESH_SECONDS_MAX: u64 = 3600;
+/// Each may cost one hash of the whole CRL.
+const ISSUERS_MAX: usize = 100;
 
 /// Tags are never reused.
 #[derive(prost::Message)]
@@ -144,17 +146,24 @@ async fn download(cx: &mut Context<'_>, url: &str) -> Result<Crl, EngineError> {
     if !response.status().is_success() {
         return Err(failed(response.status().to_string()));
     }
-    let crl = Crl::parse(response.body()).map_err(invalid("CRL at 'url'"))?;
-    let mut verdicts = Vec::new();
+    let parse = move || Crl::parse(response.body()).map_err(invalid("CRL at 'url'"));
+    let (crl, mut issuers) = (cx.blocking(parse).await?, Vec::<Certificate>::new());
     for name in names(cx, "certs")? {
         let Some(role) = roles::load(cx, &name)? else { continue };
-        let issuers = role.certificates.iter().filter(|ca| ca.subject == crl.issuer);
-        verdicts.extend(issuers.map(|ca| crl.is_signed_by(ca)));
+        for ca in role.certificates.iter().filter(|ca| ca.subject == crl.issuer) {
+            if !issuers.contains(ca) {
+                issuers.push(ca.clone());
+            }
+            if issuers.len() > ISSUERS_MAX {
+                return Err(failed(format!("more than {ISSUERS_MAX} trusted CAs have its name")));
+            }
+        }
     }
-    if !verdicts.is_empty() && !verdicts.contains(&true) {
-        return Err(failed("its signature is invalid".into()));
-    }
-    Ok(crl)
+    let verify = move || {
+        let is_valid = issuers.is_empty() || issuers.iter().any(|ca| crl.is_signed_by(ca));
+        if is_valid { Ok(crl) } else { Err(failed("its signature is invalid".into())) }
+    };
+    cx.blocking(verify).await
 }
 
 #[cfg(test)]

@@ -15,6 +15,8 @@ use crate::roles::Role;
 /// For one responder, including retries.
 const QUERY_TIME_MAX: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The response is hashed once for each certificate that may have signed it.
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 pub(crate) const SERVERS_MAX: usize = 8;
 
 /// Refuses a revoked certificate, and one of unknown status unless the role fails open.
@@ -62,6 +64,9 @@ async fn status(
     let query =
         query(cx.network(), cx.ports(), &server, request.clone(), role.record.ocsp_max_retries);
     let response = cx.once((server.clone(), request), query).await?;
+    if response.len() > RESPONSE_BYTES_MAX {
+        return Err(EngineError::invalid("the response is larger than 64 KiB"));
+    }
     let now = cx.wall_time_ms() / 1000;
     let answer =
         ocsp::verify(&response, leaf, issuer, &role.ocsp_cas, now).map_err(invalid("response"))?;

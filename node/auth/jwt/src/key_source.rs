@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conclave_mount::Network;
+use conclave_mount::{Network, Reservation};
 use conclave_ports::Clock;
 use serde::Deserialize;
 use serde_json::Value;
@@ -30,6 +30,7 @@ pub(crate) struct KeySet {
     pub(crate) discovery: Discovery,
     /// Monotonic, like the other times here.
     fetched_at: Duration,
+    _memory: Box<dyn Reservation>,
 }
 
 /// The provider metadata of OpenID Connect Discovery, section 3.
@@ -148,7 +149,9 @@ impl KeySource {
             if self.is_issuer { self.discover(client).await? } else { Discovery::default() };
         let url = if self.is_issuer { &discovery.jwks_uri } else { &self.url };
         let keys = fetch_keys(client, url).await?;
-        Ok(KeySet { keys, discovery, fetched_at: io.clock.monotonic() })
+        let bytes = keys.iter().map(Key::memory_bytes).sum::<usize>() + discovery.memory_bytes();
+        let memory = io.network.reserve_bytes(bytes).map_err(|error| error.message)?;
+        Ok(KeySet { keys, discovery, fetched_at: io.clock.monotonic(), _memory: memory })
     }
 
     async fn discover(&self, client: Client<'_>) -> Result<Discovery, String> {
@@ -179,6 +182,13 @@ impl KeySource {
     }
 }
 
+impl Discovery {
+    fn memory_bytes(&self) -> usize {
+        let urls = [&self.authorization_endpoint, &self.token_endpoint, &self.userinfo_endpoint];
+        urls.into_iter().flatten().chain([&self.issuer, &self.jwks_uri]).map(String::len).sum()
+    }
+}
+
 impl State {
     fn start(&mut self, now: Duration) {
         self.started += 1;
@@ -192,13 +202,11 @@ impl State {
 }
 
 async fn fetch_keys(client: Client<'_>, url: &str) -> Result<Vec<Key>, String> {
-    match Key::from_jwks(&client.get(url).await?) {
-        None => Err("the response is not a JSON Web Key Set".into()),
-        Some(keys) if keys.len() > KEYS_MAX => {
-            Err(format!("the set has more than {KEYS_MAX} keys"))
-        }
-        Some(keys) => Ok(keys),
+    let document = client.get(url).await?;
+    if document["keys"].as_array().is_some_and(|keys| keys.len() > KEYS_MAX) {
+        return Err(format!("the set has more than {KEYS_MAX} keys"));
     }
+    Key::from_jwks(&document).ok_or_else(|| "the response is not a JSON Web Key Set".into())
 }
 
 const WELL_KNOWN: &str = "/.well-known/openid-configuration";

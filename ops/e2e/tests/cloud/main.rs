@@ -1,5 +1,7 @@
 //! Cloud logins with the CLI and the agent, and cloud credentials, against Moto and loopback fakes.
 
+mod hostile;
+
 use conclave_e2e::{Api, Cluster, run};
 use conclave_fakes::{Azure, Fake, Google};
 use conclave_testkit::{Moto, program, wait_for};

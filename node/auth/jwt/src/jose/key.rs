@@ -49,6 +49,11 @@ impl Key {
         })
     }
 
+    /// An estimate of the memory that the key takes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.verifiers.len() * VERIFIER_BYTES + self.id.as_ref().map_or(0, String::len)
+    }
+
     fn from_jwk(jwk: &Value) -> Option<Self> {
         let integer = |name: &str| {
             let bytes = member(jwk, name)?;
@@ -70,7 +75,9 @@ impl Key {
 
     /// `encoded` is a SubjectPublicKeyInfo, a PKCS #1 key, a SEC 1 point or a raw Ed25519 key.
     fn new(id: Option<&str>, encoded: &[u8]) -> Option<Self> {
-        if rsa::PublicKey::from_der(encoded).is_ok_and(|key| key.modulus_len() < RSA_BYTES_MIN) {
+        let is_weak = |key: rsa::PublicKey| key.modulus_len() < RSA_BYTES_MIN;
+        if encoded.len() > ENCODED_BYTES_MAX || rsa::PublicKey::from_der(encoded).is_ok_and(is_weak)
+        {
             return None;
         }
         let verifiers: Vec<_> = ALGORITHMS
@@ -99,3 +106,6 @@ fn point(coordinate_bytes: usize, x: &[u8], y: &[u8]) -> Option<Vec<u8>> {
 }
 
 const RSA_BYTES_MIN: usize = 2048 / 8;
+/// Above RSA-8192, the largest key that can verify a signature.
+const ENCODED_BYTES_MAX: usize = 2048;
+const VERIFIER_BYTES: usize = 2048;

@@ -49,9 +49,24 @@ impl Cluster {
     /// # Panics
     /// If the cluster does not start.
     pub fn start_in(environment: &[(&str, &str)], nodes: u8, flags: &[&str], config: &str) -> Self {
+        Self::launch(&built("conclaved"), environment, nodes, flags, config)
+    }
+
+    /// Like [`start`](Self::start), with another build of `conclaved`.
+    pub fn start_program(program: &Path, nodes: u8) -> Self {
+        Self::launch(program, &[], nodes, &["--plain-http"], "")
+    }
+
+    fn launch(
+        program: &Path,
+        environment: &[(&str, &str)],
+        nodes: u8,
+        flags: &[&str],
+        config: &str,
+    ) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = |name| directory.path().join(name);
-        let mut dev = Command::new(built("conclaved"));
+        let mut dev = Command::new(program);
         dev.env("CONCLAVE_CLOUD_METADATA", "off").envs(environment.iter().copied());
         dev.args(["dev", "--nodes", &nodes.to_string(), "--root-token", Self::TOKEN]).args(flags);
         dev.arg("--data-dir").arg(file("cluster")).arg("--ready-file").arg(file("ready.json"));

@@ -1,7 +1,7 @@
 //! `cargo xtask soak`: long fault runs, planted-bug searches, and every wall-clock threshold. It
 //! needs an otherwise idle machine.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
@@ -28,6 +28,9 @@ const RELEASED: &str = "f2cf096";
 
 /// Simulation seeds in one pass.
 const SEEDS: u64 = 300;
+
+/// Keeps the mutation seeds of one pass apart from those of the next.
+const MUTATIONS_PER_SEED: u64 = 1000;
 
 /// Bugs that the simulation must find within 1,000 seeds.
 const PLANTS: [&str; 9] = [
@@ -66,6 +69,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     };
     step::build_programs()?;
     let released = arguments.released.clone().map_or_else(build_released, Ok)?;
+    let optimized = build_optimized()?;
     let (rounds, faults) = if arguments.once { (1, "ci") } else { (arguments.rounds, "all") };
     for _ in 0..rounds {
         let report = Report::new();
@@ -78,6 +82,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             tests.args(words(selection));
             report.command(name, tests);
         }
+        report.command("mutated replies", mutations(&optimized, from * MUTATIONS_PER_SEED));
         let seeds = format!("--seeds {SEEDS} --from {from}");
         report.program("simulation", "conclave-sim", &words(&seeds));
         for plant in PLANTS {
@@ -93,6 +98,20 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
+}
+
+fn mutations(server: &Path, first_seed: u64) -> Command {
+    let mut test = step::cargo(&words("test --locked --workspace --test mutations -- --nocapture"));
+    test.env("CONCLAVE_MUTATIONS_SERVER", server);
+    test.env("CONCLAVE_MUTATIONS_FROM", first_seed.to_string());
+    test
+}
+
+/// Builds this tree's server with the release profile.
+fn build_optimized() -> anyhow::Result<PathBuf> {
+    let build = step::cargo(&words("build --locked --release -p conclave-server"));
+    step::run("release-profile server", build)?;
+    Ok(step::built_folder()?.with_file_name("release").join("conclaved"))
 }
 
 /// Builds the released server once, in `target/released`.

@@ -5,8 +5,8 @@ use std::io::{self, Read};
 
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::recovery_client::RecoveryClient;
-use conclave_proto::v1::restore_part::Part;
-use conclave_proto::v1::{self, PauseStatusRequest, RestorePart};
+use conclave_proto::v1::restore_request::Part;
+use conclave_proto::v1::{self, PauseStatusRequest, RestoreRequest};
 
 use crate::cluster::Route;
 use crate::error::Error;
@@ -98,7 +98,7 @@ impl Operator {
             return self.restore_on_older_server(options, open).await;
         }
         let client = self.client.patient();
-        let part = |part| RestorePart { part: Some(part) };
+        let part = |part| RestoreRequest { part: Some(part) };
         let response = client
             .call(Route::Leader, Replay::Once, |channel| {
                 let start = part(Part::Start(v1::RestoreOptions { force, resume, dry_run }));

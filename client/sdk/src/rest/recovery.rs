@@ -2,7 +2,7 @@
 
 use conclave_proto::v1;
 use conclave_proto::v1::recovery_server::Recovery;
-use conclave_proto::v1::restore_part::Part;
+use conclave_proto::v1::restore_request::Part;
 use http::Method;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -18,7 +18,7 @@ use super::{Call, Rest};
 impl Recovery for Rest {
     async fn restore(
         &self,
-        request: Request<Streaming<v1::RestorePart>>,
+        request: Request<Streaming<v1::RestoreRequest>>,
     ) -> Reply<v1::RestoreResponse> {
         let (metadata, _, mut parts) = request.into_parts();
         let Some(Part::Start(options)) = parts.message().await?.and_then(|first| first.part) else {

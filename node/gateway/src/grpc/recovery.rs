@@ -5,9 +5,9 @@ use std::io;
 
 use conclave_core::Operation;
 use conclave_proto::v1::recovery_server::Recovery;
-use conclave_proto::v1::restore_part::Part;
+use conclave_proto::v1::restore_request::Part;
 use conclave_proto::v1::{
-    PauseStatusRequest, PauseStatusResponse, RestoreOptions, RestorePart, RestoreResponse,
+    PauseStatusRequest, PauseStatusResponse, RestoreOptions, RestoreRequest, RestoreResponse,
     UndoneChanges,
 };
 use futures::StreamExt;
@@ -24,7 +24,7 @@ use crate::status::Paused;
 impl Recovery for Handlers {
     async fn restore(
         &self,
-        request: Request<Streaming<RestorePart>>,
+        request: Request<Streaming<RestoreRequest>>,
     ) -> Result<Response<RestoreResponse>, Status> {
         let (context, mut parts) = context::open(request)?;
         let Some(Part::Start(options)) = parts.message().await?.and_then(|first| first.part) else {
@@ -35,7 +35,7 @@ impl Recovery for Handlers {
         let ask = Ask { query: restore_query(resume), ..Ask::new(Operation::Write, path.into()) };
         let (request, permit) = self.request(context, ask)?;
         let bytes = parts.map(|message| match message {
-            Ok(RestorePart { part: Some(Part::Data(data)) }) => Ok(data),
+            Ok(RestoreRequest { part: Some(Part::Data(data)) }) => Ok(data),
             Ok(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "a message contains no data")),
             Err(status) => Err(io::Error::other(status.message().to_owned())),
         });

@@ -36,6 +36,9 @@ pub(crate) async fn serve(
     let request = call.engine_request(path, view);
     let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
     host.is_read = follow_up.is_read;
+    host.release_connection = Some(|kernel, tx, mount, name| {
+        Box::pin(leases::release_connection(kernel, tx, mount, name))
+    });
     let cx = host.context(&request).with_headers(&call.request.headers);
     let mut response = engine.serve(cx).await;
     let (details, issue) = (host.login, host.issue);

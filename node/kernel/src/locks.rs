@@ -1,18 +1,22 @@
-//! In-memory locks for paths and jobs.
+//! In-memory locks for paths, jobs and revocations.
 //!
 //! Path locks turn contended writes into a queue instead of repeated conflicts. They are only an
 //! optimization: the conditions of a commit ensure correctness.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use conclave_barrier::NamespaceId;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use crate::canonical::CanonicalPath;
 use crate::expiration::index::JobId;
 use crate::{Error, ErrorCode};
 
 const WAITING_MAX: usize = 1024;
+
+/// Concurrent revocations per namespace.
+const REVOCATIONS_MAX: usize = 256;
 
 /// The locks that are held or awaited, by path.
 #[derive(Default)]
@@ -86,12 +90,42 @@ impl Drop for Waiter<'_> {
     }
 }
 
-/// The jobs that this node is running.
+/// The jobs and revocations that this node is running.
 #[derive(Default)]
 pub(crate) struct JobLocks {
     pub(crate) locks: Mutex<BTreeMap<JobId, Weak<tokio::sync::Mutex<()>>>>,
-    /// Each background task holds a clone of its mount's counter.
+    /// Each background task holds a clone of the counters of its mount and its namespace.
     pub(crate) tasks: Mutex<BTreeMap<Vec<u8>, Weak<()>>>,
+    /// The leases that are being revoked, by the last segment of their ID.
+    pub(crate) leases: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    pub(crate) revocations: Mutex<BTreeMap<NamespaceId, Weak<RevocationSlots>>>,
+    /// Child namespaces that have requested a retry of their failed revocations.
+    tidied: Mutex<BTreeSet<NamespaceId>>,
+}
+
+impl JobLocks {
+    pub(crate) fn tidy(&self, namespace: NamespaceId) {
+        self.tidied.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace);
+    }
+
+    pub(crate) fn take_tidied(&self) -> BTreeSet<NamespaceId> {
+        std::mem::take(&mut self.tidied.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// Bounds the concurrent revocations of one namespace. Each has its own, so none waits for another.
+pub(crate) struct RevocationSlots(Semaphore);
+
+impl Default for RevocationSlots {
+    fn default() -> Self {
+        Self(Semaphore::new(REVOCATIONS_MAX))
+    }
+}
+
+impl RevocationSlots {
+    pub(crate) async fn acquire(&self) -> SemaphorePermit<'_> {
+        self.0.acquire().await.expect("the semaphore is never closed")
+    }
 }
 
 /// The value for `key`, which lives as long as any caller holds it.

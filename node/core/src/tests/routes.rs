@@ -22,7 +22,9 @@ fn every_route_is_found_by_its_own_pattern() {
 /// THREATS row 42: whatever is not of rows is the cluster's.
 #[test]
 fn row_042_no_tenant_reaches_what_acts_on_nodes() {
-    let leases = |route: &SystemRoute| route.pattern.contains("revoke-");
+    let leases = |route: &SystemRoute| {
+        ["revoke-", "leases/retry", "leases/force"].iter().any(|word| route.pattern.contains(word))
+    };
     for route in all().filter(|route| !leases(route)) {
         let of_rows = !route.acts_outside() && !route.is_for_this_node();
         let of_events = route.pattern.starts_with("sys/events/");

@@ -20,7 +20,7 @@ pub async fn sweep_engines(kernel: &Kernel, namespace: NamespaceId) -> Result<()
     drop(tx);
     let mut round = Round::default();
     for mount in mounts.mounts() {
-        round.after(sweep_engine(kernel, namespace, mount).await)?;
+        round.after(errors::contain_panic(sweep_engine(kernel, namespace, mount)).await)?;
     }
     round.end()
 }

@@ -1,27 +1,17 @@
 //! Removes a deleted namespace: its leases, then its rows, then its secret and record.
 
-use conclave_barrier::{NamespaceId, Transaction};
+use conclave_barrier::NamespaceId;
 
-use crate::mounts::{MountTable, disabled};
-use crate::namespaces::NamespaceRecord;
 use crate::tokens::tidy;
 use crate::transaction::{self, update};
-use crate::{Error, ErrorCode, Kernel, errors, leases, rows};
+use crate::{Error, Kernel, errors, leases, rows};
 
 /// Runs one step of removing a deleted namespace.
 pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
-    let mut tx = kernel.transaction();
-    if kernel.namespaces.at(&mut tx)?.first_removed().is_none() {
-        return Ok(());
-    }
-    drop(tx);
+    let Some(id) = next_to_erase(kernel)? else { return Ok(()) };
     update(&kernel.barrier, |tx, _| {
         let table = kernel.namespaces.at(tx)?;
-        let Some(namespace) = table.first_removed() else { return Ok(()) };
-        if has_pending_revocations(kernel, tx, namespace)? {
-            return Ok(());
-        }
-        let id = namespace.id()?;
+        let Some(namespace) = table.by_id(id).filter(|one| one.removed) else { return Ok(()) };
         let found = tx.erase(id, transaction::ROWS_MAX).map_err(errors::from_barrier)?;
         if found == transaction::ROWS_MAX {
             return Ok(());
@@ -30,36 +20,32 @@ pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
         tx.delete(&rows::namespace_secret(id)).map_err(errors::from_barrier)?;
         tidy::request(tx)?;
         kernel.namespaces.forget(&kernel.barrier, id);
-        table.rewrite(tx, |all| all.retain(|one| one.id != namespace.id))
+        table.remove(tx, id)
     })
     .await
 }
 
-/// Whether the namespace has leases to revoke, for which engines need their rows.
-fn has_pending_revocations(
-    kernel: &Kernel,
-    tx: &mut Transaction,
-    namespace: &NamespaceRecord,
-) -> Result<bool, Error> {
-    let id = namespace.id()?;
-    if leases::any_in(tx, id)? {
-        return Ok(true);
+/// A deleted namespace without children, and without leases for which engines need its rows. It
+/// cannot get new ones, so the result stays true.
+fn next_to_erase(kernel: &Kernel) -> Result<Option<NamespaceId>, Error> {
+    let mut tx = kernel.transaction();
+    let table = kernel.namespaces.at(&mut tx)?;
+    if table.first_removed().is_none() {
+        return Ok(None);
     }
-    match kernel.enter(tx, id) {
-        // A sealed namespace cannot revoke anything.
-        Err(error) if error.code == ErrorCode::Sealed => return Ok(false),
-        entered => entered?,
+    let mut needed = leases::namespaces_with_pending(&mut tx)?;
+    for namespace in table.removed() {
+        needed.insert(namespace.parent()?);
     }
-    // The mount table may already be deleted.
-    let table = kernel.mounts.at(tx).ok();
-    let mounts = table.iter().flat_map(|table| MountTable::mounts(table));
-    let mut ids: Vec<_> = mounts.map(|mount| mount.id().0).collect();
-    ids.extend(disabled::ids(tx)?);
-    for mount in ids {
-        if leases::has_pending(tx, &mount)? {
-            return Ok(true);
+    for namespace in table.removed() {
+        let id = namespace.id()?;
+        // Its secret is stored in its parent, which may be sealed.
+        if !needed.contains(&id)
+            && !leases::any_in(&mut tx, id)?
+            && kernel.enter(&mut tx, namespace.parent()?).is_ok()
+        {
+            return Ok(Some(id));
         }
     }
-    kernel.enter(tx, NamespaceId::ROOT)?;
-    Ok(false)
+    Ok(None)
 }

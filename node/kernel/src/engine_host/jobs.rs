@@ -1,52 +1,50 @@
 //! Durable jobs that the leader runs for engines: rotations and other changes to outside systems.
 //!
-//! A job is a row and an entry in the expiry index. Before a job runs, its entry moves
-//! [`CLAIM_MS`] ahead, so a crash at any point leaves it due again. The commit that holds a job's
-//! writes also deletes or reschedules it. On one node, a job never runs twice at once.
+//! - A job is a row and an entry in the expiry index. The commit that holds its writes also deletes
+//!   or reschedules it.
+//! - A job is claimed before it runs: its entry moves ahead, so a crash leaves it due again. Each
+//!   claim without a result doubles that delay, so a job cannot stop one leader after another.
+//! - While the cluster is paused, due jobs are parked in one slot of the index.
+//! - On one node, a job never runs twice at once.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::{CommitOutcome, NamespaceId, Transaction};
 use conclave_mount::{JOB_TIME_MAX, MountKey, Plan, Request};
-use prost::Message;
-use ring::digest;
 
 use super::MountHost;
+use super::job_record::{JobRecord, change, id_of, load, put, remove};
+use super::job_report::{self, printable};
 use crate::expiration::index::{self, Entry, JobId};
 use crate::locks::shared;
-use crate::transaction::{self, ATTEMPTS_MAX, update};
-use crate::{Error, ErrorCode, Kernel, errors, rows};
+use crate::mounts::MountRecord;
+use crate::pause::{Pause, Trigger};
+use crate::transaction::{self, ATTEMPTS_MAX, ROWS_MAX, update};
+use crate::{Error, ErrorCode, Kernel, errors};
 
 /// When a started job is due again. It exceeds [`JOB_TIME_MAX`], so a deposed leader has stopped.
 const CLAIM_MS: u64 = 20_000;
 
+/// The longest claim of a job whose runs ended without a result.
+const CLAIM_MS_MAX: u64 = 3_600_000;
+
 /// The longest wait before a failed job is retried.
 const RETRY_MS_MAX: u64 = 60_000;
 
-/// Jobs of one mount that run in the background at once. Others are retried when their claim ends.
-const RUNNING_MAX: usize = 256;
+/// Jobs of one mount, and of one namespace, that run in the background at once.
+const MOUNT_RUNNING_MAX: usize = 256;
+const NAMESPACE_RUNNING_MAX: usize = 1024;
 
-/// Tags are never reused.
-#[derive(Clone, PartialEq, Eq, Message)]
-struct JobRecord {
-    #[prost(bytes = "vec", tag = "1")]
-    namespace: Vec<u8>,
-    #[prost(bytes = "vec", tag = "2")]
-    mount: Vec<u8>,
-    #[prost(string, tag = "3")]
-    name: String,
-    /// In cluster time.
-    #[prost(uint64, tag = "4")]
-    due_ms: u64,
-    /// Whether its time has come. `due_ms` is then the time of a retry.
-    #[prost(bool, tag = "5")]
-    started: bool,
-    #[prost(uint32, tag = "6")]
-    failures: u32,
-}
+/// The delay of a job that exceeds those limits.
+const DEFERRAL_MS: u64 = 10_000;
 
-/// Schedules or cancels a job in `tx`.
+/// The slot of parked jobs, which is never due.
+const PARKED_SECOND: u64 = 1 << 50;
+
+const INTERRUPTED: &str = "the run was interrupted, as by a leader change";
+
+/// Schedules or cancels a job in `tx`. A rescheduled job keeps its last error.
 pub(super) fn plan(
     tx: &mut Transaction,
     mount: MountKey,
@@ -54,9 +52,8 @@ pub(super) fn plan(
     plan: Plan,
     now_ms: u64,
 ) -> Result<JobId, Error> {
-    let hash = digest::digest(&digest::SHA256, &[&mount.mount, name.as_bytes()].concat());
-    let id = hash.as_ref().try_into().expect("SHA-256 has 32 bytes");
-    remove(tx, &id)?;
+    let id = id_of(&mount.mount, name);
+    let JobRecord { error, failed_ms, .. } = remove(tx, &id)?.unwrap_or_default();
     let delay_ms = match plan {
         Plan::Effect => CLAIM_MS,
         Plan::After(delay) => u64::try_from(delay.as_millis()).unwrap_or(u64::MAX),
@@ -69,6 +66,9 @@ pub(super) fn plan(
         due_ms: now_ms.saturating_add(delay_ms),
         started: plan == Plan::Effect,
         failures: 0,
+        claims: u32::from(plan == Plan::Effect),
+        error,
+        failed_ms,
     };
     put(tx, &id, &job).map(|()| id)
 }
@@ -79,45 +79,122 @@ pub(crate) async fn start(kernel: &Arc<Kernel>, due: &[JobId]) -> Result<(), Err
         let mut claimed = Vec::new();
         for id in due {
             let Some(job) = load(tx, id)?.filter(|job| job.due_ms <= now_ms) else { continue };
-            claimed.push((*id, job.mount.clone()));
-            remove(tx, id)?;
-            put(tx, id, &JobRecord { due_ms: now_ms + CLAIM_MS, started: true, ..job })?;
+            if is_held(kernel, tx, &job, Trigger::Background)? {
+                change(tx, id, parked)?;
+            } else if let Some(slots) = take_slots(kernel, &job) {
+                change(tx, id, |job| claim(job, now_ms))?;
+                claimed.push((*id, job, slots));
+            } else {
+                change(tx, id, |job| JobRecord { due_ms: now_ms + DEFERRAL_MS, ..job })?;
+            }
         }
         Ok(claimed)
     })
     .await?;
-    for (id, mount) in claimed {
-        let counter = shared(&kernel.jobs.tasks, mount);
-        if Arc::strong_count(&counter) > RUNNING_MAX {
-            continue;
+    for (id, job, slots) in claimed {
+        if job.claims > 0 {
+            report(kernel, &job, &job.name, &Error::new(ErrorCode::Unavailable, INTERRUPTED));
         }
-        let task_core = kernel.clone();
+        let task_kernel = kernel.clone();
         let task = async move {
-            if let Err(error) = run(&task_core, id).await {
-                tracing::warn!(%error, detail = error.internal, "a scheduled engine job failed");
-            }
-            drop(counter);
+            // A failure is reported where it occurs.
+            drop(run_chain(&task_kernel, id, Trigger::Background).await);
+            drop(slots);
         };
-        kernel.ports.spawn.spawn("engine-job", Box::pin(task));
+        kernel.ports.spawn.spawn_contained("engine-job", Box::pin(task));
     }
     Ok(())
 }
 
-/// Runs a claimed job, then the effects that it asks for. Returns the last reply that they set.
+/// Makes a batch of parked jobs due, unless the cluster is paused. Returns whether there were any.
+pub(crate) async fn release_parked(kernel: &Kernel) -> Result<bool, Error> {
+    let mut tx = kernel.transaction();
+    let parked = index::at(&mut tx, PARKED_SECOND, ROWS_MAX)?;
+    if parked.is_empty() || Pause::at(&tx)?.is_paused() {
+        return Ok(false);
+    }
+    drop(tx);
+    update(&kernel.barrier, |tx, now_ms| {
+        for due in &parked {
+            let Entry::Job(id) = &due.entry else { continue };
+            let due_ms = |job: &JobRecord| match index::second_of(job.due_ms) {
+                PARKED_SECOND => now_ms - now_ms % 1000,
+                _ => job.due_ms,
+            };
+            change(tx, id, |job| JobRecord { due_ms: due_ms(&job), ..job })?;
+        }
+        Ok(true)
+    })
+    .await
+}
+
+fn parked(job: JobRecord) -> JobRecord {
+    JobRecord { due_ms: PARKED_SECOND * 1000, ..job }
+}
+
+fn claim(mut job: JobRecord, now_ms: u64) -> JobRecord {
+    if job.claims > 0 {
+        (job.error, job.failed_ms) = (INTERRUPTED.to_owned(), now_ms);
+    }
+    let due_ms = now_ms + (CLAIM_MS << job.claims.min(16)).min(CLAIM_MS_MAX);
+    JobRecord { due_ms, started: true, claims: job.claims.saturating_add(1), ..job }
+}
+
+/// Counts a job as running in its mount and namespace until the result is dropped.
+fn take_slots(kernel: &Kernel, job: &JobRecord) -> Option<[Arc<()>; 2]> {
+    let slots = [&job.mount, &job.namespace].map(|id| shared(&kernel.jobs.tasks, id.clone()));
+    let [mount, namespace] = slots.each_ref().map(Arc::strong_count);
+    (mount <= MOUNT_RUNNING_MAX && namespace <= NAMESPACE_RUNNING_MAX).then_some(slots)
+}
+
+/// Whether the cluster is paused for this job.
+fn is_held(
+    kernel: &Kernel,
+    tx: &Transaction,
+    job: &JobRecord,
+    trigger: Trigger,
+) -> Result<bool, Error> {
+    let pause = Pause::at(tx)?;
+    if !pause.is_paused() {
+        return Ok(false);
+    }
+    let mount = mount_of(kernel, &mut kernel.barrier.transaction(tx.view().clone()), job);
+    let engine = mount.ok().flatten().and_then(|mount| kernel.engines.of(&mount).ok().cloned());
+    Ok(engine.is_some_and(|engine| pause.holds_job(&*engine, &job.name, trigger)))
+}
+
+/// Runs a claimed job for a request, then the effects that it asks for. Returns the last reply that
+/// they set.
 pub(crate) async fn run(kernel: &Kernel, first: JobId) -> Result<Option<Bytes>, Error> {
+    run_chain(kernel, first, Trigger::Request).await
+}
+
+/// What a run leaves besides its result.
+#[derive(Default)]
+struct Run {
+    job: Option<JobRecord>,
+    label: Option<String>,
+    reply: Option<Bytes>,
+}
+
+async fn run_chain(
+    kernel: &Kernel,
+    first: JobId,
+    trigger: Trigger,
+) -> Result<Option<Bytes>, Error> {
     let (mut next, mut reply) = (Some(first), None);
     while let Some(id) = next {
         let lock = shared(&kernel.jobs.locks, id);
         let _running = lock.lock().await;
-        next = match run_one(kernel, &id, &mut reply).await {
-            Ok(next) => next,
-            Err(error) => {
-                metrics::counter!("conclave_engine_job_failures_total").increment(1);
-                // If this fails too, the claim expires.
-                drop(update(&kernel.barrier, |tx, now_ms| postpone(tx, &id, now_ms)).await);
-                return Err(error);
-            }
-        };
+        let mut run = Run::default();
+        let outcome = run_one(kernel, &id, trigger, &mut run).await;
+        if let (Err(error), Some(job)) = (&outcome, &run.job) {
+            report(kernel, job, run.label.as_ref().unwrap_or(&job.name), error);
+            let record = |tx: &mut _, now_ms| change(tx, &id, |job| postpone(job, error, now_ms));
+            // If this fails too, the claim expires.
+            drop(update(&kernel.barrier, record).await);
+        }
+        (next, reply) = (outcome?, run.reply.or(reply));
     }
     Ok(reply)
 }
@@ -125,20 +202,31 @@ pub(crate) async fn run(kernel: &Kernel, first: JobId) -> Result<Option<Bytes>, 
 async fn run_one(
     kernel: &Kernel,
     id: &JobId,
-    reply: &mut Option<Bytes>,
+    trigger: Trigger,
+    run: &mut Run,
 ) -> Result<Option<JobId>, Error> {
     for _ in 0..ATTEMPTS_MAX {
+        *run = Run::default();
         let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
         // Another run may have finished it meanwhile.
         let is_pending = |job: &JobRecord| job.started || job.due_ms <= now_ms;
-        let Some(job) = load(&mut tx, id)?.filter(is_pending) else { return Ok(None) };
-        remove(&mut tx, id)?;
-        let mut new_reply = None;
-        let outcome = execute(kernel, &mut tx, &job, now_ms, &mut new_reply).await?;
+        let Some(job) = remove(&mut tx, id)?.filter(is_pending) else { return Ok(None) };
+        let outcome = if is_held(kernel, &tx, &job, trigger)? {
+            put(&mut tx, id, &JobRecord { claims: 0, ..parked(job) })?;
+            Err(Pause::refusal())
+        } else {
+            run.job = Some(job.clone());
+            let outcome = execute(kernel, &mut tx, &job, now_ms, run).await?;
+            // The job goes on with its next step, so it has not succeeded yet.
+            if outcome.as_ref().is_ok_and(|next| next.as_ref() == Some(id)) {
+                let JobRecord { error, failed_ms, .. } = job;
+                change(&mut tx, id, |next| JobRecord { error, failed_ms, ..next })?;
+            }
+            outcome
+        };
         if let CommitOutcome::Applied { .. } =
             tx.commit(None).await.map_err(errors::from_barrier)?
         {
-            *reply = new_reply.or(reply.take());
             return outcome;
         }
     }
@@ -151,61 +239,62 @@ async fn execute(
     tx: &mut Transaction,
     job: &JobRecord,
     now_ms: u64,
-    reply: &mut Option<Bytes>,
+    run: &mut Run,
 ) -> Result<Result<Option<JobId>, Error>, Error> {
-    let namespace = job.namespace.as_slice().try_into();
-    let namespace = namespace.map_err(|_| Error::internal("a job has an invalid namespace id"))?;
-    // The jobs of a deleted namespace or a disabled mount are dropped.
-    match kernel.enter(tx, NamespaceId(namespace)) {
-        Err(error) if error.code == ErrorCode::NotFound => return Ok(Ok(None)),
-        entered => entered?,
-    }
-    let table = kernel.mounts.at(tx)?;
-    let Some(mount) = table.by_id(&job.mount) else { return Ok(Ok(None)) };
+    let Some(mount) = mount_of(kernel, tx, job)? else {
+        if !job.error.is_empty() {
+            tracing::warn!(job = job.name, error = job.error, "a failing job ended with its mount");
+        }
+        return Ok(Ok(None));
+    };
     let request = Request::internal(&job.name, now_ms, Arc::new(mount.view(&kernel.settings)));
-    let mut host = MountHost::new(kernel, tx, mount, now_ms);
-    let work = kernel.engines.of(mount)?.run_job(host.context(&request));
+    let (engine, mut host) =
+        (kernel.engines.of(&mount)?, MountHost::new(kernel, tx, &mount, now_ms));
+    let mut has_returned = false;
+    let work = errors::contain_panic(async {
+        let outcome = engine.run_job(host.context(&request)).await;
+        has_returned = true;
+        outcome
+    });
+    let outcome = kernel.ports.within(JOB_TIME_MAX, work).await;
+    run.label = host.job_label;
     let timed_out = |_| Error::new(ErrorCode::Unavailable, "the job timed out and will be retried");
-    match kernel.ports.within(JOB_TIME_MAX, work).await.map_err(timed_out)? {
+    match outcome.map_err(timed_out)? {
         Ok(()) => {
-            *reply = host.reply;
+            run.reply = host.reply;
             Ok(Ok(host.effect))
         }
-        Err(error) if host.commits_on_error => Ok(Err(error)),
+        Err(error) if host.commits_on_error && has_returned => Ok(Err(error)),
         Err(error) => Err(error),
     }
 }
 
-fn postpone(tx: &mut Transaction, id: &JobId, now_ms: u64) -> Result<(), Error> {
-    let Some(job) = load(tx, id)?.filter(|job| job.started) else { return Ok(()) };
-    let due_ms = now_ms + (1000 << job.failures.min(16)).min(RETRY_MS_MAX);
-    remove(tx, id)?;
-    put(tx, id, &JobRecord { due_ms, failures: job.failures.saturating_add(1), ..job })
-}
-
-fn load(tx: &mut Transaction, id: &JobId) -> Result<Option<JobRecord>, Error> {
-    rows::read(tx, &rows::job(id))
-}
-
-fn put(tx: &mut Transaction, id: &JobId, job: &JobRecord) -> Result<(), Error> {
-    index::put(tx, index::second_of(job.due_ms), &Entry::Job(*id))?;
-    rows::write(tx, &rows::job(id), job)
-}
-
-fn remove(tx: &mut Transaction, id: &JobId) -> Result<(), Error> {
-    let Some(job) = load(tx, id)? else { return Ok(()) };
-    index::remove(tx, index::second_of(job.due_ms), &Entry::Job(*id))?;
-    tx.delete(&rows::job(id)).map_err(errors::from_barrier)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layout() {
-        let (namespace, mount, name) = (vec![1], vec![2], "n".into());
-        let job = JobRecord { namespace, mount, name, due_ms: 4, started: true, failures: 6 };
-        assert_eq!(hex::encode(job.encode_to_vec()), "0a01011201021a016e200428013006");
+/// Moves `tx` into the job's namespace. `None` if that was deleted or the mount disabled.
+fn mount_of(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    job: &JobRecord,
+) -> Result<Option<Arc<MountRecord>>, Error> {
+    let namespace = job.namespace()?;
+    if namespace != NamespaceId::ROOT && kernel.namespaces.at(tx)?.path_of(namespace).is_none() {
+        return Ok(None);
     }
+    kernel.enter(tx, namespace)?;
+    Ok(kernel.mounts.at(tx)?.by_id(&job.mount).cloned())
+}
+
+/// Records a failure. A job that has rescheduled itself keeps its time.
+fn postpone(mut job: JobRecord, error: &Error, now_ms: u64) -> JobRecord {
+    if job.started {
+        job.due_ms = now_ms + (1000 << job.failures.min(16)).min(RETRY_MS_MAX);
+        job.failures = job.failures.saturating_add(1);
+    }
+    JobRecord { claims: 0, error: printable(&error.message), failed_ms: now_ms, ..job }
+}
+
+fn report(kernel: &Kernel, job: &JobRecord, label: &str, error: &Error) {
+    let mount = mount_of(kernel, &mut kernel.transaction(), job).ok().flatten();
+    let table = kernel.namespaces.current();
+    let namespace = job.namespace().ok().and_then(|id| table.path_of(id)).unwrap_or_default();
+    job_report::report(namespace, mount.as_ref().map_or("", |mount| &mount.path), label, error);
 }

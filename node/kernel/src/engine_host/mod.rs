@@ -1,5 +1,7 @@
 //! An engine's view of one transaction: its rows, jobs, password policies and identities.
 
+mod job_record;
+mod job_report;
 pub(crate) mod jobs;
 
 use std::time::Duration;
@@ -7,15 +9,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_mount::{
-    Context, Entry, Host, ListPage, LoginDetails, MountKey, PendingIssue, Plan, Request, Storage,
-    StorageError,
+    Context, Entry, Host, JobFailure, ListPage, LoginDetails, MountKey, PendingIssue, Plan,
+    Request, Storage, StorageError,
 };
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
 use crate::expiration::index;
 use crate::mounts::{MountRecord, MountStorage};
+use crate::pause::{Pause, Trigger};
 use crate::{Error, Kernel, events, identity, password_policy};
+
+pub(crate) use job_report::printable;
+
+/// Checks that no lease needs a connection of a mount.
+type ConnectionCheck = for<'a> fn(
+    &'a Kernel,
+    &'a mut Transaction,
+    &'a MountRecord,
+    &'a str,
+) -> BoxFuture<'a, Result<(), Error>>;
 
 /// Confines an engine to one mount of the namespace that the transaction is in.
 pub(crate) struct MountHost<'a> {
@@ -39,6 +52,10 @@ pub(crate) struct MountHost<'a> {
     pub(crate) is_read: bool,
     /// Whether the engine asked to restart that read as a write.
     pub(crate) wants_write: bool,
+    /// A job's name for logs and metrics, if the engine has set one.
+    job_label: Option<String>,
+    /// Set for requests. It is passed in because `leases` builds on this module.
+    pub(crate) release_connection: Option<ConnectionCheck>,
 }
 
 impl<'a> MountHost<'a> {
@@ -61,6 +78,8 @@ impl<'a> MountHost<'a> {
             reply: None,
             is_read: false,
             wants_write: false,
+            job_label: None,
+            release_connection: None,
         }
     }
 
@@ -120,12 +139,40 @@ impl Host for MountHost<'_> {
     }
 
     fn plan(&mut self, job: &str, plan: Plan) -> Result<(), Error> {
+        let engine = &**self.kernel.engines.of(self.mount)?;
+        if plan == Plan::Effect && Pause::at(self.tx)?.holds_job(engine, job, Trigger::Request) {
+            return Err(Pause::refusal());
+        }
         let mount = self.mount_key();
         let id = jobs::plan(self.tx, mount, job, plan, self.now_ms)?;
         if plan == Plan::Effect {
             self.effect = Some(id);
         }
         Ok(())
+    }
+
+    fn job_failure(&mut self, job: &str) -> Result<Option<JobFailure>, Error> {
+        let job = job_record::load(self.tx, &job_record::id_of(&self.mount.id().0, job))?;
+        let wall = self.kernel.wall_time(self.now_ms);
+        let failed = job.filter(|job| job.failed_ms > 0);
+        Ok(failed.map(|job| JobFailure::new(job.error, wall.of(job.failed_ms))))
+    }
+
+    fn set_job_label(&mut self, label: &str) {
+        self.job_label = Some(label.to_owned());
+    }
+
+    fn release_connection<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<(), Error>> {
+        match self.release_connection {
+            Some(check) => check(self.kernel, self.tx, self.mount, name),
+            None => {
+                Box::pin(async { Err(Error::internal("only a request can release a connection")) })
+            }
+        }
+    }
+
+    fn restored_ms(&self) -> Result<u64, Error> {
+        Ok(Pause::at(self.tx)?.restored_ms())
     }
 
     fn commit_on_error(&mut self) {

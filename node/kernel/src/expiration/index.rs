@@ -68,6 +68,13 @@ pub(crate) fn due(tx: &mut Transaction, now_ms: u64, limit: usize) -> Result<Vec
     Ok(found)
 }
 
+/// The first entries of one slot, at most `limit`.
+pub(crate) fn at(tx: &mut Transaction, second: u64, limit: usize) -> Result<Vec<Due>, Error> {
+    let (slot, mut found) = (parts(second), Vec::new());
+    collect(tx, slot.each_ref().map(String::as_str), limit, &mut found)?;
+    Ok(found)
+}
+
 /// The earliest slot names of one level, up to `until`.
 fn names(tx: &mut Transaction, ring: &[&str], until: &str) -> Result<Vec<String>, Error> {
     let page = tx.list(&rows::lease_wheel(ring), None, PARTS_MAX).map_err(errors::from_barrier)?;

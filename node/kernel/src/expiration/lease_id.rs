@@ -69,6 +69,11 @@ impl LeaseId {
         split(&self.0).map_or(NamespaceId::ROOT, |(namespace, _)| namespace)
     }
 
+    /// The namespace of a [`lease_prefix`].
+    pub(crate) fn namespace_of_prefix(prefix: &str) -> Option<NamespaceId> {
+        split(&[prefix, "/"].concat()).map(|(namespace, _)| namespace)
+    }
+
     /// The ID as clients see it.
     pub fn shown(&self) -> &str {
         split(&self.0).map_or("", |(_, shown)| shown)

@@ -3,13 +3,15 @@
 //! The request writes one row. The leader then ends the leases in small entries.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 
 use conclave_barrier::{NamespaceId, Path, SurveyMark, Transaction};
 use futures::FutureExt;
 
-use super::record::LeaseRecord;
+use super::bulk_order::BulkOrder;
+use super::record::{LeaseRecord, OutgoingRecord};
 use super::revoke::{self, Issuer};
-use super::{store, token_index};
+use super::{outbox, store, token_index};
 use crate::expiration::{LeaseId, RevocationRecord, enqueue, lease_prefix};
 use crate::mounts::{MountRecord, MountStorage};
 use crate::transaction::update;
@@ -89,10 +91,10 @@ fn of_mount(mount: &[u8]) -> String {
 }
 
 /// Advances one queued revocation. Returns `false` if the queue is empty.
-pub(super) async fn step(kernel: &Kernel) -> Result<bool, Error> {
+pub(super) async fn step(kernel: &Kernel, order: &Mutex<BulkOrder>) -> Result<bool, Error> {
     let mut tx = kernel.transaction();
-    let page = tx.list(&rows::lease_endings(), None, 1).map_err(errors::from_barrier)?;
-    let Some(name) = page.names.into_iter().next() else { return Ok(false) };
+    let next = order.lock().unwrap_or_else(PoisonError::into_inner).next(&mut tx)?;
+    let Some(name) = next else { return Ok(false) };
     let record = rows::read::<RevocationRecord>(&mut tx, &rows::lease_ending(&name))?;
     drop(tx);
     if let Some(record) = record {
@@ -261,7 +263,7 @@ async fn end_batch(
                             },
                         )?;
                     }
-                    _ => store::end(tx, id, lease, forced)?,
+                    _ => store::end_at(tx, id, lease, forced, now_ms)?,
                 }
             }
             Ok(())
@@ -286,9 +288,12 @@ pub async fn revoke_now(
         return revoke_in_storage(kernel, &issuer, tx, id, lease, now_ms);
     }
     // End the lease first, so that a crash cannot leave a valid lease without its credential.
-    update(&kernel.barrier, |tx, _| match store::load(tx, id)? {
-        Some(lease) => store::end(tx, id, lease, false),
-        None => Ok(()),
+    update(&kernel.barrier, |tx, now_ms| {
+        let Some(lease) = store::load(tx, id)? else { return Ok(()) };
+        store::remove(tx, id, &lease)?;
+        // The background task leaves the first attempt to this request.
+        let next_ms = now_ms + revoke::retry_ms(1);
+        outbox::put(tx, &OutgoingRecord { next_ms, ..OutgoingRecord::new(id, lease, now_ms) })
     })
     .await?;
     revoke::try_now(kernel, id, lease).await
@@ -305,7 +310,8 @@ fn revoke_in_storage(
 ) -> Result<(), Error> {
     let view = store::view_for(kernel, id, lease, &issuer.mount, now_ms);
     let mut storage = MountStorage::new(tx, &issuer.mount);
-    let outcome = issuer.engine.revoke(&view, &mut storage).now_or_never();
+    let revocation = async { issuer.engine.revoke(&view, &mut storage).await };
+    let outcome = errors::contain_panic(revocation).now_or_never();
     outcome.unwrap_or_else(|| {
         Err(Error::internal("an engine blocked while revoking a storage-only lease"))
     })?;

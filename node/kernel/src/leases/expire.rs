@@ -18,9 +18,12 @@ pub async fn expire(
     kernel: &Arc<Kernel>,
     retries: &Arc<retry::RevocationRetries>,
 ) -> Result<bool, Error> {
-    let (ended, ordered) = (end_due(kernel).await?, bulk::step(kernel).await?);
+    // A step that fails does not hold up the others.
+    let released = jobs::release_parked(kernel).await;
+    let ended = end_due(kernel).await;
+    let ordered = bulk::step(kernel, &retries.bulk).await;
     retry::begin(kernel, retries)?;
-    Ok(ended || ordered)
+    Ok(released? | ended? | ordered?)
 }
 
 /// Processes a batch of due entries. Returns `false` if none remain.

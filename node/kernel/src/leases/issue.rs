@@ -22,7 +22,7 @@ use crate::expiration::LeaseId;
 use crate::mounts::MountRecord;
 use crate::tokens::{Caller, TtlLimits};
 use crate::transaction::{self, update};
-use crate::{Error, ErrorCode, Kernel, Response};
+use crate::{Error, ErrorCode, Kernel, Response, errors};
 
 /// The time allowed for the commits before and after an effect.
 const ENTRIES_TIME_MAX: Duration = Duration::from_secs(3);
@@ -132,7 +132,7 @@ impl PendingLease {
             ));
         }
         progress.begin();
-        let done = match kernel.ports.within(limit, run).await {
+        let done = match kernel.ports.within(limit, errors::contain_panic(run)).await {
             Ok(outcome) => outcome,
             Err(Elapsed) => Err(Error::new(
                 ErrorCode::Unavailable,
@@ -182,15 +182,13 @@ async fn confirm(kernel: &Kernel, id: &LeaseId, issued: &LeaseRecord) -> Result<
 
 /// Revokes whatever the effect created. If this fails, the provisional lease expires.
 async fn withdraw(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) {
-    let outcome = update(&kernel.barrier, |tx, _| match store::load(tx, id)? {
+    let outcome = update(&kernel.barrier, |tx, now_ms| match store::load(tx, id)? {
         Some(stored) => {
-            store::end(tx, id, LeaseRecord { private: lease.private.clone(), ..stored }, false)
+            let stored = LeaseRecord { private: lease.private.clone(), ..stored };
+            store::end_at(tx, id, stored, false, now_ms)
         }
         // The lease has already expired, possibly before the effect ran.
-        None => {
-            let (id, lease) = (id.as_str().to_owned(), lease.clone());
-            outbox::put(tx, &OutgoingRecord { id, lease, ..OutgoingRecord::default() })
-        }
+        None => outbox::put(tx, &OutgoingRecord::new(id, lease.clone(), now_ms)),
     })
     .await;
     if let Err(error) = outcome {

@@ -9,15 +9,20 @@
 //! - Expiry times are indexed in storage, so a new leader loads nothing (`expire`).
 //! - A lease is revoked with its token and with any ancestor of that token (`token_index`).
 //! - Ended leases move to their mount's outbox in small entries (`bulk`), and stay there until the
-//!   engine has revoked the credential (`revoke`, `retry`).
+//!   engine has revoked the credential (`revoke`, `retry`). Operators can list, retry and discard
+//!   them (`pending`), and correct the settings of a mount that is gone (`repair`).
 
 mod bulk;
+mod bulk_order;
 mod expire;
 mod issue;
+mod origin;
 mod outbox;
+mod pending;
 mod quota;
 mod record;
 mod renew;
+mod repair;
 mod retry;
 mod revoke;
 mod store;
@@ -27,12 +32,15 @@ pub(crate) use bulk::has_bulk_revocations;
 pub use bulk::{BulkRevocation, any_in, finish, revoke_mount, revoke_now, schedule};
 pub use expire::expire;
 pub(crate) use issue::{PendingLease, check_replay, issue};
-pub(crate) use outbox::has_pending;
-pub use outbox::{irrevocable, load as load_ended, tidy};
+pub use origin::Origin;
+pub(crate) use outbox::{has_pending, namespaces as namespaces_with_pending};
+pub use outbox::{irrevocable, load as load_ended, tidy, tidy_namespace};
+pub(crate) use pending::release_connection;
 pub(crate) use quota::follow_mount as quotas_follow_mount;
 pub use quota::{LeaseQuota, LeaseQuotas};
+pub use record::OutgoingRecord;
 pub use renew::renew;
 pub use retry::RevocationRetries;
-pub use revoke::{try_below, try_now};
-pub use store::{end, find, load};
+pub use revoke::{Attempts, try_below, try_now};
+pub use store::{end, end_at, find, load};
 pub use token_index::update_token_expiry;

@@ -1,19 +1,15 @@
-//! Ended leases that await revocation by their engine. Each mount has its own queue, so an
-//! unreachable database delays no other mount.
+//! Ended leases that await revocation by their engine. Each mount has its own directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_barrier::{SurveyMark, Transaction};
+use conclave_barrier::{NamespaceId, SurveyMark, Transaction};
 
 use super::record::{LeaseRecord, OutgoingRecord};
 use crate::expiration::LeaseId;
-use crate::{Error, Kernel, errors, rows};
+use crate::{Error, Kernel, errors, rows, transaction};
 
 /// Leases per view and log entry.
 pub(super) const BATCH_NAMES: usize = 512;
-
-/// Failures after which a lease is reported as irrevocable.
-const IRREVOCABLE_FAILURES: u32 = 6;
 
 pub(super) fn put(tx: &mut Transaction, outgoing: &OutgoingRecord) -> Result<(), Error> {
     let id = parse_id(outgoing)?;
@@ -21,18 +17,75 @@ pub(super) fn put(tx: &mut Transaction, outgoing: &OutgoingRecord) -> Result<(),
     rows::write(tx, &row, outgoing)
 }
 
-/// An ended lease that its engine has not revoked yet.
+/// Replaces a record with what `change` returns, or deletes it. A missing record stays missing.
+pub(super) fn change(
+    tx: &mut Transaction,
+    mount: &[u8; 16],
+    name: &str,
+    change: impl FnOnce(OutgoingRecord) -> Option<OutgoingRecord>,
+) -> Result<(), Error> {
+    let row = rows::lease_outgoing(mount, name);
+    match rows::read(tx, &row)?.map(change) {
+        Some(Some(outgoing)) => rows::write(tx, &row, &outgoing),
+        Some(None) => tx.delete(&row).map_err(errors::from_barrier),
+        None => Ok(()),
+    }
+}
+
+/// An ended lease that its engine has not revoked yet. Its mount may be disabled or moved.
 pub fn load(
     kernel: &Kernel,
     tx: &mut Transaction,
     id: &LeaseId,
 ) -> Result<Option<OutgoingRecord>, Error> {
-    kernel.enter(tx, id.namespace())?;
-    let table = kernel.mounts.at(tx)?;
-    let Some(mount) = table.find(id.path()) else { return Ok(None) };
-    let outgoing: Option<OutgoingRecord> =
-        rows::read(tx, &rows::lease_outgoing(&mount.id().0, id.name()))?;
-    Ok(outgoing.filter(|outgoing| outgoing.id == id.as_str()))
+    // The outbox changes too often to be a condition of the caller's commit.
+    let mut tx = kernel.barrier.transaction(tx.view().clone());
+    for mount in mounts(&mut tx)? {
+        let found =
+            rows::read::<OutgoingRecord>(&mut tx, &rows::lease_outgoing(&mount, id.name()))?;
+        if let Some(outgoing) = found {
+            return Ok(Some(outgoing).filter(|outgoing| outgoing.id == id.as_str()));
+        }
+    }
+    Ok(None)
+}
+
+/// One of a mount's ended leases, which identifies its namespace.
+pub(super) fn any(
+    tx: &mut Transaction,
+    mount: &[u8; 16],
+) -> Result<Option<(LeaseId, LeaseRecord)>, Error> {
+    let page = tx.survey(&rows::lease_outbox_of(mount), 1).map_err(errors::from_barrier)?;
+    let Some(name) = page.names.first() else { return Ok(None) };
+    let found = rows::read::<OutgoingRecord>(tx, &rows::lease_outgoing(mount, name))?;
+    found.map(|outgoing| Ok((parse_id(&outgoing)?, outgoing.lease))).transpose()
+}
+
+/// The namespaces that have pending revocations.
+pub(crate) fn namespaces(tx: &mut Transaction) -> Result<BTreeSet<NamespaceId>, Error> {
+    let mut found = BTreeSet::new();
+    for mount in mounts(tx)? {
+        found.extend(any(tx, &mount)?.map(|(id, _)| id.namespace()));
+    }
+    Ok(found)
+}
+
+/// Calls `each` with the row name, the record and the time. It yields after each batch.
+pub(super) async fn visit(
+    kernel: &Kernel,
+    mount: &[u8; 16],
+    mut each: impl FnMut(String, OutgoingRecord, u64),
+) -> Result<(), Error> {
+    let mut after = None;
+    loop {
+        let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+        let (found, end) = piece(&mut tx, mount, after.as_ref())?;
+        found.into_iter().for_each(|(name, outgoing)| each(name, outgoing, now_ms));
+        match end {
+            Some(end) => after = Some(end),
+            None => return Ok(()),
+        }
+    }
 }
 
 /// Whether the mount has pending revocations.
@@ -41,6 +94,7 @@ pub(crate) fn has_pending(tx: &mut Transaction, mount: &[u8; 16]) -> Result<bool
     Ok(!page.names.is_empty())
 }
 
+/// The mounts with pending revocations, sorted.
 pub(super) fn mounts(tx: &mut Transaction) -> Result<Vec<[u8; 16]>, Error> {
     let page = tx.list(&rows::lease_outbox(), None, usize::MAX).map_err(errors::from_barrier)?;
     let ids = page.names.iter().map(|name| {
@@ -84,7 +138,8 @@ pub fn irrevocable(
         loop {
             let (found, end) = piece(tx, &mount, after.as_ref())?;
             for (_, outgoing) in found {
-                if outgoing.failures >= IRREVOCABLE_FAILURES && outgoing.id_in(here).is_some() {
+                if outgoing.is_irrevocable(tx.view().stamped_ms()) && outgoing.id_in(here).is_some()
+                {
                     *counts.entry(mount).or_default() += 1;
                     if shown.len() < limit {
                         shown.push(outgoing);
@@ -107,11 +162,9 @@ pub fn tidy(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
     tx.put(&rows::lease_tidy(), at.into()).map_err(errors::from_barrier)
 }
 
-/// The time of the last tidy request.
-pub(super) fn tidied_ms(tx: &mut Transaction) -> Result<u64, Error> {
-    let row = tx.get(&rows::lease_tidy()).map_err(errors::from_barrier)?;
-    let at = row.and_then(|row| <[u8; 8]>::try_from(&*row.value).ok());
-    Ok(at.map_or(0, u64::from_be_bytes))
+/// [`tidy`] for one namespace. Runs on the leader, and ends with its term.
+pub fn tidy_namespace(kernel: &Kernel, namespace: NamespaceId) {
+    kernel.jobs.tidy(namespace);
 }
 
 pub(super) fn parse_id(outgoing: &OutgoingRecord) -> Result<LeaseId, Error> {

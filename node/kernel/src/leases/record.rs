@@ -46,6 +46,7 @@ pub struct LeaseRecord {
 /// An ended lease that awaits revocation by its engine. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct OutgoingRecord {
+    /// The stored form of the lease ID.
     #[prost(string, tag = "1")]
     pub id: String,
     /// The lease at the time it ended.
@@ -69,9 +70,53 @@ pub struct OutgoingRecord {
     /// Whether this is the second revocation of a provisional lease.
     #[prost(bool, tag = "8")]
     pub(crate) again: bool,
+    /// When the lease ended; 0 if an earlier version stored it.
+    #[prost(uint64, tag = "9")]
+    pub(crate) ended_ms: u64,
+    /// Consecutive background attempts that began and have no result.
+    #[prost(uint32, tag = "10")]
+    pub(crate) claims: u32,
 }
 
+/// A lease is reported as irrevocable after this many failures, or after failing for this long.
+const IRREVOCABLE_FAILURES: u32 = 6;
+const IRREVOCABLE_MS: u64 = 120_000;
+
 impl OutgoingRecord {
+    /// The record of a lease that ends now.
+    pub(super) fn new(id: &LeaseId, lease: LeaseRecord, now_ms: u64) -> Self {
+        Self { id: id.as_str().to_owned(), lease, ended_ms: now_ms, ..Self::default() }
+    }
+
+    /// The number of attempts, including one that is in progress.
+    pub fn attempts(&self) -> u32 {
+        self.failures.saturating_add(self.claims.min(1))
+    }
+
+    /// Since when the revocation is pending. For a record of an earlier version, an upper bound.
+    pub fn since_ms(&self, now_ms: u64) -> u64 {
+        let bounds = [self.ended_ms, self.lease.expires_ms, self.failed_ms];
+        bounds.into_iter().filter(|ms| *ms > 0).fold(now_ms, u64::min)
+    }
+
+    /// Whether its revocation keeps failing. It is still retried.
+    pub fn is_irrevocable(&self, now_ms: u64) -> bool {
+        self.failures >= IRREVOCABLE_FAILURES
+            || (self.failures > 0 && now_ms - self.since_ms(now_ms) >= IRREVOCABLE_MS)
+    }
+
+    /// False while a revoked provisional lease only waits for its second revocation.
+    pub(super) fn is_outstanding(&self) -> bool {
+        !self.again || self.failures > 0
+    }
+
+    /// Counts a failed attempt.
+    pub(super) fn fail(&mut self, error: &str, now_ms: u64) {
+        self.ended_ms = self.since_ms(now_ms);
+        self.failures = self.failures.saturating_add(1);
+        (self.error, self.failed_ms) = (error.to_owned(), now_ms);
+    }
+
     /// The lease ID, if it belongs to this namespace.
     pub fn id_in(&self, namespace: NamespaceId) -> Option<LeaseId> {
         LeaseId::parse(&self.id).filter(|id| id.namespace() == namespace)
@@ -111,9 +156,17 @@ mod tests {
             error: "e".into(),
             forced: true,
             again: true,
+            ..OutgoingRecord::default()
         };
         let text = format!("0a01691219{body}180120022803320165 38014001").replace(' ', "");
         assert_eq!(hex(outgoing.encode_to_vec()), text);
+        assert_eq!(
+            (outgoing.since_ms(100), outgoing.attempts()),
+            (2, 1),
+            "without the later fields"
+        );
+        let claimed = OutgoingRecord { ended_ms: 9, claims: 10, ..outgoing };
+        assert_eq!(hex(claimed.encode_to_vec()), format!("{text}4809500a"));
         let owner = TokenIndexRecord { above: vec![1], second: 2 };
         assert_eq!(hex(owner.encode_to_vec()), "0a01011002");
         let ending = RevocationRecord {

@@ -10,6 +10,7 @@ use super::record::LeaseRecord;
 use super::{revoke, store};
 use crate::engine_host::MountHost;
 use crate::expiration::LeaseId;
+use crate::pause::{Pause, Trigger};
 use crate::tokens::TtlLimits;
 use crate::{Error, ErrorCode, Kernel};
 
@@ -28,6 +29,9 @@ pub async fn renew(
 ) -> Result<u64, Error> {
     let issuer = revoke::issuer(kernel, tx, id, &lease)?;
     let issuer = issuer.ok_or_else(|| Error::internal("a lease's engine is unavailable"))?;
+    if revoke::is_held(tx, Some(&issuer), &lease, Trigger::Request)? {
+        return Err(Pause::refusal());
+    }
     let explicit_end_ms = Some(lease.latest_ms);
     // The maximum may have been lowered since the lease was issued.
     let end_ms = Some(lease.issued_ms.saturating_add(issuer.mount.max_ttl_ms(&kernel.settings)));

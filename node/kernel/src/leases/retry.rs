@@ -1,174 +1,322 @@
-//! Retries failed revocations with backoff, in one task for each mount.
+//! Schedules pending revocations, with one queue and one backoff for each connection.
 //!
-//! If all revocations of a mount fail, the whole mount backs off. A lease that fails repeatedly is
-//! reported as irrevocable and is still retried.
+//! ```text
+//! outbox of a mount ──scan──▶ due leases by connection ──▶ one task for each connection
+//! ```
+//!
+//! - A connection's task delays no other connection, even of the same mount.
+//! - A lease's first attempt never waits for a backoff. Retries stop after a batch in which all
+//!   failed, and the connection then backs off.
+//! - Only the backoff of a connection is held in memory. A new leader scans the outbox again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::outbox;
-use super::revoke::{CONCURRENT_MAX, RETRY_MS_MAX, retry_ms, revoke_batch};
-use crate::{Error, Kernel, errors, rows, transaction};
+use conclave_barrier::NamespaceId;
 
-/// The longest backoff of a mount whose revocations all fail.
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+use super::bulk_order::BulkOrder;
+use super::origin::Origin;
+use super::outbox;
+use super::revoke::{self, Attempts, RETRY_MS_MAX, retry_ms};
+use crate::pause::{Pause, Trigger};
+use crate::{Error, Kernel, errors, rows};
 
 /// The backoff after a commit failed for lack of a leader, quorum or disk space.
 const COMMIT_BACKOFF: Duration = Duration::from_secs(5);
 
-/// The leader's backoff state for each mount with pending revocations.
+/// The most first attempts, and the most retries, that one task takes from a scan.
+const QUEUE_NAMES_MAX: usize = 65_536;
+
+/// A mount waits this many times a scan's duration before the next, which bounds its share of a core.
+const SCAN_REST_FACTOR: u32 = 4;
+
+/// The leader's schedule for each mount with pending revocations.
 #[derive(Default)]
 pub struct RevocationRetries {
-    targets: Mutex<BTreeMap<[u8; 16], MountState>>,
+    mounts: Mutex<BTreeMap<[u8; 16], MountState>>,
+    pub(super) bulk: Mutex<BulkOrder>,
 }
 
 impl RevocationRetries {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 16], MountState>> {
-        self.targets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.mounts.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn change(&self, mount: &[u8; 16], change: impl FnOnce(&mut MountState)) {
+        if let Some(state) = self.lock().get_mut(mount) {
+            change(state);
+        }
+    }
+}
+
+/// Times are on the monotonic clock.
+#[derive(Default)]
+struct MountState {
+    /// Known after the first scan.
+    namespace: Option<NamespaceId>,
+    is_scanning: bool,
+    /// No scan starts earlier.
+    rests_until: Duration,
+    /// A scan starts then, even if nothing has changed.
+    next_scan: Duration,
+    /// What the last scan started from.
+    seen: Seen,
+    /// Whether the next scan ignores backoffs.
+    is_tidied: bool,
+    pending: u32,
+    failing: u32,
+    /// Connections that have a task or a backoff.
+    connections: BTreeMap<String, ConnectionState>,
+}
+
+/// What makes a new scan necessary.
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+struct Seen {
+    outbox_revision: u64,
+    tidy_revision: u64,
+    is_paused: bool,
 }
 
 #[derive(Default)]
-struct MountState {
-    busy: bool,
-    /// The time of the next scheduled round.
-    next: Duration,
-    /// Consecutive rounds without a success.
+struct ConnectionState {
+    is_busy: bool,
+    /// Consecutive tasks without a success.
     failures: u32,
-    /// The directory's revision when the last round began.
-    seen: u64,
-    /// The revision of the last tidy request that a round has seen.
-    tidied: u64,
+    /// No retry starts earlier.
+    retry_at: Duration,
 }
 
 impl MountState {
-    /// Whether a round should start. New leases do not interrupt a backoff.
-    fn is_due(&self, now: Duration, changed: u64, tidied: u64) -> bool {
-        let is_new = changed > self.seen && self.failures == 0;
-        !self.busy && (is_new || now >= self.next || tidied > self.tidied)
+    /// Starts a scan if one is due, and returns whether it ignores backoffs.
+    fn begin_scan(&mut self, now: Duration, seen: Seen) -> Option<bool> {
+        self.is_tidied |= seen.tidy_revision != self.seen.tidy_revision;
+        let is_due = self.is_tidied || seen != self.seen || now >= self.next_scan;
+        if self.is_scanning || now < self.rests_until || !is_due {
+            return None;
+        }
+        (self.is_scanning, self.seen) = (true, seen);
+        self.next_scan = now + Duration::from_millis(RETRY_MS_MAX);
+        Some(std::mem::take(&mut self.is_tidied))
     }
 
-    /// Schedules the next round. `None` means that the outcome could not be committed, so calling
+    /// Records a scan, and returns the queues that get a task.
+    fn dispatch(&mut self, found: Found, is_tidied: bool, now: Duration) -> Vec<(String, Queue)> {
+        (self.pending, self.failing) = (found.pending, found.failing);
+        self.next_scan = self.next_scan.min(now + Duration::from_millis(found.wait_ms));
+        self.connections.retain(|name, state| state.is_busy || found.queues.contains_key(name));
+        let mut started = Vec::new();
+        for (name, mut queue) in found.queues {
+            let state = self.connections.entry(name.clone()).or_default();
+            if now < state.retry_at && !is_tidied {
+                self.next_scan = self.next_scan.min(state.retry_at);
+                queue.retries.clear();
+            }
+            if !state.is_busy && queue.first.len() + queue.retries.len() > 0 {
+                state.is_busy = true;
+                started.push((name, queue));
+            }
+        }
+        started
+    }
+
+    /// Records the end of a task. `None` means that its outcome could not be committed, so calling
     /// the engine again immediately would be wasted.
-    fn reschedule(&mut self, round: Option<&Round>, now: Duration) {
-        let Some(round) = round else {
-            self.next = now + COMMIT_BACKOFF;
-            return;
-        };
-        // A single failing lease has its own backoff. Several indicate a problem with the mount.
-        if round.failed > 1 && round.failed == round.tried {
-            self.failures = self.failures.saturating_add(1);
-            self.next = now + Duration::from_secs(1 << self.failures.min(6)).min(BACKOFF_MAX);
-        } else {
-            self.failures = 0;
-            self.next = now + Duration::from_millis(round.wait_ms).min(BACKOFF_MAX);
+    fn end_task(&mut self, connection: &str, attempts: Option<&Attempts>, now: Duration) {
+        self.next_scan = now;
+        let Some(state) = self.connections.get_mut(connection) else { return };
+        state.is_busy = false;
+        match attempts {
+            None => self.rests_until = now + COMMIT_BACKOFF,
+            // A single failing lease has its own backoff. Several indicate a failing connection.
+            Some(attempts) if attempts.revoked == 0 && attempts.failed > 1 => {
+                state.failures = state.failures.saturating_add(1);
+                state.retry_at = now + Duration::from_millis(retry_ms(state.failures));
+            }
+            Some(attempts) if attempts.revoked > 0 => *state = ConnectionState::default(),
+            Some(_) => {}
         }
     }
 }
 
-/// Starts a background task for each mount with due revocations.
-pub(super) fn begin(kernel: &Arc<Kernel>, rounds: &Arc<RevocationRetries>) -> Result<(), Error> {
+/// Starts a scan for each mount that needs one, and publishes the gauges.
+pub(super) fn begin(kernel: &Arc<Kernel>, retries: &Arc<RevocationRetries>) -> Result<(), Error> {
     let mut tx = kernel.transaction();
     let mounts = outbox::mounts(&mut tx)?;
-    let tidied = tx.get(&rows::lease_tidy()).map_err(errors::from_barrier)?;
-    let tidied = tidied.map_or(0, |row| row.revision);
+    let tidy_revision = tx.revision_of(&rows::lease_tidy()).map_err(errors::from_barrier)?;
+    let is_paused = Pause::at(&tx)?.is_paused();
+    let tidied = kernel.jobs.take_tidied();
     let now = kernel.ports.clock.monotonic();
-    let mut due = Vec::new();
+    let (mut due, mut pending, mut failing) = (Vec::new(), 0.0, 0.0);
     {
-        let mut targets = rounds.lock();
-        targets.retain(|mount, target| target.busy || mounts.contains(mount));
+        let mut states = retries.lock();
+        states.retain(|mount, state| {
+            mounts.binary_search(mount).is_ok()
+                || state.is_scanning
+                || state.connections.values().any(|connection| connection.is_busy)
+        });
         for mount in mounts {
             let changed = tx.changed_at(&rows::lease_outbox_of(&mount));
-            let changed = changed.map_err(errors::from_barrier)?;
-            let target = targets.entry(mount).or_default();
-            if target.is_due(now, changed, tidied) {
-                (target.busy, target.seen, target.tidied) = (true, changed, tidied);
-                due.push(mount);
+            let outbox_revision = changed.map_err(errors::from_barrier)?;
+            let state = states.entry(mount).or_default();
+            state.is_tidied |= state.namespace.is_some_and(|id| tidied.contains(&id));
+            pending += f64::from(state.pending);
+            failing += f64::from(state.failing);
+            let seen = Seen { outbox_revision, tidy_revision, is_paused };
+            if let Some(is_tidied) = state.begin_scan(now, seen) {
+                due.push((mount, is_tidied));
             }
         }
     }
-    for mount in due {
-        let work = Work { kernel: kernel.clone(), rounds: rounds.clone(), mount };
-        kernel.ports.spawn.spawn("lease-outbox", Box::pin(work.run()));
+    metrics::gauge!("conclave_lease_revocations_pending").set(pending);
+    metrics::gauge!("conclave_lease_revocations_failing").set(failing);
+    for (mount, is_tidied) in due {
+        let (kernel, retries) = (kernel.clone(), retries.clone());
+        let (spawn, rest) = (kernel.ports.spawn.clone(), COMMIT_BACKOFF);
+        let scan = Scan { kernel, retries, mount, is_tidied, rest };
+        spawn.spawn_contained("lease-outbox", Box::pin(scan.run()));
     }
     Ok(())
 }
 
-/// The task of one mount. Dropping it allows the next to start.
-struct Work {
+/// The task that reads a mount's outbox. Dropping it allows the next to start.
+struct Scan {
     kernel: Arc<Kernel>,
-    rounds: Arc<RevocationRetries>,
+    retries: Arc<RevocationRetries>,
     mount: [u8; 16],
+    is_tidied: bool,
+    /// The time until the next scan may start.
+    rest: Duration,
 }
 
-impl Work {
-    async fn run(self) {
-        let outcome = round(&self.kernel, &self.mount).await;
-        if let Err(error) = &outcome {
-            // Leadership, quorum or disk space was lost.
-            tracing::info!(%error, "lease revocation is postponed");
-        }
-        let now = self.kernel.ports.clock.monotonic();
-        if let Some(target) = self.rounds.lock().get_mut(&self.mount) {
-            target.reschedule(outcome.as_ref().ok(), now);
-        }
-    }
-}
-
-impl Drop for Work {
-    fn drop(&mut self) {
-        if let Some(target) = self.rounds.lock().get_mut(&self.mount) {
-            target.busy = false;
-        }
-    }
-}
-
-struct Round {
-    tried: usize,
-    failed: usize,
-    /// The time until the next retry is due.
+struct Found {
+    /// Has an entry for every connection in the outbox.
+    queues: BTreeMap<String, Queue>,
+    pending: u32,
+    failing: u32,
+    /// The time until another lease is due.
     wait_ms: u64,
 }
 
-/// Attempts a mount's due revocations, and stops early if all fail.
-async fn round(kernel: &Kernel, mount: &[u8; 16]) -> Result<Round, Error> {
-    let mut round = Round { tried: 0, failed: 0, wait_ms: RETRY_MS_MAX };
-    let (mut after, mut batch_size) = (None, CONCURRENT_MAX);
-    loop {
-        let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
-        let tidied_ms = outbox::tidied_ms(&mut tx)?;
-        let (found, end) = outbox::piece(&mut tx, mount, after.as_ref())?;
+/// The due revocations of a connection, by row name.
+#[derive(Default)]
+struct Queue {
+    first: Vec<String>,
+    /// With their number of failures. Those with the fewest are the most likely to succeed.
+    retries: Vec<(u32, String)>,
+}
+
+impl Scan {
+    async fn run(mut self) {
+        let began = self.kernel.ports.clock.monotonic();
+        let (origin, found) = match self.read().await {
+            Ok(Some(read)) => read,
+            Ok(None) => {
+                self.rest = Duration::ZERO;
+                return;
+            }
+            Err(error) => {
+                self.retries.change(&self.mount, |state| state.next_scan = began);
+                return tracing::info!(%error, "lease revocation is postponed");
+            }
+        };
+        let now = self.kernel.ports.clock.monotonic();
+        self.rest = (now.saturating_sub(began) * SCAN_REST_FACTOR).min(COMMIT_BACKOFF);
+        let (origin, mut started) = (Arc::new(origin), Vec::new());
+        self.retries.change(&self.mount, |state| {
+            state.namespace = Some(origin.namespace);
+            started = state.dispatch(found, self.is_tidied, now);
+        });
+        for (connection, queue) in started {
+            let (kernel, retries) = (self.kernel.clone(), self.retries.clone());
+            let task = Task { kernel, retries, origin: origin.clone(), connection, attempts: None };
+            self.kernel.ports.spawn.spawn_contained("lease-revocation", Box::pin(task.run(queue)));
+        }
+    }
+
+    async fn read(&self) -> Result<Option<(Origin, Found)>, Error> {
+        let kernel = &*self.kernel;
+        let mut tx = kernel.transaction();
+        let Some((id, lease)) = outbox::any(&mut tx, &self.mount)? else { return Ok(None) };
+        let origin = Origin::of(kernel, &mut tx, &id, &lease)?;
+        let is_held = revoke::is_held(&tx, origin.issuer.as_ref(), &lease, Trigger::Background)?;
         drop(tx);
-        let mut due = Vec::new();
-        for (name, outgoing) in found {
-            let is_tidied = outgoing.failures > 0 && outgoing.failed_ms < tidied_ms;
-            if outgoing.next_ms <= now_ms || is_tidied {
-                due.push(name);
-            } else {
-                round.wait_ms = round.wait_ms.min(outgoing.next_ms - now_ms);
+        let mut found =
+            Found { queues: BTreeMap::new(), pending: 0, failing: 0, wait_ms: RETRY_MS_MAX };
+        outbox::visit(kernel, &self.mount, |name, outgoing, now_ms| {
+            found.pending += u32::from(outgoing.is_outstanding());
+            found.failing += u32::from(outgoing.failures > 0);
+            if is_held {
+                return;
             }
-        }
-        let mut rest = &due[..];
-        while !rest.is_empty() {
-            let (names, others) = rest.split_at(batch_size.min(rest.len()));
-            let failed = revoke_batch(kernel, mount, names).await?.len();
-            round.tried += names.len();
-            round.failed += failed;
-            if failed > 0 {
-                round.wait_ms = round.wait_ms.min(retry_ms(1));
+            let connection = origin.credential(kernel, &outgoing).connection;
+            let Queue { first, retries } = found.queues.entry(connection).or_default();
+            let is_retry = outgoing.failures > 0 && !outgoing.forced;
+            // A lease that may have stopped a leader keeps its backoff.
+            let is_tidied = self.is_tidied && is_retry && outgoing.claims == 0;
+            if outgoing.next_ms > now_ms && !is_tidied {
+                found.wait_ms = found.wait_ms.min(outgoing.next_ms - now_ms);
+            } else if is_retry && retries.len() < QUEUE_NAMES_MAX {
+                retries.push((outgoing.failures, name));
+            } else if !is_retry && first.len() < QUEUE_NAMES_MAX {
+                first.push(name);
             }
-            if failed > 1 && failed == names.len() {
-                return Ok(round);
-            }
-            // Keep batches small until the engine succeeds.
-            batch_size = if failed == 0 { usize::MAX } else { CONCURRENT_MAX };
-            rest = others;
+        })
+        .await?;
+        Ok(Some((origin, found)))
+    }
+}
+
+impl Drop for Scan {
+    fn drop(&mut self) {
+        let rests_until = self.kernel.ports.clock.monotonic() + self.rest;
+        self.retries.change(&self.mount, |state| {
+            state.is_scanning = false;
+            state.rests_until = state.rests_until.max(rests_until);
+        });
+    }
+}
+
+/// The task that revokes through one connection. Dropping it allows the next to start.
+struct Task {
+    kernel: Arc<Kernel>,
+    retries: Arc<RevocationRetries>,
+    origin: Arc<Origin>,
+    connection: String,
+    attempts: Option<Attempts>,
+}
+
+impl Task {
+    async fn run(mut self, mut queue: Queue) {
+        queue.retries.sort_unstable();
+        let (mut names, origin) = (queue.first, &*self.origin);
+        let first = names.len();
+        names.extend(queue.retries.into_iter().map(|(_, name)| name));
+        match revoke::revoke_all(&self.kernel, origin, &names, first, Trigger::Background).await {
+            Ok(attempts) => self.attempts = Some(attempts),
+            // Leadership, quorum or disk space was lost.
+            Err(error) => tracing::info!(%error, "lease revocation is postponed"),
         }
-        match end {
-            Some(end) => after = Some(end),
-            None => return Ok(round),
+        if let Some(Attempts { failed, last_error: Some(error), .. }) = &self.attempts {
+            tracing::warn!(
+                namespace = origin.namespace_path(),
+                mount = origin.mount_path(),
+                connection = self.connection,
+                failed,
+                error = error.message,
+                detail = error.internal,
+                "lease revocations are failing; see `conclave lease failing`"
+            );
         }
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        let now = self.kernel.ports.clock.monotonic();
+        self.retries.change(&self.origin.id, |state| {
+            state.end_task(&self.connection, self.attempts.as_ref(), now);
+        });
     }
 }
 
@@ -176,14 +324,13 @@ async fn round(kernel: &Kernel, mount: &[u8; 16]) -> Result<Round, Error> {
 mod tests {
     use super::*;
 
-    /// A full disk: engines would be asked again and again for what cannot be noted.
+    /// On a full disk, the engine would be called again and again for a result that is lost.
     #[test]
-    fn a_mount_rests_where_nothing_can_be_written() {
-        let (mut target, now) = (MountState::default(), Duration::from_secs(1));
-        assert!(target.is_due(now, 0, 0));
-        target.reschedule(None, now);
-        assert!(!target.is_due(now + Duration::from_secs(4), 0, 0));
-        assert!(target.is_due(now + Duration::from_secs(5), 0, 0));
-        assert!(target.is_due(now, 1, 0), "what is new could be written");
+    fn a_mount_rests_after_a_commit_has_failed() {
+        let (mut state, now) = (MountState::default(), Duration::from_secs(1));
+        state.connections.insert("db".into(), ConnectionState::default());
+        state.end_task("db", None, now);
+        assert_eq!(state.begin_scan(now + Duration::from_secs(4), Seen::default()), None);
+        assert_eq!(state.begin_scan(now + Duration::from_secs(5), Seen::default()), Some(false));
     }
 }

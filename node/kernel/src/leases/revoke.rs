@@ -1,7 +1,10 @@
 //! Calls engines to revoke the credentials of ended leases.
 //!
-//! The outbox row is deleted after the engine succeeds, so a crash causes a retry. A provisional
-//! lease is revoked again much later, because a paused node may still have created its credential.
+//! - The outbox row is deleted after the engine succeeds, so a crash causes a retry.
+//! - A background attempt is claimed in the log first. If it stops the leader, the next one waits
+//!   longer each time.
+//! - A provisional lease is revoked again much later, because a paused node may still have created
+//!   its credential.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,31 +16,63 @@ use futures::channel::mpsc;
 use futures::future::try_join;
 use futures::{StreamExt, stream};
 
+use super::origin::Origin;
 use super::record::{LeaseRecord, OutgoingRecord};
 use super::{outbox, store};
-use crate::engine_host::MountHost;
+use crate::engine_host::{MountHost, printable};
 use crate::expiration::{LeaseId, is_below};
+use crate::locks::shared;
 use crate::mounts::{MountRecord, disabled};
+use crate::pause::{Pause, Trigger};
 use crate::transaction::{self, ATTEMPTS_MAX, update};
 use crate::{Error, ErrorCode, Kernel, errors, rows};
 
-const REVOKE_TIME_MAX: Duration = Duration::from_secs(10);
+/// It exceeds the database engine's own limit, so that the error names the connection.
+const REVOKE_TIME_MAX: Duration = Duration::from_secs(70);
 
-/// Concurrent revocations per mount.
-pub(super) const CONCURRENT_MAX: usize = 32;
+/// Concurrent revocations per connection.
+const CONCURRENT_MAX: usize = 32;
 
-pub(super) const RETRY_MS_MAX: u64 = 3_600_000;
+/// The longest backoff after a failure.
+pub(super) const RETRY_MS_MAX: u64 = 60_000;
+
+/// The longest backoff after attempts that ended without a result.
+const CLAIM_MS_MAX: u64 = 3_600_000;
 
 /// The delay before a provisional lease's second revocation: the longest tolerated node pause.
 const SECOND_REVOCATION_MS: u64 = 600_000;
 
-/// Stored error messages are truncated to this length.
-const ERROR_CHARACTERS_MAX: usize = 256;
+pub(super) const DISCARDED: &str = "a lease was force-revoked; its credential may still exist";
 
 /// The engine and mount that issued a lease.
 pub(crate) struct Issuer {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) mount: Arc<MountRecord>,
+}
+
+/// The results of several revocations.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Attempts {
+    /// The leases whose credentials are gone.
+    pub revoked: usize,
+    /// The leases whose revocation failed.
+    pub failed: usize,
+    /// The leases that were not attempted, because the cluster is paused.
+    pub held: usize,
+    /// The error of one that failed.
+    pub last_error: Option<Error>,
+}
+
+impl Attempts {
+    pub(super) fn merge(self, later: Self) -> Self {
+        Self {
+            revoked: self.revoked + later.revoked,
+            failed: self.failed + later.failed,
+            held: self.held + later.held,
+            last_error: later.last_error.or(self.last_error),
+        }
+    }
 }
 
 /// Finds the issuing mount, even a disabled one, and moves `tx` into the lease's namespace. `None`
@@ -64,60 +99,100 @@ pub(super) fn issuer(
     Ok(engine.map(|engine| Issuer { engine, mount }))
 }
 
-/// Revokes leases with bounded concurrency. Reschedules those that fail and returns their errors.
-pub(super) async fn revoke_batch(
+/// Whether the cluster is paused for this lease.
+pub(super) fn is_held(
+    tx: &Transaction,
+    issuer: Option<&Issuer>,
+    lease: &LeaseRecord,
+    trigger: Trigger,
+) -> Result<bool, Error> {
+    let pause = Pause::at(tx)?;
+    Ok(match issuer {
+        Some(Issuer { engine, .. }) => {
+            !engine.revokes_locally() && pause.holds_lease(&**engine, lease.issued_ms, trigger)
+        }
+        None => pause.is_paused() && trigger == Trigger::Background,
+    })
+}
+
+/// Revokes leases of one connection. Once the first `required` have been attempted, it stops after a
+/// batch in which all failed.
+pub(super) async fn revoke_all(
     kernel: &Kernel,
-    mount: &[u8; 16],
+    origin: &Origin,
     names: &[String],
-) -> Result<Vec<Error>, Error> {
+    required: usize,
+    trigger: Trigger,
+) -> Result<Attempts, Error> {
+    let (mut all, mut done, mut batch_size) = (Attempts::default(), 0, CONCURRENT_MAX);
+    while done < names.len() {
+        let batch = &names[done..names.len().min(done + batch_size)];
+        if trigger == Trigger::Background {
+            claim(kernel, origin, batch).await?;
+        }
+        let attempts = revoke_batch(kernel, origin, batch, trigger).await?;
+        done += batch.len();
+        let is_paused = attempts.held > 0 && trigger == Trigger::Background;
+        let stops = is_paused || (attempts.failed == batch.len() && done > required);
+        // Batches stay small until the engine succeeds.
+        batch_size = if attempts.failed == 0 { outbox::BATCH_NAMES } else { CONCURRENT_MAX };
+        all = all.merge(attempts);
+        if stops {
+            break;
+        }
+    }
+    Ok(all)
+}
+
+/// Records that attempts begin. An earlier claim that has no result counts as a failure.
+async fn claim(kernel: &Kernel, origin: &Origin, names: &[String]) -> Result<(), Error> {
+    update(&kernel.barrier, |tx, now_ms| {
+        names.iter().try_for_each(|name| {
+            outbox::change(tx, &origin.id, name, |mut outgoing| {
+                if outgoing.claims > 0 {
+                    outgoing.fail("the attempt was interrupted, as by a leader change", now_ms);
+                }
+                outgoing.next_ms =
+                    now_ms + (2000 << (2 * outgoing.claims.min(8))).min(CLAIM_MS_MAX);
+                outgoing.claims = outgoing.claims.saturating_add(1);
+                Some(outgoing)
+            })
+        })
+    })
+    .await
+}
+
+/// Revokes leases with bounded concurrency, and reschedules those that fail.
+async fn revoke_batch(
+    kernel: &Kernel,
+    origin: &Origin,
+    names: &[String],
+    trigger: Trigger,
+) -> Result<Attempts, Error> {
     let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
-    let asks = names
+    let calls = names
         .iter()
-        .map(|name| async move { (name, revoke_one(kernel, mount, name, now_ms).await) });
-    let asks: Vec<_> = asks.collect();
+        .map(|name| async move { (name, revoke_one(kernel, origin, name, trigger, now_ms).await) });
+    let calls: Vec<_> = calls.collect();
     let (sender, receiver) = mpsc::unbounded();
-    let asking = async move {
-        let mut results = stream::iter(asks).buffer_unordered(CONCURRENT_MAX);
-        while let Some(response) = results.next().await {
+    let calling = async move {
+        let mut results = stream::iter(calls).buffer_unordered(CONCURRENT_MAX);
+        while let Some(result) = results.next().await {
             // The receiver is dropped early only if a commit fails, which also ends this future.
-            drop(sender.unbounded_send(response));
+            drop(sender.unbounded_send(result));
         }
         Ok(())
     };
-    let noting = async move {
-        let mut failures = Vec::new();
+    let committing = async move {
+        let mut all = Attempts::default();
         // Results that arrive during a commit are batched into the next one.
         let mut receiver = receiver.ready_chunks(outbox::BATCH_NAMES);
         while let Some(results) = receiver.next().await {
-            failures.extend(commit_results(kernel, mount, results).await?);
+            all = all.merge(commit_results(kernel, origin, results).await?);
         }
-        Ok(failures)
+        Ok(all)
     };
-    try_join(asking, noting).await.map(|((), failures)| failures)
-}
-
-/// Commits the results of revocations, and returns the engines' errors.
-async fn commit_results(
-    kernel: &Kernel,
-    mount: &[u8; 16],
-    results: Vec<(&String, Result<Revocation, Error>)>,
-) -> Result<Vec<Error>, Error> {
-    let (mut back, mut failed) = (Vec::new(), Vec::new());
-    for (name, result) in results {
-        match result? {
-            Revocation::Gone => {}
-            Revocation::Revoked => back.push(name),
-            Revocation::Failed(error) => failed.push((name, error)),
-        }
-    }
-    if !back.is_empty() || !failed.is_empty() {
-        update(&kernel.barrier, |tx, now_ms| {
-            back.iter().try_for_each(|name| conclude(tx, mount, name, now_ms))?;
-            failed.iter().try_for_each(|(name, error)| postpone(tx, mount, name, error, now_ms))
-        })
-        .await?;
-    }
-    Ok(failed.into_iter().map(|(_, error)| error).collect())
+    try_join(calling, committing).await.map(|((), attempts)| attempts)
 }
 
 enum Revocation {
@@ -125,32 +200,80 @@ enum Revocation {
     Gone,
     /// The engine has revoked the credential.
     Revoked,
+    /// The cluster is paused.
+    Held,
     Failed(Error),
 }
 
-/// A hook that writes can lose a race against another lease's, or against the background task. That
-/// is not a failed revocation, so it runs again at once.
+async fn commit_results(
+    kernel: &Kernel,
+    origin: &Origin,
+    results: Vec<(&String, Result<Revocation, Error>)>,
+) -> Result<Attempts, Error> {
+    let (mut attempts, mut changed) = (Attempts::default(), Vec::new());
+    for (name, result) in results {
+        let result = result?;
+        match &result {
+            Revocation::Gone | Revocation::Revoked => attempts.revoked += 1,
+            Revocation::Held => attempts.held += 1,
+            Revocation::Failed(error) => {
+                attempts.failed += 1;
+                attempts.last_error = Some(error.clone());
+            }
+        }
+        if !matches!(result, Revocation::Gone) {
+            changed.push((name, result));
+        }
+    }
+    if changed.is_empty() {
+        return Ok(attempts);
+    }
+    let logged = update(&kernel.barrier, |tx, now_ms| {
+        let mut logged = Vec::new();
+        for (name, result) in &changed {
+            outbox::change(tx, &origin.id, name, |outgoing| match result {
+                Revocation::Gone | Revocation::Revoked => conclude(outgoing, now_ms),
+                Revocation::Held => Some(OutgoingRecord { claims: 0, next_ms: 0, ..outgoing }),
+                Revocation::Failed(error) => postpone(outgoing, error, now_ms, &mut logged),
+            })?;
+        }
+        Ok(logged)
+    });
+    for outgoing in logged.await? {
+        let failed = "a lease could not be revoked, and will be retried";
+        origin.warn(kernel, &outgoing, if outgoing.forced { DISCARDED } else { failed });
+    }
+    Ok(attempts)
+}
+
+/// A hook that writes can lose a race against another lease's. That is not a failed revocation, so
+/// it runs again at once.
 async fn revoke_one(
     kernel: &Kernel,
-    mount: &[u8; 16],
+    origin: &Origin,
     name: &str,
+    trigger: Trigger,
     now_ms: u64,
 ) -> Result<Revocation, Error> {
+    let lock = shared(&kernel.jobs.leases, name.to_owned());
+    let _only_attempt = lock.lock().await;
+    let slots = shared(&kernel.jobs.revocations, origin.namespace);
+    let _slot = slots.acquire().await;
+    let row = rows::lease_outgoing(&origin.id, name);
     for _ in 0..ATTEMPTS_MAX {
         let mut tx = kernel.transaction();
-        let Some(outgoing) =
-            rows::read::<OutgoingRecord>(&mut tx, &rows::lease_outgoing(mount, name))?
-        else {
+        let now_ms = now_ms.max(tx.view().stamped_ms());
+        let Some(outgoing) = rows::read::<OutgoingRecord>(&mut tx, &row)? else {
             return Ok(Revocation::Gone);
         };
-        let id = outbox::parse_id(&outgoing)?;
-        if let Err(error) = revoke(kernel, &mut tx, &id, &outgoing.lease, now_ms).await {
-            return Ok(Revocation::Failed(error));
+        match revoke(kernel, &mut tx, &outgoing, trigger, now_ms).await {
+            Ok(Revocation::Revoked) if !tx.is_empty() => {}
+            Ok(Revocation::Held) if outgoing.forced && trigger == Trigger::Request => {
+                return Ok(Revocation::Failed(Pause::refusal()));
+            }
+            result => return Ok(result.unwrap_or_else(Revocation::Failed)),
         }
-        if tx.is_empty() {
-            return Ok(Revocation::Revoked);
-        }
-        conclude(&mut tx, mount, name, now_ms)?;
+        outbox::change(&mut tx, &origin.id, name, |outgoing| conclude(outgoing, now_ms))?;
         if let CommitOutcome::Applied { .. } =
             tx.commit(None).await.map_err(errors::from_barrier)?
         {
@@ -164,58 +287,54 @@ async fn revoke_one(
 async fn revoke(
     kernel: &Kernel,
     tx: &mut Transaction,
-    id: &LeaseId,
-    lease: &LeaseRecord,
+    outgoing: &OutgoingRecord,
+    trigger: Trigger,
     now_ms: u64,
-) -> Result<(), Error> {
-    let issuer = issuer(kernel, tx, id, lease)?;
+) -> Result<Revocation, Error> {
+    let (id, lease) = (outbox::parse_id(outgoing)?, &outgoing.lease);
+    let issuer = issuer(kernel, tx, &id, lease)?;
+    if is_held(tx, issuer.as_ref(), lease, trigger)? {
+        return Ok(Revocation::Held);
+    }
     let issuer = issuer.ok_or_else(|| {
         Error::invalid("the lease's engine is unknown to this version, or its namespace is sealed")
     })?;
-    let view = store::view_for(kernel, id, lease, &issuer.mount, now_ms);
+    let view = store::view_for(kernel, &id, lease, &issuer.mount, now_ms);
     let request = Request::internal(&view.path, now_ms, view.mount.clone());
     let mut host = MountHost::new(kernel, tx, &issuer.mount, now_ms);
-    let revocation = issuer.engine.revoke_lease(host.context(&request), &view);
-    match kernel.ports.within(REVOKE_TIME_MAX, revocation).await {
-        Ok(outcome) => outcome,
+    let revocation = async { issuer.engine.revoke_lease(host.context(&request), &view).await };
+    match kernel.ports.within(REVOKE_TIME_MAX, errors::contain_panic(revocation)).await {
+        Ok(outcome) => outcome.map(|()| Revocation::Revoked),
         Err(Elapsed) => Err(Error::new(ErrorCode::DeadlineExceeded, "the revocation timed out")),
     }
 }
 
 /// Deletes a revoked lease, or schedules the second revocation of a provisional one.
-fn conclude(tx: &mut Transaction, mount: &[u8; 16], name: &str, now_ms: u64) -> Result<(), Error> {
-    let row = rows::lease_outgoing(mount, name);
-    let Some(outgoing) = rows::read::<OutgoingRecord>(tx, &row)? else { return Ok(()) };
-    if !outgoing.lease.provisional || outgoing.again {
-        return tx.delete(&row).map_err(errors::from_barrier);
-    }
-    let next_ms = now_ms + SECOND_REVOCATION_MS;
-    outbox::put(tx, &OutgoingRecord { again: true, next_ms, failures: 0, ..outgoing })
+fn conclude(outgoing: OutgoingRecord, now_ms: u64) -> Option<OutgoingRecord> {
+    let OutgoingRecord { id, lease, forced, again, .. } = outgoing;
+    (lease.provisional && !again).then(|| OutgoingRecord {
+        id,
+        lease,
+        forced,
+        again: true,
+        next_ms: now_ms + SECOND_REVOCATION_MS,
+        ..OutgoingRecord::default()
+    })
 }
 
-/// Reschedules a failed revocation, or drops it if it was forced.
+/// Reschedules a failed revocation, or drops it if it was forced. Its first failure is `logged`.
 fn postpone(
-    tx: &mut Transaction,
-    mount: &[u8; 16],
-    name: &str,
+    mut outgoing: OutgoingRecord,
     error: &Error,
     now_ms: u64,
-) -> Result<(), Error> {
-    let row = rows::lease_outgoing(mount, name);
-    let Some(outgoing) = rows::read::<OutgoingRecord>(tx, &row)? else { return Ok(()) };
-    if outgoing.forced {
-        tracing::warn!(%error, "a lease was force-revoked; its credential may still exist");
-        return tx.delete(&row).map_err(errors::from_barrier);
+    logged: &mut Vec<OutgoingRecord>,
+) -> Option<OutgoingRecord> {
+    outgoing.fail(&printable(&error.message), now_ms);
+    (outgoing.claims, outgoing.next_ms) = (0, now_ms + retry_ms(outgoing.failures));
+    if outgoing.forced || outgoing.failures == 1 {
+        logged.push(outgoing.clone());
     }
-    let failures = outgoing.failures.saturating_add(1);
-    let outgoing = OutgoingRecord {
-        failures,
-        failed_ms: now_ms,
-        next_ms: now_ms + retry_ms(failures),
-        error: error.message.chars().take(ERROR_CHARACTERS_MAX).collect(),
-        ..outgoing
-    };
-    rows::write(tx, &row, &outgoing)
+    Some(outgoing).filter(|outgoing| !outgoing.forced)
 }
 
 pub(super) fn retry_ms(failures: u32) -> u64 {
@@ -224,10 +343,11 @@ pub(super) fn retry_ms(failures: u32) -> u64 {
 
 /// Attempts a pending revocation now, ignoring its backoff.
 pub async fn try_now(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
-    let name = id.name().to_owned();
-    let failed = revoke_batch(kernel, &outbox::mount_of(lease)?, &[name]).await;
+    let origin = Origin::of(kernel, &mut kernel.transaction(), id, lease)?;
+    let attempts = revoke_batch(kernel, &origin, &[id.name().to_owned()], Trigger::Request).await;
     // The lease has ended, so no error may claim that nothing was executed.
-    let Some(error) = failed.map_err(errors::after_commit)?.pop() else { return Ok(()) };
+    let Attempts { held, last_error, .. } = attempts.map_err(errors::after_commit)?;
+    let Some(error) = last_error.or_else(|| (held > 0).then(Pause::refusal)) else { return Ok(()) };
     let message = format!(
         "failed to revoke the lease: {}; it has ended, and the revocation will be retried",
         error.message
@@ -238,38 +358,34 @@ pub async fn try_now(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) -> Resu
 /// Attempts all pending revocations below `path` now, and returns the number of failures. With
 /// `forced`, failed ones are dropped.
 pub async fn try_below(kernel: &Kernel, path: &str, forced: bool) -> Result<usize, Error> {
-    let mut failed = 0;
-    let (mut tx, _) = transaction::begin(&kernel.barrier).await?;
-    for mount in outbox::mounts(&mut tx)? {
-        let mut after = None;
-        loop {
-            let (mut tx, _) = transaction::begin(&kernel.barrier).await?;
-            let (found, end) = outbox::piece(&mut tx, &mount, after.as_ref())?;
-            drop(tx);
-            let meant = found.into_iter().filter(|(_, outgoing)| is_below(&outgoing.id, path));
-            let names: Vec<_> = meant.map(|(name, _)| name).collect();
-            if forced {
-                force(kernel, &mount, &names).await?;
+    let mut all = Attempts::default();
+    let namespace = LeaseId::namespace_of_prefix(path);
+    for origin in Origin::all(kernel, |id| Some(id) == namespace)? {
+        let mut names = Vec::new();
+        outbox::visit(kernel, &origin.id, |name, outgoing, _| {
+            if is_below(&outgoing.id, path) {
+                names.push(name);
             }
-            failed += revoke_batch(kernel, &mount, &names).await?.len();
-            match end {
-                Some(end) => after = Some(end),
-                None => break,
-            }
+        })
+        .await?;
+        // All are marked first, so that the leader finishes what a request has no time for.
+        for names in names.chunks(outbox::BATCH_NAMES).filter(|_| forced) {
+            force(kernel, &origin, names).await?;
         }
+        all = all.merge(revoke_all(kernel, &origin, &names, names.len(), Trigger::Request).await?);
     }
-    Ok(failed)
+    if all.held > 0 {
+        let message = format!("all leases have ended, but {}", Pause::refusal().message);
+        return Err(Error::invalid(message));
+    }
+    Ok(all.failed)
 }
 
 /// Marks revocations to be dropped after their next attempt.
-async fn force(kernel: &Kernel, mount: &[u8; 16], names: &[String]) -> Result<(), Error> {
+async fn force(kernel: &Kernel, origin: &Origin, names: &[String]) -> Result<(), Error> {
+    let mark = |outgoing| Some(OutgoingRecord { forced: true, ..outgoing });
     update(&kernel.barrier, |tx, _| {
-        for name in names {
-            let row = rows::lease_outgoing(mount, name);
-            let Some(outgoing) = rows::read::<OutgoingRecord>(tx, &row)? else { continue };
-            outbox::put(tx, &OutgoingRecord { forced: true, ..outgoing })?;
-        }
-        Ok(())
+        names.iter().try_for_each(|name| outbox::change(tx, &origin.id, name, mark))
     })
     .await
 }

@@ -10,7 +10,7 @@ use super::{outbox, token_index};
 use crate::expiration::LeaseId;
 use crate::expiration::index::{self, Entry};
 use crate::mounts::MountRecord;
-use crate::{Error, Kernel, errors, rows, tokens};
+use crate::{Error, Kernel, errors, rows, tokens, transaction};
 
 /// Reads a lease, even an expired one.
 pub fn load(tx: &mut Transaction, id: &LeaseId) -> Result<Option<LeaseRecord>, Error> {
@@ -57,18 +57,53 @@ pub(super) fn remove(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) ->
     tx.delete(&rows::lease(id.as_str())).map_err(errors::from_barrier)
 }
 
-/// Moves a lease to the outbox. If `forced`, its revocation is tried only once.
+/// [`end_at`] the time of the newest log entry.
 pub fn end(
     tx: &mut Transaction,
     id: &LeaseId,
     lease: LeaseRecord,
     forced: bool,
 ) -> Result<(), Error> {
+    let now_ms = tx.view().stamped_ms();
+    end_at(tx, id, lease, forced, now_ms)
+}
+
+/// Moves a lease to the outbox. If `forced`, its revocation is tried only once.
+pub fn end_at(
+    tx: &mut Transaction,
+    id: &LeaseId,
+    lease: LeaseRecord,
+    forced: bool,
+    now_ms: u64,
+) -> Result<(), Error> {
     remove(tx, id, &lease)?;
-    outbox::put(
-        tx,
-        &OutgoingRecord { id: id.as_str().to_owned(), lease, forced, ..Default::default() },
-    )
+    outbox::put(tx, &OutgoingRecord { forced, ..OutgoingRecord::new(id, lease, now_ms) })
+}
+
+/// Any lease below `prefix` that `is_wanted` accepts. It yields after each batch.
+pub(super) async fn find_below(
+    kernel: &Kernel,
+    prefix: String,
+    is_wanted: impl Fn(&LeaseId, &LeaseRecord) -> bool,
+) -> Result<Option<LeaseId>, Error> {
+    let mut rest = vec![(prefix, None)];
+    while let Some((directory, after)) = rest.pop() {
+        let (mut tx, _) = transaction::begin(&kernel.barrier).await?;
+        let piece = tx.survey_piece(&rows::lease(&directory), after.as_ref(), outbox::BATCH_NAMES);
+        let (names, end) = piece.map_err(errors::from_barrier)?;
+        for name in names {
+            let path = [&directory, "/", &name].concat();
+            if let Some(below) = path.strip_suffix('/') {
+                rest.push((below.to_owned(), None));
+            } else if let Some(id) = LeaseId::parse(&path)
+                && load(&mut tx, &id)?.is_some_and(|lease| is_wanted(&id, &lease))
+            {
+                return Ok(Some(id));
+            }
+        }
+        rest.extend(end.map(|end| (directory, Some(end))));
+    }
+    Ok(None)
 }
 
 /// The lease as its engine sees it.

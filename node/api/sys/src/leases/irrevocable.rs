@@ -1,64 +1,66 @@
-//! Counts leases, and lists those whose revocation keeps failing.
+//! Counts leases, and lists those whose revocation keeps failing, as Vault's clients request it.
 
 use std::collections::BTreeMap;
 
-use conclave_kernel::mounts::disabled;
+use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::router::Context;
-use conclave_kernel::{Error, Response, errors, expiration, leases, rows};
-use conclave_mount::format_time;
-use serde::Serialize;
+use conclave_kernel::{Error, ErrorCode, Kernel, Response, errors, expiration, leases, rows};
+use serde_json::json;
 
-const RESULTS_MAX: usize = 10_000;
+use super::failing::{Listing, RESULTS_MAX};
+use super::scope::Scope;
 
-pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     if !wants_irrevocable(cx) {
         return Ok(Response::empty());
     }
     let limit = cx.request.query.get("limit").and_then(|limit| limit.parse().ok());
-    let limit = limit.unwrap_or(RESULTS_MAX).min(RESULTS_MAX);
-    let (shown, counts) = leases::irrevocable(cx.tx, limit)?;
-    let counts = by_accessor(cx, counts)?;
-    let (lease_count, here) = (counts.values().sum(), cx.tx.namespace());
-    let leases: Vec<_> = shown
-        .iter()
-        .map(|outgoing| LeaseView {
-            lease_id: outgoing.id_in(here).map(|id| id.shown().to_owned()).unwrap_or_default(),
-            error: &outgoing.error,
-            failures: outgoing.failures,
-            next_attempt: format_time(outgoing.next_ms),
-        })
-        .collect();
-    let more = lease_count > leases.len() as u64;
-    let mut response = Response::json(&View { lease_count, counts, leases: Some(leases) })?;
-    if more {
+    let (limit, now_ms) = (limit.unwrap_or(RESULTS_MAX).min(RESULTS_MAX), cx.call.now_ms);
+    let listing = Listing::collect(cx, limit, |outgoing| outgoing.is_irrevocable(now_ms)).await?;
+    let mut response = Response::json(&listing)?;
+    if listing.next.is_some() {
         response.warnings.push("more irrevocable leases exist; revoke these first".into());
     }
     Ok(response)
 }
 
-pub(super) fn count(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let counts = if wants_irrevocable(cx) {
-        let (_, counts) = leases::irrevocable(cx.tx, 0)?;
-        by_accessor(cx, counts)?
-    } else {
-        count_active(cx)?
-    };
-    Response::json(&View { lease_count: counts.values().sum(), counts, leases: None })
-}
-
-/// Counts active leases by mount accessor.
-fn count_active(cx: &mut Context<'_>) -> Result<BTreeMap<String, u64>, Error> {
-    let table = cx.kernel.mounts.at(cx.tx)?;
-    let mut counts = BTreeMap::new();
-    for mount in table.mounts() {
-        let path = expiration::lease_prefix(cx.tx.namespace(), mount.path.trim_end_matches('/'));
-        let directory = rows::lease(&path);
-        let count = cx.tx.count(&directory, false).map_err(errors::from_barrier)?;
-        if count > 0 {
-            counts.insert(mount.accessor.clone(), count);
+/// A lease counts until its credential is revoked.
+pub(super) async fn count(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (counts_all, now_ms) = (!wants_irrevocable(cx), cx.call.now_ms);
+    let pending = Listing::collect(cx, 0, |outgoing| counts_all || outgoing.is_irrevocable(now_ms));
+    let mut counts = pending.await?.counts;
+    if counts_all {
+        let scope = Scope::requested(cx)?;
+        count_active(cx.kernel, cx.tx, &mut counts)?;
+        for child in scope.children() {
+            let mut tx = cx.kernel.barrier.transaction(cx.tx.view().clone());
+            if !leases::any_in(&mut tx, child.id()?)? {
+                continue;
+            }
+            match cx.kernel.enter(&mut tx, child.id()?) {
+                Err(error) if error.code == ErrorCode::Sealed => {}
+                entered => entered.and_then(|()| count_active(cx.kernel, &mut tx, &mut counts))?,
+            }
         }
     }
-    Ok(counts)
+    Response::json(&json!({"lease_count": counts.values().sum::<u64>(), "counts": counts}))
+}
+
+/// Adds the active leases of the transaction's namespace, by mount accessor.
+fn count_active(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    counts: &mut BTreeMap<String, u64>,
+) -> Result<(), Error> {
+    let table = kernel.mounts.at(tx)?;
+    for mount in table.mounts() {
+        let path = expiration::lease_prefix(tx.namespace(), mount.path.trim_end_matches('/'));
+        let count = tx.count(&rows::lease(&path), false).map_err(errors::from_barrier)?;
+        if count > 0 {
+            *counts.entry(mount.accessor.clone()).or_default() += count;
+        }
+    }
+    Ok(())
 }
 
 fn wants_irrevocable(cx: &Context<'_>) -> bool {
@@ -66,45 +68,16 @@ fn wants_irrevocable(cx: &Context<'_>) -> bool {
     kind.is_some_and(|kind| kind.eq_ignore_ascii_case("irrevocable"))
 }
 
-fn by_accessor(
-    cx: &mut Context<'_>,
-    counts: BTreeMap<[u8; 16], u64>,
-) -> Result<BTreeMap<String, u64>, Error> {
-    let table = cx.kernel.mounts.at(cx.tx)?;
-    let named = counts.into_iter().map(|(id, count)| {
-        let accessor = match table.by_id(&id) {
-            Some(mount) => mount.accessor.clone(),
-            None => disabled::load(cx.tx, &id)?.map(|mount| mount.accessor).unwrap_or_default(),
-        };
-        Ok((accessor, count))
-    });
-    named.collect()
-}
-
-/// Retries all failed revocations in the background.
+/// Retries failed revocations in the background. Only the root namespace affects others.
 pub(super) fn tidy(cx: &mut Context<'_>) -> Result<Response, Error> {
-    leases::tidy(cx.tx, cx.call.now_ms)?;
+    match cx.tx.namespace() {
+        NamespaceId::ROOT => leases::tidy(cx.tx, cx.call.now_ms)?,
+        namespace => leases::tidy_namespace(cx.kernel, namespace),
+    }
     let warnings = vec![
         "Tidy operation successfully started. Any information from the operation will be printed \
          to Vault's server logs."
             .to_owned(),
     ];
     Ok(Response { warnings, goes_on: true, ..Response::empty() })
-}
-
-#[derive(Serialize)]
-struct View<'a> {
-    lease_count: u64,
-    /// Keyed by mount accessor.
-    counts: BTreeMap<String, u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    leases: Option<Vec<LeaseView<'a>>>,
-}
-
-#[derive(Serialize)]
-struct LeaseView<'a> {
-    lease_id: String,
-    error: &'a str,
-    failures: u32,
-    next_attempt: String,
 }

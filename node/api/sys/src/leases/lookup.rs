@@ -1,12 +1,16 @@
 //! Lease lookup.
 
+use std::collections::BTreeSet;
+
 use conclave_kernel::expiration::{self, LeaseId};
+use conclave_kernel::leases::Origin;
 use conclave_kernel::router::Context;
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Response, errors, leases, rows};
 use serde::Serialize;
 use serde_json::json;
 
+use super::failing::shown_id;
 use super::{lease_id, tokens};
 
 /// The maximum page size.
@@ -62,8 +66,8 @@ impl<'a> View<'a> {
     }
 }
 
-/// Lists the leases and prefixes below a path, including those of tokens.
-pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+/// Lists the leases and prefixes below a path, including tokens and pending revocations.
+pub(super) async fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = if cx.route.pattern.contains('*') { cx.name().to_owned() } else { String::new() };
     let prefix = expiration::lease_prefix(cx.tx.namespace(), &path);
     let directory = if prefix.is_empty() { rows::leases() } else { rows::lease(&prefix) };
@@ -71,14 +75,25 @@ pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let limit = page.names(NAMES_MAX);
     let found =
         cx.tx.list(&directory, page.after.as_deref(), limit).map_err(errors::from_barrier)?;
-    let (mut keys, mut has_more, mut warnings) = (found.names, found.more, Vec::new());
+    let (mut keys, mut has_more, mut warnings) =
+        (BTreeSet::from_iter(found.names), found.more, Vec::new());
+    let mut add = |name: &str| {
+        if page.reaches(name) {
+            keys.insert(name.to_owned());
+            has_more |= keys.len() > limit && keys.pop_last().is_some();
+        }
+    };
     if path.is_empty() || expiration::is_below(&path, "auth") {
         let (tokens, warning) = tokens::list_leases(cx.kernel, cx.tx, &path, cx.call.now_ms)?;
-        keys.extend(tokens.into_iter().filter(|name| page.reaches(name)));
-        keys.sort_unstable();
-        has_more |= keys.len() > limit;
-        keys.truncate(limit);
+        tokens.iter().for_each(|name| add(name));
         warnings.extend(warning);
+    }
+    let here = cx.tx.namespace();
+    for origin in Origin::all(cx.kernel, |namespace| namespace == here)? {
+        let visit = origin.visit(cx.kernel, |outgoing| {
+            tokens::name_below(&shown_id(&origin, &outgoing), &path).map(&mut add);
+        });
+        visit.await?;
     }
     if keys.is_empty() {
         return Err(Error::not_found());

@@ -1,10 +1,13 @@
 //! `sys/leases` and its older aliases: lease lookup, renewal and revocation.
 
+mod failing;
 mod irrevocable;
 mod lookup;
 mod prefix;
 mod renew;
+mod resolve;
 mod revoke;
+mod scope;
 mod token_prefix;
 mod tokens;
 
@@ -43,8 +46,24 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             irrevocable::list,
         )
         .sudo(),
+        get("sys/leases/failing", "List the leases that await revocation.", failing::list).sudo(),
+        post("sys/leases/retry/:accessor", "Retry a mount's revocations now.", resolve::retry)
+            .cluster_action()
+            .takes(&[resolve::SELECTION]),
+        post(
+            "sys/leases/force/:accessor",
+            "Discard a mount's pending revocations.",
+            resolve::force,
+        )
+        .cluster_action()
+        .takes(&[resolve::SELECTION])
+        .sudo(),
+        get(REPAIR, "Read a removed mount's settings for revocation.", resolve::repair).sudo(),
+        post(REPAIR, "Correct a removed mount's settings for revocation.", resolve::repair).sudo(),
     ]
 }
+
+const REPAIR: &str = "sys/leases/repair/:accessor/*path";
 
 fn renewal(pattern: &'static str) -> Endpoint {
     post(pattern, "Renew a lease.", renew::renew).takes(&[LEASE, renew::RENEWAL]).concurrent()

@@ -8,6 +8,7 @@ use conclave_kernel::{Error, ErrorCode, Response, cleanup, expiration};
 use conclave_mount::path;
 
 use super::revoke::waits;
+use super::scope::Scope;
 use super::{accepted, token_prefix};
 
 /// Commits the revocation first, regardless of the number of leases. Then waits for it to finish,
@@ -24,16 +25,17 @@ pub(super) async fn force(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-async fn revoke_prefix(cx: &Context<'_>, waits: bool, forced: bool) -> Result<(), Error> {
+async fn revoke_prefix(cx: &mut Context<'_>, waits: bool, forced: bool) -> Result<(), Error> {
     let (kernel, below) = (cx.kernel, cx.name());
     path::check(below).map_err(|rule| Error::invalid(format!("invalid prefix: {rule}")))?;
     let namespace = cx.tx.namespace();
     let revocation =
         BulkRevocation::below(&cx.call.unique, (namespace, below), cx.call.now_ms, forced);
+    let now_ms = cx.call.now_ms;
     let sweeps = update(&kernel.barrier, |tx, _| {
         leases::schedule(tx, &revocation)?;
         kernel.enter(tx, namespace)?;
-        token_prefix::revoke_below(kernel, tx, below, cx.call.now_ms)
+        token_prefix::revoke_below(kernel, tx, below, now_ms)
     })
     .await?;
     if !waits {
@@ -43,17 +45,29 @@ async fn revoke_prefix(cx: &Context<'_>, waits: bool, forced: bool) -> Result<()
         cleanup::finish_token_sweep(kernel).await.map_err(after_commit)?;
     }
     leases::finish(kernel, &revocation).await.map_err(after_commit)?;
-    match leases::try_below(kernel, &expiration::lease_prefix(namespace, below), forced)
-        .await
-        .map_err(after_commit)?
-    {
+    let mut failed = 0;
+    for prefix in prefixes(cx, below)? {
+        failed += leases::try_below(kernel, &prefix, forced).await.map_err(after_commit)?;
+    }
+    match failed {
         failed if failed > 0 && !forced => Err(Error::new(
             ErrorCode::Unavailable,
             format!(
                 "all leases have ended, but {failed} revocations failed and will be retried; see \
-                 'sys/leases?type=irrevocable'"
+                 `conclave lease failing`"
             ),
         )),
         _ => Ok(()),
     }
+}
+
+/// The stored forms of a prefix: in this namespace, and in the deleted ones whose path it names.
+fn prefixes(cx: &mut Context<'_>, below: &str) -> Result<Vec<String>, Error> {
+    let mut prefixes = vec![expiration::lease_prefix(cx.tx.namespace(), below)];
+    let directory = [below, "/"].concat();
+    for (id, path) in Scope::own(cx)?.deleted() {
+        let rest = directory.strip_prefix(path).or(path.starts_with(&directory).then_some(""));
+        prefixes.extend(rest.map(|rest| expiration::lease_prefix(id, rest.trim_end_matches('/'))));
+    }
+    Ok(prefixes)
 }

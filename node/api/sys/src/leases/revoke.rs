@@ -21,7 +21,7 @@ pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
     }
     let Some(id) = LeaseId::named(cx.tx.namespace(), &id) else { return Ok(done()) };
     match (leases::load(cx.tx, &id)?, waits) {
-        (Some(lease), false) => leases::end(cx.tx, &id, lease, false)?,
+        (Some(lease), false) => leases::end_at(cx.tx, &id, lease, false, now_ms)?,
         (Some(lease), true) => {
             cx.progress.begin();
             leases::revoke_now(cx.kernel, cx.tx, &id, &lease, now_ms).await?;

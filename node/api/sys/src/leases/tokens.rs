@@ -51,13 +51,15 @@ pub(super) fn list_leases(
     let (methods, mut names) = (Methods::of(&mounts), BTreeSet::new());
     let warning = visit(tx, now_ms, |hash, token| {
         let id = methods.lease_id(hash, &token);
-        let below = id.as_deref().and_then(|id| match path {
-            "" => Some(id),
-            _ => id.strip_prefix(path)?.strip_prefix('/'),
-        });
-        names.extend(below.and_then(|below| below.split_inclusive('/').next()).map(str::to_owned));
+        names.extend(id.as_deref().and_then(|id| name_below(id, path)).map(str::to_owned));
     })?;
     Ok((names, warning))
+}
+
+/// The lease or directory through which `id` appears in a listing of `path`.
+pub(super) fn name_below<'a>(id: &'a str, path: &str) -> Option<&'a str> {
+    let below = if path.is_empty() { id } else { id.strip_prefix(path)?.strip_prefix('/')? };
+    below.split_inclusive('/').next()
 }
 
 /// Auth mount paths by token parent, so that lease IDs follow a moved mount.

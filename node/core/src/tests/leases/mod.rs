@@ -2,6 +2,7 @@
 
 mod bounds;
 pub(crate) mod desk;
+mod failing;
 mod hvac;
 mod outside;
 mod tenants;

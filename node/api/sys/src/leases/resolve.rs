@@ -1,0 +1,94 @@
+//! Resolves failing revocations: retries them, discards them, or repairs their mount's settings.
+//!
+//! The path names the mount by its accessor, which outlives the mount's path and namespace.
+
+use conclave_kernel::errors::after_commit;
+use conclave_kernel::leases::{Attempts, Origin, OutgoingRecord};
+use conclave_kernel::pause::Pause;
+use conclave_kernel::router::Context;
+use conclave_kernel::{Error, Kernel, Response};
+use conclave_mount::fields::Object;
+use conclave_mount::{BodyFields, word};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::failing::{LeaseView, RESULTS_MAX, shown_id};
+use super::scope::Scope;
+
+/// Attempts the revocations now, and reports how many remain.
+pub(super) async fn retry(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (kernel, selection) = (cx.kernel, Selection::parse(cx)?);
+    let origin = find(kernel, &Scope::own(cx)?, cx.name())?;
+    let attempts = origin.retry(kernel, |outgoing| selection.has(kernel, &origin, outgoing)).await;
+    let Attempts { revoked, failed, held, last_error, .. } = attempts.map_err(after_commit)?;
+    let error = last_error.or_else(|| (held > 0).then(Pause::refusal));
+    let error = error.map(|error| error.message).unwrap_or_default();
+    Response::json(&json!({"revoked": revoked, "remaining": failed + held, "error": error}))
+}
+
+/// Discards the leases without contacting the external system, and returns their credentials' names.
+pub(super) async fn force(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (kernel, selection, scope) = (cx.kernel, Selection::parse(cx)?, Scope::own(cx)?);
+    let origin = find(kernel, &scope, cx.name())?;
+    let (mut count, mut shown) = (0_u64, Vec::new());
+    let keep = |outgoing| {
+        count += 1;
+        if shown.len() < RESULTS_MAX {
+            shown.push(outgoing);
+        }
+    };
+    let is_selected = |outgoing: &OutgoingRecord| selection.has(kernel, &origin, outgoing);
+    origin.discard(kernel, is_selected, keep).await.map_err(after_commit)?;
+    let leases: Vec<_> = shown.iter().map(|one| LeaseView::new(cx, &scope, &origin, one)).collect();
+    Response::json(&json!({"lease_count": count, "leases": leases}))
+}
+
+/// Reads or writes the settings of a disabled mount, or of a mount in a deleted namespace.
+pub(super) async fn repair(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (scope, path) = (Scope::own(cx)?, cx.name());
+    let accessor = cx.request.path.split('/').nth(3).unwrap_or_default();
+    let origin = find(cx.kernel, &scope, accessor)?;
+    // Otherwise this would bypass the policies on the mount's own paths.
+    if !origin.is_disabled() && !scope.is_deleted(origin.namespace()) {
+        let own = origin.mount_path();
+        return Err(Error::invalid(format!("the mount is enabled; use its own path, {own}{path}")));
+    }
+    origin.repair(cx.kernel, cx.call, path, cx.tx).await
+}
+
+fn find(kernel: &Kernel, scope: &Scope<'_>, accessor: &str) -> Result<Origin, Error> {
+    let mut origins = scope.origins(kernel)?.into_iter();
+    origins.find(|origin| origin.accessor() == accessor).ok_or_else(|| {
+        Error::invalid(
+            "no mount with this accessor has pending revocations in this namespace; see \
+             `conclave lease failing`",
+        )
+    })
+}
+
+pub(super) const SELECTION: BodyFields = BodyFields::of::<Selection>(&[
+    word("connection", "Only the leases of this connection."),
+    word("lease_id", "Only this lease."),
+]);
+
+/// A misspelled field must not select every lease.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Selection {
+    connection: Option<String>,
+    lease_id: Option<String>,
+}
+
+impl Selection {
+    fn parse(cx: &Context<'_>) -> Result<Self, Error> {
+        cx.request.parse().map(|Object(selection)| selection)
+    }
+
+    fn has(&self, kernel: &Kernel, origin: &Origin, outgoing: &OutgoingRecord) -> bool {
+        let Self { connection, lease_id } = self;
+        lease_id.as_ref().is_none_or(|id| *id == shown_id(origin, outgoing))
+            && connection
+                .as_ref()
+                .is_none_or(|name| *name == origin.credential(kernel, outgoing).connection)
+    }
+}

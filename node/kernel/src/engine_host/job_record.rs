@@ -1,0 +1,100 @@
+//! A job's row and its entry in the expiry index.
+
+use conclave_barrier::{NamespaceId, Transaction};
+use prost::Message;
+use ring::digest;
+
+use crate::expiration::index::{self, Entry, JobId};
+use crate::{Error, errors, rows};
+
+/// Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct JobRecord {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(super) namespace: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub(super) mount: Vec<u8>,
+    #[prost(string, tag = "3")]
+    pub(super) name: String,
+    /// In cluster time.
+    #[prost(uint64, tag = "4")]
+    pub(super) due_ms: u64,
+    /// Whether its time has come. `due_ms` is then the time of a retry.
+    #[prost(bool, tag = "5")]
+    pub(super) started: bool,
+    #[prost(uint32, tag = "6")]
+    pub(super) failures: u32,
+    /// Consecutive runs that began and have no result.
+    #[prost(uint32, tag = "7")]
+    pub(super) claims: u32,
+    /// The last error, until a run succeeds.
+    #[prost(string, tag = "8")]
+    pub(super) error: String,
+    /// Its cluster time.
+    #[prost(uint64, tag = "9")]
+    pub(super) failed_ms: u64,
+}
+
+impl JobRecord {
+    pub(super) fn namespace(&self) -> Result<NamespaceId, Error> {
+        let id = self.namespace.as_slice().try_into().map(NamespaceId);
+        id.map_err(|_| Error::internal("a job has an invalid namespace id"))
+    }
+}
+
+pub(super) fn id_of(mount: &[u8; 16], name: &str) -> JobId {
+    let hash = digest::digest(&digest::SHA256, &[mount, name.as_bytes()].concat());
+    hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+pub(super) fn load(tx: &mut Transaction, id: &JobId) -> Result<Option<JobRecord>, Error> {
+    rows::read(tx, &rows::job(id))
+}
+
+/// Stores a job that has no row, or whose row was removed.
+pub(super) fn put(tx: &mut Transaction, id: &JobId, job: &JobRecord) -> Result<(), Error> {
+    index::put(tx, index::second_of(job.due_ms), &Entry::Job(*id))?;
+    rows::write(tx, &rows::job(id), job)
+}
+
+/// Deletes a job and returns it.
+pub(super) fn remove(tx: &mut Transaction, id: &JobId) -> Result<Option<JobRecord>, Error> {
+    let Some(job) = load(tx, id)? else { return Ok(None) };
+    index::remove(tx, index::second_of(job.due_ms), &Entry::Job(*id))?;
+    tx.delete(&rows::job(id)).map_err(errors::from_barrier)?;
+    Ok(Some(job))
+}
+
+/// Changes a job, if it exists.
+pub(super) fn change(
+    tx: &mut Transaction,
+    id: &JobId,
+    change: impl FnOnce(JobRecord) -> JobRecord,
+) -> Result<(), Error> {
+    remove(tx, id)?.map_or(Ok(()), |job| put(tx, id, &change(job)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let (namespace, mount, name) = (vec![1], vec![2], "n".into());
+        let old = JobRecord {
+            namespace,
+            mount,
+            name,
+            due_ms: 4,
+            started: true,
+            failures: 6,
+            ..JobRecord::default()
+        };
+        assert_eq!(hex::encode(old.encode_to_vec()), "0a01011201021a016e200428013006");
+        let job = JobRecord { claims: 7, error: "e".into(), failed_ms: 9, ..old };
+        assert_eq!(
+            hex::encode(job.encode_to_vec()),
+            "0a01011201021a016e20042801300638074201654809"
+        );
+    }
+}

@@ -1,7 +1,9 @@
-//! `conclave lease`: what was lent for a while.
+//! `conclave lease`.
 
+mod failing;
 mod lookup;
 mod renew;
+mod resolve;
 mod revoke;
 
 use clap::Subcommand;
@@ -18,6 +20,14 @@ pub(crate) enum Lease {
     Renew(renew::Renew),
     /// Revoke leases and their credentials
     Revoke(revoke::Revoke),
+    /// List the leases whose revocation is pending or failing
+    Failing(failing::Failing),
+    /// Retry a mount's pending revocations now
+    Retry(resolve::Selection),
+    /// Read or correct the settings of a disabled mount or a deleted namespace's mount
+    Repair(resolve::Repair),
+    /// Discard a mount's pending revocations, leaving their credentials in place
+    Force(resolve::Selection),
 }
 
 impl Lease {
@@ -26,6 +36,10 @@ impl Lease {
             Self::Lookup(lookup) => lookup.run(context).await,
             Self::Renew(renew) => renew.run(context).await,
             Self::Revoke(revoke) => revoke.run(context).await,
+            Self::Failing(failing) => failing.run(context).await,
+            Self::Retry(selection) => selection.retry(context).await,
+            Self::Repair(repair) => repair.run(context).await,
+            Self::Force(selection) => selection.force(context).await,
         }
     }
 }

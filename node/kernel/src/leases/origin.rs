@@ -39,7 +39,7 @@ impl Origin {
     }
 
     /// The origin of a lease. Moves `tx` to any namespace.
-    pub(super) fn of(
+    pub(crate) fn of(
         kernel: &Kernel,
         tx: &mut Transaction,
         id: &LeaseId,

@@ -103,7 +103,7 @@ fn a_job_stores_the_signers_of_a_mount_in_the_first_format() {
     let before = pki.get("issuer/default");
     assert!(origins(&pki).iter().all(String::is_empty));
     pki.advance(2);
-    assert_eq!(origins(&pki), ["GOLDEN"]);
+    assert_eq!(origins(&pki), ["09df56d3b72cf304e91001"]);
     assert_eq!(pki.get("issuer/default"), before);
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aws_lc_rs::rsa::KeySize;
 use conclave_mount::{Context, EngineError, ErrorCode, Reply};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -75,7 +76,7 @@ impl<I: Item> Batch<I> {
             Kind::Ed25519 | Kind::Ecdsa(_) | Kind::MlDsa(_) => 8,
         };
         if self.items.len() <= inline_max {
-            if matches!(ring.kind(), Kind::Rsa(bits) if bits > 2048) {
+            if matches!(ring.kind(), Kind::Rsa(size) if size != KeySize::Rsa2048) {
                 cx.offload().await;
             }
             return self.run_inline(|item| operation(&ring, item));

@@ -33,6 +33,7 @@ struct State {
 
 struct Pending {
     instance: u64,
+    bytes: usize,
     callbacks: usize,
     events: mpsc::UnboundedSender<Frame>,
 }
@@ -135,13 +136,16 @@ impl Child {
 impl Attachment {
     pub(crate) fn call(self: Arc<Self>, request: &[u8], now: Duration) -> Result<Call, CallError> {
         let mut state = lock(&self.child.state);
-        if state.calls.len() >= CALLS_MAX {
+        let bytes: usize = state.calls.values().map(|call| call.bytes).sum();
+        if state.calls.len() >= CALLS_MAX || bytes >= REQUEST_BYTES_MAX {
             return Err(CallError::Busy);
         }
         (state.last_id, state.used) = (state.last_id + 1, now);
         let (id, instance) = (state.last_id, self.instance);
         let (sender, events) = mpsc::unbounded_channel();
-        state.calls.insert(id, Pending { instance, callbacks: 0, events: sender });
+        state
+            .calls
+            .insert(id, Pending { instance, bytes: request.len(), callbacks: 0, events: sender });
         self.child.send(Frame { kind: Kind::Call, id, target: instance, body: request.to_vec() });
         drop(state);
         Ok(Call { attachment: self, id, events })
@@ -193,6 +197,8 @@ impl Drop for Call {
 }
 
 const CALLS_MAX: usize = 1024;
+/// Of all calls in flight, which the node buffers while the child does not read.
+const REQUEST_BYTES_MAX: usize = 16 << 20;
 const MISSED_PINGS_MAX: u32 = 5;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(300);
 

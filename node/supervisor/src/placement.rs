@@ -142,9 +142,9 @@ mod tests {
         let (all, now): (Vec<u64>, _) = ((0..CLIENTS).collect(), Duration::ZERO);
         for (busy, sizes) in [
             (&[5][..], &[16, 1][..]),
-            (&all, &[16, 8, 4, 2, 1]),
-            (&[], &[16, 8, 4, 2, 1]),
-            (&[6], &[16, 15, 7, 4, 2, 1]),
+            (&all[..], &[16, 8, 4, 2, 1][..]),
+            (&[][..], &[16, 8, 4, 2, 1][..]),
+            (&[6][..], &[16, 15, 7, 3, 2, 1][..]),
         ] {
             let mut placement = Placement::default();
             for size in sizes {

@@ -56,6 +56,7 @@ struct Pooled {
 impl Sessions {
     pub(crate) fn new(driver: Arc<dyn Driver>, settings: &Settings) -> Result<Self, EngineError> {
         let (open_max, idle_max) = sizes(&settings.details)?;
+        driver.login().check_placeholders()?;
         let login = |password: &str| driver.login().fill(&settings.username, password);
         Ok(Self {
             login: login(&settings.password),

@@ -13,7 +13,7 @@ pub(crate) fn mysql() -> io::Result<Value> {
         let column = b"\x03def\0\0\0\x01c\0\x0c\x21\0\x10\0\0\0\xfd\0\0\0\0\0";
         let (ok, end) = (b"\0\0\0\x02\0\0\0", b"\xfe\0\0\x02\0");
         let rows: [&[u8]; 6] = [b"\x02", column, column, end, b"\x024M\x024M", end];
-        for (first, packets) in [(0, &[&greeting[..]][..]), (2, &[&ok[..]]), (1, &rows)] {
+        for (first, packets) in [(0, &[&greeting[..]][..]), (2, &[&ok[..]][..]), (1, &rows[..])] {
             for (sequence, packet) in (first..).zip(packets) {
                 stream.write_all(&[&[packet.len() as u8, 0, 0, sequence][..], packet].concat())?;
             }

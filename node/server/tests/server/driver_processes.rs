@@ -37,8 +37,9 @@ async fn responses_that_crash_a_driver_fail_only_their_connection() -> anyhow::R
     // From here on, only the stored rotation jobs contact the broken servers.
     until("each job to crash twice", async || {
         let log = node.log();
-        let crashes =
-            |name| log.lines().filter(|l| l.contains("child process") && l.contains(name));
+        let crashes = |name: &'static str| {
+            log.lines().filter(move |l| l.contains("child process") && l.contains(name))
+        };
         crashes("/mongodb").count() >= 3 && crashes("/postgres").count() >= 3
     })
     .await?;

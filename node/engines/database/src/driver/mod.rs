@@ -150,6 +150,16 @@ impl Login {
         }
     }
 
+    /// Keeps [`Self::fill`] from multiplying a large value.
+    pub(crate) fn check_placeholders(&self) -> Result<(), EngineError> {
+        if self.username.matches(USERNAME).count() > 1
+            || self.password.matches(PASSWORD).count() > 1
+        {
+            return Err(invalid_url("the login repeats {{username}} or {{password}}"));
+        }
+        Ok(())
+    }
+
     pub(crate) fn uses_password_field(&self) -> bool {
         self.password == PASSWORD
     }
@@ -187,9 +197,15 @@ impl Change {
             expiration: expires.as_deref(),
         };
         let render = |script: &str| sql::render(script, dialect, values).map_err(invalid);
+        let scripts: Vec<_> = self.statements.iter().flat_map(|text| scripts(text)).collect();
+        let placeholders: usize = scripts.iter().map(|script| script.matches("{{").count()).sum();
+        let value_bytes = self.username.len().max(self.password().len());
+        if placeholders.saturating_mul(value_bytes) > INSERTED_BYTES_MAX {
+            return Err(invalid("the statements' placeholders would insert more than 1 MiB"));
+        }
         let mut statements = Vec::new();
-        for script in self.statements.iter().flat_map(|text| scripts(text)) {
-            statements.extend(render(&script)?);
+        for script in &scripts {
+            statements.extend(render(script)?);
         }
         if statements.is_empty() && self.action == Action::Create {
             return Err(invalid(NO_CREATION_STATEMENTS));
@@ -268,6 +284,7 @@ fn parse_port(text: &str) -> Result<u16, EngineError> {
 }
 
 const MESSAGE_CHARACTERS_MAX: usize = 1024;
+const INSERTED_BYTES_MAX: usize = 1 << 20;
 
 const USERNAME: &str = "{{username}}";
 const PASSWORD: &str = "{{password}}";

@@ -116,6 +116,7 @@ async fn bad_requests_name_their_cause_and_change_nothing() {
         ("config/pg", json!({"username_template": "{{.Foo}}"}), "'username_template'"),
         ("config/pg", json!({"max_open_connections": "many"}), "'max_open_connections'"),
         ("config/pg", json!({"auth_type": "gcp_iam"}), "'auth_type'"),
+        ("config/pg", json!({"connection_url": URL.replace('@', "{{password}}@")}), "repeats"),
         ("config/pg", json!({"tls_ca": "text"}), "CA certificate"),
         ("roles/r", json!({}), "database name is required"),
         (
@@ -151,6 +152,16 @@ async fn bad_requests_name_their_cause_and_change_nothing() {
             assert!(error.code == ErrorCode::InvalidRequest && !error.message.contains(CANARY));
         }
     }
+}
+
+#[tokio::test]
+async fn placeholders_cannot_multiply_a_long_username() {
+    let mut mount = offline().await;
+    put(&mut mount, "config/pg", json!({"username_template": "{{random 1000}}"})).await;
+    let role = json!({"db_name": "pg", "creation_statements": "SELECT {{name}};".repeat(2000)});
+    put(&mut mount, "roles/r", role).await;
+    let error = intend(&mut mount, "r").await.err().unwrap();
+    assert!(error.code == ErrorCode::InvalidRequest && error.message.contains("1 MiB"), "{error}");
 }
 
 #[tokio::test]

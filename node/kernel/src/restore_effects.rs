@@ -4,7 +4,7 @@ use conclave_barrier::{NamespaceId, Path, Transaction};
 use conclave_mount::{Change, Undone};
 
 use crate::expiration::LeaseId;
-use crate::leases::{self, OutgoingRecord};
+use crate::leases::{Origin, OutgoingRecord};
 use crate::mounts::MountStorage;
 use crate::namespaces::NamespaceTable;
 use crate::{Error, Kernel, errors, rows};
@@ -73,25 +73,29 @@ fn in_engines(
 
 /// Finds the active leases and pending revocations that the backup lacks.
 fn in_leases(kernel: &Kernel, names: &NamespaceTable, undone: &mut Undone) -> Result<(), Error> {
-    let mut add = |id: &LeaseId, issued_ms| {
-        if issued_ms > undone.backup_ms() {
-            undone.enter(names.path_of(id.namespace()).unwrap_or_default().to_owned());
-            undone.add(Change::IssuedCredentials, id.shown());
-        }
+    let mut add = |tx: &mut Transaction, found: OutgoingRecord| {
+        let id = LeaseId::parse(&found.id).filter(|_| found.lease.issued_ms > undone.backup_ms());
+        let Some(id) = id else { return };
+        let origin = Origin::of(kernel, tx, &id, &found.lease);
+        let name = match origin.map(|origin| origin.credential(kernel, &found).name) {
+            Ok(user) if !user.is_empty() => format!("{} ({user})", id.shown()),
+            _ => id.shown().to_owned(),
+        };
+        undone.enter(names.path_of(id.namespace()).unwrap_or_default().to_owned());
+        undone.add(Change::IssuedCredentials, &name);
     };
     walk(kernel, &rows::leases(), &mut |tx, row| {
-        if let Some(id) = LeaseId::parse(&row.segments[1..].join("/"))
-            && let Some(lease) = leases::load(tx, &id)?
-        {
-            add(&id, lease.issued_ms);
+        if let Some(lease) = rows::read(tx, row)? {
+            add(
+                tx,
+                OutgoingRecord { id: row.segments[1..].join("/"), lease, ..Default::default() },
+            );
         }
         Ok(())
     })?;
     walk(kernel, &rows::lease_outbox(), &mut |tx, row| {
-        if let Some(ended) = rows::read::<OutgoingRecord>(tx, row)?
-            && let Some(id) = LeaseId::parse(&ended.id)
-        {
-            add(&id, ended.lease.issued_ms);
+        if let Some(ended) = rows::read(tx, row)? {
+            add(tx, ended);
         }
         Ok(())
     })

@@ -4,3 +4,5 @@ mod autopilot;
 mod backups;
 mod deployment;
 mod first_start;
+mod restores;
+mod revocations;

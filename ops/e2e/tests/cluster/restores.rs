@@ -1,0 +1,227 @@
+//! Restore drills, restores in place, and pausing.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use conclave_e2e::{Api, built, run};
+use conclave_testkit::{Postgres, wait_for};
+use serde_json::{Value, json};
+
+use crate::deployment::Deployment;
+
+const ACCOUNTS: &str =
+    "SELECT rolname, rolpassword, rolvaliduntil FROM pg_authid WHERE rolcanlogin ORDER BY 1";
+const DYNAMIC_USERS: &str = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
+const STATUS: &str = "sys/storage/raft/snapshot-auto/status/test";
+
+#[test]
+fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
+    let postgres = Postgres::start();
+    let (production, mut copy) = (start(""), start(""));
+    // Paused, so that every change to the database would be the copy's.
+    cli(&production, "operator pause");
+    let api = production.api(1);
+    mount_database(&api, &postgres, "10s");
+    let owner = api.post("auth/token/create", json!({}))["auth"]["client_token"].take();
+    api.with_token(owner.as_str().unwrap()).get("database/creds/app");
+    let lease = json!({"lease_id": api.get("database/creds/app")["lease_id"]});
+    let short = api.get("database/creds/app")["lease_id"].take();
+    api.post("sys/leases/renew", json!({"lease_id": short, "increment": 1}));
+    let timer = api.post("auth/token/create", json!({"ttl": "12s"}))["auth"]["client_token"].take();
+    let (backup, accounts) = (save(&production), postgres.query(ACCOUNTS).unwrap());
+
+    let output = cli(&copy, &format!("operator snapshot restore -force {backup}"));
+    assert!(output.contains("paused") && output.contains("operator resume"), "{output}");
+    copy.kill(1);
+    copy.config = schedule(&copy.path("backups"));
+    copy.start(1);
+    copy.wait(1, "database/static-creds/service", |_| true);
+    copy.wait_for_metric(1, "conclave_core_paused", |paused| paused > 0.0);
+    copy.wait_for_log(1, "the cluster is paused");
+    assert!(cli(&copy, "status").contains("true (by restore, since "));
+    let api = copy.api(1);
+    wait_for("a token to expire", || {
+        let timer = api.with_token(timer.as_str().unwrap());
+        (timer.request("GET", "auth/token/lookup-self", Value::Null).0 == 403).then_some(())
+    });
+
+    for (path, body) in [
+        ("database/rotate-root/main", json!({})),
+        ("database/rotate-role/service", json!({})),
+        ("sys/leases/renew", lease.clone()),
+    ] {
+        let (status, error) = api.request("POST", path, body);
+        assert!(status == 400 && error.to_string().contains("operator resume"), "{path}: {error}");
+    }
+    let (_, response) = api.request("POST", "sys/leases/revoke", lease);
+    assert!(response.to_string().contains("operator resume"), "{response}");
+    api.post("auth/token/revoke", json!({"token": owner}));
+    let own = api.get("database/creds/app")["lease_id"].take();
+    api.post("sys/leases/revoke", json!({"lease_id": own, "sync": true}));
+    api.ok("DELETE", "sys/mounts/database", Value::Null);
+
+    // The node keeps its keys in a second drill, and every job is overdue.
+    let file = fs::read(&backup).unwrap();
+    let response = api.raw("POST", "sys/storage/raft/snapshot-force", &[], &file).unwrap();
+    assert_eq!(response.status(), 204);
+    assert_eq!(response.headers()["x-conclave-paused"], "true");
+    wait_for("the short lease to end", || {
+        (api.request("POST", "sys/leases/lookup", json!({"lease_id": short})).0 != 200)
+            .then_some(())
+    });
+    assert_eq!(api.get("sys/health")["pause_cause"], "restore");
+    assert_eq!(postgres.query(ACCOUNTS).unwrap(), accounts);
+    assert!(!copy.path("backups").exists());
+    assert_eq!(production.api(1).get("sys/seal-status")["pause_cause"], "operator");
+
+    drop(production);
+    cli(&copy, "operator resume");
+    assert_eq!(cli(&copy, "status -field=paused"), "false");
+    wait_for("the expired user", || (postgres.query(DYNAMIC_USERS).ok()? == "2").then_some(()));
+    wait_for("the root rotation", || postgres.query_as("admin", "initial", "SELECT 1").err());
+    copy.wait(1, STATUS, |status| status["last_success"] != "");
+}
+
+#[test]
+fn a_restore_in_place_reports_what_it_undoes_and_raises_crl_numbers() {
+    let (postgres, nodes) = (Postgres::start(), start(""));
+    let api = nodes.api(1);
+    mount_database(&api, &postgres, "24h");
+    for kind in ["pki", "transit"] {
+        api.post(&format!("sys/mounts/{kind}"), json!({"type": kind}));
+    }
+    api.post("pki/root/generate/internal", json!({"common_name": "ca", "key_type": "ec"}));
+    api.post("pki/roles/web", json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"}));
+    let change = || {
+        let mut issued = api.post("pki/issue/web", json!({"common_name": "web"}));
+        let serial = issued["data"]["serial_number"].take();
+        api.post("pki/revoke", json!({"serial_number": serial}));
+        api.get("pki/crl/rotate");
+        api.post("transit/keys/orders/rotate", json!({}));
+        api.post("database/rotate-role/service", json!({}));
+        let issued = api.get("database/creds/app");
+        let credential = format!("{} ({})", issued["lease_id"], issued["data"]["username"]);
+        (serial, credential.replace('"', ""))
+    };
+    api.post("transit/keys/orders", json!({}));
+    change();
+    let backup = save(&nodes);
+    let (serial, lease) = change();
+    let undone = json!({
+        "revoked_certificates": {"count": 1, "names": [format!("pki/cert/{}", serial.as_str().unwrap())]},
+        "key_versions": {"count": 1, "names": ["transit/keys/orders v3"]},
+        "rotated_passwords": {"count": 1, "names": ["database/static-roles/service"]},
+        "issued_credentials": {"count": 1, "names": [lease]},
+    });
+    let restore = |flags: &str| -> Value {
+        cli(&nodes, &format!("operator snapshot restore -format=json {flags} {backup}"))
+            .parse()
+            .unwrap()
+    };
+    let numbers = || ["crl", "crl/delta"].map(|path| crl_number(&nodes, path));
+    let before = numbers();
+
+    assert_eq!(restore("-dry-run")["undone"], undone);
+    let file = fs::read(&backup).unwrap();
+    let post =
+        |path: &str| api.raw("POST", &format!("sys/storage/raft/{path}"), &[], &file).unwrap();
+    assert_eq!(post("snapshot?dry_run=true").status(), 400);
+    assert_eq!(post("snapshot?resume=maybe").status(), 400);
+    let preview: Value = serde_json::from_slice(post("snapshot-preview").body()).unwrap();
+    assert_eq!(preview["data"]["undone"], undone);
+    assert_eq!(numbers(), before, "a preview changes nothing");
+
+    let report = restore("");
+    assert_eq!((&report["undone"], &report["paused"]), (&undone, &json!(false)));
+    let restored = numbers();
+    assert!(restored[0] > before[1] && restored[1] > restored[0], "{before:?} {restored:?}");
+    api.get("pki/crl/rotate");
+    let rotated = numbers();
+    assert!(rotated[0] > restored[1]);
+
+    cli(&nodes, "operator pause");
+    assert_eq!(restore("")["paused"], true, "the backup does not end a pause");
+    assert!(numbers()[0] > rotated[1]);
+    api.post("database/rotate-root/main", json!({}));
+    assert_eq!(restore("-resume")["paused"], false);
+}
+
+#[test]
+fn a_replacement_cluster_does_not_shadow_the_old_backups() {
+    let directory = tempfile::tempdir().unwrap();
+    let old = start(&schedule(directory.path()));
+    old.write(1, "kv/value", &json!({"is": "old"}));
+    let mut status = old.wait(1, STATUS, |_| true);
+    for _ in 0..2 {
+        status = old.wait(1, STATUS, |now| now["last_success"] != status["last_success"]);
+    }
+    drop(old);
+    let files = || {
+        let paths = fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().path());
+        let mut paths = Vec::from_iter(paths.filter(|path| path.extension().unwrap() == "snap"));
+        paths.sort();
+        paths
+    };
+    let before = files();
+
+    let new = start(&schedule(directory.path()));
+    new.wait(1, STATUS, |status| status["last_snapshot_error"].to_string().contains("is empty"));
+    assert_eq!(files(), before);
+    let newest = before.last().unwrap().display();
+    let output = cli(&new, &format!("operator snapshot restore -force -resume {newest}"));
+    assert!(!output.contains("paused"), "{output}");
+    new.wait(1, "kv/value", |value| value["is"] == "old");
+    let after = wait_for("a new backup", || Some(files()).filter(|now| *now != before));
+    assert!(before.iter().all(|file| after.contains(file)), "{after:?}");
+}
+
+fn start(config: &str) -> Deployment {
+    let mut nodes = Deployment::new(&[], config);
+    nodes.start(1);
+    nodes.wait(1, "sys/mounts", |_| true);
+    nodes
+}
+
+fn schedule(directory: &Path) -> String {
+    format!(
+        r#"backup "test" {{ interval = "1s" retain = 2 storage_type = "local" path_prefix = "{}" }}"#,
+        directory.display()
+    )
+}
+
+fn cli(nodes: &Deployment, arguments: &str) -> String {
+    run(nodes.command(built("conclave"), 1).args(arguments.split_whitespace()))
+}
+
+fn save(nodes: &Deployment) -> String {
+    let file = nodes.path("backup.snap").display().to_string();
+    cli(nodes, &format!("operator snapshot save {file}"));
+    file
+}
+
+/// A dynamic role, and a static role and a root password that rotate with this period.
+fn mount_database(api: &Api, postgres: &Postgres, period: &str) {
+    let users = "CREATE ROLE service LOGIN; CREATE ROLE admin LOGIN SUPERUSER PASSWORD 'initial'";
+    postgres.query(users).expect("the users are created");
+    api.post("sys/mounts/database", json!({"type": "database"}));
+    let connection = json!({
+        "plugin_name": "postgresql-database-plugin", "connection_url": postgres.connection_url(),
+        "username": "admin", "password": "initial", "allowed_roles": "*", "rotation_period": period,
+    });
+    api.post("database/config/main", connection);
+    let create = r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'"#;
+    api.post("database/roles/app", json!({"db_name": "main", "creation_statements": create}));
+    let role = json!({"db_name": "main", "username": "service", "rotation_period": period});
+    api.post("database/static-roles/service", role);
+}
+
+fn crl_number(nodes: &Deployment, path: &str) -> u64 {
+    let file = nodes.path("crl.der");
+    let crl = nodes.api(1).raw("GET", &format!("pki/{path}"), &[], &[]).expect("a response");
+    fs::write(&file, crl.body()).expect("the CRL is written");
+    let arguments = ["crl", "-inform", "DER", "-noout", "-crlnumber", "-in"];
+    let line = run(Command::new("openssl").args(arguments).arg(file));
+    u64::from_str_radix(line.trim_start_matches("crlNumber=").trim_start_matches("0x"), 16)
+        .expect("a CRL number")
+}

@@ -349,7 +349,8 @@ fn child_namespaces_are_included_on_request_unless_denied() {
     let create =
         bench.request(Operation::Write, "auth/token/create", br#"{"policies": ["watch"]}"#);
     let auth: Value = serde_json::from_slice(&bench.send(&create).unwrap().auth.unwrap()).unwrap();
-    let bench = Bench { root_token: auth["client_token"].as_str().unwrap().into(), ..bench };
+    let mut bench = bench;
+    bench.root_token = auth["client_token"].as_str().unwrap().into();
     let listing = bench.query("sys/leases/failing", &children);
     assert_eq!(
         (&listing["lease_count"], &listing["leases"][0]["namespace"]),

@@ -75,8 +75,7 @@ pub(super) async fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let limit = page.names(NAMES_MAX);
     let found =
         cx.tx.list(&directory, page.after.as_deref(), limit).map_err(errors::from_barrier)?;
-    let (mut keys, mut has_more, mut warnings) =
-        (BTreeSet::from_iter(found.names), found.more, Vec::new());
+    let (mut keys, mut has_more) = (BTreeSet::from_iter(found.names), found.more);
     let mut add = |name: &str| {
         if page.reaches(name) {
             keys.insert(name.to_owned());
@@ -84,9 +83,7 @@ pub(super) async fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
         }
     };
     if path.is_empty() || expiration::is_below(&path, "auth") {
-        let (tokens, warning) = tokens::list_leases(cx.kernel, cx.tx, &path, cx.call.now_ms)?;
-        tokens.iter().for_each(|name| add(name));
-        warnings.extend(warning);
+        tokens::list_leases(cx.kernel, cx.tx, &path, cx.call.now_ms, &mut add).await?;
     }
     let here = cx.tx.namespace();
     for origin in Origin::all(cx.kernel, |namespace| namespace == here)? {
@@ -98,5 +95,5 @@ pub(super) async fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     if keys.is_empty() {
         return Err(Error::not_found());
     }
-    Ok(Response { warnings, has_more, ..Response::json(&json!({"keys": keys}))? })
+    Ok(Response { has_more, ..Response::json(&json!({"keys": keys}))? })
 }

@@ -2,11 +2,11 @@
 //!
 //! No lease is stored: a lookup reads the token's record, and a listing scans all tokens.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use conclave_barrier::Transaction;
 use conclave_kernel::mounts::MountTable;
-use conclave_kernel::tokens::{self, TokenRecord, is_valid, visit};
+use conclave_kernel::tokens::{self, TokenRecord, is_valid, visit_all};
 use conclave_kernel::{Error, Kernel};
 
 const MARK: char = 'h';
@@ -40,20 +40,23 @@ fn decode_hash(id: &str) -> Option<[u8; 32]> {
     hex::decode(name.strip_prefix(MARK)?).ok()?.try_into().ok()
 }
 
-/// Lists the token leases and directories directly below a path, with a warning if incomplete.
-pub(super) fn list_leases(
+/// Passes the token leases and directories directly below a path to `add`, in any order.
+pub(super) async fn list_leases(
     kernel: &Kernel,
     tx: &mut Transaction,
     path: &str,
     now_ms: u64,
-) -> Result<(BTreeSet<String>, Option<String>), Error> {
+    mut add: impl FnMut(&str),
+) -> Result<(), Error> {
     let mounts = kernel.mounts.at(tx)?;
-    let (methods, mut names) = (Methods::of(&mounts), BTreeSet::new());
-    let warning = visit(tx, now_ms, |hash, token| {
-        let id = methods.lease_id(hash, &token);
-        names.extend(id.as_deref().and_then(|id| name_below(id, path)).map(str::to_owned));
-    })?;
-    Ok((names, warning))
+    let methods = Methods::of(&mounts);
+    visit_all(&kernel.barrier, tx, now_ms, |tx, hash, token| {
+        let id = methods.lease_id(hash, &token).filter(|_| token.is_of(tx));
+        if let Some(name) = id.as_deref().and_then(|id| name_below(id, path)) {
+            add(name);
+        }
+    })
+    .await
 }
 
 /// The lease or directory through which `id` appears in a listing of `path`.

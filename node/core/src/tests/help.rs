@@ -173,7 +173,10 @@ fn the_routes_tell_of_the_fields_that_are_read() {
         if fields.is_empty() {
             continue;
         }
-        differ.extend(refused("no-field").map(|()| format!("{path} reads no-field")));
+        // On these, a misspelled filter would select every lease.
+        if !["sys/leases/retry/x", "sys/leases/force/x"].contains(&path.as_str()) {
+            differ.extend(refused("no-field").map(|()| format!("{path} reads no-field")));
+        }
         let unread = fields.iter().filter(|field| field.kind != Kind::Any);
         let unread = unread.filter(|field| refused(field.name).is_none());
         differ.extend(unread.map(|field| format!("{path} does not read {}", field.name)));

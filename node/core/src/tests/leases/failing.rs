@@ -83,7 +83,7 @@ async fn connect(cx: &mut Context<'_>, connection: &str) -> Result<(), Error> {
     let config: Config = cx.load(&format!("config/{connection}"))?.unwrap_or_default();
     match fault {
         Some(Fault::Down) => Err(Error::new(ErrorCode::Unavailable, "connection\nrefused")),
-        Some(Fault::Panics) => panic!("a driver has a bug"),
+        Some(Fault::Panics) => std::panic::resume_unwind(Box::new("a driver has a bug")),
         Some(Fault::Hangs) => std::future::pending().await,
         None if config.password != "right" => Err(Error::invalid("wrong password")),
         None => Ok(()),
@@ -214,14 +214,14 @@ fn every_failing_lease_stays_listed_and_counted_by_the_next_leader() {
 fn a_failing_connection_delays_no_other_of_its_mount() {
     for fault in [Fault::Down, Fault::Panics] {
         let bench = bench();
-        let before = users();
+        SERVERS.take();
         bench.issue_many("db/creds/a", 40);
         set_fault("a", Some(fault));
         (0..10).for_each(|_| bench.tend_after(70));
         bench.issue_many("db/creds/b", 20);
         bench.write("sys/leases/revoke-prefix/db/creds/b", &json!({"sync": false})).unwrap();
         bench.tend();
-        assert_eq!((users() - before, bench.failing("").len()), (40, 40));
+        assert_eq!((users(), bench.failing("").len()), (40, 40));
     }
 }
 

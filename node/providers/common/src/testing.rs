@@ -55,6 +55,14 @@ pub async fn issue(mount: &mut Harness<Router>, path: &str) -> (Value, Lease) {
     (data, mount.lease(path, lease.private.clone(), Duration::from_millis(lease.ttl_ms)))
 }
 
+/// The name under which operators see a lease's credential.
+///
+/// # Panics
+/// If the engine reports none.
+pub fn credential_name(mount: &Harness<Router>, lease: &Lease) -> String {
+    conclave_mount::Engine::credential(&mount.mount.engine, lease).expect("a credential").name
+}
+
 /// Revokes the last lease with only what was committed before its action ran, as after a crash.
 ///
 /// # Panics

@@ -36,6 +36,8 @@ pub(super) async fn users_live_as_long_as_their_lease(aws: &Aws) {
     let leased = async || aws.call("iam", "ListUsers", &[]).await.matches("user/leased/").count();
     let (key, lease) = issue(&mut mount, "creds/app").await;
     assert!(works(aws, &key).await);
+    let name = conclave_provider::testing::credential_name(&mount, &lease);
+    assert!(aws.call("iam", "ListUsers", &[]).await.contains(&format!("user/leased/{name}<")));
     assert_eq!((leased().await, lease.expires_ms - lease.now_ms), (1, 3_600_000));
     for _ in 0..2 {
         mount.revoke(&lease).await.unwrap();

@@ -39,6 +39,12 @@ async fn a_failure_at_any_step_leaves_nothing_behind() {
     let (issued, lease) = issue(&mut mount, "creds/app").await;
     assert!(works(&azure, &issued));
     assert_eq!(counts(&azure), [2, 1, 1]);
+    let name = conclave_provider::testing::credential_name(&mount, &lease);
+    let (display_name, id) = name.split_once(' ').unwrap();
+    assert_eq!(
+        azure.state().objects[&format!("v1.0/applications/{id}")]["displayName"],
+        display_name
+    );
     mount.revoke(&lease).await.unwrap();
     for step in ["applications", "servicePrincipals", "roleAssignments", "members", "addPassword"] {
         azure.state().failure = Some((step, 403, "AuthorizationFailed"));

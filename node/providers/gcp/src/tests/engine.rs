@@ -90,6 +90,8 @@ async fn only_the_key_of_a_lease_is_revoked() {
     lease.now_ms += 300_000;
     let file = BASE64_STANDARD.decode(issued["private_key_data"].as_str().unwrap()).unwrap();
     let key = Key::parse(&String::from_utf8(file).unwrap()).unwrap();
+    let name = conclave_provider::testing::credential_name(&mount, &lease);
+    assert!(name.contains("/serviceAccounts/") && name.contains("/keys/"), "{name}");
     mount.read("static-account/app/key").await.unwrap();
     revoke_intent(&mut mount).await;
     assert!(key.token(&cloud, "read").await.is_ok() && mount.renew(&lease).await.is_ok());

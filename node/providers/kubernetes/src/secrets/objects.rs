@@ -148,6 +148,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_created_service_account_is_a_credential() {
+        let mount = conclave_mount::testing::Harness::new(crate::secrets::engine());
+        let name = |objects| {
+            let record = LeaseRecord { name: "app".into(), owner: String::new(), objects };
+            let lease = mount.lease("", record.encode_to_vec().into(), std::time::Duration::ZERO);
+            describe(&lease).map(|credential| credential.name)
+        };
+        let collection = "/api/v1/namespaces/shop/serviceaccounts".into();
+        assert_eq!(name(vec![Object { collection, uid: String::new() }]).unwrap(), "shop/app");
+        assert_eq!(name(Vec::new()), None);
+    }
+
+    #[test]
     fn a_lease_keeps_its_encoding() {
         let objects = vec![Object { collection: "c".into(), uid: "u".into() }];
         let record = LeaseRecord { name: "n".into(), owner: "o".into(), objects };

@@ -122,6 +122,8 @@ async fn a_dynamic_account_leaves_no_orphan() {
         let (data, lease) = issue(&mut mount, "creds/r").await;
         assert!(data["username"].as_str().unwrap().starts_with("v_a-ou-b-sn---_r_"), "{data}");
         assert!(works(&slapd, &data));
+        let name = conclave_provider::testing::credential_name(&mount, &lease);
+        assert!(name.contains(data["distinguished_names"][0].as_str().unwrap()), "{name}");
         for _ in 0..2 {
             mount.revoke(&lease).await.unwrap();
             assert!(!works(&slapd, &data));
@@ -174,6 +176,7 @@ async fn an_account_has_one_borrower_at_a_time() {
     let [(first, stale), (second, lease)] =
         [check_out(&mut mount).await, check_out(&mut mount).await];
     assert!(works(&slapd, &first) && works(&slapd, &second));
+    assert_eq!(conclave_provider::testing::credential_name(&mount, &lease), "shared2");
     assert_fails(mount.write("library/a/b/check-out", &none).await, "No service accounts");
     assert_fails(mount.write("library/a/b/check-in", &none).await, "several accounts");
     assert_fails(mount.write("library/a/b", &one).await, "is checked out");

@@ -136,7 +136,12 @@ impl Node {
     async fn unseal(&self) -> anyhow::Result<()> {
         self.call("POST", "sys/unseal", &json!({"key": self.init["keys"][0]})).await?;
         let is_active = |health: &Value| health["sealed"] == false && health["standby"] == false;
-        self.process.wait("sys/health", is_active).await.map(drop)
+        self.process.wait("sys/health", is_active).await?;
+        // The first round of housekeeping drops every pool that was cached before it.
+        for _ in 0..10 {
+            pause().await;
+        }
+        Ok(())
     }
 
     async fn add_namespace(&self, name: &str) -> anyhow::Result<()> {

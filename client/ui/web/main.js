@@ -1,7 +1,7 @@
 // The console's entry point: chooses a page for the URL and frames it.
 
 import { grantedPaths, prompts, request, session } from "./lib/api.js";
-import { button, confirmed, problem, toasts } from "./lib/controls.js";
+import { button, confirmed, notice, problem, toasts } from "./lib/controls.js";
 import { div, fill, h } from "./lib/dom.js";
 import { currentRoute, go } from "./lib/route.js";
 import { empty, header } from "./lib/views.js";
@@ -53,7 +53,10 @@ async function screen() {
     header("Page not found"),
     empty("This link leads nowhere", "Choose a page from the menu."),
   ];
-  return [sidebar(route.page, granted), h("main", { class: "stack" }, content ?? missing)];
+  const paused = status.paused
+    ? notice("warning", "This cluster is paused. Revocations, rotations and scheduled backups are waiting.")
+    : [];
+  return [sidebar(route.page, granted), h("main", { class: "stack" }, paused, content ?? missing)];
 }
 
 /** @type {() => Promise<void>} */

@@ -66,10 +66,7 @@ fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
     let response = api.raw("POST", "sys/storage/raft/snapshot-force", &[], &file).unwrap();
     assert_eq!(response.status(), 204);
     assert_eq!(response.headers()["x-conclave-paused"], "true");
-    wait_for("the short lease to end", || {
-        (api.request("POST", "sys/leases/lookup", json!({"lease_id": short})).0 != 200)
-            .then_some(())
-    });
+    copy.wait(1, "sys/leases/failing", |queued| queued.to_string().contains(&short.to_string()));
     assert_eq!(api.get("sys/health")["pause_cause"], "restore");
     assert_eq!(postgres.query(ACCOUNTS).unwrap(), accounts);
     assert!(!copy.path("backups").exists());

@@ -57,6 +57,16 @@ impl Caller {
         request: Request,
         permit: Arc<Permit>,
     ) -> Result<Response, Refusal> {
+        self.call_until(request, permit, None).await
+    }
+
+    /// [`call`](Self::call) for a connection that signals its hangup instead of dropping the call.
+    pub(crate) async fn call_until(
+        &self,
+        request: Request,
+        permit: Arc<Permit>,
+        of_connection: Option<Hangup>,
+    ) -> Result<Response, Refusal> {
         self.restrictions.check_path(&request.path)?;
         match request.operation {
             Operation::Read | Operation::List | Operation::Scan if request.wrap.is_none() => {
@@ -69,7 +79,8 @@ impl Caller {
                 }
             }
             _ => {
-                let (_waiting, hangup) = Hangup::pair();
+                let (_waiting, own) = Hangup::pair();
+                let hangup = of_connection.unwrap_or(own);
                 self.detached(permit, |service| {
                     Box::pin(async move { service.call_detached(request, hangup).await })
                 })

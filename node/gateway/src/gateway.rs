@@ -27,6 +27,7 @@ use crate::config::{HEAD_BYTES_MAX, HEADERS_MAX, Limits};
 use crate::grpc::GrpcDoor;
 use crate::http::HttpDoor;
 use crate::inbound::{Discarder, Inbound, is_long};
+use crate::probed::Probed;
 use crate::refusal::Refusal;
 use crate::runtime::{PortsExecutor, PortsTimer};
 use crate::subscriptions::Subscriptions;
@@ -164,6 +165,7 @@ impl Gateway {
         let peer = Peer { address, tls: self.inner.tls };
         let inner = Arc::clone(&self.inner);
         let signals = Signals::new();
+        let (io, hangup) = Probed::new(io);
         let io = Wire::new(io, signals.clone(), inner.ports.clone(), inner.limits.head_time);
         let service = service_fn({
             let signals = Arc::clone(&signals);
@@ -172,6 +174,7 @@ impl Gateway {
                     request.extensions_mut().insert(certificates.clone());
                 }
                 subscriptions.attach(&mut request);
+                request.extensions_mut().insert(hangup.clone());
                 let is_http_2 = request.version() == Version::HTTP_2;
                 let is_long = is_long(request.body());
                 let (inner, signals) = (Arc::clone(&inner), signals.hear_request());

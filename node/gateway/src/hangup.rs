@@ -14,6 +14,11 @@ impl Hangup {
         (guard, hangup)
     }
 
+    /// The hangup of an HTTP/1 request's connection. HTTP/2 drops an abandoned request instead.
+    pub(crate) fn of_connection<B>(request: &http::Request<B>) -> Option<Self> {
+        request.extensions().get().filter(|_| request.version() != http::Version::HTTP_2).cloned()
+    }
+
     /// Whether nobody waits any more.
     pub fn has_happened(&self) -> bool {
         self.0.as_ref().is_some_and(|guard| guard.strong_count() == 0)

@@ -28,6 +28,7 @@ mod json;
 mod lenient;
 mod pace;
 mod path;
+mod probed;
 mod proxies;
 mod refusal;
 mod response_headers;

@@ -19,6 +19,7 @@ use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 use crate::Ending;
 use crate::chatter::Chatter;
 use crate::config::HEAD_BYTES_MAX;
+use crate::probed::Probed;
 
 /// What the wire and the requests on it tell each other.
 pub(crate) struct Signals {
@@ -108,7 +109,7 @@ impl Drop for UnderWay {
 
 /// The watched connection.
 pub(crate) struct Wire<I> {
-    inner: I,
+    inner: Probed<I>,
     signals: Arc<Signals>,
     ports: Ports,
     head_time: Duration,
@@ -136,7 +137,12 @@ struct Linger {
 }
 
 impl<I> Wire<I> {
-    pub(crate) fn new(inner: I, signals: Arc<Signals>, ports: Ports, head_time: Duration) -> Self {
+    pub(crate) fn new(
+        inner: Probed<I>,
+        signals: Arc<Signals>,
+        ports: Ports,
+        head_time: Duration,
+    ) -> Self {
         let scratch = vec![0; SCRATCH_BYTES].into_boxed_slice();
         let head = Vec::new();
         Self {
@@ -259,7 +265,12 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_flush(context)
+        let this = &mut *self;
+        // hyper flushes whenever it is polled.
+        if this.chatter.is_none() && this.signals.is_any_under_way() {
+            this.inner.probe(context, &*this.ports.clock);
+        }
+        Pin::new(&mut this.inner).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

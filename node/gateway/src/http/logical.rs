@@ -7,6 +7,7 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
 use super::{Answer, HttpDoor, ceremony, json_answer, raw, sdk};
+use crate::Hangup;
 use crate::gateway::Peer;
 use crate::inbound::Inbound;
 use crate::refusal::Refusal;
@@ -80,6 +81,7 @@ impl HttpDoor {
         let kv_mount = sdk::kv_mount(headers);
         let audited = head::audited(headers, self.caller.service.audited_headers());
         let stays = head::refuses_forwarding(headers)?.then(|| request.uri().clone());
+        let hangup = Hangup::of_connection(&request);
         let takes_body = match operation {
             Operation::Write | Operation::Patch => true,
             // Its nonce says which attempt is to end.
@@ -122,7 +124,7 @@ impl HttpDoor {
             let target = uri.path_and_query().map_or("/", |target| target.as_str());
             return Err(Refusal::redirect([leader.trim_end_matches('/'), target].concat()));
         }
-        self.caller.call(request, permit).await
+        self.caller.call_until(request, permit, hangup).await
     }
 }
 

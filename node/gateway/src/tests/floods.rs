@@ -67,6 +67,20 @@ async fn row_056_a_large_body_that_stalls_gives_way_to_one_that_comes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_http_1_client_hangs_up_by_closing_and_not_by_waiting() {
+    let bench = Bench::with(|_, _| {});
+    let request = b"PUT /v1/echo/queued HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}";
+    for (closes, status) in [(true, 200), (false, 503)] {
+        let mut stream = bench.connect();
+        stream.write_all(request).await.unwrap();
+        if closes {
+            stream.shutdown().await.unwrap();
+        }
+        assert_eq!(next_status(&mut stream).await, status);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn row_056_bodies_that_stall_keep_nobody_out_and_the_oldest_goes() {
     let bench = Bench::with(|_, limits| limits.requests_in_flight_max = 2);
     let (mut first, mut second) = (stall(&bench, 2, 1).await, stall(&bench, 2, 1).await);

@@ -264,6 +264,21 @@ impl Service for Fake {
         .boxed()
     }
 
+    /// `echo/queued` stands for work that is still queued when its client hangs up.
+    fn call_detached(
+        &self,
+        request: Request,
+        hangup: crate::Hangup,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        async move {
+            while request.path == "echo/queued" && !hangup.has_happened() {
+                TestClock::new().sleep(Duration::from_millis(100)).await;
+            }
+            self.call(request).await
+        }
+        .boxed()
+    }
+
     /// There is a namespace `tenant`.
     fn namespace_bytes(&self, named: &str, path: &str) -> usize {
         if named.is_empty() && path.starts_with("tenant/") { "tenant/".len() } else { 0 }

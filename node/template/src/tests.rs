@@ -1,7 +1,8 @@
 use super::*;
 
 fn render(source: &str) -> Result<String, TemplateError> {
-    let random: Random = Arc::new(|bytes| (0..).zip(bytes).for_each(|(i, byte)| *byte = i));
+    let random: Random =
+        Arc::new(|bytes| (0..=255).cycle().zip(bytes).for_each(|(i, byte)| *byte = i));
     let environment = Environment { now_ms: 1_798_506_852_376, random };
     Template::parse(source)?.render(&[("RoleName", "t-role"), ("Name", "Zoë")], &environment)
 }
@@ -86,12 +87,13 @@ fn work_without_output_is_bounded() {
     assert_eq!(render("{{range 256}}{{random 8 | lowercase}}{{end}}").unwrap().len(), 2048);
 }
 
-/// The library does not limit `else if`, so only the length of the source does.
+/// The library's parser does not limit `else if`, so only the length of the source does.
 #[test]
 fn the_deepest_templates_fit_into_half_a_stack() {
     let deepest = || {
         let chain = "{{else if 0}}".repeat((TEXT_BYTES_MAX - 24) / 13);
-        assert_eq!(render(&format!("{{{{if 0}}}}{chain}{{{{else}}}}a{{{{end}}}}")).unwrap(), "a");
+        let error = render(&format!("{{{{if 0}}}}{chain}{{{{else}}}}a{{{{end}}}}")).unwrap_err();
+        assert!(error.to_string().contains("recursion limit"), "{error}");
         for source in [format!("{{{{{}", "(".repeat(4000)), "{{if 1}}".repeat(500)] {
             assert!(render(&source).unwrap_err().to_string().contains("depth"));
         }

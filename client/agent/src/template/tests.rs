@@ -47,7 +47,10 @@ fn time_memory_and_depth_are_bounded() {
         (format!("{long}{{{{ replaceAll `a` $x $x }}}}"), "exceeds"),
         (format!("{long}{{{{ regexReplaceAll `a` $x $x }}}}"), "exceeds"),
         (format!("{long}{{{{ join $x (loop 1000) }}}}"), "exceeds"),
-        (format!("{long}{{{{ range 1000000 }}}}{{{{ $x = or $x }}}}{{{{ end }}}}"), "steps"),
+        (
+            format!("{long}{{{{ range 1000000 }}}}{{{{ $y := sprig_list $x }}}}{{{{ end }}}}"),
+            "steps",
+        ),
         ("{{ $x := 1 }}{{ range 999 }}{{ $x = sprig_list $x }}{{ end }}".into(), "200 deep"),
         (
             format!(

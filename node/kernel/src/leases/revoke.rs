@@ -42,6 +42,8 @@ const CLAIM_MS_MAX: u64 = 3_600_000;
 /// The delay before a provisional lease's second revocation: the longest tolerated node pause.
 const SECOND_REVOCATION_MS: u64 = 600_000;
 
+const INTERRUPTED: &str = "the attempt was interrupted, as by a leader change";
+
 pub(super) const DISCARDED: &str = "a lease was force-revoked; its credential may still exist";
 
 /// The engine and mount that issued a lease.
@@ -150,7 +152,7 @@ async fn claim(kernel: &Kernel, origin: &Origin, names: &[String]) -> Result<(),
         names.iter().try_for_each(|name| {
             outbox::change(tx, &origin.id, name, |mut outgoing| {
                 if outgoing.claims > 0 {
-                    outgoing.fail("the attempt was interrupted, as by a leader change", now_ms);
+                    outgoing.fail(INTERRUPTED, now_ms);
                 }
                 outgoing.next_ms =
                     now_ms + (2000 << (2 * outgoing.claims.min(8))).min(CLAIM_MS_MAX);
@@ -329,9 +331,10 @@ fn postpone(
     now_ms: u64,
     logged: &mut Vec<OutgoingRecord>,
 ) -> Option<OutgoingRecord> {
+    let is_first = outgoing.failures == 0 || outgoing.error == INTERRUPTED;
     outgoing.fail(&printable(&error.message), now_ms);
     (outgoing.claims, outgoing.next_ms) = (0, now_ms + retry_ms(outgoing.failures));
-    if outgoing.forced || outgoing.failures == 1 {
+    if outgoing.forced || is_first {
         logged.push(outgoing.clone());
     }
     Some(outgoing).filter(|outgoing| !outgoing.forced)

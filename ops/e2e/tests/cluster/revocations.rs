@@ -140,6 +140,7 @@ fn a_slow_revocation_completes() {
     let statements = ["SELECT pg_sleep(10.5)", r#"DROP ROLE "{{name}}""#];
     api.post("database/roles/app", json!({ "revocation_statements": statements }));
     let users = issue(&api, "database/creds/app", 1);
-    run(&mut cluster.cli(&["lease", "revoke", "-sync", "-prefix", "database/creds/app"]));
-    assert_eq!(existing(&postgres, &users), 0);
+    run(&mut cluster.cli(&["lease", "revoke", "-prefix", "database/creds/app"]));
+    wait_for("the user to be dropped", || (existing(&postgres, &users) == 0).then_some(()));
+    assert!(!cluster.log().contains("could not be revoked"));
 }

@@ -2,8 +2,10 @@
 //!
 //! The path names the mount by its accessor, which outlives the mount's path and namespace.
 
+use std::time::Duration;
+
 use conclave_kernel::errors::after_commit;
-use conclave_kernel::leases::{Attempts, Origin, OutgoingRecord};
+use conclave_kernel::leases::{self, Attempts, Origin, OutgoingRecord};
 use conclave_kernel::pause::Pause;
 use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Kernel, Response};
@@ -15,15 +17,29 @@ use serde_json::json;
 use super::failing::{LeaseView, RESULTS_MAX, shown_id};
 use super::scope::Scope;
 
+/// How long a retry waits. Clients give up on a response after ten seconds.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(8);
+
 /// Attempts the revocations now, and reports how many remain.
 pub(super) async fn retry(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (kernel, selection) = (cx.kernel, Selection::parse(cx)?);
     let origin = find(kernel, &Scope::own(cx)?, cx.name())?;
-    let attempts = origin.retry(kernel, |outgoing| selection.has(kernel, &origin, outgoing)).await;
-    let Attempts { revoked, failed, held, last_error, .. } = attempts.map_err(after_commit)?;
-    let error = last_error.or_else(|| (held > 0).then(Pause::refusal));
-    let error = error.map(|error| error.message).unwrap_or_default();
-    Response::json(&json!({"revoked": revoked, "remaining": failed + held, "error": error}))
+    let before = selection.count(kernel, &origin).await?;
+    let attempts = origin.retry(kernel, |outgoing| selection.has(kernel, &origin, outgoing));
+    let error = match kernel.ports.within(RETRY_TIME_MAX, attempts).await {
+        Ok(attempts) => {
+            let Attempts { held, last_error, .. } = attempts.map_err(after_commit)?;
+            let error = last_error.or_else(|| (held > 0).then(Pause::refusal));
+            error.map(|error| error.message).unwrap_or_default()
+        }
+        Err(_) => {
+            leases::tidy_namespace(kernel, origin.namespace());
+            "the revocations are slow, and continue in the background".to_owned()
+        }
+    };
+    let remaining = selection.count(kernel, &origin).await.map_err(after_commit)?;
+    let revoked = before.saturating_sub(remaining);
+    Response::json(&json!({"revoked": revoked, "remaining": remaining, "error": error}))
 }
 
 /// Discards the leases without contacting the external system, and returns their credentials' names.
@@ -82,6 +98,12 @@ struct Selection {
 impl Selection {
     fn parse(cx: &Context<'_>) -> Result<Self, Error> {
         cx.request.parse().map(|Object(selection)| selection)
+    }
+
+    async fn count(&self, kernel: &Kernel, origin: &Origin) -> Result<u64, Error> {
+        let mut count = 0;
+        origin.visit(kernel, |one| count += u64::from(self.has(kernel, origin, &one))).await?;
+        Ok(count)
     }
 
     fn has(&self, kernel: &Kernel, origin: &Origin, outgoing: &OutgoingRecord) -> bool {

@@ -101,7 +101,8 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 fn mutations(server: &Path, first_seed: u64) -> Command {
-    let mut test = step::cargo(&words("test --locked --workspace --test mutations -- --nocapture"));
+    let mut test = step::cargo(&words("test --locked --workspace --test mutations"));
+    test.args(["--", "--ignored", "--nocapture"]);
     test.env("CONCLAVE_MUTATIONS_SERVER", server);
     test.env("CONCLAVE_MUTATIONS_FROM", first_seed.to_string());
     test

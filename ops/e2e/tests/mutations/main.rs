@@ -29,6 +29,7 @@ use mutation::Mutation;
 use servers::{Protocol, Servers};
 
 #[test]
+#[ignore = "takes two minutes and needs MongoDB: `cargo xtask soak` runs it"]
 fn mutated_replies_neither_end_nor_grow_a_node() {
     let program = setting("SERVER").map_or_else(|| built("conclaved"), PathBuf::from);
     let cluster = Cluster::start_program(&program, 3);
@@ -124,7 +125,7 @@ impl Run {
 
     fn command(&self, name: &str, value: &str) -> String {
         format!(
-            "{PREFIX}SERVER={} {PREFIX}{name}={value} cargo test --workspace --test mutations",
+            "{PREFIX}SERVER={} {PREFIX}{name}={value} cargo test --workspace --test mutations -- --ignored",
             self.program.display()
         )
     }

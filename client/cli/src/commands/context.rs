@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use conclave_sdk::{
@@ -26,12 +27,20 @@ use crate::{duration, terminal, token};
 pub(crate) struct Context {
     global: Global,
     environment: Environment,
+    /// Replaces the SDK's timeouts, unless the environment sets one.
+    default_timeout: OnceLock<Duration>,
     pub(crate) style: Style,
 }
 
 impl Context {
     pub(crate) fn new(global: Global, environment: Environment, style: Style) -> Self {
-        Self { global, environment, style }
+        Self { global, environment, default_timeout: OnceLock::new(), style }
+    }
+
+    /// For commands that may write a large group, which takes many log entries. Call it before
+    /// connecting.
+    pub(crate) fn allow_long_requests(&self) {
+        self.default_timeout.get_or_init(|| LONG_TIMEOUT);
     }
 
     /// The variables.
@@ -279,7 +288,9 @@ impl Context {
 
     /// Nought asks for no limit.
     fn timeout(&self) -> Result<Option<Duration>, Failure> {
-        let Some(text) = self.environment.get("CLIENT_TIMEOUT") else { return Ok(None) };
+        let Some(text) = self.environment.get("CLIENT_TIMEOUT") else {
+            return Ok(self.default_timeout.get().copied());
+        };
         let timeout = duration::parse(text)
             .ok_or_else(|| not_a("CLIENT_TIMEOUT", "duration such as 90 or 2m"))?;
         Ok(Some(if timeout.is_zero() { TIMEOUT_MAX } else { timeout.min(TIMEOUT_MAX) }))
@@ -521,6 +532,8 @@ const ADDRESS_DEFAULT: &str = "https://127.0.0.1:8200";
 const ATTEMPTS_MAX: u32 = 10;
 /// As good as none, and still a time that a clock can add.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+/// A node's default `max_request_duration`.
+const LONG_TIMEOUT: Duration = Duration::from_secs(90);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -549,6 +562,16 @@ mod tests {
         assert_eq!(config.retry.attempts_max, 1);
         assert_eq!(config.timeouts.request, Duration::from_secs(7));
         assert_eq!(given.format().expect("a known format"), Format::Json);
+    }
+
+    #[test]
+    fn long_requests_get_the_time_of_a_node_unless_a_timeout_is_set() {
+        for (context, seconds) in [(context([]), 90), (context([("VAULT_CLIENT_TIMEOUT", "7")]), 7)]
+        {
+            context.allow_long_requests();
+            let config = context.config(None).expect("a valid configuration");
+            assert_eq!(config.timeouts.attempt, Duration::from_secs(seconds));
+        }
     }
 
     #[test]

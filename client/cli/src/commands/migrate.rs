@@ -47,6 +47,7 @@ pub(crate) struct Migrate {
 
 impl Migrate {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        context.allow_long_requests();
         let format = context.format()?;
         let target = context.client().await?;
         let source = self.connect(context).await?;

@@ -72,6 +72,9 @@ impl Change<'_> {
             path.split('/').skip_while(|part| *part != "auth").any(|part| part == "login");
         let codes =
             if is_login && self.mfa.is_empty() { context.pass_codes() } else { self.mfa.to_vec() };
+        if path.contains("identity/group") {
+            context.allow_long_requests();
+        }
         let api = context.wrapping_api().await?.with_pass_codes(codes)?;
         let answer = api.call(&doing, self.operation, &path, &query, Some(&body)).await?;
         self.show(format, &answer, &path)

@@ -37,11 +37,7 @@ fn pages_are_joined_with_their_details_up_to_the_limit() {
         "conclave list -limit=1001 secret/detailed-metadata | grep -c key-\n1001\nmore names follow",
         "conclave list -after=key-0001 secret/detailed-metadata | grep -c key-\n1001",
     ]);
-    let policy =
-        r#"path "secret/*" { capabilities = ["list"] denied_parameters = { after = [] } }"#;
-    dev.expect(&[
-        &format!("echo '{policy}' | conclave policy write first-page -"),
-        "VAULT_TOKEN=$(conclave token create -policy=first-page -field=token) \
-         conclave list secret/detailed-metadata\npermission denied\n[2]",
-    ]);
+    // The second page is denied, because the first one uses up the token.
+    dev.expect(&["VAULT_TOKEN=$(conclave token create -use-limit=1 -field=token) \
+                  conclave list secret/detailed-metadata\npermission denied\n[2]"]);
 }

@@ -64,7 +64,7 @@ async fn a_driver_process_is_confined_and_ends_with_its_node() -> anyhow::Result
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let program = directory.path().join("conclaved");
     std::fs::hard_link(env!("CARGO_BIN_EXE_conclaved"), &program)?;
-    let wrapper = format!(r#"sh -c 'exec "{}" "$@" 99</dev/null'"#, program.display());
+    let wrapper = format!(r#"bash -c 'exec "{}" "$@" 99</dev/null'"#, program.display());
     let mut node = Node::start(&wrapper, directory.path()).await?;
     // An upgrade replaces the file.
     std::fs::remove_file(&program)?;

@@ -152,7 +152,8 @@ mod tests {
             let mut text = STANDARD.encode(format!("{user}:{value}@host"));
             text.insert_str(20, "\r\n");
             let output = masked(value, &text, 1);
-            assert!(output.contains("***") && output.len() <= 17, "{output}");
+            // The 28 bytes fill at least 36 characters, and the line break is hidden with them.
+            assert!(output.replace("***", "").len() <= text.len() - 38, "{output}");
         }
     }
 

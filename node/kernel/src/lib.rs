@@ -72,7 +72,6 @@ pub mod ceremony_state;
 pub mod feature_level;
 pub mod key_ceremonies;
 pub mod operator;
-pub mod pgp;
 
 // Basic types.
 pub mod canonical;
@@ -86,6 +85,7 @@ pub mod transaction;
 pub mod wall_time;
 
 pub use conclave_mount::{EngineError as Error, ErrorCode, Operation};
+pub use conclave_pgp as pgp;
 pub use kernel::Kernel;
 pub use request::{Request, Response, Token};
 pub use settings::Settings;

@@ -8,7 +8,7 @@ use anyhow::Context;
 /// Lines of a file, its tests not counted. A longer one says why in its first comment.
 const LINES_MAX: usize = 600;
 
-/// Lines of a crate, its tests not counted.
+/// Lines of a crate, without its tests and their support code in `src/testing`.
 const CRATE_LINES_MAX: usize = 20_000;
 
 const FOLDERS: &[&str] = &["proto", "node", "client", "jepsen", "benches", "ops"];
@@ -25,7 +25,9 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
             .with_context(|| format!("reading {}", file.display()))?;
         let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
         let lines = without_tests(&name, &text).lines().count();
-        if let Some((directory, _)) = name.split_once("/src/") {
+        if let Some((directory, module)) = name.split_once("/src/")
+            && !module.starts_with("testing")
+        {
             *crates.entry(directory.to_owned()).or_default() += lines;
         }
         let explains = text.lines().next().is_some_and(|line| line.contains("long because"));

@@ -2,7 +2,7 @@
 //!
 //! No existing crate fits: `pgp` depends on the `rsa` crate, which has an unfixed timing side channel
 //! (RUSTSEC-2023-0071), and Sequoia is licensed under the LGPL. Encrypting to a public key needs only
-//! a small part of the format. This module does the framing; ciphers and hashes are aws-lc-rs's.
+//! a small part of the format. This crate does the framing; ciphers and hashes are aws-lc-rs's.
 //!
 //! It accepts version 4 keys as gpg exports them: an RSA, Ed25519 or ECDSA primary key, and an RSA or
 //! ECDH (Curve25519, P-256, P-384, P-521) encryption key. It verifies the self-signatures, so a
@@ -13,9 +13,9 @@ mod packet;
 mod select;
 mod signature;
 
+use conclave_mount::EngineError as Error;
 use zeroize::Zeroizing;
 
-use crate::Error;
 use packet::KeyPacket;
 
 /// An OpenPGP public key that is known to be usable for encryption.

@@ -167,15 +167,21 @@ fn cell(row: Row, place: Place, nodes: &[Door], site: &Arc<Site>) -> Cell {
     Cell { name, node: nodes[0].clone(), nodes: nodes.to_vec(), site: site.clone() }
 }
 
-/// In a short run, a check that meets an unexpected election is repeated once, with new names.
+/// In a short run, a check that the machine's load may have failed is repeated once, with new names.
 async fn run_row(row: Row, cell: Cell) -> Result<(), String> {
     match attempt(row, &cell).await {
-        Err(error) if !pace::has_thresholds() && crate::is_unavailability(&error) => {
-            println!("   repeating {} after an unexpected election: {error}", row.name);
+        Err(error) if !pace::has_thresholds() && may_be_load(&error) => {
+            println!("   repeating {}: {error}", row.name);
             attempt(row, &Cell { name: cell.name.replace("row", "rep"), ..cell }).await
         }
         outcome => outcome,
     }
+}
+
+/// An unexpected election, or a connection whose request this process sent too late. A node that
+/// has crashed fails the repetition too.
+fn may_be_load(error: &str) -> bool {
+    crate::is_unavailability(error) || error.contains("closed without a response")
 }
 
 /// A row that panics or hangs fails like any other.

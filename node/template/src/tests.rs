@@ -94,7 +94,8 @@ fn the_deepest_templates_fit_into_half_a_stack() {
         let chain = "{{else if 0}}".repeat((TEXT_BYTES_MAX - 24) / 13);
         let error = render(&format!("{{{{if 0}}}}{chain}{{{{else}}}}a{{{{end}}}}")).unwrap_err();
         assert!(error.to_string().contains("recursion limit"), "{error}");
-        for source in [format!("{{{{{}", "(".repeat(4000)), "{{if 1}}".repeat(500)] {
+        let parentheses = ["{{", &"(".repeat(2000), "1", &")".repeat(2000), "}}"].concat();
+        for source in [parentheses, "{{if 1}}".repeat(500)] {
             assert!(render(&source).unwrap_err().to_string().contains("depth"));
         }
     };

@@ -18,6 +18,11 @@ async fn format_2_opens_whole() -> anyhow::Result<()> {
     opens_whole("2").await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn format_3_opens_whole() -> anyhow::Result<()> {
+    opens_whole("3").await
+}
+
 async fn opens_whole(format: &str) -> anyhow::Result<()> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
     let expected: Expected =

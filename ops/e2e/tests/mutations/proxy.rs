@@ -4,6 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use crate::mutation::{Mutation, Then};
 
@@ -27,7 +28,9 @@ impl Proxy {
         let state = proxy.state.clone();
         spawn(move || {
             for client in listener.incoming().flatten() {
-                let server = TcpStream::connect((Ipv4Addr::LOCALHOST, server_port)).unwrap();
+                let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, server_port)) else {
+                    continue;
+                };
                 state.lock().unwrap().relay(Arc::new(client), Arc::new(server));
             }
         });
@@ -78,7 +81,8 @@ fn pass_replies(
             Some(mutation) => {
                 was_applied.store(true, SeqCst);
                 match mutation.apply(reply, &mut client)? {
-                    Then::Continue => {}
+                    // A changed length often leaves both sides waiting, which only repeats `Stall`.
+                    Then::Continue => server.set_read_timeout(Some(Duration::from_secs(1)))?,
                     Then::Close => break,
                     Then::Stall => return io::copy(&mut server, &mut io::sink()).map(drop),
                 }

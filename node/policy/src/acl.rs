@@ -36,11 +36,9 @@ pub struct Acl {
     /// The prefixes that those rules deny. A rank is an index into `unrendered`.
     withheld: Arc<Trie>,
     valid_until_ms: Option<u64>,
-    reads_parameters: bool,
+    pub(crate) reads_parameters: bool,
     /// Whether any rule needs [`AccessRequest::usage`].
     pub has_conditions: bool,
-    /// Whether any rule, rendered or not, denies.
-    pub(crate) has_denials: bool,
     /// The rules whose patterns have capitals.
     pub(crate) capitalized: Arc<[RuleId]>,
     /// The prefix of every request path; see [`Acl::for_namespace`].
@@ -188,8 +186,6 @@ impl Acl {
             root: false,
             has_conditions: rules.iter().any(|rule| !rule.grant.conditions.is_empty())
                 || unrendered.iter().any(|rule| rule.has_conditions),
-            has_denials: rules.iter().any(|rule| rule.grant.denies())
-                || unrendered.iter().any(|rule| rule.withholds.is_some()),
             rules: rules.into(),
             by_rank: by_rank.into(),
             trie: trie.into(),
@@ -317,13 +313,14 @@ impl Acl {
         if self.root {
             return vec![ROOT];
         }
-        let is_open = self.ancestors.iter().all(|ancestor| ancestor.grant(path, true).is_ok());
-        match self.find(path, true) {
-            Found::Rule(id) if is_open && self.rule(id).grant.capabilities.grants_any() => {
+        let mut names = match self.find(path, true) {
+            Found::Rule(id) if self.rule(id).grant.capabilities.grants_any() => {
                 self.rule(id).grant.capabilities.names()
             }
-            _ => vec![Capability::Deny.name()],
-        }
+            _ => Vec::new(),
+        };
+        self.retain_inherited(path, &mut names);
+        if names.is_empty() { vec![Capability::Deny.name()] } else { names }
     }
 
     /// Whether the rule for `path` denies it, is an unrendered template that might, or has usage

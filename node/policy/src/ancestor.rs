@@ -1,12 +1,13 @@
 //! Restrictions that a token inherits from the tokens that created it.
 //!
 //! An ancestor's ACL is evaluated separately, so it grants nothing and overrides no rule. The rule
-//! that would decide the ancestor's own request adds its conditions and approvals.
+//! that would decide the ancestor's own request adds its conditions and approvals. If the ancestor
+//! could assign only its own policies, that rule must also allow the request.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::acl::{Acl, Found};
+use crate::acl::{Acl, Found, MergedRule};
 use crate::conditions::Factor;
 use crate::decision::{AccessRequest, Decision, Denial};
 use crate::grant::Grant;
@@ -20,7 +21,7 @@ pub struct Ancestor {
 }
 
 impl Ancestor {
-    /// `keeps_denials` also applies its deny rules. Only a caller with the same entity can obtain
+    /// `keeps_denials` also applies whatever its rules refuse. Only a caller with the same entity can obtain
     /// approvals, because the ancestor could otherwise approve its own request.
     pub fn new(acl: Arc<Acl>, keeps_denials: bool, is_same_entity: bool) -> Self {
         Self { acl, keeps_denials, is_same_entity }
@@ -43,6 +44,23 @@ impl Ancestor {
         }
     }
 
+    /// Checks a request against its rule, and returns the approvals that the rule requires.
+    fn check(&self, request: &AccessRequest<'_>) -> Result<Vec<&Factor>, Denial<'_>> {
+        let Some(grant) = self.grant(request.path, request.capability.lists())? else {
+            return Ok(Vec::new());
+        };
+        match self.keeps_denials.then(|| grant.check(request)) {
+            None | Some(Ok(_) | Err(Denial::Approval(_))) => {}
+            Some(Err(denial)) => return Err(denial),
+        }
+        grant.conditions.iter().try_for_each(|conditions| conditions.check(request.usage))?;
+        let factors: Vec<_> = grant.factors(request.capability).collect();
+        match factors.first() {
+            Some(factor) if !self.is_same_entity => Err(Denial::Approval(&factor.name)),
+            _ => Ok(factors),
+        }
+    }
+
     /// Whether it denies `path` or has conditions for it.
     pub(crate) fn restricts(&self, path: &str) -> bool {
         let grant = self.grant(path, false);
@@ -53,15 +71,17 @@ impl Ancestor {
 impl Acl {
     /// Whether a descendant would inherit any restriction.
     pub fn restricts_descendants(&self, keeps_denials: bool) -> bool {
-        self.has_conditions || (keeps_denials && (self.has_denials || !self.ancestors.is_empty()))
+        self.has_conditions || keeps_denials
     }
 
     /// This ACL with the restrictions of `ancestors`.
     pub fn inheriting(&self, ancestors: Vec<Ancestor>) -> Self {
-        let has_conditions =
-            self.has_conditions || ancestors.iter().any(|ancestor| ancestor.acl.has_conditions);
         let mut acl = self.clone();
-        (acl.ancestors, acl.has_conditions) = (ancestors, has_conditions);
+        for ancestor in &ancestors {
+            acl.has_conditions |= ancestor.acl.has_conditions;
+            acl.reads_parameters |= ancestor.acl.reads_parameters;
+        }
+        acl.ancestors = ancestors;
         acl
     }
 
@@ -110,7 +130,7 @@ impl Acl {
         Some(factors)
     }
 
-    /// Checks the ancestors' conditions, and returns the approvals that they require.
+    /// Checks the ancestors' rules, and returns the approvals that they require.
     fn inherited_factors(
         &self,
         request: &AccessRequest<'_>,
@@ -119,15 +139,34 @@ impl Acl {
         let mut factors = Vec::new();
         for (index, ancestor) in self.ancestors.iter().enumerate() {
             let path = variants.get(index).map_or(request.path, |variant| &**variant);
-            let Some(grant) = ancestor.grant(path, request.capability.lists())? else { continue };
-            grant.conditions.iter().try_for_each(|conditions| conditions.check(request.usage))?;
-            for factor in grant.factors(request.capability) {
-                if !ancestor.is_same_entity {
-                    return Err(Denial::Approval(&factor.name));
-                }
-                factors.push(factor);
-            }
+            factors.extend(ancestor.check(&AccessRequest { path, ..*request })?);
         }
         Ok(factors)
+    }
+
+    /// Removes the capabilities that an ancestor's rule for `path` withholds.
+    pub(crate) fn retain_inherited(&self, path: &str, names: &mut Vec<&'static str>) {
+        for ancestor in &self.ancestors {
+            match ancestor.grant(path, true) {
+                Ok(Some(grant)) if ancestor.keeps_denials => {
+                    let theirs = grant.capabilities.names();
+                    names.retain(|name| theirs.contains(name));
+                }
+                Ok(_) => {}
+                Err(_) => names.clear(),
+            }
+        }
+    }
+
+    /// The ancestor's rule that refuses a request which this ACL's own rules allow.
+    pub(crate) fn inherited_refusal(&self, request: &AccessRequest<'_>) -> Option<&MergedRule> {
+        let is_approved =
+            |factors: Vec<&Factor>| factors.iter().all(|one| request.approved.contains(one));
+        let refuses = |ancestor: &&Ancestor| !ancestor.check(request).is_ok_and(is_approved);
+        let ancestor = self.ancestors.iter().find(refuses)?;
+        match ancestor.acl.find(request.path, request.capability.lists()) {
+            Found::Rule(id) if self.decide_own(request).allowed => Some(ancestor.acl.rule(id)),
+            _ => None,
+        }
     }
 }

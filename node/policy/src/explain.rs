@@ -113,14 +113,16 @@ impl Acl {
             Found::Nothing | Found::Withheld(_) => None,
         };
         let refused = matches!(found, Found::Withheld(_));
+        let inherited = self.inherited_refusal(request);
+        let origin = if inherited.is_some() { "inherited from the token's creator: " } else { "" };
         Explanation {
             path: request.path.into(),
             capability: request.capability.name(),
             allowed: decision.allowed,
             sudo: decision.sudo,
-            denied_because: decision.denied_because.map(|denial| denial.to_string()),
-            decided_by: match winner {
-                Some(id) => Some(explained(self.rule(id))),
+            denied_because: decision.denied_because.map(|denial| format!("{origin}{denial}")),
+            decided_by: match inherited.or(winner.map(|id| self.rule(id))) {
+                Some(rule) => Some(explained(rule)),
                 None => self.root.then(explained_root),
             },
             lost: self.lost(request, winner),

@@ -1,7 +1,7 @@
 //! Keeps a token from dropping its restrictions by creating another token.
 //!
 //! A new token records its creator's policy names and entity, and those that the creator recorded.
-//! Their current conditions and approvals apply to it. So do their deny rules, unless `sudo` or a
+//! Their current conditions and approvals apply to it. So does every refusal of their rules, unless `sudo` or a
 //! token role entitled the creator to assign policies that it does not have.
 
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub fn inherit(
     keeps_denials: bool,
 ) -> Result<(), Error> {
     let parent = &permit.caller.as_ref().ok_or_else(errors::permission_denied)?.record;
-    // A batch token must stay short, so it records nothing for restrictions that may come later.
+    // A batch token must stay short, so it records nothing for conditions that may come later.
     if parent.is_root()
         || (new.kind == Kind::Batch && !permit.acl().restricts_descendants(keeps_denials))
     {

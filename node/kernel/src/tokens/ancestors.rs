@@ -21,7 +21,7 @@ pub(crate) struct AncestorRecord {
     /// The entity ID, or empty.
     #[prost(string, tag = "3")]
     pub(crate) entity_id: String,
-    /// Whether its deny rules apply too.
+    /// Whether everything that its rules refuse is refused too.
     #[prost(bool, tag = "4")]
     pub(crate) keeps_denials: bool,
 }

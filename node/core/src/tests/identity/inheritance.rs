@@ -109,6 +109,34 @@ fn every_derived_token_keeps_the_conditions_and_approvals() {
 }
 
 #[test]
+fn a_child_cannot_escape_a_narrower_rule() {
+    let town = town();
+    let create = r#"path "auth/token/create" { capabilities = ["update"] }"#;
+    town.rules("writer", &format!(r#"path "secret/*" {{ capabilities = ["update"] }} {create}"#));
+    let user = town.log_in("u", &json!({"policies": "writer,narrow"}));
+    let children = ["service", "batch"].map(|kind| {
+        town.derive(&user, "auth/token/create", &json!({"policies": "writer", "type": kind}))
+    });
+    for (rule, is_allowed) in [
+        (r#"capabilities = ["update"]"#, true),
+        ("capabilities = []", false),
+        (r#"capabilities = ["read"]"#, false),
+        ("capabilities = [\"update\"]\nmin_wrapping_ttl = \"1s\"", false),
+        ("capabilities = [\"update\"]\ndenied_parameters = { \"data\" = [] }", false),
+    ] {
+        town.rules("narrow", &format!(r#"path "secret/data/open" {{ {rule} }}"#));
+        for child in &children {
+            let written = town.post_as(child, "secret/data/open", &json!({"data": {}}));
+            assert_eq!(written.is_ok(), is_allowed, "{rule}");
+            town.post_as(child, "secret/data/office", &json!({"data": {}})).unwrap();
+        }
+    }
+    town.rules("narrow", r#"path "secret/data/open" { capabilities = ["read"] }"#);
+    let request = json!({"token": token(&children[0]), "path": "secret/data/open"});
+    assert_eq!(town.write("sys/capabilities", &request).unwrap()["capabilities"], json!(["deny"]));
+}
+
+#[test]
 fn an_inherited_approval_can_be_obtained_only_by_the_same_entity() {
     let town = town();
     town.rules("approver", r#"path "sys/control-group/*" { capabilities = ["update"] }"#);

@@ -152,6 +152,14 @@ pub trait Host: Storage {
         Ok(0)
     }
 
+    /// See [`Context::refuse_on_copy`].
+    ///
+    /// # Errors
+    /// As that function.
+    fn refuse_on_copy(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// See [`Context::job_failure`].
     ///
     /// # Errors
@@ -410,6 +418,15 @@ impl<'a> Context<'a> {
     /// As a read.
     pub fn restored_ms(&mut self) -> Result<u64, EngineError> {
         self.backend.host().restored_ms()
+    }
+
+    /// Call it before leasing an existing account whose revocation changes its password. The original
+    /// cluster may be using that account.
+    ///
+    /// # Errors
+    /// `InvalidRequest` if the cluster is a paused copy of another one.
+    pub fn refuse_on_copy(&mut self) -> Result<(), EngineError> {
+        self.backend.host().refuse_on_copy()
     }
 
     /// Outbound connections, within the share of the mount's namespace.

@@ -175,6 +175,10 @@ impl Host for MountHost<'_> {
         Ok(Pause::at(self.tx)?.restored_ms())
     }
 
+    fn refuse_on_copy(&self) -> Result<(), Error> {
+        if Pause::at(self.tx)?.is_copy() { Err(Pause::refusal()) } else { Ok(()) }
+    }
+
     fn commit_on_error(&mut self) {
         self.commits_on_error = true;
     }

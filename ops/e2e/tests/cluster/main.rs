@@ -1,5 +1,7 @@
 //! Clusters that manage themselves: first start, autopilot, read replicas and scheduled backups.
 
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
 mod autopilot;
 mod backups;
 mod deployment;

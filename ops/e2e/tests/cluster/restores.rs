@@ -23,6 +23,7 @@ fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
     cli(&production, "operator pause");
     let api = production.api(1);
     mount_database(&api, &postgres, "10s");
+    api.post("sys/mounts/ldap", json!({"type": "ldap"}));
     let owner = api.post("auth/token/create", json!({}))["auth"]["client_token"].take();
     api.with_token(owner.as_str().unwrap()).get("database/creds/app");
     let lease = json!({"lease_id": api.get("database/creds/app")["lease_id"]});
@@ -49,6 +50,7 @@ fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
     for (path, body) in [
         ("database/rotate-root/main", json!({})),
         ("database/rotate-role/service", json!({})),
+        ("ldap/library/shared/check-out", json!({})),
         ("sys/leases/renew", lease.clone()),
     ] {
         let (status, error) = api.request("POST", path, body);

@@ -55,6 +55,7 @@ pub(super) async fn check_out(
     mut cx: Context<'_>,
     body: CheckOutRequest,
 ) -> Result<Reply<Credentials>, EngineError> {
+    cx.refuse_on_copy()?;
     let set = named_set(&mut cx, "library/")?;
     let Some(mut account) = set.accounts(&mut cx)?.into_iter().find(Account::is_idle) else {
         return Err(EngineError::invalid("No service accounts available for check-out."));

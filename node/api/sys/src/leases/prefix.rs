@@ -50,8 +50,9 @@ async fn revoke_prefix(cx: &mut Context<'_>, waits: bool, forced: bool) -> Resul
         failed += leases::try_below(kernel, &prefix, forced).await.map_err(after_commit)?;
     }
     match failed {
+        // Clients would repeat a request that failed as unavailable, and with it every attempt.
         failed if failed > 0 && !forced => Err(Error::new(
-            ErrorCode::Unavailable,
+            ErrorCode::Internal,
             format!(
                 "all leases have ended, but {failed} revocations failed and will be retried; see \
                  `conclave lease failing`"

@@ -55,6 +55,9 @@ pub(super) async fn force(cx: &mut Context<'_>) -> Result<Response, Error> {
     };
     let is_selected = |outgoing: &OutgoingRecord| selection.has(kernel, &origin, outgoing);
     origin.discard(kernel, is_selected, keep).await.map_err(after_commit)?;
+    if count == 0 {
+        return Err(Error::invalid("no pending revocation has this 'connection' or 'lease_id'"));
+    }
     let leases: Vec<_> = shown.iter().map(|one| LeaseView::new(cx, &scope, &origin, one)).collect();
     Response::json(&json!({"lease_count": count, "leases": leases}))
 }
@@ -77,7 +80,7 @@ fn find(kernel: &Kernel, scope: &Scope<'_>, accessor: &str) -> Result<Origin, Er
     origins.find(|origin| origin.accessor() == accessor).ok_or_else(|| {
         Error::invalid(
             "no mount with this accessor has pending revocations in this namespace; see \
-             `conclave lease failing`",
+             `conclave lease failing`, and send the request to the mount's namespace",
         )
     })
 }

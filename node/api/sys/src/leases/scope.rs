@@ -11,7 +11,7 @@ use conclave_kernel::namespaces::{NamespaceRecord, NamespaceTable};
 use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Kernel};
 use conclave_mount::fields::Flag;
-use conclave_policy::Acl;
+use conclave_policy::{AccessRequest, Acl, Capability};
 
 pub(super) struct Scope<'a> {
     table: Arc<NamespaceTable>,
@@ -78,11 +78,13 @@ impl<'a> Scope<'a> {
         self.id == NamespaceId::ROOT
     }
 
-    /// A descendant is omitted if it is locked, or if the caller is denied the same path there.
+    /// A descendant is omitted if it is locked, or if the caller may not read the same path there.
     fn includes(&self, child: &NamespaceRecord) -> bool {
         let found = self.children.zip(child.below(&self.here.path));
         found.is_some_and(|((acl, path), below)| {
-            self.table.lock_on(child).is_none() && !acl.denies(&[below, path].concat())
+            let path = [below, path].concat();
+            self.table.lock_on(child).is_none()
+                && acl.decide(&AccessRequest::new(&path, Capability::Read)).allowed
         })
     }
 }

@@ -329,7 +329,7 @@ fn a_stuck_namespace_blocks_no_other_and_can_be_forced() {
 }
 
 #[test]
-fn child_namespaces_are_included_on_request_unless_denied() {
+fn child_namespaces_are_included_on_request_where_the_caller_may_read() {
     let bench = bench();
     set_fault("a", Some(Fault::Down));
     bench.issue_many("team/db/creds/a", 2);
@@ -344,7 +344,7 @@ fn child_namespaces_are_included_on_request_unless_denied() {
     assert_eq!(bench.failing("team/").len(), 2);
 
     let policy = r#"path "sys/leases/failing" { capabilities = ["read", "sudo"] }
-                    path "team/*" { capabilities = ["deny"] }"#;
+                    path "other/sys/leases/failing" { capabilities = ["read"] }"#;
     bench.write("sys/policies/acl/watch", &json!({ "policy": policy })).unwrap();
     let create =
         bench.request(Operation::Write, "auth/token/create", br#"{"policies": ["watch"]}"#);

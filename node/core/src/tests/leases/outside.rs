@@ -195,7 +195,7 @@ fn by_force_even_what_stays_outside_is_forgotten() {
     door.broken.store(true, Ordering::Relaxed);
     let below = |path: &str, body: Value| bench.write(&format!("{path}/secret/keys"), &body);
     let refused = below("sys/leases/revoke-prefix", json!({})).unwrap_err();
-    assert_eq!(refused.code, ErrorCode::Unavailable);
+    assert_eq!(refused.code, ErrorCode::Internal);
     assert!(!bench.is_lent(&id));
     let rows = bench.ledger.row_count();
     below("sys/leases/revoke-force", json!({})).unwrap();

@@ -133,6 +133,12 @@ mod tests {
             ("URL", "p%C3%A4/s%20%3Cw%26%22%27%5C%F0%9F%98%80%3E%3F-1"),
             ("form", "p%C3%A4%2Fs+%3Cw%26%22%27%5C%F0%9F%98%80%3E%3F-1"),
             ("HTML", r"pä/s &lt;w&amp;&quot;&#x27;\😀&gt;?-1"),
+            ("JSON in HTML", r"p\u00e4/s &lt;w&amp;\&quot;&#x27;\\\ud83d\ude00&gt;?-1"),
+            ("JSON in a URL", "p%5Cu00e4/s%20%3Cw%26%5C%22%27%5C%5C%5Cud83d%5Cude00%3E%3F-1"),
+            (
+                "URL in a URL",
+                "p%25C3%25A4/s%2520%253Cw%2526%2522%2527%255C%25F0%259F%2598%2580%253E%253F-1",
+            ),
             ("shell", r#"pä/s <w&"'"'"'\😀>?-1"#),
             ("base64", "cMOkL3MgPHcmIidc8J+YgD4/LTE="),
             ("base64 of echo", "cMOkL3MgPHcmIidc8J+YgD4/LTEK"),

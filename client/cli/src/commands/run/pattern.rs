@@ -80,7 +80,27 @@ fn encodings(character: char) -> Vec<Vec<u8>> {
     let nested: Vec<_> =
         nested.map(|form| form.replace('\\', r"\\").replace('"', r#"\""#)).collect();
     forms.extend(nested);
-    forms.into_iter().map(String::into_bytes).collect()
+    // Any of those may then be put into a URL or an HTML page.
+    let outer: Vec<_> = forms.iter().flat_map(|form| [in_url(form), in_html(form)]).collect();
+    forms
+        .into_iter()
+        .chain(outer)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .map(String::into_bytes)
+        .collect()
+}
+
+fn in_url(form: &str) -> String {
+    let encode = |byte: u8| match byte.is_ascii_alphanumeric() {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    form.bytes().map(encode).collect()
+}
+
+fn in_html(form: &str) -> String {
+    form.replace('&', "&amp;").replace('"', "&quot;").replace('\'', "&#x27;")
 }
 
 fn short_escapes(character: char) -> &'static [&'static str] {

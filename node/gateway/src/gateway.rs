@@ -196,9 +196,7 @@ impl Gateway {
                         // A body that came too slowly has had its time.
                         let is_late = answer.status() == StatusCode::REQUEST_TIMEOUT;
                         if is_shunned || is_late || !inner.discarder.clear(rest).await {
-                            answer
-                                .headers_mut()
-                                .insert(CONNECTION, HeaderValue::from_static("close"));
+                            close_after(&mut answer);
                         }
                         signals.expect_head();
                     }
@@ -246,7 +244,7 @@ impl Inner {
              (encode it as %23), or a line that ends without a carriage return",
         );
         let mut answer = self.http.refuse(refusal, peer);
-        answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        close_after(&mut answer);
         self.headers.mark(&mut answer);
         answer
     }
@@ -287,6 +285,10 @@ impl Inner {
         self.headers.mark(&mut answer);
         if is_bare { without_body(answer) } else { answer }
     }
+}
+
+fn close_after(response: &mut Response<AnswerBody>) {
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
 }
 
 /// Whether a connection ended because its peer broke the protocol. Many a client just goes away once it has its

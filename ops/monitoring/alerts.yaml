@@ -119,6 +119,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A bug failed a request or job on {{ $labels.instance }}."
+      - alert: ConclaveDriverCrashes
+        expr: increase(conclave_child_process_failures_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Driver processes keep failing on {{ $labels.instance }} ({{ $labels.reason }})."
       - alert: ConclaveSecurityAlarm
         expr: >-
           increase(conclave_alarms_total[10m]) > 0

@@ -30,7 +30,13 @@ fn a_node_exports_every_metric_that_they_use() {
     let files = source("ops/monitoring/alerts.yaml") + &source("ops/monitoring/dashboard.json");
     let mut expected = metric_names(&files);
     // A healthy node has not counted these events, so the source must name them instead.
-    for event in ["alarms", "audit_missed_records", "audit_refusals", "engine_job_failures"] {
+    for event in [
+        "alarms",
+        "audit_missed_records",
+        "audit_refusals",
+        "child_process_failures",
+        "engine_job_failures",
+    ] {
         let name = expected.take(&*format!("conclave_{event}_total")).unwrap();
         run(Command::new("grep").args(["-rqF", &format!("!(\"{name}\"")]).arg(repository("node")));
     }

@@ -51,7 +51,7 @@ fn open_log(disk: &MemoryDisk, boot: u8) -> Option<Log> {
     Log::open(Arc::new(disk.clone()), config).ok().map(|(log, _)| log)
 }
 
-/// Follows the layout in `node/store/src/log/format.rs` until a length is out of bounds.
+/// Follows the layout in `node/replication/store/src/log/format.rs` until a length is out of bounds.
 fn repair_checksums(segment: &mut [u8]) -> Option<()> {
     let mut at = BATCHES_AT;
     while segment.get(at..)?.starts_with(b"CBAT") {

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::files::{collect, without_tests};
 
-const SOURCE: &str = "node/kernel/src";
+const SOURCE: &str = "node/core/kernel/src";
 
 /// The names at the crate root that each top-level module refers to.
 type Imports = BTreeMap<String, BTreeSet<String>>;

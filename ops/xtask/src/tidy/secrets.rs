@@ -37,8 +37,8 @@ const HOLDERS: &[&str] = &["Zeroizing", "Share", "Password"];
 
 /// File, finding, and why it tells nobody anything.
 const HARMLESS: &[(&str, &str, &str)] = &[
-    ("node/seal/src/attempts.rs", "attempt.nonce == nonce", "it has passed `check_nonce`"),
-    ("node/seal/src/attempts.rs", "attempt.nonce() == nonce", "both are the node's own"),
+    ("node/keys/seal/src/attempts.rs", "attempt.nonce == nonce", "it has passed `check_nonce`"),
+    ("node/keys/seal/src/attempts.rs", "attempt.nonce() == nonce", "both are the node's own"),
 ];
 
 /// Reports what compares a secret in variable time, and excuses that nothing needs any more.

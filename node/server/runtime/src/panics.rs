@@ -83,8 +83,14 @@ fn abort() -> ! {
 }
 
 /// Parts of the source paths of our crates, and of the libraries that hold replicated state.
-const CRITICAL_SOURCES: [&str; 6] =
-    ["node/raft/src/", "node/store/src/", "node/barrier/src/", "/openraft-", "/redb-", "/sled-"];
+const CRITICAL_SOURCES: [&str; 6] = [
+    "node/replication/raft/src/",
+    "node/replication/store/src/",
+    "node/keys/barrier/src/",
+    "/openraft-",
+    "/redb-",
+    "/sled-",
+];
 
 const PANICS: &str = "conclave_panics_total";
 
@@ -100,7 +106,7 @@ mod tests {
 
     #[test]
     fn our_critical_crates_are_where_the_hook_expects_them() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
         for source in CRITICAL_SOURCES.iter().filter(|source| !source.starts_with('/')) {
             assert!(root.join(source).is_dir(), "{source}");
         }
@@ -114,7 +120,7 @@ mod tests {
         let contained = in_child("contained");
         let log = String::from_utf8_lossy(&contained.stderr);
         assert!(contained.status.success(), "{log}");
-        assert!(log.contains("panicked at node/runtime/src/panics.rs"), "{log}");
+        assert!(log.contains("panicked at node/server/runtime/src/panics.rs"), "{log}");
         assert!(!log.contains("hunter2"), "{log}");
         for scenario in ["task", "storage call", "critical source"] {
             let abort = rustix::process::Signal::ABORT.as_raw();

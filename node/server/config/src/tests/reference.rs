@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 
-const REFERENCE: &str = include_str!("../../../../docs/configuration.md");
+const REFERENCE: &str = include_str!("../../../../../docs/configuration.md");
 
 /// Has every type of block. The reader of a block asks for all of its keys, set or not.
 const EVERY_BLOCK: &str = r#"

@@ -195,7 +195,7 @@ Unanchored  nothing
 
     #[test]
     fn plain_and_compressed_files_are_one_log() {
-        let golden = include_str!("../../../audit/src/golden/lines.txt");
+        let golden = include_str!("../../../../core/audit/src/golden/lines.txt");
         let (first, rest) = golden.split_at(golden.find('\n').expect("it has lines") + 1);
         let directory = tempfile::tempdir().expect("a temporary directory");
         let files = [directory.path().join("a.log.1.gz"), directory.path().join("a.log")];

@@ -1,5 +1,5 @@
-//! Compiles `conclave/v1/*.proto` with protox, so that no system `protoc` is needed, and lists what of
-//! it is for ever: `tests/contract.rs` compares the list with an older one.
+//! Compiles `conclave/v1/*.proto` with protox, so that no system `protoc` is needed. Also lists the
+//! schema's fields and methods, which `tests/contract.rs` checks for breaking changes.
 
 use std::path::PathBuf;
 
@@ -12,24 +12,24 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("cargo:rerun-if-changed={file}");
     }
     let descriptors = protox::compile(FILES, ["."])?;
-    let folder = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("cargo names no folder")?);
+    let directory = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
-    std::fs::write(folder.join("contract.txt"), contract(&pool))?;
+    std::fs::write(directory.join("contract.txt"), contract(&pool))?;
     let mut client = protox::Compiler::new(["."])?;
     client.include_imports(true).open_file("conclave/v1/client.proto")?;
-    std::fs::write(folder.join("client.bin"), client.encode_file_descriptor_set())?;
+    std::fs::write(directory.join("client.bin"), client.encode_file_descriptor_set())?;
     tonic_prost_build::configure()
         .bytes(".")
         .btree_map(".")
-        // One comes before many chunks, which are smaller.
+        // A stream has one large start message and many smaller chunks.
         .boxed("conclave.v1.SnapshotPart.part.start")
-        // They carry a client's token and values in clear.
+        // They carry a client's token and values in plaintext.
         .skip_debug(["conclave.v1.ForwardedRequest", "conclave.v1.ForwardedReply"])
         .compile_fds(descriptors)?;
     Ok(())
 }
 
-/// A line for each field, value of an enumeration, and method.
+/// One line for each field, enum value and method.
 fn contract(pool: &DescriptorPool) -> String {
     let mut lines = Vec::new();
     for field in pool.all_messages().flat_map(|message| message.fields().collect::<Vec<_>>()) {
@@ -49,9 +49,9 @@ fn contract(pool: &DescriptorPool) -> String {
     for method in pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()) {
         let (name, input, output) = (method.full_name(), method.input(), method.output());
         let stream = |streams| if streams { "stream " } else { "" };
-        let asks = format!("{}{}", stream(method.is_client_streaming()), input.full_name());
-        let answers = format!("{}{}", stream(method.is_server_streaming()), output.full_name());
-        lines.push(format!("{name}: {asks} -> {answers}\n"));
+        let request = format!("{}{}", stream(method.is_client_streaming()), input.full_name());
+        let response = format!("{}{}", stream(method.is_server_streaming()), output.full_name());
+        lines.push(format!("{name}: {request} -> {response}\n"));
     }
     lines.sort();
     lines.concat()

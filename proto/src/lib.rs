@@ -1,7 +1,7 @@
-//! The contract: what is written to disk, what nodes say to each other, what clients say to nodes,
-//! and what each error means in HTTP, gRPC and for a retry.
+//! The protobuf messages of the on-disk formats, the peer protocol and the client API, and the
+//! error codes with their HTTP status, gRPC status and retry rule.
 //!
-//! This crate owns shapes, not behaviour. Every tag is for ever.
+//! This crate defines data, not behavior. A field's tag is never changed or reused.
 
 mod error_code;
 
@@ -12,7 +12,7 @@ pub const CLIENT_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/
 
 /// Protobuf messages and services of `conclave/v1/*.proto`, as prost and tonic generate them.
 ///
-/// What carries a client's token and values in clear between nodes cannot be printed:
+/// The messages that carry a client's token and values in plaintext have no `Debug`:
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}

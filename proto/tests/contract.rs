@@ -1,22 +1,22 @@
-//! Nodes of two versions talk to each other while a cluster is upgraded, and every version reads what
-//! older ones wrote: a field keeps its tag and type, a method its name, for ever.
+//! Rejects breaking schema changes. Two versions communicate during an upgrade, and every version
+//! reads older data, so a field must keep its tag and type, and a method its name.
 
 use std::path::Path;
 
-/// What the schema says now.
-const NOW: &str = include_str!(concat!(env!("OUT_DIR"), "/contract.txt"));
+/// The current schema.
+const CURRENT: &str = include_str!(concat!(env!("OUT_DIR"), "/contract.txt"));
 
-/// `UPDATE=1` notes what was added, and never takes a line away.
+/// `UPDATE=1` records additions. It never removes a line.
 #[test]
-fn nothing_of_the_contract_changes_or_goes() {
+fn the_schema_has_no_breaking_changes() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/contract.txt");
-    let noted = std::fs::read_to_string(&path).expect("the golden file is there");
-    let gone = noted.lines().filter(|line| !NOW.lines().any(|now| now == *line));
-    let gone: Vec<&str> = gone.collect();
-    assert!(gone.is_empty(), "these are for ever; what is new takes a new tag or name: {gone:#?}");
+    let golden = std::fs::read_to_string(&path).expect("the golden file is there");
+    let removed = golden.lines().filter(|line| !CURRENT.lines().any(|current| current == *line));
+    let removed: Vec<&str> = removed.collect();
+    assert!(removed.is_empty(), "breaking changes; use a new tag or name instead: {removed:#?}");
     if std::env::var_os("UPDATE").is_some_and(|value| value == "1") {
-        std::fs::write(&path, NOW).expect("the file can be written");
+        std::fs::write(&path, CURRENT).expect("the file can be written");
     } else {
-        assert!(noted == NOW, "the contract has grown; UPDATE=1 notes by what");
+        assert!(golden == CURRENT, "the schema has additions; run with UPDATE=1 to record them");
     }
 }

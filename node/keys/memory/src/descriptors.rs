@@ -1,4 +1,4 @@
-//! Descriptors that a child process must not keep.
+//! Closes the file descriptors that a child process inherited.
 #![allow(unsafe_code, reason = "a descriptor that nothing owns has no safe interface")]
 
 use std::io;

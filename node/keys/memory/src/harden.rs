@@ -1,9 +1,9 @@
-//! What a process can do once to keep its memory to itself.
+//! Process-wide protection of memory against core dumps and tracing.
 
-/// No core dumps, not traceable by other processes of the same user.
+/// Disables core dumps, and tracing by other processes of the same user.
 ///
-/// Sets `RLIMIT_CORE` to 0 (soft and hard) and clears the dumpable flag. Best effort: returns what
-/// could not be done, as sentences for the log. Call it first in `main`, before any key exists.
+/// Sets `RLIMIT_CORE` to 0 (soft and hard) and clears the dumpable flag. Best effort: returns a
+/// warning to log for each step that failed. Call it first in `main`, before any key exists.
 pub fn harden_process() -> Vec<String> {
     [no_core_dumps(), not_traceable()].into_iter().flatten().collect()
 }

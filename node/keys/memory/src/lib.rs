@@ -1,16 +1,14 @@
-//! Memory for keys, and the only crate of the node that contains `unsafe`.
+//! Protected memory for keys. This is the only crate of the node that contains `unsafe`.
 //!
-//! It owns the pages that secrets live in. The invariant: a secret's bytes stand in pages of their
-//! own that are locked in RAM where the system allows it, left out of core dumps, wiped in a forked
-//! child, and overwritten with zeros before they are given back. It must never know what a secret
-//! is for.
+//! Each secret has its own pages. They are locked in RAM where the system allows it, excluded from
+//! core dumps, wiped in a forked child, and zeroed before they are unmapped. A page per secret is
+//! affordable because keys are few. The crate never knows what a secret is for.
 //!
-//! The types here have no `Debug`, `Clone`, `PartialEq` or `Serialize`: a secret is not printed, not
-//! copied by accident and not compared in variable time. A secret takes at least one page, which is
-//! meant: keys are few, and a page that holds one secret can be dropped as a whole.
+//! The types have no `Debug`, `Clone`, `PartialEq` or `Serialize`, so a secret cannot be printed,
+//! copied by accident or compared in variable time.
 //!
-//! What it cannot do: what a caller copies out of [`SecretBytes::expose`], and what the compiler
-//! leaves on the stack while a secret is made, is the caller's.
+//! Copies are not protected: neither those that a caller makes from [`SecretBytes::expose`], nor
+//! those that the compiler leaves on the stack while a secret is constructed.
 
 mod pages;
 

@@ -1,12 +1,11 @@
-//! Any value in locked pages.
+//! A box whose contents are in locked pages.
 
-use crate::pages::Place;
+use crate::pages::PageBox;
 
-/// A value that contains a key, such as the expanded key of a cipher, in locked pages.
+/// A value that contains a key, such as a cipher's key schedule, in locked pages.
 ///
-/// Libraries keep keys in plain structs; inside this wrapper the struct's own bytes are locked,
-/// left out of dumps and overwritten on drop. What such a value keeps behind a pointer elsewhere is
-/// not covered, so it is for flat values.
+/// Libraries keep keys in plain structs. This wrapper locks the struct's own bytes, excludes them
+/// from core dumps and zeroes them on drop. It does not protect data behind pointers.
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}
@@ -16,12 +15,12 @@ use crate::pages::Place;
 /// fn copyable<T: Clone>() {}
 /// copyable::<conclave_memory::Locked<u8>>();
 /// ```
-pub struct Locked<T>(Place<T>);
+pub struct Locked<T>(PageBox<T>);
 
 impl<T> Locked<T> {
-    /// Makes the value and moves it into locked pages at once.
+    /// Constructs the value and immediately moves it into locked pages.
     pub fn new(make: impl FnOnce() -> T) -> Self {
-        Self(Place::new(make()))
+        Self(PageBox::new(make()))
     }
 
     /// The value.

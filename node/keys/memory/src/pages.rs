@@ -11,10 +11,10 @@ use zeroize::Zeroize;
 
 static ALLOCATIONS_UNLOCKED: AtomicU64 = AtomicU64::new(0);
 
-/// How many secrets of this process could not be locked in RAM since it started.
+/// The number of secrets that could not be locked in RAM since the process started.
 ///
-/// Not zero where `RLIMIT_MEMLOCK` is too low for the number of keys; the secrets work all the
-/// same, but may reach the swap device. Operators should raise the limit or switch swap off.
+/// It is nonzero if `RLIMIT_MEMLOCK` is too low for the number of keys. Those secrets still work,
+/// but may be swapped to disk. Operators should raise the limit or disable swap.
 pub fn allocations_unlocked() -> u64 {
     ALLOCATIONS_UNLOCKED.load(Ordering::Relaxed)
 }
@@ -32,9 +32,9 @@ unsafe impl Send for Pages {}
 unsafe impl Sync for Pages {}
 
 impl Pages {
-    /// Maps at least `len` bytes. Ends the process as any allocation does where memory is out.
+    /// Maps at least `len` bytes. Aborts if memory is exhausted, like any other allocation.
     pub(crate) fn new(len: usize) -> Self {
-        // A mapping of no bytes is an error to the kernel; an empty secret takes a page as well.
+        // `mmap` rejects a length of 0, so an empty secret also takes a page.
         let mapped = len.max(1);
         // SAFETY: the address is chosen by the kernel (null), so no existing mapping is touched.
         let mapping = unsafe {
@@ -54,8 +54,8 @@ impl Pages {
         pages
     }
 
-    /// Keeps the pages out of swap. A limit that is too low is counted, not fatal: a node that
-    /// refused to start over it would be worse off than one that says so.
+    /// Keeps the pages out of swap. A failure is counted rather than fatal, so a node with a low
+    /// `RLIMIT_MEMLOCK` starts and reports it.
     fn lock(&self) {
         // SAFETY: the range is the mapping made in `new`, which lives as long as `self`; locking
         // changes no byte of it.
@@ -64,14 +64,14 @@ impl Pages {
         }
     }
 
-    /// Keeps the pages out of core dumps and out of forked children. Kernels that know neither
-    /// (`WIPEONFORK` is of Linux 4.14) leave only what [`crate::harden_process`] does.
+    /// Excludes the pages from core dumps and wipes them in forked children. On a kernel without
+    /// these flags (`WIPEONFORK` needs Linux 4.14), only [`crate::harden_process`] protects them.
     #[cfg(target_os = "linux")]
     fn advise(&self) {
         use rustix::mm::Advice;
         for advice in [Advice::LinuxDontDump, Advice::LinuxWipeOnFork] {
-            // SAFETY: both change what a dump or a child sees of this value's own mapping and leave
-            // its bytes here as they are.
+            // SAFETY: both flags affect only core dumps and children; this process's bytes do not
+            // change.
             let _ = unsafe { rustix::mm::madvise(self.address(), self.mapped(), advice) };
         }
     }
@@ -102,42 +102,40 @@ impl Pages {
 impl Drop for Pages {
     fn drop(&mut self) {
         self.as_mut_slice().zeroize();
-        // SAFETY: the mapping is this value's own and nobody can hold a reference into it, since
-        // every one borrows from `self`. Unmapping also unlocks.
+        // SAFETY: this value owns the mapping, and every reference into it borrows from `self`, so
+        // none is live. Unmapping also unlocks.
         let unmapped = unsafe { rustix::mm::munmap(self.address(), self.mapped()) };
         debug_assert!(unmapped.is_ok(), "a mapping made here can be unmapped");
     }
 }
 
-/// A place for one `T` in pages of its own.
-pub(crate) struct Place<T> {
+/// Like `Box<T>`, but the `T` is stored in its own [`Pages`].
+pub(crate) struct PageBox<T> {
     pages: Pages,
-    // Owns a `T`: thread safety and drop check follow it.
+    // Makes `Send`, `Sync` and the drop check depend on `T`.
     owns: std::marker::PhantomData<T>,
 }
 
-impl<T> Place<T> {
-    /// Moves `value` in. Pages are aligned to at least 4 KiB, more than any type here asks for.
+impl<T> PageBox<T> {
+    /// Moves `value` into new pages.
     pub(crate) fn new(value: T) -> Self {
         const { assert!(align_of::<T>() <= 4096, "a page is aligned to at least 4 KiB") };
         let pages = Pages::new(size_of::<T>());
-        // SAFETY: the pages have room for a `T`, are aligned for it, and hold nothing yet that
-        // would have to be dropped.
+        // SAFETY: the pages are large enough and aligned for a `T`, and hold no value to drop.
         unsafe { pages.start.cast::<T>().write(value) };
         Self { pages, owns: std::marker::PhantomData }
     }
 
     pub(crate) fn get(&self) -> &T {
-        // SAFETY: `new` put a valid `T` there, which only `drop` takes away, and nobody can get at
-        // it mutably.
+        // SAFETY: `new` wrote a valid `T`, only `drop` destroys it, and there is no mutable access.
         unsafe { self.pages.start.cast::<T>().as_ref() }
     }
 }
 
-impl<T> Drop for Place<T> {
+impl<T> Drop for PageBox<T> {
     fn drop(&mut self) {
-        // SAFETY: the `T` of `new` is dropped once, here; afterwards only `pages` looks at the
-        // memory, as bytes that it overwrites and unmaps.
+        // SAFETY: the `T` that `new` wrote is dropped exactly once, here. Afterwards `pages` only
+        // zeroes and unmaps the bytes.
         unsafe { self.pages.start.cast::<T>().drop_in_place() };
     }
 }
@@ -161,7 +159,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn pages_are_left_out_of_dumps_and_wiped_in_children() {
+    fn pages_are_excluded_from_core_dumps_and_wiped_on_fork() {
         let pages = Pages::new(64);
         let flags = vm_flags(pages.start.as_ptr() as usize);
         assert!(flags.contains(&"dd".to_owned()), "not left out of core dumps: {flags:?}");
@@ -171,7 +169,7 @@ mod tests {
         }
     }
 
-    /// The kernel's own word on the mapping that holds `address`.
+    /// The `VmFlags` of the mapping that contains `address`.
     #[cfg(target_os = "linux")]
     fn vm_flags(address: usize) -> Vec<String> {
         let maps = std::fs::read_to_string("/proc/self/smaps").unwrap();
@@ -192,11 +190,11 @@ mod tests {
     }
 
     #[test]
-    fn a_place_drops_its_value_once() {
+    fn a_page_box_drops_its_value_once() {
         let shared = std::sync::Arc::new(7);
-        let place = Place::new(std::sync::Arc::clone(&shared));
-        assert_eq!((**place.get(), std::sync::Arc::strong_count(&shared)), (7, 2));
-        drop(place);
+        let boxed = PageBox::new(std::sync::Arc::clone(&shared));
+        assert_eq!((**boxed.get(), std::sync::Arc::strong_count(&shared)), (7, 2));
+        drop(boxed);
         assert_eq!(std::sync::Arc::strong_count(&shared), 1);
     }
 }

@@ -29,18 +29,18 @@ impl SecretBytes {
         Self(pages)
     }
 
-    /// The secret. Whoever copies it out owns the copy's life.
+    /// The secret. The caller must zero any copy that it makes.
     pub fn expose(&self) -> &[u8] {
         self.0.as_slice()
     }
 
-    /// Whether both are the same: constant-time in the content, not in the length.
+    /// Compares in constant time. Only the lengths can leak.
     pub fn ct_eq(&self, other: &Self) -> bool {
         self.expose().ct_eq(other.expose()).into()
     }
 }
 
-/// A key of `N` bytes, kept as [`SecretBytes`] are.
+/// A key of `N` bytes, protected like [`SecretBytes`].
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}
@@ -61,24 +61,24 @@ impl SecretBytes {
 pub struct SecretKey<const N: usize>(Pages);
 
 impl<const N: usize> SecretKey<N> {
-    /// Makes a key by filling it in place. The bytes are zero before.
+    /// Creates a key by letting `fill` write directly into zeroed, locked memory.
     pub fn fill_with(fill: impl FnOnce(&mut [u8; N])) -> Self {
         let mut pages = Pages::new(N);
         fill(pages.as_mut_slice().try_into().expect("the pages hold N bytes"));
         Self(pages)
     }
 
-    /// The key. Whoever copies it out owns the copy's life.
+    /// The key. The caller must zero any copy that it makes.
     pub fn expose(&self) -> &[u8; N] {
         self.0.as_slice().try_into().expect("the pages hold N bytes")
     }
 
-    /// Whether both are the same, in constant time.
+    /// Compares in constant time.
     pub fn ct_eq(&self, other: &Self) -> bool {
         self.expose().ct_eq(other.expose()).into()
     }
 
-    /// A second copy; explicit because copies of keys are rare and deliberate.
+    /// Copies the key. This is not `Clone`, so that every copy is deliberate.
     pub fn duplicate(&self) -> Self {
         Self::fill_with(|bytes| bytes.copy_from_slice(self.expose()))
     }
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_is_equal_and_lives_on_its_own() {
+    fn a_duplicate_is_equal_and_outlives_the_original() {
         let key = SecretKey::<32>::fill_with(|bytes| bytes.fill(7));
         let copy = key.duplicate();
         assert!(key.ct_eq(&copy));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_while_filling_leaves_nothing_behind() {
+    fn a_panic_while_filling_unwinds_cleanly() {
         let result = std::panic::catch_unwind(|| {
             SecretKey::<32>::fill_with(|_| panic!("the source of the key failed"))
         });

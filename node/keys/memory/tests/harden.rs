@@ -1,4 +1,5 @@
-//! In a process of its own, because hardening cannot be undone and hides `/proc/self` from others.
+//! A separate test binary, because hardening is irreversible and would hide `/proc/self` from other
+//! tests.
 
 #[test]
 #[cfg(target_os = "linux")]

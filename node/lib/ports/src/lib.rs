@@ -1,8 +1,8 @@
-//! The outside world of a node's logic: time, randomness and tasks.
+//! The interfaces through which a node's logic gets time, randomness and tasks.
 //!
-//! Everything that decides takes these as parameters, so that a whole cluster runs in one thread
-//! under one seed. The real implementations live in `conclave-system`, the simulated ones in
-//! `conclave-sim`; nothing else reads a clock or a random source or starts a task.
+//! No other code reads a clock, draws random bytes or spawns a task directly, so a whole cluster
+//! can be simulated on one thread from one seed. The real implementations are in `conclave-system`
+//! and the simulated ones in `conclave-sim`.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
@@ -18,7 +18,7 @@ pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since the Unix epoch. May jump.
     fn wall_ms(&self) -> u64;
 
-    /// Time since an arbitrary origin, never going back, counting suspended time.
+    /// Time since an arbitrary origin. It never decreases, and it includes suspended time.
     fn monotonic(&self) -> Duration;
 
     /// Completes once `duration` of monotonic time has passed.
@@ -27,18 +27,18 @@ pub trait Clock: Send + Sync + 'static {
 
 /// A cryptographically strong random source.
 pub trait Rng: Send + Sync + 'static {
-    /// Fills `out` with random bytes. A source that fails ends the process: no caller can go on
-    /// without it.
+    /// Fills `out` with random bytes. If the source fails, the process stops, because no caller can
+    /// continue without randomness.
     fn fill(&self, out: &mut [u8]);
 }
 
 /// Starts tasks that outlive their caller.
 pub trait Spawn: Send + Sync + 'static {
-    /// Runs `task` until it ends. The name is for traces.
+    /// Runs `task` to completion. `name` identifies it in traces.
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>);
 
-    /// Runs `task` where it may block and hold up nobody: on a thread of its own. Where nothing can
-    /// block, it runs like any other.
+    /// Runs a task that may block, on a dedicated thread. The default implementation is for
+    /// runtimes in which nothing blocks, and calls [`Self::spawn`].
     fn spawn_apart(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         self.spawn(name, task);
     }
@@ -50,7 +50,7 @@ pub trait Spawn: Send + Sync + 'static {
     }
 }
 
-/// The ports of one node, handed down from the composition root.
+/// The clock, random source and task spawner of one node.
 #[derive(Clone)]
 pub struct Ports {
     /// Time.
@@ -61,7 +61,7 @@ pub struct Ports {
     pub spawn: Arc<dyn Spawn>,
 }
 
-/// The time ran out before the future completed.
+/// The timeout expired before the future completed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Elapsed;
 
@@ -73,24 +73,25 @@ impl Ports {
         bytes
     }
 
-    /// Runs `future` for at most `limit`.
+    /// Runs `future` with a timeout of `limit`.
     ///
     /// # Errors
-    /// [`Elapsed`] where the limit came first; the future is dropped then.
+    /// [`Elapsed`] if the timeout expires first. The future is then dropped.
     pub fn within<F: Future>(&self, limit: Duration, future: F) -> Within<'_, F> {
         Within { future, clock: &*self.clock, limit, timer: None }
     }
 }
 
 pin_project_lite::pin_project! {
-    /// The future of [`Ports::within`]. An `async fn` would hold `F` twice, and every request passes several.
+    /// The future of [`Ports::within`]. It is written out because an `async fn` would store `F`
+    /// twice, and every request nests several timeouts.
     #[must_use = "futures do nothing unless they are awaited"]
     pub struct Within<'a, F> {
         #[pin]
         future: F,
         clock: &'a dyn Clock,
         limit: Duration,
-        // What is ready at once needs none.
+        // Created lazily, so a future that is ready at once needs no timer.
         timer: Option<BoxFuture<'static, ()>>,
     }
 }
@@ -108,7 +109,7 @@ impl<F: Future> Future for Within<'_, F> {
     }
 }
 
-/// Completes at the second poll, after everything that was runnable ran. Works on any runtime.
+/// Yields to the other runnable tasks once. Works on any runtime.
 pub async fn yield_once() {
     let mut yielded = false;
     std::future::poll_fn(move |context| {

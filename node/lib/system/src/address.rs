@@ -11,9 +11,9 @@ pub struct Address {
 }
 
 impl Address {
-    /// For error messages.
+    /// Describes the format, for error messages.
     pub const EXPECTED: &'static str = "host:port, such as \"127.0.0.1:8200\" or \"[::1]:8200\"";
-    /// For error messages.
+    /// Describes the format of an advertised address, for error messages.
     pub const EXPECTED_REACHABLE: &'static str =
         "the host:port that other nodes connect to, such as \"10.0.0.1:8201\"";
 
@@ -65,13 +65,13 @@ impl Address {
         Self::of("127.0.0.1", 0)
     }
 
-    /// Without brackets.
+    /// The host. An IPv6 address has no brackets.
     #[must_use]
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// 0 lets the operating system choose.
+    /// The port. 0 lets the operating system choose.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
@@ -90,7 +90,7 @@ impl Address {
             || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 
-    /// The same host, one port up; port 0 stays 0.
+    /// The same host with the next port number. Port 0 stays 0.
     pub fn next_port(&self) -> Option<Self> {
         let port = if self.port == 0 { 0 } else { self.port.checked_add(1)? };
         Some(Self { host: self.host.clone(), port })
@@ -115,17 +115,17 @@ pub struct ApiAddr {
 }
 
 impl ApiAddr {
-    /// For error messages.
+    /// Describes the format, for error messages.
     pub const EXPECTED: &'static str = "a URL such as \"https://node1.example:8200\"";
 
-    /// Parses the URL; without a port it means 8200.
+    /// Parses the URL. The default port is 8200.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (address, plain) = Address::parse_url(text, 8200).filter(|_| text.contains("://"))?;
         (!address.is_unspecified()).then_some(Self { address, plain })
     }
 
-    /// The URL of a listener at `address`; `plain` is without TLS.
+    /// The URL of a listener at `address`. `plain` selects `http`.
     pub fn of(address: &Address, plain: bool) -> Self {
         Self { address: address.clone(), plain }
     }
@@ -136,7 +136,7 @@ impl ApiAddr {
         &self.address
     }
 
-    /// Whether it is without TLS.
+    /// Whether the scheme is `http`.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.plain
@@ -155,7 +155,7 @@ impl fmt::Display for ApiAddr {
 pub struct NodeName(String);
 
 impl NodeName {
-    /// For error messages.
+    /// Describes the format, for error messages.
     pub const EXPECTED: &'static str = "a name of 1 to 63 letters, digits, `-`, `_` or `.`";
 
     /// Validates a name.

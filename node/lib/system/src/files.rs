@@ -53,14 +53,14 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     File::open(directory_of(path))?.sync_all()
 }
 
-/// Opens `path` for appending, mode 0600 even if it existed with another.
+/// Opens `path` for appending and sets its mode to 0600, even if it existed.
 pub fn append(path: &Path) -> io::Result<File> {
     let file = OpenOptions::new().append(true).create(true).mode(FILE_MODE).open(path)?;
     file.set_permissions(Permissions::from_mode(FILE_MODE))?;
     Ok(file)
 }
 
-/// Makes `path` a directory of mode 0700 whatever the umask, even if it existed with another.
+/// Creates the directory `path` if needed and sets its mode to 0700, regardless of the umask.
 pub fn restrict_dir(path: &Path) -> io::Result<()> {
     make_dirs(path)?;
     fs::set_permissions(path, Permissions::from_mode(DIRECTORY_MODE))
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_the_owners_only_even_over_an_open_file() {
+    fn writes_restrict_an_existing_file_to_its_owner() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("key");
         fs::write(&path, "old").expect("writable");
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_written_is_named() {
+    fn a_write_error_names_the_file() {
         let error = write_private(Path::new("/nowhere/key"), b"").expect_err("no such directory");
         assert!(format!("{error:#}").contains("/nowhere/key"));
     }

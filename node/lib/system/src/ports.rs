@@ -1,7 +1,6 @@
-//! The real ports: the operating system's clocks, its random source, and tokio's tasks.
+//! The production [`Ports`]: the operating system's clocks and random source, and tokio's tasks.
 //!
-//! This is the only production code that reads a clock or starts a task by itself; everything
-//! else takes [`Ports`].
+//! No other production code reads a clock or spawns a task directly.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -43,7 +42,7 @@ fn parse_boot_id(text: &str) -> Option<[u8; 16]> {
 pub struct SystemClock;
 
 impl Clock for SystemClock {
-    #[expect(clippy::disallowed_methods, reason = "this is the real clock that others take")]
+    #[expect(clippy::disallowed_methods, reason = "this is the production implementation")]
     fn wall_ms(&self) -> u64 {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
@@ -57,7 +56,7 @@ impl Clock for SystemClock {
         Duration::new(seconds, nanoseconds)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the real sleep that others take")]
+    #[expect(clippy::disallowed_methods, reason = "this is the production implementation")]
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
         Box::pin(async move { tokio::time::sleep(duration).await })
     }
@@ -71,9 +70,9 @@ pub struct SystemRng(SystemRandom);
 impl Rng for SystemRng {
     fn fill(&self, out: &mut [u8]) {
         // The buffer is unavailable during thread exit.
-        let is_given = out.len() <= ID_BYTES
-            && BLOCK.try_with(|block| block.borrow_mut().give(self, out)).is_ok();
-        if !is_given {
+        let is_filled = out.len() <= ID_BYTES
+            && BLOCK.try_with(|block| block.borrow_mut().take(self, out)).is_ok();
+        if !is_filled {
             self.draw(out);
         }
     }
@@ -88,23 +87,23 @@ impl SystemRng {
 /// Buffered random bytes, zeroed on use. Not fork-safe.
 struct RandomBlock {
     bytes: Zeroizing<[u8; BLOCK_BYTES]>,
-    given: usize,
+    used: usize,
 }
 
 impl RandomBlock {
     fn new() -> Self {
-        Self { bytes: Zeroizing::new([0; BLOCK_BYTES]), given: BLOCK_BYTES }
+        Self { bytes: Zeroizing::new([0; BLOCK_BYTES]), used: BLOCK_BYTES }
     }
 
-    fn give(&mut self, source: &SystemRng, out: &mut [u8]) {
-        if out.len() > BLOCK_BYTES - self.given {
+    fn take(&mut self, source: &SystemRng, out: &mut [u8]) {
+        if out.len() > BLOCK_BYTES - self.used {
             source.draw(&mut *self.bytes);
-            self.given = 0;
+            self.used = 0;
         }
-        let bytes = &mut self.bytes[self.given..self.given + out.len()];
+        let bytes = &mut self.bytes[self.used..self.used + out.len()];
         out.copy_from_slice(bytes);
         bytes.zeroize();
-        self.given += out.len();
+        self.used += out.len();
     }
 }
 
@@ -120,7 +119,7 @@ const ID_BYTES: usize = 16;
 pub struct TokioSpawn;
 
 impl Spawn for TokioSpawn {
-    #[expect(clippy::disallowed_methods, reason = "this is the real spawn that others take")]
+    #[expect(clippy::disallowed_methods, reason = "this is the production implementation")]
     fn spawn(&self, _name: &'static str, task: BoxFuture<'static, ()>) {
         drop(tokio::spawn(task));
     }
@@ -145,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn monotonic_time_does_not_go_back_and_wall_time_is_after_this_was_written() {
+    fn monotonic_time_never_decreases_and_wall_time_is_plausible() {
         let clock = SystemClock;
         let first = clock.monotonic();
         assert!(clock.monotonic() >= first);
@@ -162,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn no_random_bytes_come_twice_on_any_thread() {
+    fn random_values_do_not_repeat_across_threads() {
         let draw = || {
             let ports = ports();
             let ids = (0..BLOCK_BYTES).map(|_| ports.random::<12>().to_vec());
@@ -176,10 +175,10 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_is_wiped() {
+    fn buffered_bytes_are_zeroed_after_use() {
         let (source, mut block) = (SystemRng(SystemRandom::new()), RandomBlock::new());
         let mut out = [0; 16];
-        block.give(&source, &mut out);
+        block.take(&source, &mut out);
         assert_ne!(out, [0; 16]);
         assert_eq!(block.bytes[..16], [0; 16]);
         assert_ne!(block.bytes[16..32], [0; 16]);

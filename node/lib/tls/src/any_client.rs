@@ -61,7 +61,8 @@ impl ClientCertVerifier for AnyClient {
     }
 }
 
-/// Not webpki's parser, which would fail the handshake of a client with an X.509 version 1 certificate.
+/// Extracts the public key. webpki's parser would reject an X.509 version 1 certificate and fail
+/// the handshake.
 fn public_key(certificate: &[u8]) -> Result<SubjectPublicKeyInfoDer<'_>, CertificateError> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate)
         .map_err(|_| CertificateError::BadEncoding)?;

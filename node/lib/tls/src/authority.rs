@@ -25,7 +25,7 @@ impl ClusterCa {
     /// Generates the CA of a new cluster.
     ///
     /// # Errors
-    /// [`TlsError::Make`] where the random source or the key generator fails.
+    /// [`TlsError::Make`] if the random source or the key generator fails.
     pub fn make(cluster_id: &[u8]) -> Result<Self, TlsError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = long_lived(&format!("conclave {}", hex::encode(cluster_id)))?;
@@ -55,7 +55,7 @@ impl ClusterCa {
         &self.certificate
     }
 
-    /// PKCS#8, DER. Secret: to be stored behind the barrier only.
+    /// The private key, in PKCS#8 DER. It must be stored only behind the barrier.
     #[must_use]
     pub fn key_der(&self) -> &Zeroizing<Vec<u8>> {
         &self.key
@@ -65,7 +65,7 @@ impl ClusterCa {
     /// signature is verified; the names in it are ignored.
     ///
     /// # Errors
-    /// [`TlsError::Request`] where the request is malformed or its signature wrong.
+    /// [`TlsError::Request`] if the request is malformed or its signature wrong.
     pub fn sign(
         &self,
         csr: &[u8],
@@ -87,7 +87,7 @@ impl ClusterCa {
 /// Verifies a PKCS#10 request and returns the pin of its key.
 ///
 /// # Errors
-/// [`TlsError::Request`] where the request is malformed or its signature wrong.
+/// [`TlsError::Request`] if the request is malformed or its signature wrong.
 pub fn request_pin(csr: &[u8]) -> Result<SpkiPin, TlsError> {
     Ok(SpkiPin::of_spki(&read_request(csr)?.public_key.subject_public_key_info()))
 }
@@ -105,7 +105,7 @@ fn read_request(csr: &[u8]) -> Result<CertificateSigningRequestParams, TlsError>
 pub struct CaCertificate(CertificateDer<'static>);
 
 impl CaCertificate {
-    /// From DER.
+    /// Parses a DER certificate.
     ///
     /// # Errors
     /// The certificate is invalid.
@@ -116,7 +116,7 @@ impl CaCertificate {
         Ok(Self(certificate))
     }
 
-    /// DER.
+    /// The certificate, in DER.
     #[must_use]
     pub fn as_der(&self) -> &[u8] {
         &self.0
@@ -130,7 +130,8 @@ impl CaCertificate {
         Ok(self.node_of(certificate)?.0)
     }
 
-    /// Also returns the cluster ID in hex, because two clusters can share a CA after a restore.
+    /// Like [`Self::node_id_of`], but also returns the cluster ID in hex, because two clusters can
+    /// share a CA after a restore.
     pub(crate) fn node_of(
         &self,
         certificate: &CertificateDer<'_>,
@@ -184,6 +185,7 @@ pub(crate) fn key_pair(pkcs8: &[u8]) -> Result<KeyPair, TlsError> {
 }
 
 const SAN_SUFFIX: &str = ".conclave.internal";
-/// 2026-01-01, inside what [`long_lived`] sets.
+/// The fixed time at which certificates are verified: 2026-01-01, within the validity that
+/// [`long_lived`] sets.
 const CHECK_TIME: Duration = Duration::from_secs(1_767_225_600);
 const CSR_BYTES_MAX: usize = 4096;

@@ -12,24 +12,24 @@ use crate::{TlsError, authority};
 
 /// The CA of a development cluster.
 pub struct DevCa {
-    /// For clients: `CONCLAVE_CACERT`.
+    /// The CA certificate, which clients trust through `CONCLAVE_CACERT`.
     pub certificate_pem: String,
     params: CertificateParams,
     key: KeyPair,
 }
 
-/// A public certificate with its key.
+/// A server certificate and its private key.
 pub struct DevCertificate {
-    /// PEM.
+    /// The certificate.
     pub certificate_pem: String,
-    /// PEM, secret.
+    /// The private key.
     pub key_pem: Zeroizing<String>,
 }
 
 /// Generates a temporary CA.
 ///
 /// # Errors
-/// [`TlsError::Make`] where the random source or the key generator fails.
+/// [`TlsError::Make`] if the random source or the key generator fails.
 pub fn make_dev_ca() -> Result<DevCa, TlsError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut params = authority::long_lived("conclave dev")?;
@@ -42,7 +42,7 @@ pub fn make_dev_ca() -> Result<DevCa, TlsError> {
 /// Makes a server certificate for `names` (host names or addresses), signed by `ca`.
 ///
 /// # Errors
-/// [`TlsError::Make`] where a name is not valid or signing fails.
+/// [`TlsError::Make`] if a name is not valid or signing fails.
 pub fn sign_dev_server(ca: &DevCa, names: &[String]) -> Result<DevCertificate, TlsError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let issuer = Issuer::from_params(&ca.params, &ca.key);
@@ -66,7 +66,7 @@ fn server_params(names: &[String]) -> Result<CertificateParams, TlsError> {
     Ok(params)
 }
 
-/// A certificate's DER as PEM.
+/// Encodes a DER certificate as PEM.
 pub(crate) fn certificate_pem(der: &[u8]) -> String {
     let mut text = String::from("-----BEGIN CERTIFICATE-----\n");
     for line in STANDARD.encode(der).as_bytes().chunks(64) {

@@ -70,14 +70,14 @@ impl NodeIdentity {
 
     /// The node ID in this node's certificate, once the CA has issued one.
     #[must_use]
-    pub fn signed_for(&self) -> Option<u64> {
+    pub fn node_id(&self) -> Option<u64> {
         let current = self.current();
         current.authority?.node_id_of(current.certified.end_entity_cert().ok()?).ok()
     }
 
     /// The node ID in `certificate`, if this cluster issued it.
     #[must_use]
-    pub fn fellow(&self, certificate: &CertificateDer<'_>) -> Option<u64> {
+    pub fn peer_node_id(&self, certificate: &CertificateDer<'_>) -> Option<u64> {
         let current = self.current();
         let authority = current.authority?;
         let (_, own) = authority.node_of(current.certified.end_entity_cert().ok()?).ok()?;
@@ -88,7 +88,7 @@ impl NodeIdentity {
     /// A PKCS#10 request for this node's key, DER.
     ///
     /// # Errors
-    /// [`TlsError::Make`] where signing fails.
+    /// [`TlsError::Make`] if signing fails.
     pub fn make_csr(&self, node_name: &str) -> Result<Vec<u8>, TlsError> {
         let mut params = rcgen::CertificateParams::new(Vec::new())?;
         params.distinguished_name = rcgen::DistinguishedName::new();

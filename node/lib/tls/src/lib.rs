@@ -6,6 +6,7 @@
 
 mod any_client;
 mod authority;
+mod deprecated;
 mod dev;
 mod identity;
 mod peer;
@@ -58,13 +59,13 @@ pub enum TlsError {
     /// A certificate is malformed.
     #[error("the peer sent an invalid certificate ({0})")]
     Certificate(String),
-    /// A certificate was not signed by the cluster's authority.
+    /// A certificate was not issued by the cluster CA.
     #[error("the certificate was not issued by this cluster ({0}); rejoin the node")]
     Foreign(String),
-    /// A certificate request cannot be used.
+    /// A certificate signing request is invalid.
     #[error("the certificate signing request is invalid ({0})")]
     Request(String),
-    /// A key or certificate could not be made.
+    /// A key or certificate could not be generated.
     #[error("cannot generate a key or certificate ({0})")]
     Make(String),
     /// TLS could not be configured.
@@ -90,7 +91,7 @@ fn read_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     std::fs::read(path).map(Zeroizing::new).map_err(TlsError::of_file(path))
 }
 
-/// As [`read_file`], and `None` where no such file exists.
+/// Like [`read_file`], but returns `None` if the file does not exist.
 fn read_optional(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, TlsError> {
     match read_file(path) {
         Err(TlsError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -98,7 +99,7 @@ fn read_optional(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, TlsError> {
     }
 }
 
-/// The one provider of TLS cryptography; it offers X25519MLKEM768 first.
+/// The cryptography provider of all TLS connections. It prefers X25519MLKEM768.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::aws_lc_rs::default_provider())

@@ -1,4 +1,4 @@
-//! TLS between nodes: version 1.3 only, both sides with a certificate, trusted by pin.
+//! Mutual TLS 1.3 between nodes, authenticated by public key pins.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub enum Expect {
 /// key; each message is authorized separately.
 ///
 /// # Errors
-/// [`TlsError::Configuration`] where the provider lacks TLS 1.3.
+/// [`TlsError::Configuration`] if the provider lacks TLS 1.3.
 pub fn peer_server_config(identity: &Arc<NodeIdentity>) -> Result<Arc<ServerConfig>, TlsError> {
     let provider = provider();
     let verifier = Arc::new(AnyKeyHolder(Arc::clone(&provider)));
@@ -46,7 +46,7 @@ pub fn peer_server_config(identity: &Arc<NodeIdentity>) -> Result<Arc<ServerConf
 /// The client configuration for connections to a peer.
 ///
 /// # Errors
-/// [`TlsError::Configuration`] where the provider lacks TLS 1.3.
+/// [`TlsError::Configuration`] if the provider lacks TLS 1.3.
 pub fn peer_client_config(
     identity: &Arc<NodeIdentity>,
     expect: Expect,
@@ -65,7 +65,7 @@ pub fn peer_client_config(
     Ok(Arc::new(config))
 }
 
-/// Accepts every client that holds the key of the certificate it shows.
+/// Accepts any client that proves possession of its certificate's key.
 #[derive(Debug)]
 struct AnyKeyHolder(Arc<CryptoProvider>);
 
@@ -111,7 +111,7 @@ impl ClientCertVerifier for AnyKeyHolder {
     }
 }
 
-/// Accepts the server whose key is the expected one.
+/// Accepts a server whose key matches `expect`.
 #[derive(Debug)]
 struct PinnedServer {
     provider: Arc<CryptoProvider>,

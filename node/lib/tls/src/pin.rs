@@ -29,13 +29,13 @@ impl SpkiPin {
         Self(digest.as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
 
-    /// As the membership stores it.
+    /// Reads a pin from the membership. `None` unless it has 32 bytes.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }
 
-    /// As the membership stores it.
+    /// The digest, as the membership stores it.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0

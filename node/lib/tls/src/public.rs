@@ -16,7 +16,7 @@ use crate::any_client::AnyClient;
 use crate::{TlsError, dev, provider, read_file};
 use crate::{TlsFiles, TlsPolicy, TlsVersion};
 
-/// A certificate that new connections present; [`PublicTls::reload`] replaces it.
+/// The API listener's certificate. [`PublicTls::reload`] replaces it for new connections.
 pub struct PublicTls {
     source: Source,
     current: RwLock<Arc<CertifiedKey>>,
@@ -41,7 +41,7 @@ impl PublicTls {
     /// Generates a self-signed certificate for `names`.
     ///
     /// # Errors
-    /// [`TlsError::Make`] where a name is not valid.
+    /// [`TlsError::Make`] if a name is not valid.
     pub fn make(names: &[String]) -> Result<Arc<Self>, TlsError> {
         let made = dev::make_self_signed_server(names)?;
         let key = certified(made.certificate_pem.as_bytes(), made.key_pem.as_bytes())
@@ -73,7 +73,7 @@ impl PublicTls {
     /// The server configuration, which offers HTTP/2 and HTTP/1.1.
     ///
     /// # Errors
-    /// [`TlsError::Configuration`] where the provider lacks a version.
+    /// [`TlsError::Configuration`] if the provider lacks a version.
     pub fn server_config(self: &Arc<Self>, min: TlsVersion) -> Result<Arc<ServerConfig>, TlsError> {
         self.server_config_with(min, &TlsPolicy::default())
     }
@@ -156,7 +156,7 @@ fn certified(chain_pem: &[u8], key_pem: &[u8]) -> Result<Arc<CertifiedKey>, &'st
     }
     let key = PrivateKeyDer::from_pem_slice(key_pem).map_err(|_| KEY)?;
     let key = provider().key_provider.load_private_key(key).map_err(|_| KEY)?;
-    // Not `CertifiedKey::from_der`, whose parser takes only X.509 version 3.
+    // `CertifiedKey::from_der` would reject certificates older than X.509 version 3.
     let (_, leaf) = x509_parser::parse_x509_certificate(&chain[0]).map_err(|_| CERTIFICATE)?;
     if key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
         return Err("pair");

@@ -1,4 +1,4 @@
-//! Handshakes between nodes over memory, and files on a temporary disk.
+//! Tests of in-memory handshakes, the CA and the TLS files.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -21,7 +21,7 @@ fn node(name: &str) -> Node {
     Node { directory, identity }
 }
 
-/// Runs a handshake in memory; both ends, or the first error of either.
+/// Runs a handshake in memory. Returns both connections, or the first error.
 fn handshake(
     client: Arc<ClientConfig>,
     server: Arc<rustls::ServerConfig>,
@@ -54,7 +54,7 @@ fn peers(
 }
 
 #[test]
-fn two_nodes_speak_tls_1_3_with_the_hybrid_group_and_know_each_others_pins() {
+fn peers_negotiate_tls_1_3_with_the_hybrid_group_and_present_their_pins() {
     let (a, b) = (node("a"), node("b"));
     let (client, server) = peers(&a, &b, Expect::Pin(b.identity.pin())).expect("they trust");
     assert_eq!(client.protocol_version(), Some(ProtocolVersion::TLSv1_3));
@@ -62,11 +62,11 @@ fn two_nodes_speak_tls_1_3_with_the_hybrid_group_and_know_each_others_pins() {
         assert_eq!(group.expect("it was negotiated").name(), NamedGroup::X25519MLKEM768);
     }
     assert_eq!(client.alpn_protocol(), Some(&b"h2"[..]));
-    let shown = |chain: Option<&[CertificateDer<'static>]>| {
+    let presented_pin = |chain: Option<&[CertificateDer<'static>]>| {
         SpkiPin::of_certificate(&chain.expect("one was shown")[0]).expect("it parses")
     };
-    assert_eq!(shown(server.peer_certificates()), a.identity.pin());
-    assert_eq!(shown(client.peer_certificates()), b.identity.pin());
+    assert_eq!(presented_pin(server.peer_certificates()), a.identity.pin());
+    assert_eq!(presented_pin(client.peer_certificates()), b.identity.pin());
     let export = |exported: Result<[u8; 32], rustls::Error>| exported.expect("it is complete");
     assert_eq!(
         export(client.export_keying_material([0; 32], b"EXPORTER-test", None)),
@@ -82,7 +82,7 @@ fn a_server_with_another_key_is_refused() {
     peers(&a, &b, Expect::AnyoneWhoProvesLater).expect("a joiner looks at the proof instead");
 }
 
-/// A client that is no node.
+/// A client without a node identity.
 fn foreign_client(versions: &[&'static rustls::SupportedProtocolVersion]) -> Arc<ClientConfig> {
     let roots = rustls::RootCertStore::empty();
     let mut config = ClientConfig::builder_with_provider(provider())
@@ -133,7 +133,7 @@ impl rustls::client::ResolvesClientCert for NoCertificate {
 }
 
 #[test]
-fn a_client_that_shows_anothers_certificate_is_refused() {
+fn a_client_with_a_stolen_certificate_is_refused() {
     let (a, b, victim) = (node("a"), node("b"), node("victim"));
     let stolen = rustls::client::ResolvesClientCert::resolve(&*victim.identity, &[], &[])
         .expect("it has one");
@@ -166,7 +166,7 @@ fn an_identity_survives_a_restart_and_its_files_are_private() {
 }
 
 #[test]
-fn a_damaged_or_foreign_key_file_is_named() {
+fn a_damaged_or_mismatched_key_file_is_rejected() {
     let (a, other) = (node("a"), node("other"));
     let key = a.directory.path().join("tls/node.key");
     std::fs::write(&key, "garbage").expect("writable");
@@ -177,9 +177,9 @@ fn a_damaged_or_foreign_key_file_is_named() {
     assert!(matches!(error, TlsError::Mismatch(_)), "{error}");
 }
 
-/// Damage that is still PEM: nobody sent it, so the file is what the operator must hear of.
+/// The error must name the file and not blame a peer, even if the damaged file is valid PEM.
 #[test]
-fn a_damaged_certificate_file_is_named() {
+fn the_error_names_a_damaged_certificate_file() {
     for file in ["node.crt", "ca.crt"] {
         let a = node("a");
         let path = a.directory.path().join("tls").join(file);
@@ -187,9 +187,9 @@ fn a_damaged_certificate_file_is_named() {
         {
             std::fs::write(&path, damaged).expect("writable");
             let error = NodeIdentity::load_or_make(a.directory.path(), "a").expect_err("damaged");
-            let said = error.to_string();
-            assert!(said.contains(path.to_str().expect("text")), "{said}");
-            assert!(!said.contains("the peer"), "{said}");
+            let message = error.to_string();
+            assert!(message.contains(path.to_str().expect("text")), "{message}");
+            assert!(!message.contains("the peer"), "{message}");
         }
     }
     let (a, other) = (node("a"), node("other"));
@@ -205,7 +205,7 @@ fn signed(ca: &ClusterCa, node: &Node, node_id: u64) -> Vec<u8> {
 }
 
 #[test]
-fn the_authority_signs_a_nodes_key_and_recognises_it() {
+fn the_ca_issues_and_verifies_a_node_certificate() {
     let a = node("a");
     let ca = ClusterCa::make(&CLUSTER).expect("an authority");
     let certificate = CertificateDer::from(signed(&ca, &a, 5));
@@ -218,7 +218,7 @@ fn the_authority_signs_a_nodes_key_and_recognises_it() {
 }
 
 #[test]
-fn the_authority_outlives_a_restart() {
+fn the_ca_is_restored_from_its_certificate_and_key() {
     let a = node("a");
     let ca = ClusterCa::make(&CLUSTER).expect("an authority");
     let again = ClusterCa::from_parts(ca.certificate_der(), ca.key_der().clone()).expect("same");
@@ -231,7 +231,7 @@ fn the_authority_outlives_a_restart() {
 }
 
 #[test]
-fn a_self_signed_certificate_with_a_members_name_is_not_the_clusters() {
+fn the_ca_rejects_a_self_signed_certificate() {
     let a = node("a");
     let ca = ClusterCa::make(&CLUSTER).expect("an authority");
     let public = CaCertificate::from_der(ca.certificate_der()).expect("it is one");
@@ -262,7 +262,7 @@ fn an_installed_certificate_is_presented_and_kept() {
 }
 
 #[test]
-fn bad_requests_are_refused() {
+fn invalid_signing_requests_are_refused() {
     let a = node("a");
     let ca = ClusterCa::make(&CLUSTER).expect("an authority");
     let mut csr = a.identity.make_csr("a").expect("a request");
@@ -318,7 +318,7 @@ fn the_public_certificate_is_reloaded_and_a_bad_file_changes_nothing() {
 }
 
 #[test]
-fn a_made_public_certificate_is_trusted_by_who_has_it() {
+fn a_generated_certificate_is_trusted_as_its_own_root() {
     let tls = PublicTls::make(&["peer.conclave.internal".to_owned()]).expect("made");
     let server = tls.server_config(crate::TlsVersion::Tls13).expect("a configuration");
     let client = public_client(tls.made_certificate_pem().expect("it was made here"));

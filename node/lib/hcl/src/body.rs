@@ -1,34 +1,34 @@
-//! What a text holds: items, keys, values.
+//! The syntax tree: items, keys and values.
 
 use std::fmt;
 
 use crate::error::Position;
 use crate::number::Number;
 
-/// What stands in a file or between `{` and `}`: items in their order. A key may be repeated.
+/// The content of a file or of an object. Keys may repeat.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Body {
-    /// The items in the order of the text.
+    /// The items in source order.
     pub items: Vec<Item>,
 }
 
 /// `key = value`, or `key "label" { … }`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Item {
-    /// At least one; more than one only before a block.
+    /// At least one key. Only a block can have several.
     pub keys: Vec<Key>,
-    /// What the keys name.
+    /// The assigned value or the block.
     pub value: Value,
-    /// Where the first key begins.
+    /// The start of the first key.
     pub position: Position,
 }
 
-/// One word before a value.
+/// A key or a block label.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Key {
-    /// The word without its quotes.
+    /// The key without its quotes.
     pub text: String,
-    /// Where it begins, at its quote if it has one.
+    /// The start of the key, including any opening quote.
     pub position: Position,
 }
 
@@ -37,16 +37,16 @@ pub struct Key {
 pub struct Element {
     /// The value.
     pub value: Value,
-    /// Where it begins.
+    /// The start of the value.
     pub position: Position,
 }
 
 /// A value. JSON's `null` is the empty string, as in Go's parser.
 #[derive(Clone, PartialEq)]
 pub enum Value {
-    /// A quoted string or a heredoc, its escapes resolved, `${…}` kept as text.
+    /// A quoted string or a heredoc. Escapes are resolved, and `${…}` is kept literally.
     String(String),
-    /// A number as it was written.
+    /// A number literal.
     Number(Number),
     /// `true` or `false`.
     Bool(bool),
@@ -64,7 +64,7 @@ impl Body {
 }
 
 impl Item {
-    /// The words before the value, to be matched as a slice.
+    /// The keys as strings, for matching against a slice pattern.
     #[must_use]
     pub fn keys_text(&self) -> Vec<&str> {
         self.keys.iter().map(|key| key.text.as_str()).collect()
@@ -72,7 +72,7 @@ impl Item {
 }
 
 impl Value {
-    /// What kind of value this is, with its article, for messages.
+    /// The value's type for error messages, such as "a string".
     #[must_use]
     pub fn kind_name(&self) -> &'static str {
         match self {
@@ -84,13 +84,13 @@ impl Value {
         }
     }
 
-    /// The text of a string.
+    /// The value, if it is a string.
     #[must_use]
     pub fn as_str(&self) -> Option<&str> {
         if let Self::String(text) = self { Some(text) } else { None }
     }
 
-    /// A boolean.
+    /// The value, if it is a boolean.
     #[must_use]
     pub fn as_bool(&self) -> Option<bool> {
         if let Self::Bool(flag) = self { Some(*flag) } else { None }
@@ -108,14 +108,14 @@ impl Value {
         if let Self::Object(body) = self { Some(body) } else { None }
     }
 
-    /// A whole number that fits; a number in quotes is a string.
+    /// The value, if it is an integer that fits. A quoted number is a string.
     #[must_use]
     pub fn as_i64(&self) -> Option<i64> {
         if let Self::Number(number) = self { number.as_i64() } else { None }
     }
 }
 
-/// Shows the shape. A configuration value may be a secret, so no string is shown.
+/// Shows only structure and types, because values may be secret.
 impl fmt::Debug for Value {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

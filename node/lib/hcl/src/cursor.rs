@@ -1,8 +1,8 @@
-//! Reading a text character by character, with line and column.
+//! A character cursor that tracks line and column.
 
 use crate::error::{ParseError, Position};
 
-/// A place in a text that only moves forward.
+/// A forward-only cursor over the input.
 pub(crate) struct Cursor<'a> {
     rest: &'a str,
     position: Position,
@@ -17,7 +17,7 @@ impl<'a> Cursor<'a> {
         self.position
     }
 
-    /// What is still to be read.
+    /// The unread input.
     pub(crate) fn rest(&self) -> &'a str {
         self.rest
     }
@@ -42,7 +42,7 @@ impl<'a> Cursor<'a> {
         Some(next)
     }
 
-    /// Passes `wanted` if it comes next.
+    /// Consumes the next character if it is `wanted`.
     pub(crate) fn eat(&mut self, wanted: char) -> bool {
         let found = self.peek() == Some(wanted);
         if found {
@@ -51,7 +51,7 @@ impl<'a> Cursor<'a> {
         found
     }
 
-    /// Passes what `wanted` holds for.
+    /// Consumes and returns the longest prefix whose characters satisfy `wanted`.
     pub(crate) fn take_while(&mut self, wanted: impl Fn(char) -> bool) -> &'a str {
         let before = self.rest;
         while self.peek().is_some_and(&wanted) {
@@ -60,7 +60,7 @@ impl<'a> Cursor<'a> {
         &before[..before.len() - self.rest.len()]
     }
 
-    /// Passes `bytes` bytes, which end at a character's border.
+    /// Consumes `bytes` bytes, which must end on a character boundary.
     pub(crate) fn skip(&mut self, bytes: usize) {
         let left = self.rest.len().saturating_sub(bytes);
         while self.rest.len() > left {
@@ -68,13 +68,13 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Where the reader is after that many bytes.
+    /// The position after `bytes` more bytes.
     pub(crate) fn position_after(mut self, bytes: usize) -> Position {
         self.skip(bytes);
         self.position
     }
 
-    /// An error at this place.
+    /// An error at the current position.
     pub(crate) fn error(&self, message: impl Into<String>) -> ParseError {
         ParseError::new(self.position, message)
     }

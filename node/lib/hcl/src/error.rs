@@ -1,13 +1,13 @@
-//! Places in a text, and what is wrong there.
+//! Source positions and parse errors.
 
 use std::fmt;
 
-/// A place in a text.
+/// A position in the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// From 1.
+    /// The line, starting at 1.
     pub line: u32,
-    /// From 1, in characters.
+    /// The column in characters, starting at 1.
     pub column: u32,
 }
 
@@ -22,13 +22,13 @@ impl fmt::Display for Position {
     }
 }
 
-/// Why a text is not HCL 1 or JSON. It repeats nothing that a value could hold.
+/// A syntax error or an exceeded limit. It never quotes a value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{position}: {message}")]
 pub struct ParseError {
-    /// Where.
+    /// The position of the error.
     pub position: Position,
-    /// What, and what was expected.
+    /// The problem, and what was expected instead.
     pub message: String,
 }
 

@@ -1,4 +1,4 @@
-//! The grammar of HCL 1. Ends of lines mean nothing to it.
+//! The HCL 1 parser. Newlines between tokens are ordinary whitespace.
 
 use crate::body::{Body, Element, Item, Key, Value};
 use crate::error::{ParseError, Position};
@@ -6,7 +6,7 @@ use crate::lexer::Lexer;
 use crate::limits::Budget;
 use crate::token::Token;
 
-/// Parses HCL 1 whose line ends are `\n`.
+/// Parses HCL 1 whose line endings are normalized to `\n`.
 pub(crate) fn parse(text: &str) -> Result<Body, ParseError> {
     let mut lexer = Lexer::new(text);
     let next = lexer.next()?;
@@ -20,7 +20,7 @@ pub(crate) fn parse(text: &str) -> Result<Body, ParseError> {
 
 struct Parser<'a> {
     lexer: Lexer<'a>,
-    /// The token that comes next, and where it begins.
+    /// The lookahead token and its start.
     next: (Token, Position),
     budget: Budget,
 }
@@ -31,7 +31,7 @@ impl Parser<'_> {
         Ok(std::mem::replace(&mut self.next, next))
     }
 
-    /// One item, and the comma after it if there is one.
+    /// Parses one item and an optional trailing comma.
     fn item(&mut self) -> Result<Item, ParseError> {
         let position = self.next.1;
         let keys = self.keys()?;
@@ -56,10 +56,10 @@ impl Parser<'_> {
 
     fn keys(&mut self) -> Result<Vec<Key>, ParseError> {
         let mut keys = Vec::new();
-        while matches!(self.next.0, Token::Word(_) | Token::Quoted(_)) {
+        while matches!(self.next.0, Token::Identifier(_) | Token::Quoted(_)) {
             let (token, position) = self.advance()?;
-            self.budget.take_item(position)?;
-            if let Token::Word(text) | Token::Quoted(text) = token {
+            self.budget.count_item(position)?;
+            if let Token::Identifier(text) | Token::Quoted(text) = token {
                 keys.push(Key { text, position });
             }
         }
@@ -78,7 +78,7 @@ impl Parser<'_> {
             Token::Bool(flag) => Value::Bool(flag),
             Token::OpenBrace => self.object(position)?,
             Token::OpenBracket => self.list(position)?,
-            Token::Word(_) => {
+            Token::Identifier(_) => {
                 let message = "expected a value, found a bare word; put it in quotes";
                 return Err(ParseError::new(position, message));
             }
@@ -89,7 +89,7 @@ impl Parser<'_> {
         })
     }
 
-    /// What follows the `{` at `start`.
+    /// Parses the rest of the object whose `{` is at `start`.
     fn object(&mut self, start: Position) -> Result<Value, ParseError> {
         self.budget.enter(start)?;
         let mut items = Vec::new();
@@ -105,8 +105,8 @@ impl Parser<'_> {
         Ok(Value::Object(Body { items }))
     }
 
-    /// What follows the `[` at `start`. Between two elements stands at least one comma; more of
-    /// them, before the first and after the last too, say nothing.
+    /// Parses the rest of the list whose `[` is at `start`. Elements need a comma between them.
+    /// Leading, trailing and repeated commas are ignored.
     fn list(&mut self, start: Position) -> Result<Value, ParseError> {
         self.budget.enter(start)?;
         let mut elements = Vec::new();
@@ -126,7 +126,7 @@ impl Parser<'_> {
                     format!("expected ',' or ']' in a list, found {}", self.next.0.name());
                 return Err(ParseError::new(position, message));
             }
-            self.budget.take_item(position)?;
+            self.budget.count_item(position)?;
             elements.push(Element { value: self.value()?, position });
             separated = false;
         }

@@ -1,13 +1,13 @@
-//! Heredocs, whose indentation is the subtle part.
+//! Heredocs and their indentation rules.
 
 use crate::cursor::Cursor;
 use crate::error::ParseError;
-use crate::lexer::is_word;
+use crate::lexer::is_identifier_part;
 
-/// Reads `<<TAG` or `<<-TAG`, lines, and a line that is `TAG` but for blanks before it.
+/// Reads `<<TAG` or `<<-TAG` and the lines up to the closing `TAG`, which may be indented.
 ///
-/// After `<<` the text keeps the blanks that stand before the closing tag, as in Go. After `<<-`
-/// those blanks are taken from each line if every line begins with them, from none otherwise.
+/// With `<<`, the closing tag's indentation stays at the end of the string, as in Go. With `<<-`,
+/// that indentation is stripped from every line, but only if every line starts with it.
 pub(crate) fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, ParseError> {
     let start = cursor.position();
     cursor.next();
@@ -15,7 +15,7 @@ pub(crate) fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, ParseError> {
         return Err(ParseError::new(start, "unexpected '<'; a heredoc begins with '<<'"));
     }
     let unindents = cursor.eat('-');
-    let tag = cursor.take_while(is_word);
+    let tag = cursor.take_while(is_identifier_part);
     if tag.is_empty() {
         return Err(cursor.error("expected the heredoc's tag, a word such as EOT"));
     }

@@ -1,4 +1,4 @@
-//! The grammar of JSON, with positions and repeated keys.
+//! A JSON parser that keeps positions and repeated keys.
 
 use crate::body::{Body, Element, Item, Key, Value};
 use crate::cursor::Cursor;
@@ -6,15 +6,15 @@ use crate::error::{ParseError, Position};
 use crate::limits::Budget;
 use crate::number::Number;
 
-/// Parses a JSON object, RFC 8259 but for two things: members may be repeated and are all kept, and
-/// a comma may follow the last member or element, as in Go's parser.
+/// Parses a JSON object (RFC 8259). Like Go's HCL parser, it keeps all repeated members and allows
+/// trailing commas.
 pub(crate) fn parse(text: &str) -> Result<Body, ParseError> {
     let mut parser = Parser { cursor: Cursor::new(text), budget: Budget::default() };
     parser.cursor.take_while(char::is_whitespace);
     let start = parser.cursor.position();
     parser.cursor.next();
     let body = parser.object(start)?;
-    let end = parser.skip_blanks();
+    let end = parser.skip_whitespace();
     if parser.cursor.peek().is_some() {
         return Err(ParseError::new(end, "expected the end of the text after the JSON object"));
     }
@@ -27,30 +27,30 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn skip_blanks(&mut self) -> Position {
+    fn skip_whitespace(&mut self) -> Position {
         self.cursor.take_while(|next| matches!(next, ' ' | '\t' | '\n' | '\r'));
         self.cursor.position()
     }
 
-    /// What follows the `{` at `start`.
+    /// Parses the rest of the object whose `{` is at `start`.
     fn object(&mut self, start: Position) -> Result<Body, ParseError> {
         self.budget.enter(start)?;
         let mut items = Vec::new();
         loop {
-            let position = self.skip_blanks();
+            let position = self.skip_whitespace();
             if self.cursor.eat('}') {
                 break;
             }
-            self.budget.take_item(position)?;
+            self.budget.count_item(position)?;
             if self.cursor.peek() != Some('"') {
                 return Err(self.unexpected("a key in quotes or '}'"));
             }
             let key = Key { text: self.string()?, position };
-            self.skip_blanks();
+            self.skip_whitespace();
             if !self.cursor.eat(':') {
                 return Err(self.unexpected("':' after a key"));
             }
-            self.skip_blanks();
+            self.skip_whitespace();
             items.push(Item { keys: vec![key], value: self.value()?, position });
             self.separator('}', "',' or '}' after a member")?;
         }
@@ -58,16 +58,16 @@ impl Parser<'_> {
         Ok(Body { items })
     }
 
-    /// What follows the `[` at `start`.
+    /// Parses the rest of the list whose `[` is at `start`.
     fn list(&mut self, start: Position) -> Result<Value, ParseError> {
         self.budget.enter(start)?;
         let mut elements = Vec::new();
         loop {
-            let position = self.skip_blanks();
+            let position = self.skip_whitespace();
             if self.cursor.eat(']') {
                 break;
             }
-            self.budget.take_item(position)?;
+            self.budget.count_item(position)?;
             elements.push(Element { value: self.value()?, position });
             self.separator(']', "',' or ']' after an element")?;
         }
@@ -75,9 +75,9 @@ impl Parser<'_> {
         Ok(Value::List(elements))
     }
 
-    /// Passes a comma, or stops before `close`.
+    /// Consumes a comma, or stops before `close`.
     fn separator(&mut self, close: char, expected: &str) -> Result<(), ParseError> {
-        self.skip_blanks();
+        self.skip_whitespace();
         if self.cursor.eat(',') || self.cursor.peek() == Some(close) {
             return Ok(());
         }
@@ -117,11 +117,11 @@ impl Parser<'_> {
         let start = self.cursor.position();
         let digit = |next: char| next.is_ascii_digit();
         self.cursor.eat('-');
-        let whole = self.cursor.take_while(digit);
-        if whole.len() > 1 && whole.starts_with('0') {
+        let integer = self.cursor.take_while(digit);
+        if integer.len() > 1 && integer.starts_with('0') {
             return Err(ParseError::new(start, "a JSON number cannot have a leading 0"));
         }
-        let mut is_complete = !whole.is_empty();
+        let mut is_complete = !integer.is_empty();
         if self.cursor.eat('.') {
             is_complete &= !self.cursor.take_while(digit).is_empty();
         }
@@ -177,7 +177,7 @@ impl Parser<'_> {
         })
     }
 
-    /// The character of `\uXXXX`, or of a pair of surrogates.
+    /// Decodes the digits of `\uXXXX`, or a surrogate pair.
     fn code_point(&mut self) -> Option<char> {
         let high = self.four_digits()?;
         if !(0xd800..0xdc00).contains(&high) {
@@ -195,7 +195,7 @@ impl Parser<'_> {
     }
 
     fn unexpected(&self, expected: &str) -> ParseError {
-        // The character itself could belong to a value, so it is not repeated.
+        // The character may be part of a secret value, so the message omits it.
         let found = if self.cursor.peek().is_some() { "something else" } else { "the end" };
         self.cursor.error(format!("expected {expected}, found {found}"))
     }

@@ -1,4 +1,4 @@
-//! The words of HCL 1: comments, names, numbers, brackets.
+//! The HCL 1 lexer.
 
 use crate::cursor::Cursor;
 use crate::error::{ParseError, Position};
@@ -7,7 +7,7 @@ use crate::number::Number;
 use crate::quoted::quoted;
 use crate::token::Token;
 
-/// Cuts a text into tokens, one at a time; comments vanish.
+/// Splits the input into tokens and skips comments.
 pub(crate) struct Lexer<'a> {
     cursor: Cursor<'a>,
 }
@@ -17,21 +17,21 @@ impl<'a> Lexer<'a> {
         Self { cursor: Cursor::new(text) }
     }
 
-    /// The next token and where it begins. After the end comes the end again.
+    /// The next token and its start. At the end of the input, it keeps returning [`Token::End`].
     pub(crate) fn next(&mut self) -> Result<(Token, Position), ParseError> {
-        self.skip_blanks()?;
+        self.skip_whitespace()?;
         let position = self.cursor.position();
         Ok((self.token()?, position))
     }
 
-    fn skip_blanks(&mut self) -> Result<(), ParseError> {
+    fn skip_whitespace(&mut self) -> Result<(), ParseError> {
         loop {
             self.cursor.take_while(|next| matches!(next, ' ' | '\t' | '\n' | '\r'));
             match (self.cursor.peek(), self.cursor.peek_second()) {
                 (Some('#'), _) | (Some('/'), Some('/')) => {
                     self.cursor.take_while(|next| next != '\n');
                 }
-                (Some('/'), Some('*')) => self.skip_long_comment()?,
+                (Some('/'), Some('*')) => self.skip_block_comment()?,
                 (Some('/'), _) => {
                     return Err(self
                         .cursor
@@ -42,7 +42,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn skip_long_comment(&mut self) -> Result<(), ParseError> {
+    fn skip_block_comment(&mut self) -> Result<(), ParseError> {
         let after_open = &self.cursor.rest()[2..];
         let Some(length) = after_open.find("*/") else {
             return Err(self.cursor.error("the comment is not closed; end it with '*/'"));
@@ -57,8 +57,8 @@ impl<'a> Lexer<'a> {
         if first.is_ascii_digit() || (matches!(first, '-' | '.') && second_is_digit) {
             return self.number();
         }
-        if is_letter(first) {
-            return Ok(self.word());
+        if is_identifier_start(first) {
+            return Ok(self.identifier());
         }
         let token = match first {
             '"' => return quoted(&mut self.cursor).map(Token::Quoted),
@@ -77,12 +77,13 @@ impl<'a> Lexer<'a> {
         Ok(token)
     }
 
-    fn word(&mut self) -> Token {
-        let word = self.cursor.take_while(|next| is_word(next) || matches!(next, '-' | '.'));
-        match word {
+    fn identifier(&mut self) -> Token {
+        let identifier =
+            self.cursor.take_while(|next| is_identifier_part(next) || matches!(next, '-' | '.'));
+        match identifier {
             "true" => Token::Bool(true),
             "false" => Token::Bool(false),
-            _ => Token::Word(word.into()),
+            _ => Token::Identifier(identifier.into()),
         }
     }
 
@@ -98,7 +99,7 @@ impl<'a> Lexer<'a> {
         } else {
             self.decimal(start)?;
         }
-        if self.cursor.peek().is_some_and(|next| is_word(next) || next == '.') {
+        if self.cursor.peek().is_some_and(|next| is_identifier_part(next) || next == '.') {
             let message = "unexpected text after a number; put the value in quotes";
             return Err(self.cursor.error(message));
         }
@@ -106,14 +107,14 @@ impl<'a> Lexer<'a> {
         Ok(Token::Number(Number::new(before[..length].into())))
     }
 
-    /// Digits, fraction, exponent. A leading zero makes whole numbers octal.
+    /// Consumes digits, fraction and exponent. An integer with a leading zero is octal.
     fn decimal(&mut self, start: Position) -> Result<(), ParseError> {
         let digit = |next: char| next.is_ascii_digit();
         let digits = self.cursor.take_while(digit);
-        let mut is_whole = true;
+        let mut is_integer = true;
         if self.cursor.eat('.') {
             self.cursor.take_while(digit);
-            is_whole = false;
+            is_integer = false;
         }
         if matches!(self.cursor.peek(), Some('e' | 'E')) {
             self.cursor.next();
@@ -121,9 +122,10 @@ impl<'a> Lexer<'a> {
             if self.cursor.take_while(digit).is_empty() {
                 return Err(self.cursor.error("expected the digits of an exponent"));
             }
-            is_whole = false;
+            is_integer = false;
         }
-        if is_whole && digits.len() > 1 && digits.starts_with('0') && digits.contains(['8', '9']) {
+        if is_integer && digits.len() > 1 && digits.starts_with('0') && digits.contains(['8', '9'])
+        {
             let message = "invalid octal number; remove the leading 0";
             return Err(ParseError::new(start, message));
         }
@@ -131,12 +133,12 @@ impl<'a> Lexer<'a> {
     }
 }
 
-/// Begins a word.
-pub(crate) fn is_letter(character: char) -> bool {
+/// Whether `character` can start an identifier.
+pub(crate) fn is_identifier_start(character: char) -> bool {
     character == '_' || character.is_alphabetic()
 }
 
-/// Continues a word.
-pub(crate) fn is_word(character: char) -> bool {
+/// Whether `character` can continue an identifier or be part of a heredoc tag.
+pub(crate) fn is_identifier_part(character: char) -> bool {
     character == '_' || character.is_alphanumeric()
 }

@@ -1,18 +1,21 @@
-//! Reads HCL version 1 and JSON, the language of policies and configuration files.
+//! Parser for HCL version 1 and JSON, the formats of policies and configuration files.
 //!
-//! Owns the grammar and nothing else: no unit, no default, no known key, no file. What Go's HCL 1
-//! parser takes is taken with the same meaning; what it refuses is refused, with these exceptions.
-//! A byte order mark is skipped, a heredoc may end with the file, and JSON may hold booleans and
-//! lists in lists. Nothing may follow a JSON text, byte escapes have to make UTF-8, and a word may not
-//! touch a number: `1h` has to be quoted.
+//! This crate owns only the grammar. It knows nothing of units, defaults, files or the meaning of
+//! keys. It accepts and rejects the same input as Go's HCL 1 parser, with these exceptions:
 //!
-//! JSON is read as it stands. `{"path": {"a": {}}}` is one item `path` that holds an object, where
-//! `path "a" {}` is one item with two keys; whoever reads a body knows both forms.
+//! - A byte order mark is skipped.
+//! - A heredoc's closing tag needs no final newline.
+//! - JSON may contain booleans and nested lists.
+//! - Nothing may follow the top-level JSON object.
+//! - Byte escapes must form valid UTF-8.
+//! - A letter may not directly follow a number, so `1h` must be quoted.
 //!
-//! Invariant: no text panics, recursion is bounded by [`DEPTH_MAX`], memory by [`INPUT_BYTES_MAX`]
-//! and [`ITEMS_MAX`]. No error and no `Debug` repeats a value, for a value may be a secret.
+//! JSON is not flattened. `{"path": {"a": {}}}` is one item `path` whose value is an object, while
+//! `path "a" {}` is one item with two keys. Callers must handle both forms.
 //!
-//! Must never know: what a key means.
+//! Invariants: no input causes a panic. [`DEPTH_MAX`] bounds recursion; [`INPUT_BYTES_MAX`] and
+//! [`ITEMS_MAX`] bound memory. Errors and `Debug` output never contain a value, which may be
+//! secret.
 
 mod body;
 mod cursor;
@@ -33,10 +36,10 @@ pub use number::Number;
 
 use cursor::Cursor;
 
-/// Parses HCL 1, or JSON when the first character that is not blank is `{`.
+/// Parses HCL 1, or JSON if the first non-whitespace character is `{`.
 ///
 /// # Errors
-/// The first thing that is wrong, where it stands and what was expected there.
+/// The first syntax error or exceeded limit, with its position.
 pub fn parse(text: &str) -> Result<Body, ParseError> {
     if text.len() > INPUT_BYTES_MAX {
         let message = format!("the input exceeds {INPUT_BYTES_MAX} bytes");

@@ -1,17 +1,17 @@
-//! How much a text may cost.
+//! Limits on the size and nesting of the input.
 
 use crate::error::{ParseError, Position};
 
-/// The longest text, in bytes.
+/// The maximum input size in bytes.
 pub const INPUT_BYTES_MAX: usize = 4 << 20;
 
-/// Objects and lists within each other. Recursion, the drop of a body included, is bounded by it.
+/// The maximum nesting of objects and lists. It bounds recursion, including the drop of a body.
 pub const DEPTH_MAX: usize = 64;
 
-/// Keys and list elements together.
+/// The maximum total of keys and list elements.
 pub const ITEMS_MAX: usize = 250_000;
 
-/// What a parse may still spend.
+/// Tracks one parse against [`ITEMS_MAX`] and [`DEPTH_MAX`].
 #[derive(Default)]
 pub(crate) struct Budget {
     items: usize,
@@ -20,7 +20,7 @@ pub(crate) struct Budget {
 
 impl Budget {
     /// Counts a key or an element.
-    pub(crate) fn take_item(&mut self, position: Position) -> Result<(), ParseError> {
+    pub(crate) fn count_item(&mut self, position: Position) -> Result<(), ParseError> {
         self.items += 1;
         if self.items > ITEMS_MAX {
             let message = format!("more than {ITEMS_MAX} keys and elements; split the text");
@@ -29,7 +29,7 @@ impl Budget {
         Ok(())
     }
 
-    /// Goes into an object or a list.
+    /// Enters an object or a list.
     pub(crate) fn enter(&mut self, position: Position) -> Result<(), ParseError> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
@@ -39,7 +39,7 @@ impl Budget {
         Ok(())
     }
 
-    /// Comes out again.
+    /// Leaves an object or a list.
     pub(crate) fn leave(&mut self) {
         self.depth -= 1;
     }

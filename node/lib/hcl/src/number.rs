@@ -1,24 +1,24 @@
-//! Numbers as they were written.
+//! Number literals.
 
-/// A number, exactly as it was written: `12`, `-0x1F`, `0755` (octal), `1.50`, `2e9`.
+/// A number literal in its source form: `12`, `-0x1F`, `0755` (octal), `1.50`, `2e9`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Number {
     text: String,
 }
 
 impl Number {
-    /// Wraps a text that the grammar took for a number.
+    /// Wraps a literal that the parser has validated.
     pub(crate) fn new(text: String) -> Self {
         Self { text }
     }
 
-    /// The text.
+    /// The literal as it appears in the input.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// The whole number, if it is one that fits. `1.0` and `1e3` are none.
+    /// The value, if it is an integer that fits. `1.0` and `1e3` are not integers.
     #[must_use]
     pub fn as_i64(&self) -> Option<i64> {
         let digits = self.text.strip_prefix('-');
@@ -29,13 +29,13 @@ impl Number {
         }
     }
 
-    /// The nearest double; `None` where it would be infinite, and for hexadecimal and octal numbers
-    /// that [`Number::as_i64`] cannot hold.
+    /// The nearest `f64`. Returns `None` if that is infinite, or if a hexadecimal or octal literal
+    /// does not fit [`Number::as_i64`].
     #[must_use]
     pub fn as_f64(&self) -> Option<f64> {
-        #[expect(clippy::cast_precision_loss, reason = "the nearest double is what is asked for")]
-        if let Some(whole) = self.as_i64() {
-            return Some(whole as f64);
+        #[expect(clippy::cast_precision_loss, reason = "the caller wants the nearest f64")]
+        if let Some(integer) = self.as_i64() {
+            return Some(integer as f64);
         }
         let digits = self.text.trim_start_matches('-');
         let is_octal = digits.starts_with('0') && !digits.contains(['.', 'e', 'E']);
@@ -46,7 +46,7 @@ impl Number {
     }
 }
 
-/// A number in a configuration may be a secret, too: a PIN.
+/// Omits the value, which may be a secret such as a PIN.
 impl std::fmt::Debug for Number {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str("a number")

@@ -1,11 +1,11 @@
-//! Quoted strings of HCL 1: escapes, and `${…}` as text.
+//! Quoted HCL 1 strings: escape sequences, and `${…}` as literal text.
 
 use crate::cursor::Cursor;
 use crate::error::ParseError;
 
-/// Reads a string from its opening quote to its closing one.
+/// Reads a string from its opening quote to its closing quote.
 ///
-/// `\x` and octal escapes name bytes, as in Go; together they have to make UTF-8.
+/// `\x` and octal escapes denote bytes, as in Go. The result must be valid UTF-8.
 pub(crate) fn quoted(cursor: &mut Cursor<'_>) -> Result<String, ParseError> {
     let start = cursor.position();
     cursor.next();
@@ -33,7 +33,7 @@ pub(crate) fn quoted(cursor: &mut Cursor<'_>) -> Result<String, ParseError> {
     })
 }
 
-/// `${…}` is text; quotes within need no escape, and `\"` is a quote, too. It may span lines.
+/// Copies `${…}` literally. It may span lines. Quotes inside it may be escaped or not.
 fn interpolation(cursor: &mut Cursor<'_>, bytes: &mut Vec<u8>) -> Result<(), ParseError> {
     let start = cursor.position();
     cursor.skip(2);

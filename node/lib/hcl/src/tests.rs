@@ -1,10 +1,10 @@
-//! One print of a body, which every table here compares.
+//! A compact rendering of a body, which the table tests compare.
 
 mod accepted;
-mod bounds;
+mod accessors;
+mod limits;
 mod properties;
-mod read;
-mod refused;
+mod rejected;
 
 use crate::{Body, Value};
 

@@ -1,10 +1,10 @@
-//! What the lexer hands to the grammar.
+//! The tokens that the lexer produces.
 
 use crate::number::Number;
 
-/// The words of HCL 1. JSON has its own.
+/// An HCL 1 token. The JSON parser does not use tokens.
 pub(crate) enum Token {
-    Word(String),
+    Identifier(String),
     Quoted(String),
     Heredoc(String),
     Number(Number),
@@ -19,10 +19,10 @@ pub(crate) enum Token {
 }
 
 impl Token {
-    /// What it is, for messages, without what it holds: that may be a secret.
+    /// Describes the token for error messages. It omits the content, which may be secret.
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Self::Word(_) => "a bare word",
+            Self::Identifier(_) => "a bare word",
             Self::Quoted(_) => "a string",
             Self::Heredoc(_) => "a heredoc",
             Self::Number(_) => "a number",

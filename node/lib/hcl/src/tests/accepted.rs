@@ -1,11 +1,10 @@
-//! What is taken, and what it means.
+//! Valid input and its syntax tree.
 
 use super::print;
 use crate::parse;
 
-/// The forms that a policy or a configuration is written in all over the world and that parsers of
-/// HCL 2 mostly refuse.
-const OLD_FORMS: [(&str, &str); 20] = [
+/// Forms that are common in policies and configurations, but that most HCL 2 parsers reject.
+const HCL_1_FORMS: [(&str, &str); 20] = [
     ("path \"a\" { capabilities = [\"read\"] }", r#"[path a]={[capabilities]=["read"]}"#),
     ("path \"a\"\n{\n  policy = \"read\"\n}", r#"[path a]={[policy]="read"}"#),
     ("a = 1 b = 2", "[a]=1 [b]=2"),
@@ -97,22 +96,22 @@ const JSON: &[(&str, &str)] = &[
 
 fn check(table: &[(&str, &str)]) {
     for (text, expected) in table {
-        let body = parse(text).unwrap_or_else(|error| panic!("{text:?} is refused: {error}"));
+        let body = parse(text).unwrap_or_else(|error| panic!("{text:?} is rejected: {error}"));
         assert_eq!(print(&body), *expected, "{text:?}");
     }
 }
 
 #[test]
-fn takes_the_forms_that_hcl_2_refuses() {
-    check(&OLD_FORMS);
+fn accepts_forms_that_hcl_2_rejects() {
+    check(&HCL_1_FORMS);
 }
 
 #[test]
-fn takes_hcl() {
+fn accepts_valid_hcl() {
     check(HCL);
 }
 
 #[test]
-fn takes_json() {
+fn accepts_valid_json() {
     check(JSON);
 }

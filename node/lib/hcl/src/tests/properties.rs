@@ -1,4 +1,4 @@
-//! Any text ends in a body or an error, and what is printed is read back.
+//! Property tests: no input panics, and a printed body parses to the same body.
 
 use proptest::prelude::*;
 
@@ -6,16 +6,16 @@ use super::print;
 use crate::number::Number;
 use crate::{Body, Element, Item, Key, Position, Value, parse};
 
-const PLACE: Position = Position { line: 1, column: 1 };
+const POSITION: Position = Position { line: 1, column: 1 };
 
-/// Pieces of the grammar in any order reach further than random characters.
-fn pieces() -> impl Strategy<Value = String> {
-    let piece = prop::sample::select(vec![
+/// Shuffled grammar fragments reach more of the parser than random characters do.
+fn fragments() -> impl Strategy<Value = String> {
+    let fragment = prop::sample::select(vec![
         "a", "path", "\"b\"", "\"", "{", "}", "[", "]", "=", ",", ":", "\n", "\r\n", " ", "#",
         "//", "/*", "*/", "<<", "<<-", "EOT", "\nEOT\n", "${", "$", "\\", "\\u", "\\x", "\\777",
         "d800", "0", "0x", "-", ".", "1e", "9", "true", "null", "\u{feff}", "é", "\0", "\t",
     ]);
-    prop::collection::vec(piece, 0..40).prop_map(|pieces| pieces.concat())
+    prop::collection::vec(fragment, 0..40).prop_map(|fragments| fragments.concat())
 }
 
 fn number() -> impl Strategy<Value = Value> {
@@ -28,7 +28,7 @@ fn number() -> impl Strategy<Value = Value> {
 
 fn body(keys_max: usize) -> impl Strategy<Value = Body> {
     let leaf = prop_oneof![
-        ".*".prop_filter("no text has it", |text: &String| !text.contains('\0'))
+        ".*".prop_filter("the parser rejects NUL", |text: &String| !text.contains('\0'))
             .prop_map(Value::String),
         "[$\\{\\}\"\\\\\n\r\tab]{0,12}".prop_map(Value::String),
         number(),
@@ -36,7 +36,7 @@ fn body(keys_max: usize) -> impl Strategy<Value = Body> {
     ];
     let value = leaf.prop_recursive(4, 40, 5, move |inner| {
         let elements = prop::collection::vec(inner.clone(), 0..5).prop_map(|values| {
-            let element = |value| Element { value, position: PLACE };
+            let element = |value| Element { value, position: POSITION };
             Value::List(values.into_iter().map(element).collect())
         });
         prop_oneof![elements, items(inner, keys_max).prop_map(Value::Object)]
@@ -51,8 +51,12 @@ fn items(value: impl Strategy<Value = Value>, keys_max: usize) -> impl Strategy<
         let item = |(keys, value): (Vec<String>, Value)| {
             // Only a block may have several keys.
             let count = if matches!(value, Value::Object(_)) { keys.len() } else { 1 };
-            let key = |text| Key { text, position: PLACE };
-            Item { keys: keys.into_iter().take(count).map(key).collect(), value, position: PLACE }
+            let key = |text| Key { text, position: POSITION };
+            Item {
+                keys: keys.into_iter().take(count).map(key).collect(),
+                value,
+                position: POSITION,
+            }
         };
         Body { items: pairs.into_iter().map(item).collect() }
     })
@@ -114,14 +118,14 @@ fn json_value(value: &Value) -> String {
 
 proptest! {
     #[test]
-    fn any_text_ends_well(text in "(?s).{0,200}") {
+    fn arbitrary_input_never_panics(text in "(?s).{0,200}") {
         let _ = parse(&text);
         let _ = parse(&format!("{{{text}"));
         let _ = parse(&format!("a = \"{text}"));
     }
 
     #[test]
-    fn any_pieces_end_well(text in pieces(), cut in any::<prop::sample::Index>()) {
+    fn grammar_fragments_never_panic(text in fragments(), cut in any::<prop::sample::Index>()) {
         let _ = parse(&text);
         let _ = parse(&format!("{{\"a\": {text}"));
         let cuts: Vec<_> = text.char_indices().map(|(at, _)| at).collect();
@@ -131,30 +135,30 @@ proptest! {
     }
 
     #[test]
-    fn an_error_stands_within_the_text(text in pieces()) {
+    fn error_positions_are_within_the_input(text in fragments()) {
         if let Err(error) = parse(&text) {
             let lines = text.split('\n').count();
             prop_assert!(error.position.line as usize <= lines, "{error}");
             prop_assert!(error.position.column as usize <= text.chars().count() + 1, "{error}");
-            prop_assert!(error.position >= PLACE && !error.message.is_empty());
+            prop_assert!(error.position >= POSITION && !error.message.is_empty());
         }
     }
 
     #[test]
-    fn printed_hcl_is_read_back(body in body(3)) {
-        let again = parse(&hcl(&body));
-        prop_assert_eq!(again.map(|again| print(&again)), Ok(print(&body)));
+    fn hcl_round_trips(body in body(3)) {
+        let parsed = parse(&hcl(&body));
+        prop_assert_eq!(parsed.map(|parsed| print(&parsed)), Ok(print(&body)));
     }
 
     #[test]
-    fn hcl_and_json_say_the_same(body in body(1)) {
-        let again = parse(&json(&body));
-        prop_assert_eq!(again.map(|again| print(&again)), Ok(print(&body)));
+    fn json_round_trips(body in body(1)) {
+        let parsed = parse(&json(&body));
+        prop_assert_eq!(parsed.map(|parsed| print(&parsed)), Ok(print(&body)));
     }
 
     #[test]
-    fn windows_line_ends_change_nothing(body in body(3)) {
-        let again = parse(&hcl(&body).replace('\n', "\r\n"));
-        prop_assert_eq!(again.map(|again| print(&again)), Ok(print(&body)));
+    fn crlf_line_endings_parse_like_lf(body in body(3)) {
+        let parsed = parse(&hcl(&body).replace('\n', "\r\n"));
+        prop_assert_eq!(parsed.map(|parsed| print(&parsed)), Ok(print(&body)));
     }
 }

@@ -1,4 +1,4 @@
-//! Positions and the ways to read a body.
+//! Source positions and the accessors of the syntax tree.
 
 use crate::{Position, Value, parse};
 
@@ -7,7 +7,7 @@ fn at(line: u32, column: u32) -> Position {
 }
 
 #[test]
-fn every_part_knows_where_it_stands() {
+fn hcl_nodes_have_positions() {
     let text = "# ä\r\npath \"ä\" {\r\n  \"x\" = [1, \"b\",\n {}]\n}\nz = 1";
     let body = parse(text).unwrap();
     let [path, z] = body.items.as_slice() else { panic!("two items") };
@@ -15,29 +15,29 @@ fn every_part_knows_where_it_stands() {
     assert_eq!((path.keys[0].position, path.keys[1].position), (at(2, 1), at(2, 6)));
     let x = path.value.as_object().unwrap().get("x").next().unwrap();
     assert_eq!(x.position, at(3, 3));
-    let places: Vec<_> = x.value.as_list().unwrap().iter().map(|one| one.position).collect();
-    assert_eq!(places, [at(3, 10), at(3, 13), at(4, 2)]);
+    let positions: Vec<_> = x.value.as_list().unwrap().iter().map(|one| one.position).collect();
+    assert_eq!(positions, [at(3, 10), at(3, 13), at(4, 2)]);
 }
 
 #[test]
-fn every_part_of_json_knows_where_it_stands() {
+fn json_nodes_have_positions() {
     let body = parse("{\n \"é\": {\"b\": [1,\n  {}]}}").unwrap();
     assert_eq!(body.items[0].position, at(2, 2));
     let b = &body.items[0].value.as_object().unwrap().items[0];
     assert_eq!((b.position, b.keys[0].position), (at(2, 8), at(2, 8)));
-    let places: Vec<_> = b.value.as_list().unwrap().iter().map(|one| one.position).collect();
-    assert_eq!(places, [at(2, 14), at(3, 3)]);
+    let positions: Vec<_> = b.value.as_list().unwrap().iter().map(|one| one.position).collect();
+    assert_eq!(positions, [at(2, 14), at(3, 3)]);
 }
 
 #[test]
-fn after_strings_over_lines_the_lines_still_count() {
+fn multiline_strings_advance_the_line_number() {
     let body = parse("a = <<A\n1\n2\nA\nb = \"${\n}\" c = 1").unwrap();
-    let places: Vec<_> = body.items.iter().map(|item| item.position).collect();
-    assert_eq!(places, [at(1, 1), at(5, 1), at(6, 4)]);
+    let positions: Vec<_> = body.items.iter().map(|item| item.position).collect();
+    assert_eq!(positions, [at(1, 1), at(5, 1), at(6, 4)]);
 }
 
 #[test]
-fn a_body_gives_all_items_of_a_key_in_order() {
+fn get_returns_all_items_of_a_key_in_order() {
     let body = parse("a = 1 b = 2 a \"c\" {} \"a\" = 3").unwrap();
     let found: Vec<_> = body.get("a").map(|item| item.keys_text().join("/")).collect();
     assert_eq!(found, ["a", "a/c", "a"]);
@@ -45,7 +45,7 @@ fn a_body_gives_all_items_of_a_key_in_order() {
 }
 
 #[test]
-fn a_value_is_read_as_its_own_kind_only() {
+fn accessors_do_not_convert_between_types() {
     let body = parse("a = \"1\" b = 1 c = true d = [] e = {}").unwrap();
     let kinds: Vec<_> = body.items.iter().map(|item| item.value.kind_name()).collect();
     assert_eq!(kinds, ["a string", "a number", "a boolean", "a list", "an object"]);
@@ -81,10 +81,10 @@ fn numbers_are_exact() {
         ("2.", None, Some(2.0)),
         ("1e999", None, None),
     ];
-    for (text, whole, float) in table {
+    for (text, integer, float) in table {
         let body = parse(&format!("x = {text}")).unwrap();
-        let Value::Number(number) = &body.items[0].value else { panic!("{text} is no number") };
+        let Value::Number(number) = &body.items[0].value else { panic!("{text} is not a number") };
         assert_eq!(number.as_str(), text);
-        assert_eq!((number.as_i64(), number.as_f64()), (whole, float), "{text}");
+        assert_eq!((number.as_i64(), number.as_f64()), (integer, float), "{text}");
     }
 }

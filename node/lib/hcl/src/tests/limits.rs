@@ -1,9 +1,9 @@
-//! Texts that are made to hurt. Each is refused where the bound is met, not after the whole of it.
+//! Pathological input. The parser must stop at the limit instead of reading to the end.
 
 use crate::{DEPTH_MAX, INPUT_BYTES_MAX, ITEMS_MAX, Position, parse};
 
-fn refused_at(text: &str) -> (Position, String) {
-    let error = parse(text).expect_err("beyond a bound");
+fn parse_error(text: &str) -> (Position, String) {
+    let error = parse(text).expect_err("a limit is exceeded");
     (error.position, error.message)
 }
 
@@ -12,13 +12,13 @@ fn column(column: usize) -> Position {
 }
 
 #[test]
-fn depth_is_bounded_in_every_bracket() {
+fn depth_is_limited_for_every_bracket_type() {
     for (open, width, first) in
         [("a {", 3, 3), ("a={", 3, 3), ("a=[", 3, 3), ("a = [{", 6, 5), ("{\"a\":", 5, 1)]
     {
         let text =
             if open == "a=[" { format!("a={}", "[".repeat(100_000)) } else { open.repeat(100_000) };
-        let (position, message) = refused_at(&text);
+        let (position, message) = parse_error(&text);
         assert_eq!(message, "nested deeper than 64; flatten it", "{open}");
         let expected = match open {
             "a=[" => first + DEPTH_MAX,
@@ -30,7 +30,7 @@ fn depth_is_bounded_in_every_bracket() {
 }
 
 #[test]
-fn the_deepest_text_is_taken() {
+fn the_maximum_depth_is_accepted() {
     let (open, close) = ("a {".repeat(DEPTH_MAX), "}".repeat(DEPTH_MAX));
     assert!(parse(&format!("{open}{close}")).is_ok());
     let (open, close) = ("[".repeat(DEPTH_MAX), "]".repeat(DEPTH_MAX));
@@ -40,13 +40,13 @@ fn the_deepest_text_is_taken() {
 }
 
 #[test]
-fn what_was_left_is_not_counted_as_depth() {
+fn closed_brackets_do_not_count_as_depth() {
     assert!(parse(&"a { b = [{}] }\n".repeat(10 * DEPTH_MAX)).is_ok());
     assert!(parse(&format!("{{\"a\":[{}]}}", "{},[],".repeat(10 * DEPTH_MAX))).is_ok());
 }
 
 #[test]
-fn items_are_bounded_in_every_form() {
+fn item_count_is_limited_in_every_form() {
     let million = 1_000_000;
     for text in [
         "a=1\n".repeat(million),
@@ -55,7 +55,7 @@ fn items_are_bounded_in_every_form() {
         format!("{{\"a\":[{}", "1,".repeat(million)),
         format!("{{{}", "\"\":1,".repeat(million * 2 / 3)),
     ] {
-        let (position, message) = refused_at(&text);
+        let (position, message) = parse_error(&text);
         assert_eq!(message, "more than 250000 keys and elements; split the text");
         let read = (position.line as usize - 1) * 4 + position.column as usize;
         assert!(read < 6 * (ITEMS_MAX + 2), "stopped at {position}");
@@ -63,15 +63,15 @@ fn items_are_bounded_in_every_form() {
 }
 
 #[test]
-fn a_text_that_is_too_long_is_not_read() {
-    let (position, message) = refused_at(&"#".repeat(INPUT_BYTES_MAX + 1));
+fn oversized_input_is_rejected_before_parsing() {
+    let (position, message) = parse_error(&"#".repeat(INPUT_BYTES_MAX + 1));
     assert_eq!(position, column(1));
     assert_eq!(message, "the input exceeds 4194304 bytes");
     assert!(parse(&"#".repeat(INPUT_BYTES_MAX)).is_ok());
 }
 
 #[test]
-fn commas_comments_and_openings_alone_are_linear() {
+fn repeated_commas_comments_and_delimiters_parse_in_linear_time() {
     let long = INPUT_BYTES_MAX / 4;
     assert!(parse(&format!("a=[{}]", ",".repeat(long))).is_ok());
     assert!(parse(&"/**/".repeat(long)).is_ok());

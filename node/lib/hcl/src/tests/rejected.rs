@@ -1,4 +1,4 @@
-//! What is refused, and with which words.
+//! Invalid input and its error messages.
 
 use crate::parse;
 
@@ -118,18 +118,18 @@ fn check(table: &[(&str, &str)]) {
 }
 
 #[test]
-fn says_what_is_wrong_with_hcl() {
+fn invalid_hcl_has_precise_errors() {
     check(HCL);
 }
 
 #[test]
-fn says_what_is_wrong_with_json() {
+fn invalid_json_has_precise_errors() {
     check(JSON);
 }
 
-/// A password without quotes, or one whose text is broken, is in no message.
+/// An unquoted or malformed password must not appear in a message.
 #[test]
-fn repeats_no_value() {
+fn errors_and_debug_output_omit_values() {
     for text in [
         "pin = hunter2",
         "pin = \"hunter2",

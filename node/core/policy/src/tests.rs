@@ -1,9 +1,9 @@
 //! What policies promise, from the outside.
 
+mod bypasses;
 mod comparison;
 mod golden;
 mod oracle;
 mod random;
-mod rows;
 #[cfg(feature = "timing-tests")]
 mod speed;

@@ -13,9 +13,9 @@ use http_body_util::BodyExt;
 use hyper::body::Body;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::arrivals::{Arrival, Arrivals};
 use crate::config::{HELD_BYTES_MAX, JsonLimits, Limits};
-use crate::refusal::Refusal;
+use crate::error::Refusal;
+use crate::pending_bodies::{Arrival, Arrivals};
 use crate::{GatewayConfig, json};
 
 /// What every connection of the node shares.

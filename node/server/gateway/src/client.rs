@@ -7,8 +7,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use conclave_core::{Client, Networks};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+use crate::error::Refusal;
 use crate::path::percent_decode;
-use crate::refusal::Refusal;
 
 /// The header in which proxies that terminate TLS pass on their client's certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]

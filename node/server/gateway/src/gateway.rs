@@ -21,17 +21,17 @@ use hyper_util::server::conn::auto::Builder;
 use tokio::sync::watch;
 
 use crate::admission::Admission;
-use crate::caller::Caller;
 use crate::client::{CertificateHeader, Certificates};
 use crate::config::{HEAD_BYTES_MAX, HEADERS_MAX, Limits};
+use crate::disconnect_probe::Probed;
+use crate::dispatcher::Caller;
+use crate::error::Refusal;
 use crate::grpc::GrpcDoor;
+use crate::guarded_io::{Signals, Wire};
 use crate::http::HttpDoor;
-use crate::inbound::{Discarder, Inbound, is_long};
-use crate::probed::Probed;
-use crate::refusal::Refusal;
+use crate::request_body::{Discarder, Inbound, is_long};
 use crate::runtime::{PortsExecutor, PortsTimer};
 use crate::subscriptions::Subscriptions;
-use crate::wire::{Signals, Wire};
 use crate::{GatewayConfig, Proxies, ResponseHeaders, Service};
 
 /// A body that either door answers with.

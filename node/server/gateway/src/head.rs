@@ -12,9 +12,9 @@ use http::header::{self, HeaderMap};
 use http::{Method, Uri};
 
 use crate::config::TOKEN_BYTES_MAX;
+use crate::error::Refusal;
 use crate::lenient::is_true;
 use crate::path::percent_decode;
-use crate::refusal::Refusal;
 
 /// Query parameters, decoded.
 pub(crate) type Query = BTreeMap<String, String>;

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 use crate::{JoinRequest, lenient};
 
 /// What either door is told of a join.

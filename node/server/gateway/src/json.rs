@@ -7,7 +7,7 @@ use std::fmt;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use crate::config::JsonLimits;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// Checks that `body` is empty or one JSON object within the bounds. The refusal names a place,
 /// never what stood there.

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use conclave_core::Networks;
 use http::HeaderMap;
 
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// The proxies that a listener believes.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use http::{Method, Request};
 
 use crate::NodeStatus;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// A listener's restrictions. The default has none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use conclave_core::{Pause, format_time};
 use serde::Serialize;
 
 use crate::NodeStatus;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// What a `GET` of this path answers, for the door that has no status codes of HTTP; `None` where
 /// the path is the core's.

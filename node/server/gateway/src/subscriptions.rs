@@ -8,7 +8,7 @@ use futures::{StreamExt, stream};
 use http::{Extensions, Request};
 use tokio::sync::watch;
 
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// What precedes the event type in a subscription's path.
 pub(crate) const PATH: &str = "sys/events/subscribe/";

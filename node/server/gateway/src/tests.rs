@@ -2,10 +2,10 @@
 
 mod cors;
 mod errors;
-mod floods;
 mod grpc;
 mod http2;
-mod keys;
+mod idempotency;
+mod limits;
 mod openid;
 mod paths;
 mod proxies;

@@ -19,8 +19,8 @@ use tonic::Status;
 use super::{Arrival, Handlers};
 use crate::admission::Permit;
 use crate::client::{self, Certificates};
-use crate::refusal::Refusal;
-use crate::{head, json, pace};
+use crate::error::Refusal;
+use crate::{head, json, rate_limit};
 
 /// Who calls, taken from metadata and connection.
 pub(super) struct Context {
@@ -129,7 +129,7 @@ impl Handlers {
         ask: Ask,
     ) -> Result<(core::Request, Arc<Permit>), Refusal> {
         let mut standing = None;
-        let asked = pace::Asked {
+        let asked = rate_limit::Asked {
             namespace: &context.namespace,
             path: &ask.path,
             lists: ask.operation.lists(),
@@ -141,7 +141,7 @@ impl Handlers {
             client: context.client,
             token: &|| context.token.as_ref().map(|token| Token::new(token.expose().to_owned())),
         };
-        let paced = pace::check(&*self.caller.service, &asked, &mut standing);
+        let paced = rate_limit::check(&*self.caller.service, &asked, &mut standing);
         if let Some(standing) = standing {
             // One call is one request, so nothing stands here yet.
             let _ = context.standing.set(standing);

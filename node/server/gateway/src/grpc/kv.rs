@@ -15,8 +15,8 @@ use tonic::{Request, Response, Status, async_trait};
 use super::Handlers;
 use super::context::{Ask, open, parse_data};
 use crate::config::JsonLimits;
+use crate::error::Refusal;
 use crate::json;
-use crate::refusal::Refusal;
 
 #[async_trait]
 impl Kv for Handlers {

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::context::{Ask, open};
 use super::{ERROR_DATA_BYTES_MAX, Handlers, status_within};
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 use crate::routes::is_bare;
 use crate::status;
 

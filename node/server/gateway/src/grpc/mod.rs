@@ -32,11 +32,11 @@ use tonic::{Code, Status};
 use tower_service::Service as _;
 
 use crate::admission::{Admission, Permit, too_large};
-use crate::caller::Caller;
+use crate::dispatcher::Caller;
+use crate::error::Refusal;
 use crate::gateway::Peer;
-use crate::inbound::Inbound;
-use crate::pace;
-use crate::refusal::Refusal;
+use crate::rate_limit;
+use crate::request_body::Inbound;
 use crate::telemetry::{Kind, Telemetry};
 
 /// Answers gRPC requests.
@@ -99,7 +99,7 @@ impl GrpcDoor {
             Err(refusal) => self.refuse(refusal),
         };
         if let Some(standing) = standing.get() {
-            pace::mark(standing, response.headers_mut());
+            rate_limit::mark(standing, response.headers_mut());
         }
         let took = self.ports.clock.monotonic().saturating_sub(began);
         let kind = Kind { door: "grpc", method, route, status: grpc_status(&response) };

@@ -17,8 +17,8 @@ use zeroize::Zeroizing;
 
 use super::context::{Ask, Context, open};
 use super::{Handlers, snapshot};
+use crate::error::Refusal;
 use crate::join_body::JoinBody;
-use crate::refusal::Refusal;
 use crate::{InitRequest as NodeInit, NodeStatus};
 
 #[async_trait]

@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
 use super::context::{Ask, open};
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 #[async_trait]
 impl Session for Handlers {

@@ -19,8 +19,8 @@ use tonic::{Response, Status, Streaming};
 use super::Handlers;
 use super::context::{Ask, Context, parse_data};
 use crate::admission::broken;
-use crate::inbound::Inbound;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
+use crate::request_body::Inbound;
 
 /// What `SaveSnapshot` answers.
 type Saved = BoxStream<'static, Result<SnapshotBytes, Status>>;

@@ -19,9 +19,9 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tonic_reflection::server::Builder;
 use tower_service::Service as _;
 
-use crate::caller::Caller;
-use crate::inbound::Inbound;
-use crate::refusal::Refusal;
+use crate::dispatcher::Caller;
+use crate::error::Refusal;
+use crate::request_body::Inbound;
 
 #[derive(Clone)]
 pub(super) struct Services {

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
 use super::context::{Ask, open};
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 use crate::subscriptions::{PATH, Subscriptions};
 
 #[async_trait]

@@ -10,10 +10,10 @@ use zeroize::Zeroizing;
 
 use super::logical::named;
 use super::{Answer, HttpDoor, json_answer, require_method};
+use crate::error::Refusal;
 use crate::gateway::Peer;
-use crate::inbound::Inbound;
 use crate::join_body::JoinBody;
-use crate::refusal::Refusal;
+use crate::request_body::Inbound;
 use crate::status::{initialized_json, opens_by_itself, seal_status_json, to_json};
 use crate::{InitRequest, InitResponse, head, lenient};
 

@@ -10,7 +10,7 @@ use http::{Method, Request, Response, StatusCode};
 
 use super::json_answer;
 use crate::Service;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// What the rules say of where a request comes from.
 pub(super) enum Origin {

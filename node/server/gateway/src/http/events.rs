@@ -14,10 +14,10 @@ use serde::Serialize;
 use super::logical::named;
 use super::web_socket::Handshake;
 use super::{HttpDoor, require_method};
+use crate::error::Refusal;
 use crate::gateway::{AnswerBody, Peer};
 use crate::head;
-use crate::inbound::Inbound;
-use crate::refusal::Refusal;
+use crate::request_body::Inbound;
 use crate::subscriptions::Subscriptions;
 
 impl HttpDoor {

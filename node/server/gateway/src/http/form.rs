@@ -6,8 +6,8 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use crate::config::JsonLimits;
+use crate::error::Refusal;
 use crate::head;
-use crate::refusal::Refusal;
 
 /// What such bodies say they are. `curl -d` says it of JSON, too.
 pub(super) const MEDIA_TYPE: &str = "application/x-www-form-urlencoded";

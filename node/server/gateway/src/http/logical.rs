@@ -8,9 +8,9 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use super::envelope::{self, Shape};
 use super::{Answer, HttpDoor, ceremony, json_answer, raw, sdk};
 use crate::Hangup;
+use crate::error::Refusal;
 use crate::gateway::Peer;
-use crate::inbound::Inbound;
-use crate::refusal::Refusal;
+use crate::request_body::Inbound;
 use crate::routes::{Endpoint, is_of_keys};
 use crate::{client, head};
 

@@ -8,10 +8,10 @@ use http::{Method, Request, StatusCode};
 use serde::Serialize;
 
 use super::{Answer, HttpDoor, json_answer, require_method};
+use crate::error::Refusal;
 use crate::gateway::Peer;
 use crate::head;
-use crate::inbound::Inbound;
-use crate::refusal::Refusal;
+use crate::request_body::Inbound;
 use crate::status::to_json;
 
 impl HttpDoor {

@@ -29,14 +29,14 @@ use cors::Origin;
 use envelope::Shape;
 
 use crate::admission::{Admission, Permit};
-use crate::caller::Caller;
+use crate::dispatcher::Caller;
+use crate::error::Refusal;
 use crate::gateway::{AnswerBody, Peer, whole};
-use crate::inbound::Inbound;
 use crate::path::{self, PathFault};
-use crate::refusal::Refusal;
+use crate::request_body::Inbound;
 use crate::routes::{DIRECT_ROUTES, is_of_keys};
 use crate::telemetry::{self, Kind, Telemetry};
-use crate::{head, json, pace};
+use crate::{head, json, rate_limit};
 
 /// Answers HTTP requests.
 pub(crate) struct HttpDoor {
@@ -81,7 +81,7 @@ impl HttpDoor {
             response.headers_mut().insert(sdk::ERROR_CODE, code.into());
         }
         if let Some(standing) = standing {
-            pace::mark(&standing, response.headers_mut());
+            rate_limit::mark(&standing, response.headers_mut());
         }
         let took = self.ports.clock.monotonic().saturating_sub(began);
         let kind = Kind { door: "http", method, route, status: response.status().as_u16() };
@@ -150,8 +150,9 @@ impl HttpDoor {
                 (head::lists(request.method(), request.uri()), Some(peer.address));
             let token = &|| head::token(request.headers()).ok().flatten();
             let sent_bytes = &|| head_says_bytes(&request);
-            let asked = pace::Asked { namespace, path, lists, helps, sent_bytes, client, token };
-            pace::check(&*self.caller.service, &asked, standing)?;
+            let asked =
+                rate_limit::Asked { namespace, path, lists, helps, sent_bytes, client, token };
+            rate_limit::check(&*self.caller.service, &asked, standing)?;
         }
         if let Some(answer) = origin.admit(&*self.caller.service, &request)? {
             return Ok(answer.map(whole));

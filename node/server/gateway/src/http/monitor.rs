@@ -11,10 +11,10 @@ use hyper::body::Frame;
 
 use super::logical::named;
 use super::{HttpDoor, require_method};
+use crate::error::Refusal;
 use crate::gateway::{AnswerBody, Peer};
 use crate::head;
-use crate::inbound::Inbound;
-use crate::refusal::Refusal;
+use crate::request_body::Inbound;
 
 pub(super) const PATH: &str = "sys/monitor";
 

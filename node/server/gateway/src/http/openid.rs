@@ -14,10 +14,10 @@ use zeroize::Zeroizing;
 
 use super::{Answer, HttpDoor, json_answer};
 use crate::admission::Permit;
+use crate::error::Refusal;
 use crate::head;
-use crate::inbound::Inbound;
 use crate::path::percent_decode;
-use crate::refusal::Refusal;
+use crate::request_body::Inbound;
 use crate::routes::Endpoint;
 
 impl Endpoint {

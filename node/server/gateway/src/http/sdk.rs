@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderName};
 use serde_json::{Value, json};
 
 use crate::NodeStatus;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 use crate::status::to_json;
 
 pub(super) fn is_client(headers: &HeaderMap) -> bool {

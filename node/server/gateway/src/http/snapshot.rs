@@ -15,10 +15,10 @@ use super::HttpDoor;
 use super::envelope::Shape;
 use super::logical::{enveloped, named};
 use crate::backup::{PREVIEW, restore_query, too_large};
+use crate::error::Refusal;
 use crate::gateway::{AnswerBody, Peer, whole};
 use crate::head;
-use crate::inbound::Inbound;
-use crate::refusal::Refusal;
+use crate::request_body::Inbound;
 
 type Streamed = Result<Response<AnswerBody>, Refusal>;
 

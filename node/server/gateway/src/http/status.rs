@@ -5,10 +5,10 @@ use http::{Method, Request, StatusCode};
 
 use super::{Answer, HttpDoor, json_answer, require_method, sdk};
 use crate::NodeStatus;
+use crate::error::Refusal;
 use crate::head::{self, Query};
-use crate::inbound::Inbound;
 use crate::lenient::is_true;
-use crate::refusal::Refusal;
+use crate::request_body::Inbound;
 use crate::status::{health_json, leader_json, leads, seal_status_json};
 
 impl HttpDoor {

@@ -20,8 +20,8 @@ use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 
+use crate::error::Refusal;
 use crate::gateway::{AnswerBody, whole};
-use crate::refusal::Refusal;
 
 /// A valid request for a WebSocket.
 pub(super) struct Handshake {

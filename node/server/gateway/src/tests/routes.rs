@@ -207,7 +207,7 @@ async fn a_node_that_takes_no_part_says_why() {
     script.ask(&bench, "GET /v1/sys/health", "", "").await;
     script.ask(&bench, "GET /v1/sys/health?removedcode=200", "", "").await;
     script.ask(&bench, "GET /v1/sys/seal-status", "", "").await;
-    script.check("out");
+    script.check("removed");
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// Bodies that the node waits for, the oldest first.
 pub(crate) struct Arrivals {

@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use crate::admission::Permit;
 use crate::backup::{self, Bounds};
 use crate::config::{JsonLimits, Limits, TIME_LIMIT_GRACE};
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 use crate::{GatewayConfig, Hangup, NodeStatus, Restrictions, Service, SnapshotBytes};
 
 /// Calls the service for both doors.

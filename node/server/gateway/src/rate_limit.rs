@@ -8,7 +8,7 @@ use conclave_proto::ErrorCode;
 use http::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 
 use crate::Service;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// What a quota knows of a request.
 pub(crate) struct Asked<'a> {

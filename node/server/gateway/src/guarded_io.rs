@@ -17,9 +17,9 @@ use futures::future::BoxFuture;
 use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 
 use crate::Ending;
-use crate::chatter::Chatter;
 use crate::config::HEAD_BYTES_MAX;
-use crate::probed::Probed;
+use crate::disconnect_probe::Probed;
+use crate::frame_budget::Chatter;
 
 /// What the wire and the requests on it tell each other.
 pub(crate) struct Signals {

@@ -33,13 +33,13 @@ pub struct Acl {
     trie: Arc<Trie>,
     /// Rules that could not be rendered.
     pub(crate) unrendered: Arc<[UnrenderedRule]>,
-    /// The prefixes that those rules deny. A rank is an index into `unrendered`.
-    withheld: Arc<Trie>,
+    /// The path prefixes that unrendered rules deny. A rank is an index into `unrendered`.
+    denied_prefixes: Arc<Trie>,
     valid_until_ms: Option<u64>,
     pub(crate) reads_parameters: bool,
     /// Whether any rule needs [`AccessRequest::usage`].
     pub has_conditions: bool,
-    /// The rules whose patterns have capitals.
+    /// The rules whose patterns contain upper-case letters.
     pub(crate) capitalized: Arc<[RuleId]>,
     /// The prefix of every request path; see [`Acl::for_namespace`].
     pub(crate) base: Box<str>,
@@ -87,7 +87,7 @@ pub(crate) struct UnrenderedRule {
     pub(crate) source: Source,
     pub(crate) fault: TemplateFault,
     /// The path prefix to deny; `None` if the rule is ignored.
-    pub(crate) withholds: Option<Box<str>>,
+    pub(crate) denied_prefix: Option<Box<str>>,
     has_conditions: bool,
 }
 
@@ -96,6 +96,7 @@ pub(crate) struct UnrenderedRule {
 pub(crate) enum Found {
     Nothing,
     Rule(RuleId),
+    /// An unrendered template denies the path.
     Withheld(TemplateFault),
 }
 
@@ -138,7 +139,7 @@ impl Acl {
                             template: template.text().into(),
                             source,
                             fault,
-                            withholds: withholds(template, &rule.grant, fault),
+                            denied_prefix: denied_prefix(template, &rule.grant, fault),
                             has_conditions: !rule.grant.conditions.is_empty(),
                         }),
                     },
@@ -169,12 +170,12 @@ impl Acl {
             let rule = &rules[id.0 as usize];
             trie.insert(&rule.pattern, rank, rule.grant.capabilities.grants_any());
         }
-        let mut withheld = Trie::new();
+        let mut denied_prefixes = Trie::new();
         for (rank, rule) in (0..).map(Rank).zip(&unrendered) {
-            if let Some(prefix) = &rule.withholds {
-                let twin = fold::sigma_variant(prefix);
-                for spelling in std::iter::once(&**prefix).chain(twin.as_deref()) {
-                    withheld.insert(&Pattern::derived(spelling).into_glob(), rank, false);
+            if let Some(prefix) = &rule.denied_prefix {
+                let variant = fold::sigma_variant(prefix);
+                for prefix in std::iter::once(&**prefix).chain(variant.as_deref()) {
+                    denied_prefixes.insert(&Pattern::derived(prefix).into_glob(), rank, false);
                 }
             }
         }
@@ -190,7 +191,7 @@ impl Acl {
             by_rank: by_rank.into(),
             trie: trie.into(),
             unrendered: unrendered.into(),
-            withheld: withheld.into(),
+            denied_prefixes: denied_prefixes.into(),
             valid_until_ms,
             reads_parameters,
             capitalized,
@@ -207,7 +208,7 @@ impl Acl {
         // Request paths are folded after the namespace, so rules must be too.
         let depth = base.matches('/').count();
         let fold = |text: &str| {
-            let (namespace, own) = split_behind(text, depth);
+            let (namespace, own) = split_after_segments(text, depth);
             [namespace, &fold::fold_path(own)].concat()
         };
         let mut merged = BTreeMap::new();
@@ -217,7 +218,7 @@ impl Acl {
         }
         deny_folded_variants(&mut merged, depth);
         let mut unrendered = self.unrendered.to_vec();
-        for prefix in unrendered.iter_mut().filter_map(|rule| rule.withholds.as_mut()) {
+        for prefix in unrendered.iter_mut().filter_map(|rule| rule.denied_prefix.as_mut()) {
             *prefix = fold(prefix).into();
         }
         let (valid_until_ms, base) = (self.valid_until_ms, base.into());
@@ -242,7 +243,7 @@ impl Acl {
     }
 
     /// Prepends the namespace.
-    pub(crate) fn whole<'p>(&self, path: &'p str) -> Cow<'p, str> {
+    pub(crate) fn full_path<'p>(&self, path: &'p str) -> Cow<'p, str> {
         let path = path.trim_start_matches('/');
         if self.base.is_empty() { path.into() } else { [&*self.base, path].concat().into() }
     }
@@ -280,18 +281,18 @@ impl Acl {
     /// The decision without the restrictions of ancestors.
     pub(crate) fn decide_own(&self, request: &AccessRequest<'_>) -> Decision<'_> {
         if self.root {
-            return Decision { allowed: true, sudo: true, root: true, ..refusal(None) };
+            return Decision { allowed: true, sudo: true, root: true, ..denied(None) };
         }
         let id = match self.find(request.path, request.capability.lists()) {
-            Found::Nothing => return refusal(Some(Denial::NoRule)),
-            Found::Withheld(fault) => return refusal(Some(Denial::Template(fault))),
+            Found::Nothing => return denied(Some(Denial::NoRule)),
+            Found::Withheld(fault) => return denied(Some(Denial::Template(fault))),
             Found::Rule(id) => id,
         };
         let grant = &self.rule(id).grant;
         let decision = Decision {
             sudo: grant.capabilities.contains(Capability::Sudo),
             rule: Some(id),
-            ..refusal(None)
+            ..denied(None)
         };
         match grant.check(request) {
             Err(denial) => Decision { denied_because: Some(denial), ..decision },
@@ -347,27 +348,29 @@ impl Acl {
         match self.find(path, true) {
             Found::Withheld(_) => false,
             Found::Rule(id) if self.rule(id).grant.capabilities.grants_any() => true,
-            _ => self.trie.grants_below(&self.whole(path)),
+            _ => self.trie.grants_below(&self.full_path(path)),
         }
     }
 
     /// Finds the deciding rule. A LIST is looked up with and without its trailing slash. Exact
     /// rules come first, then the more specific match, unless the other one denies.
     pub(crate) fn find(&self, path: &str, lists: bool) -> Found {
-        let path = &*self.whole(path);
+        let path = &*self.full_path(path);
         // A prefix that matches without the slash also matches with it.
-        if let Some(rank) = self.withheld.best(path) {
+        if let Some(rank) = self.denied_prefixes.best(path) {
             return Found::Withheld(self.unrendered[rank.0 as usize].fault);
         }
         let rule = |rank: Option<Rank>| rank.map(|rank| self.by_rank[rank.0 as usize]);
-        let here = self.trie.best(path);
+        let as_given = self.trie.best(path);
         let Some(bare) = path.strip_suffix('/').filter(|_| lists) else {
-            return rule(here).map_or(Found::Nothing, Found::Rule);
+            return rule(as_given).map_or(Found::Nothing, Found::Rule);
         };
-        let there = self.trie.best(bare);
+        let without_slash = self.trie.best(bare);
         let if_exact = |rank| rule(rank).filter(|id| exact(&self.rules, *id));
-        self.stricter(if_exact(here), if_exact(there))
-            .or_else(|| self.stricter(rule(here.max(there)), rule(here.min(there))))
+        self.stricter(if_exact(as_given), if_exact(without_slash))
+            .or_else(|| {
+                self.stricter(rule(as_given.max(without_slash)), rule(as_given.min(without_slash)))
+            })
             .map_or(Found::Nothing, Found::Rule)
     }
 
@@ -403,32 +406,32 @@ fn deny_folded_variants(merged: &mut BTreeMap<Pattern, MergedRule>, depth: usize
     let denying = merged.values().filter(|rule| rule.grant.denies() && rule.pattern.has_wildcard());
     let denying: Vec<_> = denying.map(|rule| (rule.pattern.text(), rule.sources.clone())).collect();
     for (text, sources) in denying {
-        let (namespace, own) = split_behind(&text, depth);
-        let twins = fold::folded_variants(own).map(|twin| [namespace, &twin].concat());
-        for twin in twins.map(|twin| Pattern::derived(&twin)) {
-            add(merged, twin, &Grant::deny(), sources.clone());
+        let (namespace, own) = split_after_segments(&text, depth);
+        let variants = fold::folded_variants(own).map(|variant| [namespace, &variant].concat());
+        for variant in variants.map(|variant| Pattern::derived(&variant)) {
+            add(merged, variant, &Grant::deny(), sources.clone());
         }
     }
-    // Likewise a glob that ends in Σ, the twins just added included.
+    // Do the same for globs whose prefix ends in Σ, including the variants just added.
     let globs = merged.values().filter(|rule| rule.grant.denies() && rule.pattern.is_glob());
-    let twins: Vec<_> = globs
+    let variants: Vec<_> = globs
         .filter_map(|rule| {
             Some((fold::sigma_variant(rule.pattern.literal())?, rule.sources.clone()))
         })
         .collect();
-    for (twin, sources) in twins {
-        add(merged, Pattern::derived(&twin).into_glob(), &Grant::deny(), sources);
+    for (variant, sources) in variants {
+        add(merged, Pattern::derived(&variant).into_glob(), &Grant::deny(), sources);
     }
 }
 
 /// Splits after the given number of segments and their slashes.
-fn split_behind(text: &str, segments: usize) -> (&str, &str) {
+fn split_after_segments(text: &str, segments: usize) -> (&str, &str) {
     let rest = text.splitn(segments + 1, '/').nth(segments).unwrap_or_default();
     text.split_at(text.len() - rest.len())
 }
 
 /// The path prefix that a rule denies when its template cannot be rendered.
-fn withholds(template: &Template, grant: &Grant, fault: TemplateFault) -> Option<Box<str>> {
+fn denied_prefix(template: &Template, grant: &Grant, fault: TemplateFault) -> Option<Box<str>> {
     let fails_closed = match fault {
         TemplateFault::Forbidden if grant.denies() => return Some("".into()),
         TemplateFault::Forbidden => true,
@@ -439,7 +442,7 @@ fn withholds(template: &Template, grant: &Grant, fault: TemplateFault) -> Option
         }
         TemplateFault::Missing => grant.restricts(),
     };
-    fails_closed.then(|| fold::fold_path(template.certain_prefix()).into())
+    fails_closed.then(|| fold::fold_path(template.literal_prefix()).into())
 }
 
 /// Whether it is like `auth/userpass/users/{{identity.entity.aliases.ACCESSOR.name}}`.
@@ -460,7 +463,7 @@ fn exact(rules: &[MergedRule], id: RuleId) -> bool {
     rules[id.0 as usize].pattern.is_exact()
 }
 
-const fn refusal(denied_because: Option<Denial<'_>>) -> Decision<'_> {
+const fn denied(denied_because: Option<Denial<'_>>) -> Decision<'_> {
     Decision {
         allowed: false,
         sudo: false,

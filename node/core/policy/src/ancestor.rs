@@ -21,18 +21,19 @@ pub struct Ancestor {
 }
 
 impl Ancestor {
-    /// `keeps_denials` also applies whatever its rules refuse. Only a caller with the same entity can obtain
-    /// approvals, because the ancestor could otherwise approve its own request.
+    /// With `keeps_denials`, the caller is also denied whatever the ancestor's rules deny. Only a
+    /// caller with the same entity can obtain approvals, because the ancestor could otherwise
+    /// approve its own request.
     pub fn new(acl: Arc<Acl>, keeps_denials: bool, is_same_entity: bool) -> Self {
         Self { acl, keeps_denials, is_same_entity }
     }
 
-    /// Its ACL.
+    /// The ancestor's ACL.
     pub fn acl(&self) -> &Acl {
         &self.acl
     }
 
-    /// Its rule for `path`, or the denial that the caller inherits.
+    /// The ancestor's rule for `path`, or the denial that the caller inherits.
     pub(crate) fn grant(&self, path: &str, lists: bool) -> Result<Option<&Grant>, Denial<'_>> {
         match self.acl.find(path, lists) {
             Found::Nothing => Ok(None),
@@ -44,7 +45,7 @@ impl Ancestor {
         }
     }
 
-    /// Checks a request against its rule, and returns the approvals that the rule requires.
+    /// Checks a request against the ancestor's rule, and returns the approvals that it requires.
     fn check(&self, request: &AccessRequest<'_>) -> Result<Vec<&Factor>, Denial<'_>> {
         let Some(grant) = self.grant(request.path, request.capability.lists())? else {
             return Ok(Vec::new());
@@ -61,7 +62,7 @@ impl Ancestor {
         }
     }
 
-    /// Whether it denies `path` or has conditions for it.
+    /// Whether the ancestor denies `path` or has conditions for it.
     pub(crate) fn restricts(&self, path: &str) -> bool {
         let grant = self.grant(path, false);
         !grant.is_ok_and(|grant| grant.is_none_or(|grant| grant.conditions.is_empty()))
@@ -144,7 +145,7 @@ impl Acl {
         Ok(factors)
     }
 
-    /// Removes the capabilities that an ancestor's rule for `path` withholds.
+    /// Removes the capabilities that an ancestor's rule for `path` does not allow.
     pub(crate) fn retain_inherited(&self, path: &str, names: &mut Vec<&'static str>) {
         for ancestor in &self.ancestors {
             match ancestor.grant(path, true) {
@@ -158,8 +159,8 @@ impl Acl {
         }
     }
 
-    /// The ancestor's rule that refuses a request which this ACL's own rules allow.
-    pub(crate) fn inherited_refusal(&self, request: &AccessRequest<'_>) -> Option<&MergedRule> {
+    /// The ancestor's rule that denies a request which this ACL's own rules allow.
+    pub(crate) fn inherited_denial(&self, request: &AccessRequest<'_>) -> Option<&MergedRule> {
         let is_approved =
             |factors: Vec<&Factor>| factors.iter().all(|one| request.approved.contains(one));
         let refuses = |ancestor: &&Ancestor| !ancestor.check(request).is_ok_and(is_approved);

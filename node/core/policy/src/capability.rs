@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_sorted_and_come_back() {
+    fn names_are_sorted_and_round_trip() {
         assert!(Capability::ALL.windows(2).all(|two| two[0].name() < two[1].name()));
         for capability in Capability::ALL {
             assert_eq!(Capability::from_name(capability.name()), Some(capability));
@@ -159,14 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn a_write_needs_what_fits_what_stands_there() {
+    fn a_write_needs_update_only_if_the_resource_exists() {
         assert_eq!(Capability::of(Operation::Write, false), Capability::Create);
         assert_eq!(Capability::of(Operation::Write, true), Capability::Update);
         assert_eq!(Capability::of(Operation::Scan, true), Capability::Scan);
     }
 
     #[test]
-    fn deny_leaves_nothing_else() {
+    fn deny_overrides_other_capabilities() {
         let read: Capabilities = [Capability::Read].into_iter().collect();
         let deny: Capabilities = [Capability::Sudo, Capability::Deny].into_iter().collect();
         assert_eq!(deny.names(), ["deny"]);

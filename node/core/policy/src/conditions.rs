@@ -73,10 +73,10 @@ pub struct Factor {
     /// The number of approvals required.
     #[prost(uint64, tag = "4")]
     pub approvals: u64,
-    /// The capabilities that need it; empty for all.
+    /// The capabilities that need this approval; empty for all.
     #[prost(string, repeated, tag = "5")]
     pub capabilities: Vec<String>,
-    /// How long a request waits for it.
+    /// How long a request waits for approval.
     #[prost(uint64, tag = "6")]
     pub ttl_ms: u64,
 }

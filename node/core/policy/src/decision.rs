@@ -22,7 +22,7 @@ pub struct AccessRequest<'a> {
     pub wrap_ttl_ms: Option<u64>,
     /// The requested page size of a LIST or SCAN.
     pub limit: PageLimit,
-    /// Without it, a rule with usage conditions allows nothing.
+    /// The input of usage conditions. If `None`, a rule with conditions allows nothing.
     pub usage: Option<&'a Usage>,
     /// The approvals that this request has received.
     pub approved: &'a [Factor],
@@ -79,7 +79,7 @@ pub struct Decision<'a> {
     pub sudo: bool,
     /// Whether the policy `root` decided.
     pub root: bool,
-    /// The rule that decided; none where nothing matched and for `root`.
+    /// The deciding rule; `None` if no rule matched, and for `root`.
     pub rule: Option<RuleId>,
     /// The reason for a denial.
     pub denied_because: Option<Denial<'a>>,
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_are_whole_and_not_negative() {
+    fn page_limits_are_non_negative_integers() {
         let cases = [
             (json!(3), PageLimit::Count(3)),
             (json!("3"), PageLimit::Count(3)),

@@ -73,27 +73,28 @@ pub(crate) struct UnrenderedTemplate {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Loss {
-    /// Exact before wildcard.
+    /// An exact rule precedes wildcard rules.
     #[error("the deciding rule matches this path exactly")]
     NotExact,
-    /// The first of the five rules.
+    /// Priority rule 1.
     #[error("its first wildcard comes earlier")]
     EarlierWildcard,
-    /// The second.
+    /// Priority rule 2.
     #[error("it ends in '*' and the deciding rule does not")]
     Glob,
-    /// The third.
+    /// Priority rule 3.
     #[error("it has more '+' segments")]
     MoreSegments,
-    /// The fourth.
+    /// Priority rule 4.
     #[error("it is shorter")]
     Shorter,
-    /// The fifth.
+    /// Priority rule 5.
     #[error("it sorts before the deciding rule")]
     SortsEarlier,
     /// LIST and SCAN match with and without the trailing slash.
     #[error("it matches the LIST path only with, or only without, its trailing slash")]
-    OtherSpelling,
+    #[serde(rename = "other_spelling")]
+    TrailingSlash,
     /// An unrendered template denies the path.
     #[error("a templated rule that could not be rendered denies this path")]
     Withheld,
@@ -112,8 +113,8 @@ impl Acl {
             Found::Rule(id) => Some(id),
             Found::Nothing | Found::Withheld(_) => None,
         };
-        let refused = matches!(found, Found::Withheld(_));
-        let inherited = self.inherited_refusal(request);
+        let is_withheld = matches!(found, Found::Withheld(_));
+        let inherited = self.inherited_denial(request);
         let origin = if inherited.is_some() { "inherited from the token's creator: " } else { "" };
         Explanation {
             path: request.path.into(),
@@ -126,12 +127,12 @@ impl Acl {
                 None => self.root.then(explained_root),
             },
             lost: self.lost(request, winner),
-            unrendered: self.unrendered(request.path, refused),
+            unrendered: self.unrendered(request.path, is_withheld),
         }
     }
 
     fn lost(&self, request: &AccessRequest<'_>, winner: Option<RuleId>) -> Vec<LostRule> {
-        let path = &*self.whole(request.path);
+        let path = &*self.full_path(request.path);
         let bare = path.strip_suffix('/').filter(|_| request.capability.lists());
         let winner = winner.map(|id| &self.rule(id).pattern);
         self.rules
@@ -147,15 +148,15 @@ impl Acl {
             .collect()
     }
 
-    fn unrendered(&self, path: &str, refused: bool) -> Vec<UnrenderedTemplate> {
-        let covers = |prefix: &str| refused && self.whole(path).starts_with(prefix);
+    fn unrendered(&self, path: &str, is_withheld: bool) -> Vec<UnrenderedTemplate> {
+        let covers = |prefix: &str| is_withheld && self.full_path(path).starts_with(prefix);
         self.unrendered
             .iter()
             .map(|rule| UnrenderedTemplate {
                 path: rule.template.to_string(),
                 source: explained_source(&rule.source),
                 reason: rule.fault.to_string(),
-                refuses: rule.withholds.as_deref().is_some_and(covers),
+                refuses: rule.denied_prefix.as_deref().is_some_and(covers),
             })
             .collect()
     }
@@ -184,15 +185,15 @@ fn explained_root() -> ExplainedRule {
 fn loss(winner: &Pattern, loser: &Pattern) -> Loss {
     match (winner.is_exact(), loser.is_exact()) {
         (true, false) => return Loss::NotExact,
-        (true, true) | (false, true) => return Loss::OtherSpelling,
+        (true, true) | (false, true) => return Loss::TrailingSlash,
         (false, false) => {}
     }
     let (winner, loser) = (winner.precedence(), loser.precedence());
     if loser > winner {
-        Loss::OtherSpelling
+        Loss::TrailingSlash
     } else if loser.first_wildcard != winner.first_wildcard {
         Loss::EarlierWildcard
-    } else if loser.whole != winner.whole {
+    } else if loser.has_no_glob != winner.has_no_glob {
         Loss::Glob
     } else if loser.segments != winner.segments {
         Loss::MoreSegments

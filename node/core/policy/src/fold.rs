@@ -37,9 +37,9 @@ pub fn one_sigma(text: &str) -> String {
 /// inside one (Unicode §3.13, `Final_Sigma`).
 pub(crate) fn sigma_variant(prefix: &str) -> Option<String> {
     let (before, after) = prefix.rsplit_once('ς')?;
-    let may_go_on = format!("aΣ{after}a").to_lowercase().starts_with("aσ");
+    let may_continue = format!("aΣ{after}a").to_lowercase().starts_with("aσ");
     let is_folded = FOLDED_BELOW.iter().any(|below| before.contains(below));
-    (may_go_on && is_folded).then(|| format!("{before}σ{after}"))
+    (may_continue && is_folded).then(|| format!("{before}σ{after}"))
 }
 
 /// Prefixes of case-insensitive names. Their handlers rely on the folding.

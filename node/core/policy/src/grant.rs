@@ -14,16 +14,16 @@ use crate::parameters::{ParameterRules, Permitted};
 /// The page size parameter of LIST and SCAN.
 pub(crate) const LIMIT: &str = "limit";
 
-/// Capabilities and their conditions. One that denies has no conditions.
+/// Capabilities and their constraints. A deny grant has no constraints.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Grant {
     /// The granted capabilities.
     pub capabilities: Capabilities,
-    /// Parameters that may be sent; any where empty.
+    /// `allowed_parameters`. If empty, any parameter is allowed.
     pub(crate) allowed: ParameterRules,
-    /// Parameters that may not be sent. They win over allowed ones.
+    /// `denied_parameters`, which override allowed ones.
     pub(crate) denied: ParameterRules,
-    /// Parameters that must be sent, in lower case.
+    /// `required_parameters`, in lower case.
     pub(crate) required: BTreeSet<Box<str>>,
     pub(crate) wrap_ttl_ms_min: Option<u64>,
     /// Either bound makes response wrapping mandatory.
@@ -37,7 +37,7 @@ pub struct Grant {
     pub(crate) conditions: Vec<Arc<Conditions>>,
     /// Constraints of rules without capabilities. Merging them could widen access, so they are
     /// checked separately. Their list filter applies only if there is no other.
-    pub(crate) beside: Option<Box<Grant>>,
+    pub(crate) unmerged: Option<Box<Grant>>,
 }
 
 impl Grant {
@@ -45,19 +45,19 @@ impl Grant {
         Self { capabilities: [Capability::Deny].into_iter().collect(), ..Self::default() }
     }
 
-    /// Its conditions without its capabilities.
-    pub(crate) fn into_conditions(mut self) -> Self {
+    /// Removes the capabilities and keeps the constraints.
+    pub(crate) fn into_constraints(mut self) -> Self {
         self.event_types.clear();
-        let beside = Self {
+        let unmerged = Self {
             allowed: std::mem::take(&mut self.allowed),
             wrap_ttl_ms_min: self.wrap_ttl_ms_min.take(),
             list_filter: self.list_filter.take(),
             ..Self::default()
         };
-        Self { capabilities: Capabilities::default(), beside: Some(Box::new(beside)), ..self }
+        Self { capabilities: Capabilities::default(), unmerged: Some(Box::new(unmerged)), ..self }
     }
 
-    /// Whether it denies.
+    /// Whether the capability is `deny`.
     pub fn denies(&self) -> bool {
         self.capabilities.contains(Capability::Deny)
     }
@@ -68,11 +68,11 @@ impl Grant {
             grant.wrap_ttl_ms_min.or(grant.wrap_ttl_ms_max).or(grant.page_max).is_some()
         };
         self.denies()
-            || (!self.capabilities.grants_any() && self.beside.is_none())
+            || (!self.capabilities.grants_any() && self.unmerged.is_none())
             || !self.conditions.is_empty()
             || self.reads_parameters()
             || self.filter().is_some()
-            || self.with_beside().any(limits)
+            || self.with_unmerged().any(limits)
     }
 
     /// Whether `subscribe_event_types` includes this type.
@@ -82,13 +82,13 @@ impl Grant {
 
     /// Whether it has parameter constraints.
     pub fn reads_parameters(&self) -> bool {
-        self.with_beside().any(|grant| !grant.allowed.is_empty())
+        self.with_unmerged().any(|grant| !grant.allowed.is_empty())
             || !(self.denied.is_empty() && self.required.is_empty())
     }
 
     /// The effective list filter.
     pub(crate) fn filter(&self) -> Option<&ListFilter> {
-        self.with_beside().find_map(|grant| grant.list_filter.as_ref())
+        self.with_unmerged().find_map(|grant| grant.list_filter.as_ref())
     }
 
     /// Merges a rule with the same pattern. Capabilities and parameters are combined, the smaller
@@ -112,8 +112,8 @@ impl Grant {
         if self.list_filter.is_none() {
             self.list_filter.clone_from(&other.list_filter);
         }
-        if let Some(beside) = &other.beside {
-            self.beside.get_or_insert_default().merge(beside);
+        if let Some(unmerged) = &other.unmerged {
+            self.unmerged.get_or_insert_default().merge(unmerged);
         }
     }
 
@@ -138,7 +138,7 @@ impl Grant {
         }
         let page = if request.capability.lists() { self.page(request.limit)? } else { None };
         self.conditions.iter().try_for_each(|conditions| conditions.check(request.usage))?;
-        // Last, so that only a request that lacks nothing else waits for approval.
+        // Checked last, so that only an otherwise allowed request waits for approval.
         match self.factors(request.capability).find(|one| !request.approved.contains(one)) {
             Some(factor) => Err(Denial::Approval(&factor.name)),
             None => Ok(page),
@@ -157,7 +157,7 @@ impl Grant {
     }
 
     fn check_wrapping(&self, ttl_ms: Option<u64>) -> Result<(), Denial<'_>> {
-        let min = self.with_beside().filter_map(|grant| grant.wrap_ttl_ms_min).max();
+        let min = self.with_unmerged().filter_map(|grant| grant.wrap_ttl_ms_min).max();
         let max = self.wrap_ttl_ms_max;
         if min.is_none() && max.is_none() {
             return Ok(());
@@ -177,19 +177,20 @@ impl Grant {
 
     /// A required parameter must be in lower case and not `null`, as its handler reads it. Allowed
     /// and denied names are case-insensitive.
-    fn check_parameters(&self, sent: Option<&Map<String, Value>>) -> Result<(), Denial<'_>> {
+    fn check_parameters(&self, parameters: Option<&Map<String, Value>>) -> Result<(), Denial<'_>> {
         for name in &self.required {
-            if sent.and_then(|sent| sent.get(&**name)).is_none_or(Value::is_null) {
+            if parameters.and_then(|parameters| parameters.get(&**name)).is_none_or(Value::is_null)
+            {
                 return Err(Denial::ParameterMissing(name));
             }
         }
-        for (name, value) in sent.into_iter().flatten() {
+        for (name, value) in parameters.into_iter().flatten() {
             if let Some(name) = self.denied.forbids(name, value) {
                 return Err(Denial::ParameterDenied(name));
             }
         }
-        for (name, value) in sent.into_iter().flatten() {
-            for grant in self.with_beside() {
+        for (name, value) in parameters.into_iter().flatten() {
+            for grant in self.with_unmerged() {
                 match grant.allowed.permits(name, value) {
                     Permitted::Yes => {}
                     Permitted::ValueMissing(name) => return Err(Denial::ValueNotAllowed(name)),
@@ -200,8 +201,8 @@ impl Grant {
         Ok(())
     }
 
-    fn with_beside(&self) -> impl Iterator<Item = &Self> {
-        std::iter::once(self).chain(self.beside.as_deref())
+    fn with_unmerged(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.unmerged.as_deref())
     }
 
     /// The page size to apply. A requested 0 means all keys, so it exceeds every limit.

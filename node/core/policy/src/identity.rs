@@ -8,24 +8,24 @@ use crate::fold::fold_name;
 /// An entity and its groups in the namespace of the evaluated policies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IdentityView {
-    /// Its id.
+    /// The entity ID.
     pub id: String,
-    /// Its name.
+    /// The entity name.
     pub name: String,
-    /// Its metadata.
+    /// The entity's metadata.
     pub metadata: BTreeMap<String, String>,
-    /// Its aliases, by mount accessor.
+    /// The entity's aliases, by mount accessor.
     pub aliases: BTreeMap<String, AliasView>,
-    /// Its direct and inherited groups.
+    /// The entity's direct and inherited groups.
     pub groups: Vec<GroupView>,
 }
 
 /// An alias of an entity.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AliasView {
-    /// Its id.
+    /// The alias ID.
     pub id: String,
-    /// Its name.
+    /// The alias name.
     pub name: String,
     /// Metadata set by the auth method.
     pub metadata: BTreeMap<String, String>,
@@ -36,11 +36,11 @@ pub struct AliasView {
 /// A group that an entity is in.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupView {
-    /// Its id.
+    /// The group ID.
     pub id: String,
-    /// Its name.
+    /// The group name.
     pub name: String,
-    /// Its metadata.
+    /// The group's metadata.
     pub metadata: BTreeMap<String, String>,
 }
 
@@ -106,7 +106,7 @@ enum GroupKey {
     Name(String),
 }
 
-/// An identity for many lookups, each of which would otherwise scan its groups.
+/// An identity with a lazy index of its groups, so that each lookup need not scan them.
 pub(crate) struct IndexedIdentity<'a> {
     view: &'a IdentityView,
     groups: OnceCell<BTreeMap<GroupKey, &'a GroupView>>,

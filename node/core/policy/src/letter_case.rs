@@ -10,11 +10,11 @@ use crate::capability::Capability;
 use crate::pattern::Pattern;
 
 impl Acl {
-    /// `path` in the letter case of each rule that has capitals and would match it so.
+    /// The case variants of `path` that match a rule with upper-case letters.
     pub fn case_variants(&self, path: &str) -> BTreeSet<String> {
-        let whole = self.whole(path);
+        let full_path = self.full_path(path);
         let patterns = self.capitalized.iter().map(|id| &self.rule(*id).pattern);
-        let variants = patterns.filter_map(|pattern| match_case(pattern, &whole));
+        let variants = patterns.filter_map(|pattern| match_case(pattern, &full_path));
         variants.filter_map(|path| path.strip_prefix(&*self.base).map(str::to_owned)).collect()
     }
 

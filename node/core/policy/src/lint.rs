@@ -32,25 +32,25 @@ pub enum WarningKind {
     /// A wider rule with higher priority shadows it.
     #[error("never applies, because {0:?} has priority and covers all its paths; narrow that rule")]
     Unreachable(String),
-    /// `*` elsewhere than at the end.
+    /// `*` appears before the end of the path.
     #[error("'*' is a wildcard only at the end of a path; use '+' for one segment")]
     LiteralStar,
-    /// `+` beside other characters.
+    /// `+` shares a segment with other characters.
     #[error("'+' is a wildcard only as a whole segment")]
     LiteralPlus,
-    /// The same path again.
+    /// An earlier rule has the same path.
     #[error("is also defined at {0}; the rules are merged, so combine them")]
     Duplicate(Position),
-    /// `deny` beside others.
+    /// `deny` is combined with other capabilities.
     #[error("'deny' overrides the other capabilities; remove one or the other")]
     DenyHidesOthers,
-    /// No capability.
+    /// The rule has no capabilities.
     #[error("grants nothing and shadows broader rules; add capabilities or 'deny'")]
     GrantsNothing,
-    /// A slash at the end that only LIST and SCAN have.
+    /// The path has a trailing slash, but the rule grants neither `list` nor `scan`.
     #[error("a trailing slash matches only LIST and SCAN; remove it, or grant 'list'")]
     SlashWithoutList,
-    /// Parameter rules that look at the wrong level.
+    /// Parameter constraints name fields inside the `data` of a KV v2 request.
     #[error("parameter rules see 'data' and 'options' of KV v2, not the fields inside 'data'")]
     KvParameters,
     /// A template selector that never resolves.
@@ -64,25 +64,25 @@ impl Policy {
         let mut found = self.unreachable();
         found.extend(self.duplicates());
         for rule in &self.rules {
-            let mut doubts = Vec::new();
+            let mut kinds = Vec::new();
             match &rule.path {
-                RulePath::Plain(pattern) => doubts.extend(doubts_of_pattern(pattern, rule)),
+                RulePath::Plain(pattern) => kinds.extend(pattern_warnings(pattern, rule)),
                 RulePath::Template(template) => {
                     let unknown = template.selectors().filter(|name| !template::is_known(name));
                     let unknown = unknown.take(UNKNOWN_SELECTORS_MAX);
-                    doubts.extend(unknown.map(|name| WarningKind::UnknownSelector(name.into())));
+                    kinds.extend(unknown.map(|name| WarningKind::UnknownSelector(name.into())));
                 }
             }
             if rule.deny_hides_others {
-                doubts.push(WarningKind::DenyHidesOthers);
+                kinds.push(WarningKind::DenyHidesOthers);
             }
             if rule.grant.capabilities.is_empty() {
-                doubts.push(WarningKind::GrantsNothing);
+                kinds.push(WarningKind::GrantsNothing);
             }
             if looks_inside_kv_data(rule) {
-                doubts.push(WarningKind::KvParameters);
+                kinds.push(WarningKind::KvParameters);
             }
-            found.extend(doubts.into_iter().map(|kind| warning(rule, kind)));
+            found.extend(kinds.into_iter().map(|kind| warning(rule, kind)));
         }
         found.sort_by_key(|warning| warning.position);
         found
@@ -129,21 +129,21 @@ impl Policy {
     }
 }
 
-fn doubts_of_pattern(pattern: &Pattern, rule: &Rule) -> Vec<WarningKind> {
-    let mut doubts = Vec::new();
+fn pattern_warnings(pattern: &Pattern, rule: &Rule) -> Vec<WarningKind> {
+    let mut kinds = Vec::new();
     if pattern.literal().contains('*') {
-        doubts.push(WarningKind::LiteralStar);
+        kinds.push(WarningKind::LiteralStar);
     }
     if pattern.literal().split('/').any(|segment| segment != "+" && segment.contains('+')) {
-        doubts.push(WarningKind::LiteralPlus);
+        kinds.push(WarningKind::LiteralPlus);
     }
     let capabilities = rule.grant.capabilities;
     let lists = [Capability::List, Capability::Scan].iter().any(|c| capabilities.contains(*c));
     if !pattern.is_glob() && pattern.literal().ends_with('/') && capabilities.grants_any() && !lists
     {
-        doubts.push(WarningKind::SlashWithoutList);
+        kinds.push(WarningKind::SlashWithoutList);
     }
-    doubts
+    kinds
 }
 
 /// Whether a rule for `MOUNT/data/…` names parameters that no KV v2 request has outside `data`.

@@ -1,7 +1,7 @@
 //! `list_scan_response_keys_filter_path`: a key is listed only if the caller can read the rendered
 //! path, or list it if the key is a directory.
 
-/// A path made of text, `{{ .path }}` (the path that was listed) and `{{ .key }}` (the name).
+/// A path template with the placeholders `{{ .path }}` (the listed path) and `{{ .key }}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListFilter {
     parts: Vec<Part>,
@@ -22,7 +22,7 @@ pub(crate) enum ListFilterError {
     /// An unknown placeholder.
     #[error("unable to compile template: only {{{{ .path }}}} and {{{{ .key }}}} are supported")]
     Unknown,
-    /// Every name would lead to the same path.
+    /// Every key would render to the same path.
     #[error("resulted in same path for two different keys; use {{{{ .key }}}} in it")]
     WithoutKey,
 }
@@ -68,15 +68,15 @@ impl ListFilter {
 
     /// Renders the path to check for `key` in a LIST of `path`.
     pub fn path_for(&self, path: &str, key: &str) -> String {
-        let mut made = String::new();
+        let mut rendered = String::new();
         for part in &self.parts {
-            made.push_str(match part {
+            rendered.push_str(match part {
                 Part::Text(text) => text,
                 Part::Path => path,
                 Part::Key => key,
             });
         }
-        made
+        rendered
     }
 }
 
@@ -85,13 +85,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_made_of_path_and_key() {
+    fn path_and_key_are_substituted() {
         let filter = ListFilter::new("{{ .path }}x/{{.key}}").unwrap();
         assert_eq!(filter.path_for("kv/metadata/", "a"), "kv/metadata/x/a");
     }
 
     #[test]
-    fn what_says_nothing_about_the_key_is_refused() {
+    fn invalid_filters_are_rejected() {
         use ListFilterError::{Unbalanced, Unknown, WithoutKey};
         let cases = [
             ("kv/x", WithoutKey),

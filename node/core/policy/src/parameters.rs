@@ -58,7 +58,8 @@ impl ParameterRules {
         self.0.iter().map(|(name, values)| (name.as_str(), values.as_slice()))
     }
 
-    /// Read as `denied_parameters`: the name whose rule forbids `name` to be `value`.
+    /// Applies the rules as `denied_parameters`. Returns the name of the entry that forbids
+    /// `value`.
     pub(crate) fn forbids(&self, name: &str, value: &Value) -> Option<&str> {
         if let Some((any, _)) = self.0.get_key_value(ANY) {
             return Some(any);
@@ -70,7 +71,7 @@ impl ParameterRules {
         .then_some(known)
     }
 
-    /// Read as `allowed_parameters`: whether `name` may be `value`.
+    /// Applies the rules as `allowed_parameters`.
     pub(crate) fn permits(&self, name: &str, value: &Value) -> Permitted<'_> {
         match self.find(name) {
             Some((known, values)) if is_too_costly(value, values, ALLOWED_COST) => {
@@ -85,7 +86,7 @@ impl ParameterRules {
         }
     }
 
-    /// `*` as a parameter's own name is not the rule for all names.
+    /// Looks up a parameter. One that is literally named `*` does not match the wildcard entry.
     fn find(&self, name: &str) -> Option<(&str, &[Value])> {
         let found = if name.chars().any(char::is_uppercase) {
             self.0.get_key_value(&name.to_lowercase())
@@ -101,7 +102,7 @@ impl ParameterRules {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Permitted<'a> {
     Yes,
-    /// Not with this value.
+    /// The name is listed, but the value is not.
     ValueMissing(&'a str),
     /// The name is not listed.
     NameMissing,
@@ -111,9 +112,9 @@ pub(crate) enum Permitted<'a> {
 fn is_too_costly(value: &Value, values: &[Value], fixed_cost: usize) -> bool {
     let length = |value: &Value| value.as_str().map_or(0, str::len);
     let (mut parts, mut bytes) = (0, 0);
-    for whole in std::iter::once(value).chain(value.as_array().into_iter().flatten()) {
-        parts += whole.as_str().map_or(1, |text| text.split(',').count());
-        bytes += length(whole);
+    for element in std::iter::once(value).chain(value.as_array().into_iter().flatten()) {
+        parts += element.as_str().map_or(1, |text| text.split(',').count());
+        bytes += length(element);
     }
     let listed_bytes: usize = values.iter().map(length).sum();
     values.len() * (parts * fixed_cost + bytes) + parts * listed_bytes > COST_MAX
@@ -126,7 +127,7 @@ fn every_part_in(value: &Value, values: &[Value]) -> bool {
         || match value {
             Value::Array(parts) => !parts.is_empty() && parts.iter().all(|p| is_in(p, values)),
             Value::String(text) => {
-                text.contains(',') && text.split(',').all(|part| text_is_in(part.trim(), values))
+                text.contains(',') && text.split(',').all(|part| string_is_in(part.trim(), values))
             }
             _ => false,
         }
@@ -134,42 +135,44 @@ fn every_part_in(value: &Value, values: &[Value]) -> bool {
 
 /// Whether `value` or any element may equal a listed value. An oversized list counts as a match.
 fn any_part_in(value: &Value, values: &[Value]) -> bool {
-    let is_meant = |value: &Value| values.iter().any(|listed| may_mean(listed, value));
-    let wholes = std::iter::once(value).chain(value.as_array().into_iter().flatten());
-    let parts = wholes.clone().filter_map(Value::as_str).flat_map(|text| text.split(','));
-    let mut all = wholes.map(Cow::Borrowed).chain(parts.map(|part| Cow::Owned(part.trim().into())));
-    all.by_ref().take(PARTS_MAX).any(|part| is_meant(&part)) || all.next().is_some()
+    let is_listed = |value: &Value| values.iter().any(|listed| may_parse_as(listed, value));
+    let elements = std::iter::once(value).chain(value.as_array().into_iter().flatten());
+    let parts = elements.clone().filter_map(Value::as_str).flat_map(|text| text.split(','));
+    let mut all =
+        elements.map(Cow::Borrowed).chain(parts.map(|part| Cow::Owned(part.trim().into())));
+    all.by_ref().take(PARTS_MAX).any(|part| is_listed(&part)) || all.next().is_some()
 }
 
 /// Whether a handler might parse `value` as `listed`. Handlers fold names, and read `"t"` as
 /// `true`, `"07"` as 7, `"1m"` as 60 and `null` as an empty list.
-fn may_mean(listed: &Value, value: &Value) -> bool {
-    fn read_alike<T: DeserializeOwned + PartialEq>(one: &Value, other: &Value) -> bool {
+fn may_parse_as(listed: &Value, value: &Value) -> bool {
+    fn parse_equal<T: DeserializeOwned + PartialEq>(one: &Value, other: &Value) -> bool {
         T::deserialize(one).is_ok_and(|one| T::deserialize(other).is_ok_and(|other| one == other))
     }
     let fold = |text: &str| one_sigma(&text.to_lowercase());
     let is_named = match (listed, value) {
         (Value::String(glob), Value::String(text)) => glob_matches(&fold(glob), &fold(text)),
-        // A handler reads a number or boolean as its text. A fraction's original text is not known here.
+        // A handler converts a number or boolean to a string. A float's original text is unknown
+        // here, so it counts as a match.
         (Value::String(glob), Value::Number(_) | Value::Bool(_)) => {
             value.is_f64() || glob_matches(&fold(glob), &value.to_string())
         }
-        _ => same(listed, value),
+        _ => deep_equal(listed, value),
     };
     let integer = |value: &Value| value.as_i64().or_else(|| value.as_str()?.parse().ok());
     is_named
         || integer(listed).is_some_and(|listed| integer(value) == Some(listed))
-        || (is_nothing(listed) && is_nothing(value))
-        || read_alike::<Flag>(listed, value)
-        || read_alike::<Whole>(listed, value)
-        || read_alike::<DurationMs>(listed, value)
+        || (is_empty_value(listed) && is_empty_value(value))
+        || parse_equal::<Flag>(listed, value)
+        || parse_equal::<Whole>(listed, value)
+        || parse_equal::<DurationMs>(listed, value)
 }
 
-fn is_nothing(value: &Value) -> bool {
+fn is_empty_value(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::String(text) => text.split(',').all(|part| part.trim().is_empty()),
-        Value::Array(parts) => parts.iter().all(is_nothing),
+        Value::Array(parts) => parts.iter().all(is_empty_value),
         Value::Object(fields) => fields.is_empty(),
         Value::Bool(_) | Value::Number(_) => false,
     }
@@ -177,13 +180,13 @@ fn is_nothing(value: &Value) -> bool {
 
 fn is_in(value: &Value, values: &[Value]) -> bool {
     match value {
-        Value::String(text) => text_is_in(text, values),
-        _ => values.iter().any(|listed| same(listed, value)),
+        Value::String(text) => string_is_in(text, values),
+        _ => values.iter().any(|listed| deep_equal(listed, value)),
     }
 }
 
 /// `*` never matches a comma, or `dev-*` would allow the list `dev-a,admin`.
-fn text_is_in(text: &str, values: &[Value]) -> bool {
+fn string_is_in(text: &str, values: &[Value]) -> bool {
     let commas = |text: &str| text.matches(',').count();
     let mut globs = values.iter().filter_map(Value::as_str);
     globs.any(|glob| glob_matches(glob, text) && commas(glob) == commas(text))
@@ -203,17 +206,17 @@ fn glob_matches(glob: &str, text: &str) -> bool {
 }
 
 /// Deep equality in which `1` and `1.0` are one number.
-fn same(a: &Value, b: &Value) -> bool {
+fn deep_equal(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Number(a), Value::Number(b)) => {
             a == b || ((a.is_f64() || b.is_f64()) && a.as_f64() == b.as_f64())
         }
         (Value::Array(a), Value::Array(b)) => {
-            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b))
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| deep_equal(a, b))
         }
         (Value::Object(a), Value::Object(b)) => {
             a.len() == b.len()
-                && a.iter().all(|(key, a)| b.get(key).is_some_and(|other| same(a, other)))
+                && a.iter().all(|(key, a)| b.get(key).is_some_and(|other| deep_equal(a, other)))
         }
         _ => a == b,
     }
@@ -234,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn globs_stand_at_the_ends_only() {
+    fn a_star_is_a_wildcard_only_at_either_end() {
         let cases = [
             ("good", "good", true),
             ("good", "goods", false),
@@ -255,11 +258,11 @@ mod tests {
 
     #[test]
     fn values_are_compared_deeply() {
-        assert!(same(&json!({"a": [1, {"b": null}]}), &json!({"a": [1.0, {"b": null}]})));
-        assert!(!same(&json!({"a": [1]}), &json!({"a": [1, 2]})));
-        assert!(!same(&json!({"a": 1}), &json!({"a": 1, "b": 2})));
-        assert!(!same(&json!(1), &json!("1")));
-        assert!(!same(&json!(false), &json!(null)));
+        assert!(deep_equal(&json!({"a": [1, {"b": null}]}), &json!({"a": [1.0, {"b": null}]})));
+        assert!(!deep_equal(&json!({"a": [1]}), &json!({"a": [1, 2]})));
+        assert!(!deep_equal(&json!({"a": 1}), &json!({"a": 1, "b": 2})));
+        assert!(!deep_equal(&json!(1), &json!("1")));
+        assert!(!deep_equal(&json!(false), &json!(null)));
     }
 
     #[test]
@@ -273,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn no_forbidden_value_hides_in_a_list() {
+    fn a_denied_value_is_found_inside_a_list() {
         let denied = rules(&[("policies", &[json!("root")])]);
         for value in [
             json!("root"),
@@ -290,15 +293,15 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_is_too_long_to_look_through_is_forbidden() {
+    fn a_list_too_long_to_scan_is_denied() {
         let denied = rules(&[("a", &[json!("root")])]);
         assert_eq!(denied.forbids("a", &json!("b,".repeat(PARTS_MAX - 2))), None);
         assert_eq!(denied.forbids("a", &json!("b,".repeat(PARTS_MAX - 1))), Some("a"));
     }
 
     #[test]
-    fn no_forbidden_value_hides_in_another_spelling() {
-        for (listed, spellings, others) in [
+    fn a_denied_value_is_found_in_equivalent_encodings() {
+        for (listed, equivalents, others) in [
             (json!("Admin*"), json!(["ADMIN", "admins", ["a", " aDmin"]]), json!(["an-admin"])),
             (json!("ΟΔΟΣ*"), json!(["ΟΔΟΣΑ", "οδος"]), json!(["ΟΔΟΙ"])),
             (json!(true), json!(["true", "T", "1", 1]), json!([false, "false", "0"])),
@@ -309,7 +312,7 @@ mod tests {
             (json!("1h"), json!([3600, "3600", "60m"]), json!([1, "2h"])),
         ] {
             let denied = rules(&[("a", std::slice::from_ref(&listed))]);
-            for (values, expected) in [(spellings, Some("a")), (others, None)] {
+            for (values, expected) in [(equivalents, Some("a")), (others, None)] {
                 for value in values.as_array().unwrap() {
                     assert_eq!(denied.forbids("a", value), expected, "{listed} {value}");
                 }
@@ -332,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_list_takes_over_when_merged() {
+    fn an_empty_value_list_wins_a_merge() {
         let mut one = rules(&[("a", &[json!(1)]), ("b", &[])]);
         one.merge(&rules(&[("A", &[]), ("b", &[json!(2)]), ("c", &[json!(3)])]));
         assert_eq!(one, rules(&[("a", &[]), ("b", &[]), ("c", &[json!(3)])]));

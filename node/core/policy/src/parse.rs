@@ -18,11 +18,11 @@ use crate::pattern::Pattern;
 use crate::policy::{Policy, Position, ROOT, RULES_MAX, Rule, RulePath};
 use crate::template::Template;
 
-/// The deepest value in a list of parameters.
+/// The maximum nesting of a value in `allowed_parameters` or `denied_parameters`.
 const VALUE_DEPTH_MAX: usize = 32;
 
 /// The maximum number of invalid keys reported in one error.
-const WRONG_KEYS_MAX: usize = 16;
+const INVALID_KEYS_MAX: usize = 16;
 
 const RULE_KEYS: [&str; 14] = [
     "conditions",
@@ -59,8 +59,8 @@ impl Policy {
         if name == ROOT {
             return Err(error("the 'root' policy is reserved; choose another name"));
         }
-        let body = conclave_hcl::parse(text).map_err(|wrong| error(wrong.to_string()))?;
-        known_keys(&body.items.iter().collect::<Vec<_>>(), &["name", "path"])?;
+        let body = conclave_hcl::parse(text).map_err(|cause| error(cause.to_string()))?;
+        check_keys(&body.items.iter().collect::<Vec<_>>(), &["name", "path"])?;
         let mut all = Vec::new();
         for item in &body.items {
             match item.keys[0].text.as_str() {
@@ -73,8 +73,9 @@ impl Policy {
         }
         // Each block of a list is a rule with a copy of the path.
         if all.iter().map(|stanza| stanza.path.len()).sum::<usize>() > TEXT_BYTES_MAX {
-            let what = format!("its rules' paths take more than {TEXT_BYTES_MAX} bytes; split it");
-            return Err(error(what));
+            let message =
+                format!("its rules' paths take more than {TEXT_BYTES_MAX} bytes; split it");
+            return Err(error(message));
         }
         let rules = all.iter().map(rule).collect::<Result<_>>()?;
         Ok(Self { name: name.into(), rules })
@@ -92,57 +93,61 @@ struct Stanza<'a> {
 fn stanzas(item: &Item) -> Result<Vec<Stanza<'_>>> {
     match (item.keys.as_slice(), &item.value) {
         ([_, path], value) => {
-            let body = |body| Stanza { path: &path.text, position: place(item), body };
-            Ok(objects(value, place(item))?.into_iter().map(body).collect())
+            let body = |body| Stanza { path: &path.text, position: key_position(item), body };
+            Ok(objects(value, key_position(item))?.into_iter().map(body).collect())
         }
         ([_], value) => {
             let mut found = Vec::new();
-            for body in objects(value, place(item))? {
+            for body in objects(value, key_position(item))? {
                 for member in &body.items {
                     let [path] = member.keys.as_slice() else {
-                        return Err(error_at("a path block takes one name", place(member)));
+                        return Err(error_at("a path block takes one name", key_position(member)));
                     };
-                    for body in objects(&member.value, place(member))? {
-                        found.push(Stanza { path: &path.text, position: place(member), body });
+                    for body in objects(&member.value, key_position(member))? {
+                        found.push(Stanza {
+                            path: &path.text,
+                            position: key_position(member),
+                            body,
+                        });
                     }
                 }
             }
             Ok(found)
         }
-        _ => Err(error_at("a path block takes one name: path \"NAME\" { … }", place(item))),
+        _ => Err(error_at("a path block takes one name: path \"NAME\" { … }", key_position(item))),
     }
 }
 
 fn objects(value: &Value, position: Position) -> Result<Vec<&Body>> {
-    let wrong = || error_at("a path requires a block: path \"NAME\" { … }", position);
+    let invalid = || error_at("a path requires a block: path \"NAME\" { … }", position);
     match value {
         Value::Object(body) => Ok(vec![body]),
         Value::List(elements) => elements
             .iter()
             .map(|element| match &element.value {
                 Value::Object(body) => Ok(body),
-                _ => Err(wrong()),
+                _ => Err(invalid()),
             })
             .collect(),
-        _ => Err(wrong()),
+        _ => Err(invalid()),
     }
 }
 
 fn rule(stanza: &Stanza<'_>) -> Result<Rule> {
     let (path, position) = (stanza.path, stanza.position);
-    let within = |wrong: PolicyError| error(format!("path {path:?}: {}", wrong.message));
+    let within = |cause: PolicyError| error(format!("path {path:?}: {}", cause.message));
     let fields: Vec<&Item> = stanza.body.items.iter().collect();
-    known_keys(&fields, &RULE_KEYS).map_err(within)?;
-    let rule_path = match Template::new(path).map_err(|wrong| within(error_at(wrong, position)))? {
+    check_keys(&fields, &RULE_KEYS).map_err(within)?;
+    let rule_path = match Template::new(path).map_err(|cause| within(error_at(cause, position)))? {
         Some(template) => RulePath::Template(template),
         None => {
-            let pattern = Pattern::new(path).map_err(|wrong| within(error_at(wrong, position)))?;
+            let pattern = Pattern::new(path).map_err(|cause| within(error_at(cause, position)))?;
             RulePath::Plain(pattern)
         }
     };
     let mut draft = Draft::default();
     for field in fields {
-        draft.take(field).map_err(within)?;
+        draft.add_field(field).map_err(within)?;
     }
     let (grant, deny_hides_others) = draft.finish(position).map_err(within)?;
     let expires_ms = draft.expires_ms;
@@ -152,21 +157,21 @@ fn rule(stanza: &Stanza<'_>) -> Result<Rule> {
 /// A partially parsed rule.
 #[derive(Default)]
 struct Draft {
-    words: Vec<Capability>,
+    capabilities: Vec<Capability>,
     grant: Grant,
     expires_ms: Option<u64>,
 }
 
 impl Draft {
-    fn take(&mut self, field: &Item) -> Result<()> {
+    fn add_field(&mut self, field: &Item) -> Result<()> {
         let grant = &mut self.grant;
         match field.keys[0].text.as_str() {
-            "policy" => self.words.extend(old_style(field)?),
+            "policy" => self.capabilities.extend(legacy_capabilities(field)?),
             "capabilities" => {
-                for (word, position) in strings(field)? {
-                    let capability = Capability::from_name(word);
-                    self.words.push(capability.ok_or_else(|| {
-                        error_at(format!("invalid capability {word:?}"), position)
+                for (name, position) in strings(field)? {
+                    let capability = Capability::from_name(name);
+                    self.capabilities.push(capability.ok_or_else(|| {
+                        error_at(format!("invalid capability {name:?}"), position)
                     })?);
                 }
             }
@@ -183,7 +188,7 @@ impl Draft {
             "expiration" => self.expires_ms = Some(time_ms(field)?),
             "list_scan_response_keys_filter_path" => {
                 let filter = ListFilter::new(string(field)?);
-                grant.list_filter = Some(filter.map_err(|wrong| wrong_field(field, wrong))?);
+                grant.list_filter = Some(filter.map_err(|cause| field_error(field, cause))?);
             }
             "subscribe_event_types" => {
                 grant.event_types.extend(strings(field)?.into_iter().map(|(glob, _)| glob.into()));
@@ -195,10 +200,10 @@ impl Draft {
 
     /// Returns the grant, and whether `deny` overrides other capabilities in it.
     fn finish(&mut self, position: Position) -> Result<(Grant, bool)> {
-        let denies = self.words.contains(&Capability::Deny);
-        let hides = denies && self.words.iter().any(|word| *word != Capability::Deny);
+        let denies = self.capabilities.contains(&Capability::Deny);
+        let hides = denies && self.capabilities.iter().any(|other| *other != Capability::Deny);
         let mut grant = std::mem::take(&mut self.grant);
-        grant.capabilities = self.words.drain(..).collect();
+        grant.capabilities = self.capabilities.drain(..).collect();
         if let (Some(min), Some(max)) = (grant.wrap_ttl_ms_min, grant.wrap_ttl_ms_max)
             && max < min
         {
@@ -222,25 +227,26 @@ impl Draft {
 }
 
 /// Expands the legacy `policy = "…"` form.
-fn old_style(field: &Item) -> Result<Vec<Capability>> {
+fn legacy_capabilities(field: &Item) -> Result<Vec<Capability>> {
     use Capability::{Create, Delete, Deny, List, Read, Sudo, Update};
     Ok(match string(field)? {
         "deny" => vec![Deny],
         "read" => vec![Read, List],
         "write" => vec![Create, Read, Update, Delete, List],
         "sudo" => vec![Create, Read, Update, Delete, List, Sudo],
-        other => return Err(error_at(format!("invalid policy {other:?}"), place(field))),
+        other => return Err(error_at(format!("invalid policy {other:?}"), key_position(field))),
     })
 }
 
-/// `{ NAME = [VALUE, …] }`; several such blocks add up.
+/// Parses `{ NAME = [VALUE, …] }`. Several such blocks are merged.
 fn parameters(field: &Item) -> Result<ParameterRules> {
     let expected = "expected a block of lists; write { \"NAME\" = [] } to mean any value";
-    let bodies = objects(&field.value, place(field)).map_err(|_| wrong_field(field, expected))?;
+    let bodies =
+        objects(&field.value, key_position(field)).map_err(|_| field_error(field, expected))?;
     let mut rules = ParameterRules::default();
     for item in bodies.iter().flat_map(|body| &body.items) {
         let ([name], Value::List(elements)) = (item.keys.as_slice(), &item.value) else {
-            return Err(wrong_field(item, expected));
+            return Err(field_error(item, expected));
         };
         let values = elements.iter().map(|element| json(element, VALUE_DEPTH_MAX));
         rules.add(&name.text, &values.collect::<Result<Vec<_>>>()?);
@@ -272,12 +278,18 @@ fn json_value(value: &Value, position: Position, depth: usize) -> Result<serde_j
             let mut map = serde_json::Map::new();
             for item in &body.items {
                 let [key] = item.keys.as_slice() else {
-                    return Err(error_at("a parameter takes one name", place(item)));
+                    return Err(error_at("a parameter takes one name", key_position(item)));
                 };
                 if depth == 1 {
-                    return Err(error_at("a value is nested too deeply; flatten it", place(item)));
+                    return Err(error_at(
+                        "a value is nested too deeply; flatten it",
+                        key_position(item),
+                    ));
                 }
-                map.insert(key.text.clone(), json_value(&item.value, place(item), depth - 1)?);
+                map.insert(
+                    key.text.clone(),
+                    json_value(&item.value, key_position(item), depth - 1)?,
+                );
             }
             map.into()
         }
@@ -287,20 +299,20 @@ fn json_value(value: &Value, position: Position, depth: usize) -> Result<serde_j
 fn string(field: &Item) -> Result<&str> {
     match (&field.value, field.keys.as_slice()) {
         (Value::String(text), [_]) => Ok(text),
-        _ => Err(wrong_field(field, "expected a string")),
+        _ => Err(field_error(field, "expected a string")),
     }
 }
 
 fn strings(field: &Item) -> Result<Vec<(&str, Position)>> {
-    let wrong = || wrong_field(field, "expected a list of strings");
+    let invalid = || field_error(field, "expected a list of strings");
     let (Value::List(elements), [_]) = (&field.value, field.keys.as_slice()) else {
-        return Err(wrong());
+        return Err(invalid());
     };
     elements
         .iter()
         .map(|element| match &element.value {
             Value::String(text) => Ok((text.as_str(), element.position.into())),
-            _ => Err(wrong()),
+            _ => Err(invalid()),
         })
         .collect()
 }
@@ -313,7 +325,7 @@ fn integer(field: &Item) -> Result<Option<u64>> {
         _ => "",
     };
     let number: u64 =
-        text.parse().map_err(|_| wrong_field(field, "expected a non-negative integer"))?;
+        text.parse().map_err(|_| field_error(field, "expected a non-negative integer"))?;
     Ok((number > 0).then_some(number))
 }
 
@@ -325,7 +337,7 @@ fn duration_ms(field: &Item) -> Result<Option<u64>> {
         _ => "",
     };
     let expected = "expected seconds or a duration such as \"1h30m\"";
-    let ms = parse_duration(text).ok_or_else(|| wrong_field(field, expected))?;
+    let ms = parse_duration(text).ok_or_else(|| field_error(field, expected))?;
     Ok((ms > 0).then_some(ms))
 }
 
@@ -342,34 +354,34 @@ fn time_ms(field: &Item) -> Result<u64> {
     let expected = "invalid expiration time; write it like \"2030-01-02T15:04:05Z\"";
     seconds
         .and_then(|seconds| seconds.checked_mul(1000))
-        .ok_or_else(|| error_at(expected, place(field)))
+        .ok_or_else(|| error_at(expected, key_position(field)))
 }
 
-/// Refuses keys that are unknown or written twice, several at once.
-fn known_keys(items: &[&Item], known: &[&str]) -> Result<()> {
-    let (mut wrong, mut seen) = (Vec::new(), BTreeSet::new());
+/// Rejects unknown and duplicate keys, reporting several in one error.
+fn check_keys(items: &[&Item], known: &[&str]) -> Result<()> {
+    let (mut messages, mut seen) = (Vec::new(), BTreeSet::new());
     for item in items {
         let key = item.keys[0].text.as_str();
         if !known.contains(&key) {
-            wrong.push(error_at(format!("invalid key {key:?}"), place(item)).message);
+            messages.push(error_at(format!("invalid key {key:?}"), key_position(item)).message);
         } else if !["path", "factor"].contains(&key) && !seen.insert(key) {
-            wrong.push(error_at(format!("duplicate key {key:?}"), place(item)).message);
+            messages.push(error_at(format!("duplicate key {key:?}"), key_position(item)).message);
         }
     }
-    wrong.truncate(WRONG_KEYS_MAX);
-    if wrong.is_empty() { Ok(()) } else { Err(error(wrong.join("; "))) }
+    messages.truncate(INVALID_KEYS_MAX);
+    if messages.is_empty() { Ok(()) } else { Err(error(messages.join("; "))) }
 }
 
-fn place(item: &Item) -> Position {
+fn key_position(item: &Item) -> Position {
     item.keys.first().map_or(item.position, |key| key.position).into()
 }
 
-fn wrong_field(field: &Item, what: impl std::fmt::Display) -> PolicyError {
-    error_at(format!("{}: {what}", field.keys[0].text), place(field))
+fn field_error(field: &Item, message: impl std::fmt::Display) -> PolicyError {
+    error_at(format!("{}: {message}", field.keys[0].text), key_position(field))
 }
 
-fn error_at(what: impl std::fmt::Display, position: Position) -> PolicyError {
-    error(format!("{what} on line {}, column {}", position.line, position.column))
+fn error_at(message: impl std::fmt::Display, position: Position) -> PolicyError {
+    error(format!("{message} on line {}, column {}", position.line, position.column))
 }
 
 fn error(message: impl Into<String>) -> PolicyError {

@@ -30,19 +30,19 @@ pub(crate) enum PatternError {
     /// `+*`.
     #[error("invalid use of wildcards ('+*' is forbidden)")]
     PlusGlob,
-    /// No request has a path this long.
+    /// The pattern is longer than any request path.
     #[error("the path is longer than {PATH_BYTES_MAX} bytes; shorten it")]
     TooLong,
 }
 
-/// How specific a pattern with a wildcard is; the greater one decides. The fields are the five
-/// documented rules, in their order.
+/// The specificity of a wildcard pattern; the greater one decides. The fields are Vault's five
+/// priority rules, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Precedence<'a> {
     /// The offset of the first wildcard; later is better.
     pub(crate) first_wildcard: usize,
     /// No final `*` is better.
-    pub(crate) whole: bool,
+    pub(crate) has_no_glob: bool,
     /// Fewer `+` segments are better.
     pub(crate) segments: Reverse<usize>,
     /// Longer is better.
@@ -108,12 +108,12 @@ impl Pattern {
         self.wildcard
     }
 
-    /// How specific it is. Only patterns that are not exact compare by it.
+    /// The pattern's specificity. It orders only patterns that are not exact.
     pub(crate) fn precedence(&self) -> Precedence<'_> {
         let first_wildcard = if self.wildcard { self.literal.find('+') } else { None };
         Precedence {
             first_wildcard: first_wildcard.unwrap_or(self.literal.len()),
-            whole: !self.glob,
+            has_no_glob: !self.glob,
             segments: Reverse(self.literal.split('/').filter(|part| *part == ANY_SEGMENT).count()),
             length: self.literal.len(),
             text: &self.literal,
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn covering_is_about_every_path() {
+    fn covers_requires_every_path_to_match() {
         let cases = [
             ("foo/metadata/*", "foo/metadata/+/private/*", true),
             ("a/+/*", "a/+/+/b*", true),
@@ -214,9 +214,9 @@ mod tests {
         }
     }
 
-    /// Requests have these names in lower case, whatever was sent.
+    /// The core lower-cases these names in every request path.
     #[test]
-    fn names_without_case_are_folded_as_in_requests() {
+    fn case_insensitive_names_are_folded_as_in_requests() {
         for (text, path) in [
             ("sys/policies/acl/Admin", "sys/policies/acl/admin"),
             ("/identity/entity/name/Bob*", "identity/entity/name/bob-smith"),
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn plus_before_the_glob_is_refused() {
+    fn invalid_patterns_are_rejected() {
         assert_eq!(Pattern::new("foo/+*"), Err(PatternError::PlusGlob));
         assert_eq!(Pattern::new(&"x".repeat(PATH_BYTES_MAX + 1)), Err(PatternError::TooLong));
     }

@@ -73,7 +73,7 @@ impl Policy {
     /// widen another policy's rule for the same path.
     pub fn without_capabilities(mut self) -> Self {
         for rule in self.rules.iter_mut().filter(|rule| !rule.grant.denies()) {
-            rule.grant = std::mem::take(&mut rule.grant).into_conditions();
+            rule.grant = std::mem::take(&mut rule.grant).into_constraints();
         }
         self
     }

@@ -21,13 +21,13 @@ enum Part {
     Value(Box<str>),
 }
 
-/// The values for all of one caller's templates, and how much of them may still be inserted.
+/// The identity values for all of one caller's templates, with a shared size budget.
 pub(crate) struct Values<'a> {
     caller: Option<IndexedIdentity<'a>>,
     bytes_left: usize,
 }
 
-/// Over all rules of all of a caller's policies.
+/// The total size of the values inserted into all of a caller's rules.
 const VALUE_BYTES_MAX: usize = 4 << 20;
 
 impl<'a> Values<'a> {
@@ -40,7 +40,7 @@ impl<'a> Values<'a> {
         let value = value.ok_or(TemplateFault::Missing)?;
         self.bytes_left =
             self.bytes_left.checked_sub(value.len()).ok_or(TemplateFault::Forbidden)?;
-        if fits_a_path(value) { Ok(value) } else { Err(TemplateFault::Forbidden) }
+        if is_literal_segment(value) { Ok(value) } else { Err(TemplateFault::Forbidden) }
     }
 }
 
@@ -82,7 +82,7 @@ impl Template {
             return Ok(None);
         }
         let template = Self { text: text.into(), parts };
-        Pattern::new(&template.filled(|_| Ok("x")).unwrap_or_default())?;
+        Pattern::new(&template.substitute(|_| Ok("x")).unwrap_or_default())?;
         Ok(Some(template))
     }
 
@@ -103,33 +103,33 @@ impl Template {
     /// # Errors
     /// A value is missing, has a forbidden character or exceeds a limit.
     pub(crate) fn render(&self, values: &mut Values<'_>) -> Result<Pattern, TemplateFault> {
-        let text = self.filled(|selector| values.take(selector))?;
+        let text = self.substitute(|selector| values.take(selector))?;
         Pattern::new(&text).map_err(|_| TemplateFault::Forbidden)
     }
 
     /// The prefix common to every possible rendering.
-    pub(crate) fn certain_prefix(&self) -> &str {
+    pub(crate) fn literal_prefix(&self) -> &str {
         let before = self.text.split("{{").next().unwrap_or_default();
         before.split('+').next().unwrap_or_default()
     }
 
-    fn filled<'a>(
+    fn substitute<'a>(
         &'a self,
         mut value: impl FnMut(&'a str) -> Result<&'a str, TemplateFault>,
     ) -> Result<String, TemplateFault> {
-        let mut filled = String::new();
+        let mut path = String::new();
         for part in &self.parts {
-            filled.push_str(match part {
+            path.push_str(match part {
                 Part::Text(text) => text,
                 Part::Value(selector) => value(selector)?,
             });
         }
-        Ok(filled)
+        Ok(path)
     }
 }
 
 /// Whether a value is a literal within one path segment.
-fn fits_a_path(value: &str) -> bool {
+fn is_literal_segment(value: &str) -> bool {
     !value.contains(['*', '+', '/', '{', '}']) && !matches!(value, "." | "..") && is_plain(value)
 }
 
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_value_is_filled_in() {
+    fn every_selector_is_rendered() {
         let caller = caller();
         let cases = [
             ("identity.entity.id", "e-1"),
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_values_are_missing() {
+    fn a_missing_value_fails_rendering() {
         let caller = caller();
         for selector in [
             "identity.entity.metadata.none",
@@ -260,13 +260,13 @@ mod tests {
     }
 
     #[test]
-    fn the_certain_prefix_ends_before_what_is_open() {
+    fn the_literal_prefix_ends_at_a_placeholder_or_plus() {
         for (text, prefix) in [
             ("kv/data/{{identity.entity.id}}/*", "kv/data/"),
             ("{{identity.entity.id}}", ""),
             ("kv/+/{{identity.entity.id}}", "kv/"),
         ] {
-            assert_eq!(Template::new(text).unwrap().unwrap().certain_prefix(), prefix, "{text}");
+            assert_eq!(Template::new(text).unwrap().unwrap().literal_prefix(), prefix, "{text}");
         }
     }
 }

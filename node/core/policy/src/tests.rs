@@ -1,4 +1,4 @@
-//! What policies promise, from the outside.
+//! Tests of policy parsing and evaluation as a whole.
 
 mod bypasses;
 mod comparison;

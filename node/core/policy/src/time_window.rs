@@ -2,10 +2,10 @@
 
 use jiff::civil::DateTime;
 
-/// A window that ends before it starts runs past midnight. Its days are those that it starts on.
+/// A window whose end precedes its start runs past midnight. `days` are the days it starts on.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct TimeWindow {
-    /// From Monday.
+    /// Index 0 is Monday.
     days: [bool; 7],
     start_minute: i32,
     end_minute: i32,

@@ -11,14 +11,14 @@ use foldhash::HashMap;
 
 use crate::pattern::{ANY_SEGMENT, Pattern, first_segment};
 
-/// How a pattern compares to all others of its [`Trie`]: the greater wins.
+/// A pattern's priority within its [`Trie`]; the greater wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank(pub(crate) u32);
 
 /// Patterns, each with a rank. Nothing iterates over its hash tables.
 #[derive(Debug)]
 pub(crate) struct Trie {
-    /// The first is the root.
+    /// Index 0 is the root.
     nodes: Vec<Node>,
 }
 
@@ -36,10 +36,10 @@ struct Node {
     /// The child for `+`.
     plus: Option<NodeId>,
     /// The pattern that ends here.
-    whole: Option<Rank>,
-    /// The pattern whose next segment is its `*`, as most are.
-    any_rest: Option<Rank>,
-    /// The patterns whose `*` ends the next segment.
+    terminal: Option<Rank>,
+    /// The pattern whose next segment is just `*`, which is the common case.
+    bare_glob: Option<Rank>,
+    /// The patterns whose next segment is a stem followed by `*`.
     globs: Globs,
     /// The best rank here and below.
     best: Option<Rank>,
@@ -77,18 +77,18 @@ impl Trie {
     pub(crate) fn insert(&mut self, pattern: &Pattern, rank: Rank, grants: bool) {
         let mut segments = pattern.literal().split('/');
         let stem = if pattern.is_glob() { segments.next_back() } else { None };
-        let whole: String = segments.flat_map(|segment| [segment, "/"]).collect();
-        let (mut at, mut rest) = (ROOT, whole.as_str());
+        let joined: String = segments.flat_map(|segment| [segment, "/"]).collect();
+        let (mut at, mut rest) = (ROOT, joined.as_str());
         while let Some((segment, after)) = rest.split_once('/') {
-            self.nodes[at].pass(rank, grants, true);
+            self.nodes[at].record_pattern(rank, grants, true);
             at = self.descend(at, segment, after);
             rest = &after[self.nodes[at].run.len()..];
         }
         let end = &mut self.nodes[at];
-        end.pass(rank, grants, stem.is_some());
+        end.record_pattern(rank, grants, stem.is_some());
         match stem {
-            None => end.whole = end.whole.max(Some(rank)),
-            Some("") => end.any_rest = end.any_rest.max(Some(rank)),
+            None => end.terminal = end.terminal.max(Some(rank)),
+            Some("") => end.bare_glob = end.bare_glob.max(Some(rank)),
             Some(stem) => end.globs.insert(stem, rank),
         }
     }
@@ -99,8 +99,8 @@ impl Trie {
         self.search(path, |node, reach| {
             best = match reach {
                 Reach::Short => best,
-                Reach::End => best.max(node.whole),
-                Reach::Beyond(segment, _) => node.globs.best(segment, best.max(node.any_rest)),
+                Reach::End => best.max(node.terminal),
+                Reach::Beyond(segment, _) => node.globs.best(segment, best.max(node.bare_glob)),
             };
             node.best > best
         });
@@ -125,15 +125,15 @@ impl Trie {
 
     /// Visits each node along `path`, descending only if `visit` returns `true`.
     fn search(&self, path: &str, mut visit: impl FnMut(&Node, Reach<'_>) -> bool) {
-        let mut open = Vec::new();
+        let mut pending = Vec::new();
         let mut next = Some((ROOT, Some(path)));
-        while let Some((at, rest)) = next.take().or_else(|| open.pop()) {
+        while let Some((at, rest)) = next.take().or_else(|| pending.pop()) {
             let node = &self.nodes[at];
             if let Some(reach) = node.reach(rest)
                 && visit(node, reach)
                 && let Reach::Beyond(segment, rest) = reach
             {
-                open.extend(node.plus.map(|plus| (plus, rest)));
+                pending.extend(node.plus.map(|plus| (plus, rest)));
                 next = node.children.get(segment).map(|child| (*child, rest));
             }
         }
@@ -187,8 +187,8 @@ impl Node {
         }
     }
 
-    /// Notes that a pattern ends here, or `continues`.
-    fn pass(&mut self, rank: Rank, grants: bool, continues: bool) {
+    /// Records a pattern that ends at this node or `continues` below it.
+    fn record_pattern(&mut self, rank: Rank, grants: bool, continues: bool) {
         self.best = self.best.max(Some(rank));
         self.grants |= grants;
         self.grants_below |= grants && continues;
@@ -199,8 +199,8 @@ impl Globs {
     fn insert(&mut self, stem: &str, rank: Rank) {
         let known = self.by_stem.entry(stem.into()).or_insert(rank);
         *known = rank.max(*known);
-        let place = self.lengths.binary_search_by_key(&Reverse(stem.len()), |l| Reverse(l.0));
-        match place {
+        let found = self.lengths.binary_search_by_key(&Reverse(stem.len()), |l| Reverse(l.0));
+        match found {
             Ok(at) => self.lengths[at].1 = rank.max(self.lengths[at].1),
             Err(at) => self.lengths.insert(at, (stem.len(), rank)),
         }
@@ -223,7 +223,7 @@ impl Globs {
 mod tests {
     use super::*;
 
-    /// Ranked from 1 upwards. The first gives nothing.
+    /// Ranks the patterns from 1 upwards. The first grants nothing.
     fn trie(patterns: &[&str]) -> Trie {
         let mut trie = Trie::new();
         for (rank, text) in (1..).zip(patterns) {
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn giving_is_seen_from_above() {
+    fn grants_below_finds_rules_under_a_directory() {
         let trie = trie(&["deny/x", "kv/data/a", "auth/+/login", "all/*", "bare"]);
         for (directory, expected) in [
             ("", true),
@@ -284,7 +284,7 @@ mod tests {
         }
     }
 
-    /// Else whoever may write a policy could fill a node's memory with slashes.
+    /// Otherwise a policy author could exhaust the server's memory with slashes.
     #[test]
     fn a_pattern_takes_two_nodes_at_most_however_long_it_is() {
         for segment in ["/", "/a", "/+"] {
@@ -298,7 +298,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn it_agrees_with_looking_at_every_pattern(
+        fn the_trie_agrees_with_a_linear_scan(
             texts in proptest::collection::vec(r"(a|ab|\+)(/(a|ab|\+|)){0,4}(/\*|/a\*)?", 1..8),
             path in "(a|ab|x)(/(a|ab|x|)){0,5}",
         ) {
@@ -306,19 +306,19 @@ mod tests {
             let ranked = || (1..).map(Rank).zip(texts.iter().map(|t| Pattern::new(t).unwrap()));
             let best = ranked().filter(|(_, pattern)| pattern.matches(&path)).last();
             assert_eq!(trie.best(&path), best.map(|(rank, _)| rank));
-            let lies_below = |pattern: &Pattern| {
+            let is_below = |pattern: &Pattern| {
                 let mut parts = pattern.literal().split('/');
                 let fits = |own| parts.next().is_some_and(|part| part == own || part == "+");
                 path.split('/').all(fits) && parts.next().is_some()
             };
-            let grants = ranked().skip(1).any(|(_, pattern)| lies_below(&pattern));
+            let grants = ranked().skip(1).any(|(_, pattern)| is_below(&pattern));
             assert_eq!(trie.grants_below(&format!("{path}/")), grants);
         }
     }
 
-    /// The nodes that a search looks at, which no machine's speed changes.
+    /// Counts visited nodes instead of time, so the result does not depend on the machine.
     #[test]
-    fn a_search_takes_as_many_steps_among_ten_thousand_patterns_as_among_ten() {
+    fn search_steps_do_not_grow_with_the_number_of_patterns() {
         for shape in ["team/data/app-N", "team/N/*", "team/+/app-N", "team/+/app-N*"] {
             let steps = [10, 10_000].map(|count| {
                 let texts: Vec<_> =

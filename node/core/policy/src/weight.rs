@@ -28,11 +28,12 @@ impl Grant {
             of_map(rules.iter().map(|(name, values)| of_string(name) + of_values(values)))
         });
         let filter = self.list_filter.iter().flat_map(|filter| filter.parts()).map(of_string);
-        let beside = self.beside.as_ref().map_or(0, |beside| size_of::<Self>() + beside.weight());
+        let unmerged =
+            self.unmerged.as_ref().map_or(0, |unmerged| size_of::<Self>() + unmerged.weight());
         let required = of_map(self.required.iter().map(|name| of_string(name)));
         let events = of_map(self.event_types.iter().map(|glob| of_string(glob)));
         let conditions = self.conditions.iter().map(|one| size_of_val(&**one) + one.weight);
-        parameters.chain(filter).chain(conditions).sum::<usize>() + required + events + beside
+        parameters.chain(filter).chain(conditions).sum::<usize>() + required + events + unmerged
     }
 }
 
@@ -86,7 +87,7 @@ fn of_value(value: &Value) -> usize {
     }
 }
 
-/// A rule, and the two nodes of the matcher that it may need.
+/// The size of a rule and of the two trie nodes that it may need.
 const RULE_BYTES: usize = 768;
 /// The minimum allocation of a map.
 const MAP_BYTES: usize = 640;

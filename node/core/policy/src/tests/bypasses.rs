@@ -1,4 +1,4 @@
-//! THREATS §1: what went wrong elsewhere, as far as policies alone can show it.
+//! Regression tests for ACL bypasses, most of them published for Vault or OpenBao.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ fn acl(text: &str, caller: Option<&IdentityView>) -> Acl {
     Acl::compile(&[Arc::new(Policy::parse("p", text).unwrap())], caller, 0)
 }
 
-fn may(acl: &Acl, capability: Capability, path: &str) -> bool {
+fn allows(acl: &Acl, capability: Capability, path: &str) -> bool {
     acl.decide(&AccessRequest::new(path, capability)).allowed
 }
 
@@ -38,107 +38,108 @@ const SCOPES: [&str; 5] = [
     "identity.groups.ids.g.metadata.scope",
 ];
 
-/// Row 3: a rule that denies everything below a path denies listing the path. However it is spelled,
-/// the canonical path of a LIST ends in a slash.
+/// CVE-2026-12624: denying everything below a path also denies listing it. The canonical path of a
+/// LIST always ends in a slash.
 #[test]
-fn row_003_list_does_not_slip_past_a_deny() {
+fn list_does_not_bypass_a_deny() {
     for deny in ["kv/metadata/p/*", "kv/+/p/*", "kv/metadata/p/", "kv/metadata/p", "kv/metadata/p*"]
     {
         let text = format!(
             "path \"kv/metadata/*\" {{ capabilities = [\"list\", \"scan\"] }}\n\
              path \"{deny}\" {{ capabilities = [\"deny\"] }}"
         );
-        // The first rule goes before a '+' that stands further left; that is documented.
+        // As documented, the first rule outranks one whose `+` comes earlier.
         let expected = deny == "kv/+/p/*";
         for capability in [Capability::List, Capability::Scan] {
-            let allowed = may(&acl(&text, None), capability, "kv/metadata/p/");
+            let allowed = allows(&acl(&text, None), capability, "kv/metadata/p/");
             assert_eq!(allowed, expected, "{deny}");
         }
     }
 }
 
-/// Row 3: nor past a narrower rule that gives less.
 #[test]
-fn row_003_list_does_not_slip_past_a_narrower_rule() {
+fn list_does_not_bypass_a_narrower_rule() {
     let text = "path \"kv/*\" { capabilities = [\"list\"] }\n\
                 path \"kv/p/*\" { capabilities = [\"read\"] }";
-    assert!(!may(&acl(text, None), Capability::List, "kv/p/"));
-    assert!(may(&acl(text, None), Capability::List, "kv/q/"));
+    assert!(!allows(&acl(text, None), Capability::List, "kv/p/"));
+    assert!(allows(&acl(text, None), Capability::List, "kv/q/"));
 }
 
-/// Row 4: no limit gets around the policy's.
 #[test]
-fn row_004_page_limits_hold() {
+fn no_limit_value_bypasses_pagination_limit() {
     let acl = acl("path \"kv/*\" {\n capabilities = [\"list\"]\n pagination_limit = 10\n}", None);
-    let ask =
+    let decide =
         |limit| acl.decide(&AccessRequest { limit, ..AccessRequest::new("kv/", Capability::List) });
     for bad in [json!(0), json!("0"), json!(-1), json!("-1"), json!(1e30), json!("1e30"), json!(11)]
     {
-        assert!(!ask(PageLimit::of(Some(&bad))).allowed, "{bad}");
+        assert!(!decide(PageLimit::of(Some(&bad))).allowed, "{bad}");
     }
     for (open, page) in [(PageLimit::Absent, 10), (PageLimit::Max, 10)] {
-        assert_eq!(ask(open).names_max, Some(page));
+        assert_eq!(decide(open).names_max, Some(page));
     }
-    assert!(ask(PageLimit::Count(10)).allowed);
+    assert!(decide(PageLimit::Count(10)).allowed);
 }
 
-/// Row 8: a value adds no segments.
+/// CVE-2026-5006.
 #[test]
-fn row_008_a_slash_in_a_value_grants_nothing() {
+fn a_slash_in_a_template_value_grants_nothing() {
     for selector in SCOPES {
         let text = format!("path \"kv/data/{{{{{selector}}}}}/*\" {{ policy = \"write\" }}");
-        assert!(may(&acl(&text, Some(&with_scope("edge"))), Capability::Read, "kv/data/edge/x"));
+        assert!(allows(&acl(&text, Some(&with_scope("edge"))), Capability::Read, "kv/data/edge/x"));
         for value in ["edge/core", "/edge", "..", "edge/", "edge\\..", "edge%2f%2e%2e"] {
             let acl = acl(&text, Some(&with_scope(value)));
             for path in ["kv/data/edge/core/x", "kv/data/edge/x", "kv/data/core/x"] {
-                assert!(!may(&acl, Capability::Read, path), "{selector} {value} {path}");
+                assert!(!allows(&acl, Capability::Read, path), "{selector} {value} {path}");
             }
         }
     }
 }
 
-/// Row 9: a value widens no rule.
+/// CVE-2026-71543.
 #[test]
-fn row_009_wildcards_in_a_value_grant_nothing() {
+fn wildcards_in_a_template_value_grant_nothing() {
     for selector in SCOPES {
         let text = format!("path \"kv/data/{{{{{selector}}}}}/*\" {{ policy = \"write\" }}");
         for value in ["*", "+", "a*", "+b", "\n", "a\0", "\u{202e}", "{{identity.entity.id}}"] {
             let acl = acl(&text, Some(&with_scope(value)));
             for path in ["kv/data/other/x", "kv/data/a/x", "kv/data/e/x"] {
-                assert!(!may(&acl, Capability::Read, path), "{selector} {value:?} {path}");
+                assert!(!allows(&acl, Capability::Read, path), "{selector} {value:?} {path}");
             }
             assert_eq!(acl.capabilities("kv/data/other/x"), ["deny"]);
         }
     }
 }
 
-/// Row 10: a rule that denies does not go away with its template.
+/// GHSA-hr5j-3j78-4vh2.
 #[test]
-fn row_010_a_failed_deny_refuses_everything() {
+fn an_unrendered_deny_rule_fails_closed() {
     for selector in SCOPES {
         let text = format!(
             "path \"kv/*\" {{ policy = \"write\" }}\n\
              path \"kv/data/{{{{{selector}}}}}/*\" {{ policy = \"deny\" }}"
         );
         let good = acl(&text, Some(&with_scope("mine")));
-        assert!(may(&good, Capability::Read, "kv/data/other/x"));
-        assert!(!may(&good, Capability::Read, "kv/data/mine/x"));
+        assert!(allows(&good, Capability::Read, "kv/data/other/x"));
+        assert!(!allows(&good, Capability::Read, "kv/data/mine/x"));
         for value in ["*", "a/b", "+"] {
             let acl = acl(&text, Some(&with_scope(value)));
             for path in ["kv/data/other/x", "kv/x", "sys/mounts"] {
-                assert!(!may(&acl, Capability::Read, path), "{selector} {value} {path}");
+                assert!(!allows(&acl, Capability::Read, path), "{selector} {value} {path}");
             }
             assert!(!acl.shows_mount("kv/"));
         }
-        let nobody = acl(&text, None);
-        assert!(!may(&nobody, Capability::Read, "kv/data/other/x"), "it may have been denied");
-        assert!(may(&nobody, Capability::Read, "kv/x"), "it cannot have been");
+        let anonymous = acl(&text, None);
+        assert!(
+            !allows(&anonymous, Capability::Read, "kv/data/other/x"),
+            "the template might match"
+        );
+        assert!(allows(&anonymous, Capability::Read, "kv/x"), "the template cannot match");
     }
 }
 
-/// Rows 11 and 16: an alias is that of its mount, and no other's metadata shows.
+/// CVE-2021-43998 and CVE-2022-40186.
 #[test]
-fn row_011_each_mount_has_its_own_alias() {
+fn a_template_uses_only_the_alias_of_its_mount() {
     let mut caller = with_scope("first");
     let second = AliasView {
         name: "second".into(),
@@ -150,40 +151,39 @@ fn row_011_each_mount_has_its_own_alias() {
                 path \"kv/{{identity.entity.aliases.n.metadata.scope}}/y\" { policy = \"read\" }\n\
                 path \"kv/{{identity.entity.aliases.m.metadata.only}}/z\" { policy = \"read\" }";
     let acl = acl(text, Some(&caller));
-    assert!(may(&acl, Capability::Read, "kv/second/x"));
+    assert!(allows(&acl, Capability::Read, "kv/second/x"));
     for path in ["kv/first/x", "kv/first/y", "kv/here/z", "kv/second/y"] {
-        assert!(!may(&acl, Capability::Read, path), "{path}");
+        assert!(!allows(&acl, Capability::Read, path), "{path}");
     }
 }
 
-/// Row 105: neither case nor nesting nor lists get a value past the rules.
 #[test]
-fn row_105_parameters_are_judged_in_every_spelling() {
+fn case_and_lists_do_not_bypass_denied_parameters() {
     let acl = acl(
         "path \"auth/token/create\" {\n  capabilities = [\"update\"]\n  denied_parameters = { \
          \"policies\" = [\"root\", \"admin*\"] }\n}",
         None,
     );
-    let ask = |sent: serde_json::Value| {
-        let parameters = sent.as_object();
+    let decide = |body: serde_json::Value| {
+        let parameters = body.as_object();
         let request = AccessRequest::new("auth/token/create", Capability::Update);
         acl.decide(&AccessRequest { parameters, ..request }).allowed
     };
-    for sent in [
+    for body in [
         json!({"policies": "root"}),
         json!({"Policies": "root"}),
         json!({"policies": "dev", "POLICIES": ["x", "admin-2"]}),
         json!({"policies": "dev, root"}),
         json!({"policies": ["dev,root"]}),
     ] {
-        assert!(!ask(sent.clone()), "{sent}");
+        assert!(!decide(body.clone()), "{body}");
     }
-    assert!(ask(json!({"policies": ["dev"], "ttl": "1h"})));
+    assert!(decide(json!({"policies": ["dev"], "ttl": "1h"})));
 }
 
-/// Row 7: what is too old to give anything widens no newer rule either.
+/// CVE-2020-10661: a policy that is older than its namespace must not widen a newer rule.
 #[test]
-fn row_007_a_policy_that_gives_nothing_allows_no_parameter() {
+fn a_policy_without_capabilities_allows_no_extra_parameter() {
     let policy = |name: &str| {
         let allowed = format!("allowed_parameters = {{ {name:?} = [] }}");
         let text = format!("path \"a\" {{\n capabilities = [\"update\"]\n {allowed}\n}}");
@@ -192,16 +192,15 @@ fn row_007_a_policy_that_gives_nothing_allows_no_parameter() {
     let acl =
         Acl::compile(&[policy("*").without_capabilities().into(), policy("x").into()], None, 0);
     for (name, is_allowed) in [("x", true), ("y", false)] {
-        let sent = json!({ name: 1 });
+        let body = json!({ name: 1 });
         let request = AccessRequest::new("a", Capability::Update);
-        let decision = acl.decide(&AccessRequest { parameters: sent.as_object(), ..request });
+        let decision = acl.decide(&AccessRequest { parameters: body.as_object(), ..request });
         assert_eq!(decision.allowed, is_allowed, "{name}");
     }
 }
 
-/// Row 7: what is too old to give anything keeps its conditions.
 #[test]
-fn row_007_the_conditions_of_a_policy_that_gives_nothing_hold_beside_a_newer_rule() {
+fn a_policy_without_capabilities_still_constrains_a_newer_rule() {
     let policy = |conditions: &str| {
         let text =
             format!("path \"a*\" {{\n capabilities = [\"update\", \"list\"]\n{conditions}}}");
@@ -215,39 +214,41 @@ fn row_007_the_conditions_of_a_policy_that_gives_nothing_hold_beside_a_newer_rul
     for policies in [[older.clone(), newer.clone()], [newer, older]] {
         let acl = Acl::compile(&policies, None, 0);
         assert!(acl.reads_parameters());
-        let ask = |capability, ttl_ms| AccessRequest {
+        let wrapped = |capability, ttl_ms| AccessRequest {
             wrap_ttl_ms: Some(ttl_ms),
             ..AccessRequest::new("a/", capability)
         };
         for (name, ttl_ms, is_allowed) in
             [("x", 60_000, true), ("y", 60_000, false), ("x", 1, false)]
         {
-            let sent = json!({ name: 1 });
-            let request =
-                AccessRequest { parameters: sent.as_object(), ..ask(Capability::Update, ttl_ms) };
+            let body = json!({ name: 1 });
+            let request = AccessRequest {
+                parameters: body.as_object(),
+                ..wrapped(Capability::Update, ttl_ms)
+            };
             assert_eq!(acl.decide(&request).allowed, is_allowed, "{name} {ttl_ms}");
         }
-        assert!(acl.decide(&ask(Capability::List, 60_000)).list_filter.is_some());
+        assert!(acl.decide(&wrapped(Capability::List, 60_000)).list_filter.is_some());
     }
 }
 
-/// Row 2: requests have such names in lower case, in a namespace below too.
+/// CVE-2026-89322: request paths have these names in lower case, in child namespaces too.
 #[test]
-fn row_002_a_deny_with_a_plus_holds_whatever_its_case() {
+fn a_deny_with_a_plus_matches_case_folded_names() {
     for namespace in ["", "team/"] {
         let text = format!(
             "path \"{namespace}identity/*\" {{ policy = \"write\" }}\n\
              path \"{namespace}identity/+/name/Ops\" {{ policy = \"deny\" }}"
         );
         let acl = acl(&text, None).for_namespace(namespace);
-        assert!(!may(&acl, Capability::Delete, "identity/group/name/ops"), "{namespace}");
-        assert!(may(&acl, Capability::Delete, "identity/group/name/other"), "{namespace}");
+        assert!(!allows(&acl, Capability::Delete, "identity/group/name/ops"), "{namespace}");
+        assert!(allows(&acl, Capability::Delete, "identity/group/name/other"), "{namespace}");
     }
 }
 
-/// Row 2: in lower case a Σ is ς at the end of a word, and σ within one.
+/// The lower case of Σ is ς at the end of a word, and σ within one.
 #[test]
-fn row_002_a_deny_holds_where_its_prefix_ends_in_sigma() {
+fn a_deny_prefix_ending_in_sigma_matches_both_lower_cases() {
     let template = "group/name/ΟΔΟΣ.{{identity.entity.name}}";
     for namespace in ["", "team/"] {
         for denied in ["group/name/ΟΔΟΣ*", "group/name/ΟΔΟΣ.*", "+/name/ΟΔΟΣ*", template]
@@ -258,8 +259,8 @@ fn row_002_a_deny_holds_where_its_prefix_ends_in_sigma() {
             );
             let acl = acl(&text, None).for_namespace(namespace);
             let path = crate::fold::fold_path("identity/group/name/ΟΔΟΣ.PROD");
-            assert!(!may(&acl, Capability::Delete, &path), "{namespace}{denied}");
-            assert!(may(&acl, Capability::Delete, "identity/group/name/other"));
+            assert!(!allows(&acl, Capability::Delete, &path), "{namespace}{denied}");
+            assert!(allows(&acl, Capability::Delete, "identity/group/name/other"));
         }
     }
 }
@@ -285,18 +286,18 @@ fn a_restriction_whose_template_lacks_a_value_fails_closed() {
     ] {
         let acl =
             compile(templated, &format!("capabilities = [\"read\", \"list\"]\n{restriction}"));
-        assert!(!may(&acl, Capability::Read, "kv/data/blue/x"), "{restriction}");
-        assert!(may(&acl, Capability::Read, "kv/metadata/blue/x"), "{restriction}");
+        assert!(!allows(&acl, Capability::Read, "kv/data/blue/x"), "{restriction}");
+        assert!(allows(&acl, Capability::Read, "kv/metadata/blue/x"), "{restriction}");
     }
-    assert!(!may(&compile(templated, "capabilities = []"), Capability::Read, "kv/data/blue/x"));
+    assert!(!allows(&compile(templated, "capabilities = []"), Capability::Read, "kv/data/blue/x"));
     let plain = compile(templated, r#"capabilities = ["update"]"#);
-    assert!(may(&plain, Capability::Read, "kv/data/blue/x"), "a grant is only ignored");
+    assert!(allows(&plain, Capability::Read, "kv/data/blue/x"), "a grant is only ignored");
 
     let own = "auth/userpass/users/{{identity.entity.aliases.m.name}}";
     for (restriction, is_allowed) in
         [(r#"allowed_parameters = { "password" = [] }"#, true), (approval, false)]
     {
         let acl = compile(own, &format!("capabilities = [\"update\"]\n{restriction}"));
-        assert_eq!(may(&acl, Capability::Read, "auth/userpass/users/bob"), is_allowed);
+        assert_eq!(allows(&acl, Capability::Read, "auth/userpass/users/bob"), is_allowed);
     }
 }

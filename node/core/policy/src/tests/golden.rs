@@ -1,4 +1,4 @@
-//! Texts that people read: explanations, errors, warnings.
+//! The exact wording of explanations, errors and warnings.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ fn parse(name: &str, text: &str) -> Arc<Policy> {
     Arc::new(Policy::parse(name, text).unwrap())
 }
 
-fn refused(text: &str) -> String {
-    let wrong: PolicyError = Policy::parse("p", text).unwrap_err();
-    wrong.to_string()
+fn parse_error(text: &str) -> String {
+    let error: PolicyError = Policy::parse("p", text).unwrap_err();
+    error.to_string()
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn an_explanation_names_the_winner_and_why_others_lost() {
 }
 
 #[test]
-fn each_reason_to_lose_has_its_name() {
+fn each_priority_rule_is_reported() {
     let cases = [
         ("a/b*", "a/+/c", Loss::EarlierWildcard),
         ("a/+/c", "a/*", Loss::Glob),
@@ -68,7 +68,7 @@ fn each_reason_to_lose_has_its_name() {
 }
 
 #[test]
-fn a_template_that_refuses_is_explained() {
+fn a_denial_by_an_unrendered_template_is_explained() {
     let policy = parse(
         "team",
         "path \"kv/*\" { policy = \"write\" }\n\
@@ -96,14 +96,14 @@ fn root_is_explained_and_cannot_be_written() {
     assert_eq!(acl.capabilities("any"), ["root"]);
     assert!(Policy::parse("root", "").is_err());
     assert_eq!(&*parse("p", "name = \"q\"").name, "p");
-    let beside = [Arc::new(Policy::root()), parse("p", "")];
-    let beside = Acl::compile(&beside, None, 0);
-    let decision = beside.decide(&AccessRequest::new("a", Capability::Read));
+    let combined = [Arc::new(Policy::root()), parse("p", "")];
+    let combined = Acl::compile(&combined, None, 0);
+    let decision = combined.decide(&AccessRequest::new("a", Capability::Read));
     assert_eq!(decision.denied_because, Some(Denial::NoRule));
 }
 
 #[test]
-fn errors_say_what_and_where() {
+fn parse_errors_give_the_cause_and_position() {
     let cases = [
         (
             "name = \"test\"\nbad = \"foo\"\nnope = \"yes\"",
@@ -160,15 +160,15 @@ fn errors_say_what_and_where() {
         ),
     ];
     for (text, expected) in cases {
-        assert_eq!(refused(text), expected, "{text}");
+        assert_eq!(parse_error(text), expected, "{text}");
     }
     for text in ["{", "path \"a\" {", "name{}", "path = 1", "path \"a\" = 3", "[1]", "path {}x"] {
-        assert!(refused(text).starts_with("failed to parse policy: "), "{text}");
+        assert!(parse_error(text).starts_with("failed to parse policy: "), "{text}");
     }
 }
 
 #[test]
-fn warnings_say_what_is_doubtful() {
+fn warnings_describe_probable_mistakes() {
     let policy = parse(
         "p",
         "path \"foo/metadata/*\" { capabilities = [\"list\"] }\n\
@@ -209,18 +209,18 @@ fn warnings_say_what_is_doubtful() {
 }
 
 #[test]
-fn a_policy_for_events_is_taken() {
+fn a_subscribe_rule_is_accepted() {
     let text =
         r#"path "a" { capabilities = ["read", "subscribe"], subscribe_event_types = ["*"] }"#;
     assert_eq!(parse("p", text).rules.len(), 1);
 }
 
 #[test]
-fn a_short_text_makes_neither_many_long_rules_nor_many_words() {
+fn a_small_policy_cannot_expand_into_large_rules_or_messages() {
     let (path, blocks) = (format!("{{{{{}}}}}", "a".repeat(10_000)), ["{}"; 1_000].join(","));
-    let refusal = refused(&format!(r#"{{"path": {{"{path}": [{blocks}]}}}}"#));
-    assert!(refusal.ends_with("its rules' paths take more than 524288 bytes; split it"));
-    assert!(refused(&"name = \"\"\n".repeat(10_000)).len() < 1_000);
+    let error = parse_error(&format!(r#"{{"path": {{"{path}": [{blocks}]}}}}"#));
+    assert!(error.ends_with("its rules' paths take more than 524288 bytes; split it"));
+    assert!(parse_error(&"name = \"\"\n".repeat(10_000)).len() < 1_000);
     let unknown = format!(r#"path "{}" {{ policy = "read" }}"#, "{{a}}".repeat(1_000));
     assert_eq!(parse("p", &unknown).warnings().len(), 4);
 }

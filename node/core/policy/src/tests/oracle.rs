@@ -1,10 +1,11 @@
-//! The model: what the documentation says about policies, written down once more, naively.
+//! A naive reference model of the documented policy semantics.
 //!
-//! It knows nothing of the compiled matcher, of patterns or of grants, and shares no code with them.
-//! A policy is a list of stanzas, a path is text, and every question looks at every stanza.
+//! It shares no code with the compiled matcher, patterns or grants. A policy is a list of stanzas,
+//! a path is a string, and every decision scans every stanza.
 //!
-//! A policy that is older than the namespace where it is used gives nothing there and can only take away:
-//! a request must meet what the older stanzas of a path ask for together, and what the newer ones do.
+//! A policy that is older than the request's namespace grants nothing there and can only restrict.
+//! A request must satisfy the merged older stanzas of its path, and separately the merged newer
+//! ones.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -14,168 +15,171 @@ use serde_json::{Map, Value};
 /// `path "…" { … }`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Stanza {
-    /// Which of the policies it stands in.
+    /// The index of the stanza's policy.
     pub(super) policy: usize,
-    /// Whether that is older than the namespace.
+    /// Whether the policy is older than the namespace.
     pub(super) older: bool,
     pub(super) path: String,
-    pub(super) words: Vec<&'static str>,
+    pub(super) capabilities: Vec<&'static str>,
     pub(super) allowed: Vec<(String, Vec<Value>)>,
     pub(super) denied: Vec<(String, Vec<Value>)>,
     pub(super) required: Vec<String>,
     pub(super) wrap_min_s: Option<u64>,
     pub(super) wrap_max_s: Option<u64>,
     pub(super) page_max: Option<u64>,
-    /// The directory in which a name must be readable to be listed.
+    /// The directory in which a key must be readable to be listed.
     pub(super) filter: Option<String>,
 }
 
-/// A request.
+/// A request to authorize.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Ask {
+pub(super) struct Case {
     pub(super) path: String,
-    pub(super) word: &'static str,
-    pub(super) protected: bool,
-    pub(super) sent: Option<Map<String, Value>>,
+    pub(super) capability: &'static str,
+    pub(super) needs_sudo: bool,
+    pub(super) parameters: Option<Map<String, Value>>,
     pub(super) wrap_s: Option<u64>,
     pub(super) limit: Option<Value>,
 }
 
-/// What the model says.
+/// The model's decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Ruling {
+pub(super) struct Verdict {
     pub(super) allowed: bool,
     pub(super) sudo: bool,
     /// The path of the stanzas that decided.
     pub(super) path: Option<String>,
-    /// How many names a LIST shows, where that is not what was asked for.
+    /// The page size of a LIST, if the policy sets it.
     pub(super) page: Option<u64>,
-    /// The filter that a LIST goes through.
+    /// The list filter that applies.
     pub(super) filter: Option<String>,
-    /// Whose that is.
+    /// Whether the filter comes from an older or a newer policy.
     pub(super) filtered_by: &'static str,
-    /// What the outcome hung on.
-    pub(super) hung_on: &'static str,
-    /// By which rule the deciding path was preferred to the next best.
+    /// The check that determined the outcome.
+    pub(super) decided_by: &'static str,
+    /// The priority rule that ranked the deciding path above the runner-up.
     pub(super) preferred_by: &'static str,
 }
 
-/// Looks at everything.
-pub(super) fn rule(stanzas: &[Stanza], ask: &Ask) -> Ruling {
-    let lists = ask.word == "list" || ask.word == "scan";
-    let Some((path, preferred_by)) = deciding_path(stanzas, &ask.path, lists) else {
-        return Ruling {
+/// Authorizes a request.
+pub(super) fn decide(stanzas: &[Stanza], case: &Case) -> Verdict {
+    let lists = case.capability == "list" || case.capability == "scan";
+    let Some((path, preferred_by)) = deciding_path(stanzas, &case.path, lists) else {
+        return Verdict {
             allowed: false,
             sudo: false,
             path: None,
             page: None,
             filter: None,
             filtered_by: "no rule",
-            hung_on: "no rule",
+            decided_by: "no rule",
             preferred_by: "no rule",
         };
     };
     let of_path: Vec<&Stanza> = stanzas.iter().filter(|s| s.path == path).collect();
-    let denied = of_path.iter().any(|s| s.words.contains(&"deny"));
-    let has = |word: &str| !denied && of_path.iter().any(|s| !s.older && s.words.contains(&word));
-    let named = of_path.iter().any(|s| s.words.contains(&ask.word));
-    let (allowed, hung_on, page) = match () {
+    let denied = of_path.iter().any(|s| s.capabilities.contains(&"deny"));
+    let has = |capability: &str| {
+        !denied && of_path.iter().any(|s| !s.older && s.capabilities.contains(&capability))
+    };
+    let named = of_path.iter().any(|s| s.capabilities.contains(&case.capability));
+    let (allowed, decided_by, page) = match () {
         () if denied => (false, "deny", None),
         () if !named => (false, "capability", None),
-        () if !has(ask.word) => (false, "age", None),
-        () if ask.protected && !has("sudo") => (false, "sudo", None),
-        () => conditions(&of_path, ask, lists),
+        () if !has(case.capability) => (false, "age", None),
+        () if case.needs_sudo && !has("sudo") => (false, "sudo", None),
+        () => conditions(&of_path, case, lists),
     };
-    // The first of a newer policy, or else the first of an older one.
+    // The first filter of a newer policy applies, or else the first of an older one.
     let filtering = of_path.iter().filter(|s| allowed && lists && s.filter.is_some());
     let filtering = filtering.min_by_key(|s| (s.older, s.policy));
-    Ruling {
+    Verdict {
         allowed,
         sudo: has("sudo"),
         path: Some(path),
         page,
         filter: filtering.and_then(|s| s.filter.clone()),
         filtered_by: filtering.map_or("none", |s| if s.older { "older" } else { "newer" }),
-        hung_on,
+        decided_by,
         preferred_by,
     }
 }
 
-fn conditions(stanzas: &[&Stanza], ask: &Ask, lists: bool) -> (bool, &'static str, Option<u64>) {
+fn conditions(stanzas: &[&Stanza], case: &Case, lists: bool) -> (bool, &'static str, Option<u64>) {
     let (older, newer): (Vec<&Stanza>, Vec<&Stanza>) =
         stanzas.iter().copied().partition(|s| s.older);
-    if !is_wrapped_as_asked(&newer, ask) {
+    if !wrapping_is_allowed(&newer, case) {
         return (false, "wrapping", None);
     }
-    if !is_wrapped_as_asked(&older, ask) {
+    if !wrapping_is_allowed(&older, case) {
         return (false, "older wrapping", None);
     }
     let required: BTreeSet<String> =
         stanzas.iter().flat_map(|s| &s.required).map(|name| name.to_lowercase()).collect();
     if lists {
-        let most = stanzas.iter().filter_map(|s| s.page_max).min();
-        return match (most, &ask.limit) {
-            (None, _) => (true, "given", None),
+        let page_max = stanzas.iter().filter_map(|s| s.page_max).min();
+        return match (page_max, &case.limit) {
+            (None, _) => (true, "granted", None),
             (Some(_), None) if required.contains("limit") => (false, "required", None),
-            (Some(most), None) => (true, "paging", Some(most)),
-            (Some(most), Some(limit)) if limit == "max" => (true, "paging", Some(most)),
-            (Some(most), Some(limit)) => {
+            (Some(page_max), None) => (true, "paging", Some(page_max)),
+            (Some(page_max), Some(limit)) if limit == "max" => (true, "paging", Some(page_max)),
+            (Some(page_max), Some(limit)) => {
                 let number = match limit {
                     Value::String(text) => text.parse::<i128>().ok(),
                     Value::Number(number) => number.to_string().parse::<i128>().ok(),
                     _ => None,
                 };
-                let fits = number.is_some_and(|number| number > 0 && number <= i128::from(most));
-                (fits, if fits { "given" } else { "paging" }, None)
+                let fits =
+                    number.is_some_and(|number| number > 0 && number <= i128::from(page_max));
+                (fits, if fits { "granted" } else { "paging" }, None)
             }
         };
     }
-    if ask.word == "delete" {
-        return (true, "given", None);
+    if case.capability == "delete" {
+        return (true, "granted", None);
     }
     let empty = Map::new();
-    let sent = ask.sent.as_ref().unwrap_or(&empty);
-    if required.iter().any(|name| matches!(sent.get(name), None | Some(Value::Null))) {
+    let parameters = case.parameters.as_ref().unwrap_or(&empty);
+    if required.iter().any(|name| matches!(parameters.get(name), None | Some(Value::Null))) {
         return (false, "required", None);
     }
     let denied: Vec<_> = stanzas.iter().flat_map(|s| &s.denied).collect();
-    if !sent.is_empty() && denied.iter().any(|(name, _)| name == "*") {
+    if !parameters.is_empty() && denied.iter().any(|(name, _)| name == "*") {
         return (false, "denied", None);
     }
-    for (name, value) in sent {
+    for (name, value) in parameters {
         if values_for(&denied, name)
-            .is_some_and(|values| values.is_empty() || hits(value, &values, true))
+            .is_some_and(|values| values.is_empty() || matches_listed(value, &values, true))
         {
             return (false, "denied", None);
         }
     }
-    if !are_allowed(&newer, sent) {
+    if !are_allowed(&newer, parameters) {
         return (false, "allowed", None);
     }
-    if !are_allowed(&older, sent) {
+    if !are_allowed(&older, parameters) {
         return (false, "older allowed", None);
     }
-    (true, "given", None)
+    (true, "granted", None)
 }
 
-fn is_wrapped_as_asked(stanzas: &[&Stanza], ask: &Ask) -> bool {
+fn wrapping_is_allowed(stanzas: &[&Stanza], case: &Case) -> bool {
     let min = stanzas.iter().filter_map(|s| s.wrap_min_s).min();
     let max = stanzas.iter().filter_map(|s| s.wrap_max_s).min();
-    match ask.wrap_s {
+    match case.wrap_s {
         Some(ttl) => ttl >= min.unwrap_or(0) && ttl <= max.unwrap_or(u64::MAX),
         None => min.is_none() && max.is_none(),
     }
 }
 
-fn are_allowed(stanzas: &[&Stanza], sent: &Map<String, Value>) -> bool {
+fn are_allowed(stanzas: &[&Stanza], parameters: &Map<String, Value>) -> bool {
     let allowed: Vec<_> = stanzas.iter().flat_map(|s| &s.allowed).collect();
-    sent.iter().all(|(name, value)| match values_for(&allowed, name) {
-        Some(values) => values.is_empty() || hits(value, &values, false),
+    parameters.iter().all(|(name, value)| match values_for(&allowed, name) {
+        Some(values) => values.is_empty() || matches_listed(value, &values, false),
         None => allowed.is_empty() || allowed.iter().any(|(name, _)| name == "*"),
     })
 }
 
-/// All values listed for a name, none where one of the lists is empty and so stands for any value.
+/// All values listed for a name. The result is empty, meaning any value, if one of the lists is.
 fn values_for(rules: &[&(String, Vec<Value>)], name: &str) -> Option<Vec<Value>> {
     let lists: Vec<&Vec<Value>> = rules
         .iter()
@@ -191,19 +195,19 @@ fn values_for(rules: &[&(String, Vec<Value>)], name: &str) -> Option<Vec<Value>>
     }
 }
 
-/// Whether a value is listed, or a part of it (`one`), or every part of it.
-fn hits(value: &Value, listed: &[Value], one: bool) -> bool {
+/// Whether a value is listed, or else any of its parts (if `is_denylist`) or all of them.
+fn matches_listed(value: &Value, listed: &[Value], is_denylist: bool) -> bool {
     let is_listed = |value: &Value| {
         listed.iter().any(|known| match (known, value) {
-            // What is denied is so in capitals as well, and as a text.
-            (Value::String(glob), Value::String(text)) if one => {
-                text_fits(glob, &text.to_lowercase())
+            // A denied value also matches in upper case, and as a string.
+            (Value::String(glob), Value::String(text)) if is_denylist => {
+                glob_matches(glob, &text.to_lowercase())
             }
             (Value::String(glob), Value::String(text)) => {
-                glob.split(',').count() == text.split(',').count() && text_fits(glob, text)
+                glob.split(',').count() == text.split(',').count() && glob_matches(glob, text)
             }
-            (_, Value::String(text)) if one && text == "1" => *known == 1 || *known == true,
-            _ if one && (*value == 1 || *value == true) => *known == 1 || *known == true,
+            (_, Value::String(text)) if is_denylist && text == "1" => *known == 1 || *known == true,
+            _ if is_denylist && (*value == 1 || *value == true) => *known == 1 || *known == true,
             _ => known == value,
         })
     };
@@ -214,17 +218,17 @@ fn hits(value: &Value, listed: &[Value], one: bool) -> bool {
         return true;
     }
     match value {
-        Value::Array(parts) if one => parts.iter().any(|part| {
+        Value::Array(parts) if is_denylist => parts.iter().any(|part| {
             is_listed(part) || part.as_str().is_some_and(|text| split(text).iter().any(is_listed))
         }),
         Value::Array(parts) => !parts.is_empty() && parts.iter().all(is_listed),
-        Value::String(text) if one => split(text).iter().any(is_listed),
+        Value::String(text) if is_denylist => split(text).iter().any(is_listed),
         Value::String(text) => text.contains(',') && split(text).iter().all(is_listed),
         _ => false,
     }
 }
 
-fn text_fits(glob: &str, text: &str) -> bool {
+fn glob_matches(glob: &str, text: &str) -> bool {
     if glob.chars().count() < 2 {
         return glob == text;
     }
@@ -237,22 +241,23 @@ fn text_fits(glob: &str, text: &str) -> bool {
     }
 }
 
-/// The path that decides, and why it and not the next best one.
+/// The deciding path, and the priority rule that ranked it above the runner-up.
 fn deciding_path(stanzas: &[Stanza], path: &str, lists: bool) -> Option<(String, &'static str)> {
     let bare = path.strip_suffix('/').unwrap_or(path);
-    let spellings = if lists { vec![bare, path] } else { vec![path] };
-    let denies = |path: &str| stanzas.iter().any(|s| s.path == path && s.words.contains(&"deny"));
-    let exact: Vec<&str> = spellings
+    let variants = if lists { vec![bare, path] } else { vec![path] };
+    let denies =
+        |path: &str| stanzas.iter().any(|s| s.path == path && s.capabilities.contains(&"deny"));
+    let exact: Vec<&str> = variants
         .iter()
         .rev()
         .copied()
-        .filter(|spelling| is_exact(spelling) && stanzas.iter().any(|s| s.path == *spelling))
+        .filter(|variant| is_exact(variant) && stanzas.iter().any(|s| s.path == *variant))
         .collect();
     if let Some(found) = exact.iter().find(|path| denies(path)).or(exact.first()) {
         return Some(((*found).to_string(), "exact"));
     }
     let mut best: Vec<(String, &'static str)> =
-        spellings.iter().filter_map(|spelling| best_wildcard(stanzas, spelling)).collect();
+        variants.iter().filter_map(|variant| best_wildcard(stanzas, variant)).collect();
     best.sort_by(|(a, _), (b, _)| order(b, a).0);
     best.iter().find(|(path, _)| denies(path)).or(best.first()).cloned()
 }
@@ -261,7 +266,7 @@ fn best_wildcard(stanzas: &[Stanza], path: &str) -> Option<(String, &'static str
     let matching: BTreeSet<&str> = stanzas
         .iter()
         .map(|stanza| stanza.path.as_str())
-        .filter(|pattern| !is_exact(pattern) && fits(pattern, path))
+        .filter(|pattern| !is_exact(pattern) && path_matches(pattern, path))
         .collect();
     let mut matching: Vec<&str> = matching.into_iter().collect();
     matching.sort_by(|a, b| order(a, b).0);
@@ -281,24 +286,24 @@ fn is_exact(pattern: &str) -> bool {
     !pattern.ends_with('*') && !has_plus_segment(pattern)
 }
 
-fn fits(pattern: &str, path: &str) -> bool {
-    let open = pattern.ends_with('*');
+fn path_matches(pattern: &str, path: &str) -> bool {
+    let is_glob = pattern.ends_with('*');
     let pattern = pattern.strip_suffix('*').unwrap_or(pattern);
     if !has_plus_segment(pattern) {
-        return if open { path.starts_with(pattern) } else { path == pattern };
+        return if is_glob { path.starts_with(pattern) } else { path == pattern };
     }
-    let wanted: Vec<&str> = pattern.split('/').collect();
-    let given: Vec<&str> = path.split('/').collect();
-    if given.len() < wanted.len() || (!open && given.len() != wanted.len()) {
+    let expected: Vec<&str> = pattern.split('/').collect();
+    let actual: Vec<&str> = path.split('/').collect();
+    if actual.len() < expected.len() || (!is_glob && actual.len() != expected.len()) {
         return false;
     }
-    wanted.iter().enumerate().all(|(at, want)| {
-        let last = at + 1 == wanted.len();
-        *want == "+" || *want == given[at] || (open && last && given[at].starts_with(want))
+    expected.iter().enumerate().all(|(at, want)| {
+        let last = at + 1 == expected.len();
+        *want == "+" || *want == actual[at] || (is_glob && last && actual[at].starts_with(want))
     })
 }
 
-/// The five rules: `Less` where `a` has the lower priority, and which of them said so.
+/// Applies the five priority rules. Returns `Less` if `a` ranks lower, and the rule that decided.
 fn order(a: &str, b: &str) -> (Ordering, &'static str) {
     let body = |pattern: &str| pattern.strip_suffix('*').unwrap_or(pattern).to_string();
     let first = |pattern: &str| {

@@ -1,10 +1,10 @@
-//! Random policies and requests, under one seed.
+//! Generates policies and requests from a seed.
 
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::oracle::{Ask, Stanza};
+use super::oracle::{Case, Stanza};
 use crate::capability::Capability;
 use crate::grant::Grant;
 use crate::parameters::ParameterRules;
@@ -15,12 +15,14 @@ use crate::{AccessRequest, ListFilter, PageLimit, Policy, Position};
 /// How many policies a caller has.
 const POLICIES: usize = NEWER.len() + OLDER.len();
 
-/// Which of them are newer than the namespace and which older; either kind comes before the other.
+/// The indexes of the policies that are newer and older than the namespace. They interleave, so
+/// that both merge orders occur.
 const NEWER: [usize; 3] = [0, 2, 3];
 const OLDER: [usize; 2] = [1, 4];
 
-/// What a stanza may give.
-const WORDS: [&str; 8] = ["create", "read", "update", "delete", "list", "patch", "scan", "sudo"];
+/// The capabilities that a stanza can grant.
+const CAPABILITIES: [&str; 8] =
+    ["create", "read", "update", "delete", "list", "patch", "scan", "sudo"];
 
 /// SplitMix64.
 pub(super) struct Random(u64);
@@ -51,7 +53,7 @@ impl Random {
         &list[self.below(list.len())]
     }
 
-    /// Segments of one letter mostly, so that patterns of equal length are common.
+    /// Most segments have one letter, so that patterns of equal length are common.
     fn segment(&mut self) -> &'static str {
         self.pick::<&'static str>(&["a", "b", "c", "a", "b", "ab", "ba"])
     }
@@ -60,44 +62,45 @@ impl Random {
         (0..3 + self.below(3)).map(|_| self.segment()).collect()
     }
 
-    /// The policies of a caller, about paths like `themes`.
-    pub(super) fn stanzas(&mut self, themes: &[Vec<&'static str>]) -> Vec<Stanza> {
-        let mut stanzas: Vec<_> = (0..4 + self.below(10)).map(|_| self.stanza(themes)).collect();
+    /// A caller's stanzas, with paths that resemble `base_paths`.
+    pub(super) fn stanzas(&mut self, base_paths: &[Vec<&'static str>]) -> Vec<Stanza> {
+        let mut stanzas: Vec<_> =
+            (0..4 + self.below(10)).map(|_| self.stanza(base_paths)).collect();
         if self.chance(45) {
             let paths: Vec<_> = stanzas.iter().map(|stanza| stanza.path.clone()).collect();
             for path in &paths {
                 for _ in 0..1 + self.below(2) {
-                    stanzas.push(self.older_stanza(themes, path));
+                    stanzas.push(self.older_stanza(base_paths, path));
                 }
             }
         }
         stanzas
     }
 
-    pub(super) fn themes(&mut self) -> Vec<Vec<&'static str>> {
+    pub(super) fn base_paths(&mut self) -> Vec<Vec<&'static str>> {
         (0..2).map(|_| self.path()).collect()
     }
 
-    fn stanza(&mut self, themes: &[Vec<&'static str>]) -> Stanza {
-        let theme = self.pick(themes).clone();
-        let words = match self.below(10) {
+    fn stanza(&mut self, base_paths: &[Vec<&'static str>]) -> Stanza {
+        let base_path = self.pick(base_paths).clone();
+        let capabilities = match self.below(10) {
             0 => vec!["deny"],
             1 => vec!["read", "deny"],
             2 => vec![],
-            _ => WORDS.into_iter().filter(|_| self.chance(70)).collect(),
+            _ => CAPABILITIES.into_iter().filter(|_| self.chance(70)).collect(),
         };
         let strict = self.chance(60);
         let mut some = |percent| strict && self.chance(percent);
         let (allowed, denied, required) = (some(35), some(35), some(20));
         let (wrap_min, wrap_max, page) = (some(10), some(10), some(45));
-        let filter = words.contains(&"list") && some(30);
+        let filter = capabilities.contains(&"list") && some(30);
         Stanza {
             policy: *self.pick(&NEWER),
             older: false,
-            path: self.pattern(&theme),
-            words,
-            allowed: if allowed { self.parameters() } else { Vec::new() },
-            denied: if denied { self.parameters() } else { Vec::new() },
+            path: self.pattern(&base_path),
+            capabilities,
+            allowed: if allowed { self.parameter_rules() } else { Vec::new() },
+            denied: if denied { self.parameter_rules() } else { Vec::new() },
             required: if required { self.required() } else { Vec::new() },
             wrap_min_s: wrap_min.then(|| 1 + self.below(5) as u64),
             wrap_max_s: wrap_max.then(|| 6 + self.below(5) as u64),
@@ -106,22 +109,23 @@ impl Random {
         }
     }
 
-    /// Mostly for the `path` of a newer one, and with conditions that would widen it if they were merged.
-    fn older_stanza(&mut self, themes: &[Vec<&'static str>], path: &str) -> Stanza {
-        let mut stanza = Stanza { policy: *self.pick(&OLDER), older: true, ..self.stanza(themes) };
+    /// An older stanza, usually for `path`, with constraints that would widen access if merged.
+    fn older_stanza(&mut self, base_paths: &[Vec<&'static str>], path: &str) -> Stanza {
+        let mut stanza =
+            Stanza { policy: *self.pick(&OLDER), older: true, ..self.stanza(base_paths) };
         if self.chance(90) {
             stanza.path = path.into();
         }
         if self.chance(90) {
-            stanza.words = WORDS.to_vec();
+            stanza.capabilities = CAPABILITIES.to_vec();
         }
         if self.chance(90) {
-            stanza.allowed = self.parameters();
+            stanza.allowed = self.parameter_rules();
         }
         if self.chance(15) {
             stanza.wrap_min_s = Some(1 + self.below(5) as u64);
         }
-        if stanza.words.contains(&"list") && self.chance(70) {
+        if stanza.capabilities.contains(&"list") && self.chance(70) {
             stanza.filter = Some(self.filter());
         }
         stanza
@@ -131,12 +135,12 @@ impl Random {
         format!("f{}/", self.below(10))
     }
 
-    /// A pattern that often, but not always, matches `theme`.
-    fn pattern(&mut self, theme: &[&'static str]) -> String {
+    /// A pattern that often, but not always, matches `base_path`.
+    fn pattern(&mut self, base_path: &[&'static str]) -> String {
         if self.chance(60) {
-            return self.tying_pattern(theme);
+            return self.tying_pattern(base_path);
         }
-        let mut segments: Vec<&str> = theme.to_vec();
+        let mut segments: Vec<&str> = base_path.to_vec();
         if self.chance(12) {
             let at = self.below(segments.len());
             segments[at] = self.pick::<&str>(&["a", "b", "+a", "a+", "a*b", "c"]);
@@ -163,9 +167,9 @@ impl Random {
         text
     }
 
-    /// Patterns whose first `+` stands at one place: the later rules of precedence decide.
-    fn tying_pattern(&mut self, theme: &[&'static str]) -> String {
-        let mut segments: Vec<&str> = theme.to_vec();
+    /// A pattern that starts with `+`. These tie on the first priority rule, so later rules decide.
+    fn tying_pattern(&mut self, base_path: &[&'static str]) -> String {
+        let mut segments: Vec<&str> = base_path.to_vec();
         segments[0] = "+";
         for segment in &mut segments[1..] {
             if self.chance(45) {
@@ -183,7 +187,7 @@ impl Random {
         text
     }
 
-    fn parameters(&mut self) -> Vec<(String, Vec<Value>)> {
+    fn parameter_rules(&mut self) -> Vec<(String, Vec<Value>)> {
         let mut list: Vec<(String, Vec<Value>)> = Vec::new();
         for _ in 0..1 + self.below(2) {
             let name = *self.pick(&["a", "B", "c", "limit", "*", "b"]);
@@ -213,11 +217,11 @@ impl Random {
         (0..1 + self.below(2)).map(|_| (*self.pick(&["a", "B", "limit"])).to_string()).collect()
     }
 
-    pub(super) fn ask(&mut self, themes: &[Vec<&'static str>]) -> Ask {
-        let word =
+    pub(super) fn case(&mut self, base_paths: &[Vec<&'static str>]) -> Case {
+        let capability =
             *self.pick(&["read", "create", "update", "patch", "delete", "list", "list", "scan"]);
-        let lists = word == "list" || word == "scan";
-        let mut segments = self.pick(themes).clone();
+        let lists = capability == "list" || capability == "scan";
+        let mut segments = self.pick(base_paths).clone();
         if self.chance(25) {
             let at = self.below(segments.len());
             segments[at] = self.segment();
@@ -232,18 +236,18 @@ impl Random {
         if lists {
             path.push('/');
         }
-        Ask {
+        Case {
             path,
-            word,
-            protected: self.chance(15),
-            sent: (!lists && self.chance(75)).then(|| self.sent()),
+            capability,
+            needs_sudo: self.chance(15),
+            parameters: (!lists && self.chance(75)).then(|| self.request_parameters()),
             wrap_s: self.chance(60).then(|| self.below(12) as u64),
             limit: if lists && self.chance(60) { Some(self.limit()) } else { None },
         }
     }
 
-    fn sent(&mut self) -> Map<String, Value> {
-        let mut sent = Map::new();
+    fn request_parameters(&mut self) -> Map<String, Value> {
+        let mut parameters = Map::new();
         for _ in 0..1 + self.below(3) {
             let name = *self.pick(&["a", "A", "b", "B", "c", "a", "b"]);
             let value = match self.below(14) {
@@ -262,9 +266,9 @@ impl Random {
                 12 => json!("1"),
                 _ => json!("q,x"),
             };
-            sent.insert(name.into(), value);
+            parameters.insert(name.into(), value);
         }
-        sent
+        parameters
     }
 
     fn limit(&mut self) -> Value {
@@ -282,7 +286,7 @@ impl Random {
     }
 }
 
-/// The same policies, built by hand.
+/// Builds the policies without the parser.
 pub(super) fn policies(stanzas: &[Stanza]) -> Vec<Arc<Policy>> {
     in_namespace(|number| {
         let rules = (1..)
@@ -294,10 +298,10 @@ pub(super) fn policies(stanzas: &[Stanza]) -> Vec<Arc<Policy>> {
     })
 }
 
-/// The policies of the caller, each `written` by its number, as they count in the namespace.
-pub(super) fn in_namespace(written: impl Fn(usize) -> Policy) -> Vec<Arc<Policy>> {
+/// Builds each policy from its index, and removes the capabilities of the older ones.
+pub(super) fn in_namespace(build: impl Fn(usize) -> Policy) -> Vec<Arc<Policy>> {
     let counted = |number: usize| {
-        let policy = written(number);
+        let policy = build(number);
         Arc::new(if OLDER.contains(&number) { policy.without_capabilities() } else { policy })
     };
     (0..POLICIES).map(counted).collect()
@@ -309,9 +313,10 @@ fn rule(line: u32, stanza: &Stanza) -> Rule {
         list.iter().for_each(|(name, values)| rules.add(name, values));
         rules
     };
-    let words = stanza.words.iter().map(|word| Capability::from_name(word).unwrap());
+    let capabilities =
+        stanza.capabilities.iter().map(|capability| Capability::from_name(capability).unwrap());
     let mut grant = Grant {
-        capabilities: words.collect(),
+        capabilities: capabilities.collect(),
         allowed: parameters(&stanza.allowed),
         denied: parameters(&stanza.denied),
         wrap_ttl_ms_min: stanza.wrap_min_s.map(|s| s * 1000),
@@ -324,7 +329,7 @@ fn rule(line: u32, stanza: &Stanza) -> Rule {
     Rule {
         path: RulePath::Plain(Pattern::new(&stanza.path).unwrap()),
         position: Position { line, column: 1 },
-        grant: if stanza.words.contains(&"deny") { Grant::deny() } else { grant },
+        grant: if stanza.capabilities.contains(&"deny") { Grant::deny() } else { grant },
         deny_hides_others: false,
         expires_ms: None,
     }
@@ -334,15 +339,15 @@ fn filter_text(stanza: &Stanza) -> Option<String> {
     stanza.filter.as_deref().map(|directory| [directory, "{{ .key }}"].concat())
 }
 
-/// The same question.
-pub(super) fn request(ask: &Ask) -> AccessRequest<'_> {
+/// Converts a case to the matcher's request type.
+pub(super) fn access_request(case: &Case) -> AccessRequest<'_> {
     AccessRequest {
-        path: &ask.path,
-        capability: Capability::from_name(ask.word).unwrap(),
-        needs_sudo: ask.protected,
-        parameters: ask.sent.as_ref(),
-        wrap_ttl_ms: ask.wrap_s.map(|s| s * 1000),
-        limit: PageLimit::of(ask.limit.as_ref()),
+        path: &case.path,
+        capability: Capability::from_name(case.capability).unwrap(),
+        needs_sudo: case.needs_sudo,
+        parameters: case.parameters.as_ref(),
+        wrap_ttl_ms: case.wrap_s.map(|s| s * 1000),
+        limit: PageLimit::of(case.limit.as_ref()),
         usage: None,
         approved: &[],
     }
@@ -359,7 +364,7 @@ pub(super) fn hcl(stanzas: &[Stanza], policy: usize) -> String {
     };
     let mut text = String::new();
     for stanza in stanzas.iter().filter(|stanza| stanza.policy == policy) {
-        text += &format!("path {:?} {{\n  capabilities = {:?}\n", stanza.path, stanza.words);
+        text += &format!("path {:?} {{\n  capabilities = {:?}\n", stanza.path, stanza.capabilities);
         for (key, pairs) in
             [("allowed_parameters", &stanza.allowed), ("denied_parameters", &stanza.denied)]
         {
@@ -399,7 +404,7 @@ pub(super) fn json_text(stanzas: &[Stanza], policy: usize) -> String {
         .filter(|stanza| stanza.policy == policy)
         .map(|stanza| {
             let mut body = Map::new();
-            body.insert("capabilities".into(), json!(stanza.words));
+            body.insert("capabilities".into(), json!(stanza.capabilities));
             body.insert("allowed_parameters".into(), pairs(&stanza.allowed).into());
             body.insert("denied_parameters".into(), pairs(&stanza.denied).into());
             body.insert("required_parameters".into(), json!(stanza.required));

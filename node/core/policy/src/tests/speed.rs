@@ -1,4 +1,4 @@
-//! A decision costs about the same whatever the number of rules.
+//! The cost of a decision is nearly independent of the number of rules.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ struct Subject {
 }
 
 impl Subject {
-    /// `N` in the shape of the paths is the number of the rule.
+    /// `N` in `shape` is replaced by the rule's index.
     fn new(shape: &str, rules: usize) -> Self {
         let mut text = String::new();
         for number in 0..rules {
@@ -24,10 +24,11 @@ impl Subject {
             writeln!(text, "path {path:?} {{ capabilities = [\"read\"] }}").unwrap();
         }
         let acl = Acl::compile(&[Arc::new(Policy::parse("p", &text).unwrap())], None, 0);
-        // Of 10,000 rules 0, 1111, 2222 and so on: no digit is favoured.
-        let asked = (0..rules).step_by((rules - 1) / 9);
+        // Of 10,000 rules, this picks 0, 1111, 2222 and so on, so that no digit is favored.
+        let sampled = (0..rules).step_by((rules - 1) / 9);
         let path = |number: usize| shape.replace('N', &number.to_string());
-        let paths = asked.map(|number| path(number).replace('+', "x").replace('*', "y")).collect();
+        let paths =
+            sampled.map(|number| path(number).replace('+', "x").replace('*', "y")).collect();
         Self { acl, paths }
     }
 
@@ -41,7 +42,7 @@ impl Subject {
     }
 }
 
-/// What else the machine does disturbs both alike, since they take turns.
+/// The measurements alternate, so that background load affects both alike.
 fn medians_ns(subjects: &[Subject; 2]) -> [u128; 2] {
     let times: Vec<_> = (0..1001).map(|_| subjects.each_ref().map(Subject::time_ns)).collect();
     [0, 1].map(|subject| {
@@ -51,8 +52,8 @@ fn medians_ns(subjects: &[Subject; 2]) -> [u128; 2] {
     })
 }
 
-/// The median of a decision with 10,000 rules is at most 1.5 times that with 10. A measurement that went
-/// wrong is taken again.
+/// The median decision with 10,000 rules takes at most 1.5 times as long as with 10. A failed
+/// measurement is repeated.
 #[test]
 fn ten_thousand_rules_cost_little_more_than_ten() {
     for shape in SHAPES {

@@ -37,7 +37,7 @@ pub struct UnknownDevice;
 pub struct Audit {
     devices: Vec<(Arc<Device>, HashKey)>,
     /// The devices eligible for the last rejected record; initially all.
-    refusers: Mutex<Vec<Arc<Device>>>,
+    last_eligible: Mutex<Vec<Arc<Device>>>,
     ports: Ports,
     /// Counts accepted records.
     records: Counter,
@@ -46,9 +46,9 @@ pub struct Audit {
 impl Audit {
     /// Creates a broker for the enabled devices. With none, no request is logged or blocked.
     pub fn new(devices: Vec<(Arc<Device>, HashKey)>, ports: Ports) -> Self {
-        let refusers = Mutex::new(devices.iter().map(|(device, _)| device.clone()).collect());
+        let last_eligible = Mutex::new(devices.iter().map(|(device, _)| device.clone()).collect());
         let records = metrics::counter!("conclave_audit_records_total");
-        Self { devices, refusers, ports, records }
+        Self { devices, last_eligible, ports, records }
     }
 
     /// Whether no device is enabled.
@@ -57,10 +57,7 @@ impl Audit {
         self.devices.is_empty()
     }
 
-    /// Logs a request before it runs. Returns once one device has passed it to the kernel.
-    ///
-    /// # Errors
-    /// [`Blocked`]: the request must not run.
+    /// Logs a request before it runs. Returns once one device has passed it to the OS.
     pub async fn request(&self, record: &Record<'_>) -> Result<(), Blocked> {
         self.log(DeferredLines::default(), record, None).await
     }
@@ -89,21 +86,21 @@ impl Audit {
     /// [`Blocked`]: no device accepted both.
     pub async fn response_after(
         &self,
-        held: DeferredLines,
+        deferred: DeferredLines,
         record: &Record<'_>,
         response: &ResponsePart<'_>,
     ) -> Result<(), Blocked> {
-        self.log(held, record, Some(response)).await
+        self.log(deferred, record, Some(response)).await
     }
 
     /// How long requests have been blocked; a leader steps down after 2 s. `None` if a device
     /// eligible for the last rejected record is healthy.
     #[must_use]
     pub fn blocked_for(&self) -> Option<Duration> {
-        let refusers = self.refusers.lock().unwrap_or_else(PoisonError::into_inner);
-        let troubles: Option<Vec<_>> =
-            refusers.iter().map(|device| device.stalled_since()).collect();
-        let since = troubles?.into_iter().max()?;
+        let last_eligible = self.last_eligible.lock().unwrap_or_else(PoisonError::into_inner);
+        let stalls: Option<Vec<_>> =
+            last_eligible.iter().map(|device| device.stalled_since()).collect();
+        let since = stalls?.into_iter().max()?;
         Some(self.ports.clock.monotonic().saturating_sub(since))
     }
 
@@ -123,7 +120,7 @@ impl Audit {
         self.devices.iter().map(|(device, _)| device)
     }
 
-    /// The head of each device that can be committed as an anchor.
+    /// Each device's path and newest synced head, which can be committed as an anchor.
     #[must_use]
     pub fn durable_heads(&self) -> Vec<(String, Head)> {
         self.devices()
@@ -142,43 +139,43 @@ impl Audit {
         outcomes
     }
 
-    /// Returns once one device has passed the record and any deferred lines to the kernel.
+    /// Returns once one device has passed the record and any deferred lines to the OS.
     async fn log(
         &self,
-        held: DeferredLines,
+        deferred: DeferredLines,
         record: &Record<'_>,
         response: Option<&ResponsePart<'_>>,
     ) -> Result<(), Blocked> {
-        let records = 1 + u64::from(!held.0.is_empty());
-        let (waiting, accepting) = self.offer(held, record, response);
-        if accepting.is_empty() {
+        let records = 1 + u64::from(!deferred.0.is_empty());
+        let (waiting, eligible) = self.offer(deferred, record, response);
+        if eligible.is_empty() {
             return Ok(());
         }
-        if self.ports.within(RECORD_WAIT_MAX, first(waiting)).await == Ok(true) {
+        if self.ports.within(RECORD_WAIT_MAX, first_ack(waiting)).await == Ok(true) {
             self.records.increment(records);
             return Ok(());
         }
         metrics::counter!("conclave_audit_refusals_total").increment(1);
-        *self.refusers.lock().unwrap_or_else(PoisonError::into_inner) = accepting;
+        *self.last_eligible.lock().unwrap_or_else(PoisonError::into_inner) = eligible;
         Err(Blocked)
     }
 
     /// Queues the record. Returns the acknowledgement channels and the eligible devices.
     fn offer(
         &self,
-        mut held: DeferredLines,
+        mut deferred: DeferredLines,
         record: &Record<'_>,
         response: Option<&ResponsePart<'_>>,
     ) -> (Vec<oneshot::Receiver<()>>, Vec<Arc<Device>>) {
-        let (mut waiting, mut accepting) = (Vec::new(), Vec::new());
+        let (mut waiting, mut eligible) = (Vec::new(), Vec::new());
         for (device, line) in self.lines(record, response) {
             if let Some(line) = line {
-                let lines = held.take(device).into_iter().chain([line]).collect();
+                let lines = deferred.take(device).into_iter().chain([line]).collect();
                 waiting.extend(device.offer(lines));
             }
-            accepting.push(device.clone());
+            eligible.push(device.clone());
         }
-        (waiting, accepting)
+        (waiting, eligible)
     }
 
     /// Formats a line for each eligible device, unless it is too long. A response line is longer
@@ -188,20 +185,20 @@ impl Audit {
         record: &Record<'_>,
         response: Option<&ResponsePart<'_>>,
     ) -> Vec<(&Arc<Device>, Option<OpenLine>)> {
-        let accepting = self.accepting(&subject(record)).into_iter();
-        let lines = accepting.map(|(device, key)| {
+        let eligible = self.eligible(&subject(record)).into_iter();
+        let lines = eligible.map(|(device, key)| {
             let format =
                 Format { options: device.options(), key, line_bytes_max: device.line_bytes_max() };
             let line = format.line(record, response).ok();
             if line.is_none() {
-                device.miss();
+                device.count_missed();
             }
             (device, line)
         });
         lines.collect()
     }
 
-    fn accepting(&self, subject: &Subject<'_>) -> Vec<(&Arc<Device>, &HashKey)> {
+    fn eligible(&self, subject: &Subject<'_>) -> Vec<(&Arc<Device>, &HashKey)> {
         let chosen = |fallback: bool| {
             let devices = self.devices.iter().filter(move |(device, _)| {
                 let options = device.options();
@@ -210,8 +207,8 @@ impl Audit {
             });
             devices.map(|(device, key)| (device, key)).collect::<Vec<_>>()
         };
-        let accepting = chosen(false);
-        if accepting.is_empty() { chosen(true) } else { accepting }
+        let eligible = chosen(false);
+        if eligible.is_empty() { chosen(true) } else { eligible }
     }
 }
 
@@ -226,8 +223,8 @@ impl DeferredLines {
     }
 
     fn take(&mut self, device: &Arc<Device>) -> Option<OpenLine> {
-        let place = self.0.iter().position(|(holder, _)| Arc::ptr_eq(holder, device))?;
-        Some(self.0.swap_remove(place).1)
+        let index = self.0.iter().position(|(owner, _)| Arc::ptr_eq(owner, device))?;
+        Some(self.0.swap_remove(index).1)
     }
 }
 
@@ -240,17 +237,17 @@ impl Drop for DeferredLines {
 }
 
 /// Waits for the first acknowledgement. Returns `false` if every device fails.
-async fn first(mut waiting: Vec<oneshot::Receiver<()>>) -> bool {
+async fn first_ack(mut waiting: Vec<oneshot::Receiver<()>>) -> bool {
     poll_fn(move |context| {
-        let mut taken = false;
-        waiting.retain_mut(|answer| match Pin::new(answer).poll(context) {
+        let mut accepted = false;
+        waiting.retain_mut(|receiver| match Pin::new(receiver).poll(context) {
             Poll::Ready(outcome) => {
-                taken |= outcome.is_ok();
+                accepted |= outcome.is_ok();
                 false
             }
             Poll::Pending => true,
         });
-        if taken || waiting.is_empty() { Poll::Ready(taken) } else { Poll::Pending }
+        if accepted || waiting.is_empty() { Poll::Ready(accepted) } else { Poll::Pending }
     })
     .await
 }

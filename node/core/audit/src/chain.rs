@@ -221,7 +221,7 @@ mod tests {
         (String::from_utf8(line).unwrap(), head)
     }
 
-    /// For ever: a change breaks every log that was written.
+    /// This must never change: existing logs would fail verification.
     #[test]
     fn golden_chain() {
         let (first_line, first) =
@@ -231,9 +231,9 @@ mod tests {
         assert_eq!(head.to_string().parse(), Ok(head));
     }
 
-    /// What is written now, and what was before.
+    /// Covers the current hash and the legacy one.
     #[test]
-    fn golden_lines_follow_one_another() {
+    fn golden_lines_form_a_chain() {
         for golden in [include_str!("golden/chain.txt"), include_str!("golden/chain-v1.txt")] {
             let lines = golden.lines().map(|line| line.trim_start_matches("@cee: "));
             let links = lines.map(|line| Link::of(line.as_bytes()).unwrap()).collect::<Vec<_>>();
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_were_hashed_before_are_not_hashed_again() {
+    fn a_cached_partial_hash_gives_the_same_line() {
         let text = r#"@cee: {"time":1,"type":2,"auth":3,"request":4"#;
         for known in [r#","auth":3"#, r#","auth":3,"request":4"#] {
             let mut hashing = Hashing::begin();
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn no_other_bytes_are_a_link() {
+    fn any_edit_invalidates_a_link() {
         for text in [r#"{"a":1"#, r#"{"a":1,"b":2,"c":3"#] {
             let line = closed(text, 0, Head::START).0.trim_end().as_bytes().to_vec();
             assert!(Link::of(&line).is_some());
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_have_one_text() {
+    fn heads_are_formatted_and_parsed_strictly() {
         let head = Head { seq: 7, hash: [0xab; 32] };
         assert_eq!(head.to_string(), format!("7:{}", "ab".repeat(32)));
         for bad in ["", "7", "7:", "x:00", "7:zz", "-1:00"] {

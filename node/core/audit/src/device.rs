@@ -83,37 +83,37 @@ pub struct Device {
 
 impl Device {
     /// Starts the writer after `tail`. If the log is missing or is not a file, numbering continues
-    /// from `known`, the cluster's latest anchor for the device.
+    /// from `anchor`, the cluster's latest for the device.
     pub fn start(
         options: DeviceOptions,
         sink: Box<dyn Sink>,
         tail: Tail,
-        known: Option<Head>,
+        anchor: Option<Head>,
         ports: &Ports,
     ) -> Arc<Self> {
-        Self::begin(options, sink, Some(tail), known, ports)
+        Self::begin(options, sink, Some(tail), anchor, ports)
     }
 
     /// Starts a writer that opens the sink itself, with retries. Until then it rejects records.
     pub fn start_unopened(
         options: DeviceOptions,
         sink: Box<dyn Sink>,
-        known: Option<Head>,
+        anchor: Option<Head>,
         ports: &Ports,
     ) -> Arc<Self> {
-        Self::begin(options, sink, None, known, ports)
+        Self::begin(options, sink, None, anchor, ports)
     }
 
     fn begin(
         options: DeviceOptions,
         sink: Box<dyn Sink>,
         tail: Option<Tail>,
-        known: Option<Head>,
+        anchor: Option<Head>,
         ports: &Ports,
     ) -> Arc<Self> {
         let (queue, jobs) = mpsc::channel(QUEUE_MAX);
         let (control, commands) = mpsc::channel(CONTROL_MAX);
-        let shared = Arc::new(Shared::new(known.unwrap_or(Head::START)));
+        let shared = Arc::new(Shared::new(anchor.unwrap_or(Head::START)));
         let line_bytes_max = sink.line_bytes_max();
         let writer =
             Writer::new(&options, sink, tail, ports.clone(), shared.clone(), jobs, commands);
@@ -140,8 +140,8 @@ impl Device {
     }
 
     /// Supplies the cluster's anchor. A truncated log continues after it, so the gap is detectable.
-    pub fn go_on_after(&self, known: Head) {
-        self.shared.know(known);
+    pub fn set_anchor(&self, anchor: Head) {
+        self.shared.set_anchor(anchor);
     }
 
     /// Reopens the sink after log rotation, once the current write has finished.
@@ -149,9 +149,9 @@ impl Device {
     /// # Errors
     /// The sink cannot be opened; the old one stays in use.
     pub async fn reopen(&self) -> Result<(), SinkError> {
-        let (answer, answered) = oneshot::channel();
-        let sent = self.control.send(Control::Reopen(answer)).await.is_ok();
-        match answered.await {
+        let (sender, receiver) = oneshot::channel();
+        let sent = self.control.send(Control::Reopen(sender)).await.is_ok();
+        match receiver.await {
             Ok(outcome) if sent => outcome,
             _ => Err(SinkError::Unusable("the audit device has been closed".into())),
         }
@@ -159,9 +159,9 @@ impl Device {
 
     /// Drains the queue, syncs the sink and stops the writer.
     pub async fn close(&self) {
-        let (answer, answered) = oneshot::channel();
-        if self.control.send(Control::Close(answer)).await.is_ok() {
-            let _ = answered.await;
+        let (sender, receiver) = oneshot::channel();
+        if self.control.send(Control::Close(sender)).await.is_ok() {
+            let _ = receiver.await;
         }
     }
 
@@ -172,21 +172,21 @@ impl Device {
     /// Queues the lines of one request, or returns `None` if the queue is full. The receiver fails
     /// unless all are written.
     pub(crate) fn offer(&self, lines: Vec<OpenLine>) -> Option<oneshot::Receiver<()>> {
-        let (taken, answer) = oneshot::channel();
-        let job = Job { lines, taken };
+        let (ack, receiver) = oneshot::channel();
+        let job = Job { lines, ack };
         let (records, bytes) = (job.records(), job.bytes());
         let waiting = self.shared.waiting_bytes.fetch_add(bytes, Ordering::AcqRel);
         if waiting + bytes <= QUEUE_BYTES_MAX && self.queue.try_send(job).is_ok() {
-            return Some(answer);
+            return Some(receiver);
         }
         self.shared.waiting_bytes.fetch_sub(bytes, Ordering::AcqRel);
-        self.shared.miss(records);
+        self.shared.count_missed(records);
         None
     }
 
     /// Notes that a record is not in this device's log.
-    pub(crate) fn miss(&self) {
-        self.shared.miss(1);
+    pub(crate) fn count_missed(&self) {
+        self.shared.count_missed(1);
     }
 
     /// When the device stopped accepting records.
@@ -197,13 +197,13 @@ impl Device {
 
 /// State shared by the writer and the broker.
 pub(crate) struct Shared {
-    /// Monotonic milliseconds plus one; 0 while nothing is wrong.
+    /// The monotonic time in milliseconds, plus one; 0 while the device is not stalled.
     stalled_since_ms: AtomicU64,
     missed: AtomicU64,
     waiting_bytes: AtomicUsize,
     heads: Mutex<Heads>,
     /// An anchor that the writer has not seen yet.
-    known: Mutex<Option<Head>>,
+    anchor: Mutex<Option<Head>>,
 }
 
 #[derive(Clone, Copy)]
@@ -219,12 +219,12 @@ impl Shared {
             missed: AtomicU64::new(0),
             waiting_bytes: AtomicUsize::new(0),
             heads: Mutex::new(Heads { written: head, durable: head }),
-            known: Mutex::default(),
+            anchor: Mutex::default(),
         }
     }
 
     /// Marks the device as stalled until the write succeeds.
-    pub(crate) fn begin(&self, now: Duration) {
+    pub(crate) fn begin_write(&self, now: Duration) {
         let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX - 1) + 1;
         let _ = self.stalled_since_ms.compare_exchange(0, now, Ordering::AcqRel, Ordering::Acquire);
     }
@@ -238,7 +238,7 @@ impl Shared {
         Some(Duration::from_millis(ms))
     }
 
-    pub(crate) fn miss(&self, records: u64) {
+    pub(crate) fn count_missed(&self, records: u64) {
         self.missed.fetch_add(records, Ordering::AcqRel);
         metrics::counter!("conclave_audit_missed_records_total").increment(records);
     }
@@ -252,12 +252,12 @@ impl Shared {
         self.waiting_bytes.fetch_sub(bytes, Ordering::AcqRel);
     }
 
-    fn know(&self, known: Head) {
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Some(known);
+    fn set_anchor(&self, anchor: Head) {
+        *self.anchor.lock().unwrap_or_else(PoisonError::into_inner) = Some(anchor);
     }
 
-    pub(crate) fn take_known(&self) -> Option<Head> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).take()
+    pub(crate) fn take_anchor(&self) -> Option<Head> {
+        self.anchor.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Continues the chain from an existing log.

@@ -17,20 +17,20 @@ struct Fields {
 
 impl FieldCache {
     /// Appends the device's cached fields, calling `write` on first use. Returns their hash.
-    pub(crate) fn repeat(
+    pub(crate) fn write_cached(
         &self,
         device: &str,
         line: &mut Object<'_>,
         write: impl FnOnce(&mut Object<'_>),
     ) -> Hashing {
         let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = cache.iter().find(|known| known.device == device) {
-            line.text_so_far().extend_from_slice(&known.text);
-            return known.hashing.clone();
+        if let Some(cached) = cache.iter().find(|cached| cached.device == device) {
+            line.buffer().extend_from_slice(&cached.text);
+            return cached.hashing.clone();
         }
-        let start = line.text_so_far().len();
+        let start = line.buffer().len();
         write(line);
-        let text = line.text_so_far()[start..].to_vec();
+        let text = line.buffer()[start..].to_vec();
         let mut hashing = Hashing::begin();
         hashing.add(&text);
         cache.push(Fields { device: device.to_owned(), text, hashing: hashing.clone() });

@@ -39,7 +39,7 @@ pub struct Filter {
     root: Node,
 }
 
-/// Why an expression was refused.
+/// An invalid filter expression.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid filter at character {column}: {expected}")]
 pub struct FilterError {
@@ -57,12 +57,12 @@ impl Filter {
     pub fn parse(text: &str) -> Result<Self, FilterError> {
         let mut parser = Parser { text, at: 0 };
         if text.len() > TEXT_BYTES_MAX {
-            return Err(parser.wrong("use at most 4096 bytes"));
+            return Err(parser.error("use at most 4096 bytes"));
         }
         let root = parser.expression(0)?;
         match parser.rest().is_empty() {
             true => Ok(Self { text: text.to_owned(), root }),
-            false => Err(parser.wrong("expected `and` or `or`")),
+            false => Err(parser.error("expected `and` or `or`")),
         }
     }
 
@@ -73,7 +73,7 @@ impl Filter {
     }
 
     pub(crate) fn accepts(&self, subject: &Subject<'_>) -> bool {
-        self.root.holds(subject)
+        self.root.matches(subject)
     }
 }
 
@@ -95,11 +95,11 @@ enum Node {
 }
 
 impl Node {
-    fn holds(&self, subject: &Subject<'_>) -> bool {
+    fn matches(&self, subject: &Subject<'_>) -> bool {
         match self {
-            Self::Any(nodes) => nodes.iter().any(|node| node.holds(subject)),
-            Self::All(nodes) => nodes.iter().all(|node| node.holds(subject)),
-            Self::Not(node) => !node.holds(subject),
+            Self::Any(nodes) => nodes.iter().any(|node| node.matches(subject)),
+            Self::All(nodes) => nodes.iter().all(|node| node.matches(subject)),
+            Self::Not(node) => !node.matches(subject),
             Self::Equal(field, value) => field.of(subject) == value,
             Self::Matches(field, regex) => regex.is_match(field.of(subject)),
         }
@@ -162,18 +162,18 @@ impl<'t> Parser<'t> {
 
     fn one(&mut self, depth: usize) -> Result<Node, FilterError> {
         if depth >= DEPTH_MAX {
-            return Err(self.wrong("nest at most 32 levels deep"));
+            return Err(self.error("nest at most 32 levels deep"));
         }
         if self.word("not") {
             return Ok(Node::Not(Box::new(self.one(depth + 1)?)));
         }
-        if !self.sign("(") {
+        if !self.symbol("(") {
             return self.test();
         }
         let node = self.expression(depth + 1)?;
-        match self.sign(")") {
+        match self.symbol(")") {
             true => Ok(node),
-            false => Err(self.wrong("close the parenthesis")),
+            false => Err(self.error("close the parenthesis")),
         }
     }
 
@@ -181,25 +181,25 @@ impl<'t> Parser<'t> {
         let rest = self.rest();
         let name = &rest[..word_bytes(rest)];
         let field = Field::named(name).ok_or_else(|| {
-            self.wrong("expected mount_type, mount_point, operation, namespace or path")
+            self.error("expected mount_type, mount_point, operation, namespace or path")
         })?;
         self.at += name.len();
-        if self.sign("==") {
+        if self.symbol("==") {
             return Ok(Node::Equal(field, self.value()?));
         }
-        if self.sign("!=") {
+        if self.symbol("!=") {
             return Ok(Node::Not(Box::new(Node::Equal(field, self.value()?))));
         }
         let negated = self.word("not");
         if !self.word("matches") {
-            return Err(self.wrong("expected ==, !=, matches or not matches"));
+            return Err(self.error("expected ==, !=, matches or not matches"));
         }
         self.rest();
         let at = self.at;
         let regex = RegexBuilder::new(&self.value()?).size_limit(REGEX_BYTES_MAX).build();
         let regex = regex.map_err(|_| {
             Self { text: self.text, at }
-                .wrong("expected a valid regular expression within the size limit")
+                .error("expected a valid regular expression within the size limit")
         })?;
         let node = Node::Matches(field, regex);
         Ok(if negated { Node::Not(Box::new(node)) } else { node })
@@ -209,7 +209,7 @@ impl<'t> Parser<'t> {
         let rest = self.rest();
         if let Some(raw) = rest.strip_prefix('`') {
             let end =
-                raw.find('`').ok_or_else(|| self.wrong("expected a closing quotation mark"))?;
+                raw.find('`').ok_or_else(|| self.error("expected a closing quotation mark"))?;
             self.at += end + 2;
             return Ok(raw[..end].to_owned());
         }
@@ -218,13 +218,13 @@ impl<'t> Parser<'t> {
         }
         let word = &rest[..word_bytes(rest)];
         if word.is_empty() {
-            return Err(self.wrong("expected a quoted value"));
+            return Err(self.error("expected a quoted value"));
         }
         self.at += word.len();
         Ok(word.to_owned())
     }
 
-    /// The escapes are JSON's.
+    /// Parses a double-quoted string with JSON escapes.
     fn quoted(&mut self, rest: &'t str) -> Result<String, FilterError> {
         let mut values = serde_json::Deserializer::from_str(rest).into_iter::<String>();
         match values.next() {
@@ -234,7 +234,7 @@ impl<'t> Parser<'t> {
             }
             _ => {
                 Err(self
-                    .wrong("expected a closing quotation mark; escape a backslash by doubling it"))
+                    .error("expected a closing quotation mark; escape a backslash by doubling it"))
             }
         }
     }
@@ -253,13 +253,13 @@ impl<'t> Parser<'t> {
         found
     }
 
-    fn sign(&mut self, sign: &str) -> bool {
-        let found = self.rest().starts_with(sign);
-        self.at += if found { sign.len() } else { 0 };
+    fn symbol(&mut self, symbol: &str) -> bool {
+        let found = self.rest().starts_with(symbol);
+        self.at += if found { symbol.len() } else { 0 };
         found
     }
 
-    fn wrong(&self, expected: &'static str) -> FilterError {
+    fn error(&self, expected: &'static str) -> FilterError {
         let rest = self.text[self.at..].trim_start();
         let before = &self.text[..self.text.len() - rest.len()];
         FilterError { column: before.chars().count() + 1, expected }
@@ -292,7 +292,7 @@ mod tests {
     };
 
     #[test]
-    fn expressions_decide() {
+    fn expressions_are_evaluated() {
         let cases = [
             ("mount_type == kv", true),
             ("mount_type == \"kv\"", true),
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_have_a_place() {
+    fn errors_report_their_column() {
         let cases = [
             ("", 1, "expected mount_type, mount_point, operation, namespace or path"),
             ("mount == kv", 1, "expected mount_type, mount_point, operation, namespace or path"),
@@ -357,7 +357,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_a_filter_or_a_fault_inside_it(text in "[a-z_=!()\" `\\\\]{0,40}") {
+        fn the_error_column_is_within_the_input(text in "[a-z_=!()\" `\\\\]{0,40}") {
             if let Err(error) = Filter::parse(&text) {
                 prop_assert!((1..=text.chars().count() + 1).contains(&error.column));
             }

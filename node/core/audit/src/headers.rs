@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_allowed_passes_whatever_its_case() {
+    fn only_allowed_headers_are_logged_in_any_case() {
         let mut rules = HeaderRules::default();
         rules.allow("X-Team", false);
         rules.allow("cookie", true);

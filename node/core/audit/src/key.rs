@@ -43,9 +43,9 @@ impl HashKey {
 
     fn new(secret: &[u8; 32]) -> Self {
         let key = Locked::new(|| hmac::Key::new(hmac::HMAC_SHA256, secret));
-        let numbers = (0..NUMBERS).map(|number| number.to_string());
-        let common = WORDS.into_iter().map(str::to_owned).chain(numbers);
-        let common = common.map(|input| hide(key.expose(), input.as_bytes())).collect();
+        let numbers = (0..COMMON_INTEGERS).map(|number| number.to_string());
+        let common = COMMON_STRINGS.into_iter().map(str::to_owned).chain(numbers);
+        let common = common.map(|input| hash_to_json(key.expose(), input.as_bytes())).collect();
         Self { key, common, tokens: Mutex::default() }
     }
 
@@ -60,8 +60,8 @@ impl HashKey {
     /// Appends the hash as a JSON string, without allocating.
     pub(crate) fn write(&self, input: &[u8], out: &mut Vec<u8>) {
         match common_index(input) {
-            Some(place) => out.extend_from_slice(&self.common[place]),
-            None => out.extend_from_slice(&hide(self.key.expose(), input)),
+            Some(index) => out.extend_from_slice(&self.common[index]),
+            None => out.extend_from_slice(&hash_to_json(self.key.expose(), input)),
         }
     }
 
@@ -69,42 +69,42 @@ impl HashKey {
     /// without revealing it.
     pub(crate) fn hash_token(&self, hash: [u8; 32], text: &str, accessor: &str) -> [Hashed; 2] {
         let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, hidden)) = tokens.get(&hash).filter(|(known, _)| known == accessor) {
-            return *hidden;
+        if let Some((_, hashed)) = tokens.get(&hash).filter(|(known, _)| known == accessor) {
+            return *hashed;
         }
         if tokens.len() >= TOKENS_MAX {
             tokens.clear();
         }
-        let hidden = [text, accessor].map(|text| hide(self.key.expose(), text.as_bytes()));
-        tokens.insert(hash, (accessor.to_owned(), hidden));
-        hidden
+        let hashed = [text, accessor].map(|text| hash_to_json(self.key.expose(), text.as_bytes()));
+        tokens.insert(hash, (accessor.to_owned(), hashed));
+        hashed
     }
 }
 
 fn common_index(input: &[u8]) -> Option<usize> {
     match input {
-        [one @ b'0'..=b'9'] => Some(WORDS.len() + usize::from(one - b'0')),
+        [one @ b'0'..=b'9'] => Some(COMMON_STRINGS.len() + usize::from(one - b'0')),
         [ten @ b'1'..=b'9', one @ b'0'..=b'9'] => {
-            Some(WORDS.len() + usize::from((ten - b'0') * 10 + one - b'0'))
+            Some(COMMON_STRINGS.len() + usize::from((ten - b'0') * 10 + one - b'0'))
         }
-        _ => WORDS.iter().position(|word| word.as_bytes() == input),
+        _ => COMMON_STRINGS.iter().position(|word| word.as_bytes() == input),
     }
 }
 
-fn hide(key: &hmac::Key, input: &[u8]) -> Hashed {
-    let mut hidden = [b'"'; HASHED_BYTES];
-    let (prefix, digits) = hidden[1..HASHED_BYTES - 1].split_at_mut(PREFIX.len());
+fn hash_to_json(key: &hmac::Key, input: &[u8]) -> Hashed {
+    let mut hashed = [b'"'; HASHED_BYTES];
+    let (prefix, digits) = hashed[1..HASHED_BYTES - 1].split_at_mut(PREFIX.len());
     prefix.copy_from_slice(PREFIX.as_bytes());
     hex::encode_to_slice(hmac::sign(key, input), digits).expect("a tag has 32 bytes");
-    hidden
+    hashed
 }
 
 /// The capacity of the token cache, about 250 KiB.
 const TOKENS_MAX: usize = 1024;
 
 /// These values and small integers are hashed once per key.
-const WORDS: [&str; 3] = ["", "true", "false"];
-const NUMBERS: usize = 100;
+const COMMON_STRINGS: [&str; 3] = ["", "true", "false"];
+const COMMON_INTEGERS: usize = 100;
 
 const PREFIX: &str = "hmac-sha256:";
 /// With the quotation marks.
@@ -120,7 +120,7 @@ mod tests {
         hmac::sign(&key, message).as_ref().try_into().unwrap()
     }
 
-    /// For ever: people compare what `sys/audit-hash` says with old lines.
+    /// This must never change: users compare the output of `sys/audit-hash` with old lines.
     #[test]
     fn golden_hash() {
         let key = HashKey::derive(barrier_hash, &[9; 32]);
@@ -131,11 +131,11 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_the_same_of_what_is_common_and_of_what_is_not() {
+    fn precomputed_hashes_equal_computed_ones() {
         let key = HashKey::derive(barrier_hash, &[9; 32]);
-        let numbers = (0..=NUMBERS).map(|number| number.to_string());
+        let numbers = (0..=COMMON_INTEGERS).map(|number| number.to_string());
         let others = ["value", "tru", "00", "07", "1a", "-1"].map(str::to_owned);
-        for input in WORDS.map(str::to_owned).into_iter().chain(numbers).chain(others) {
+        for input in COMMON_STRINGS.map(str::to_owned).into_iter().chain(numbers).chain(others) {
             let mut written = Vec::new();
             key.write(input.as_bytes(), &mut written);
             assert_eq!(written, format!("\"{}\"", key.hash(input.as_bytes())).into_bytes());
@@ -143,16 +143,16 @@ mod tests {
     }
 
     #[test]
-    fn tokens_that_are_kept_look_as_others_do_and_are_bounded() {
+    fn the_token_cache_is_correct_and_bounded() {
         let key = HashKey::derive(barrier_hash, &[9; 32]);
         let check = |number: usize, accessor: &str| {
             let mut hash = [0; 32];
             hash[..8].copy_from_slice(&number.to_be_bytes());
             let text = format!("hvs.{number}");
-            let hidden = key.hash_token(hash, &text, accessor);
-            for (text, hidden) in [text.as_str(), accessor].into_iter().zip(hidden) {
+            let hashed = key.hash_token(hash, &text, accessor);
+            for (text, hashed) in [text.as_str(), accessor].into_iter().zip(hashed) {
                 assert_eq!(
-                    hidden.to_vec(),
+                    hashed.to_vec(),
                     format!("\"{}\"", key.hash(text.as_bytes())).into_bytes()
                 );
             }
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn another_salt_is_another_hash() {
+    fn the_salt_changes_the_hash() {
         let keys = [[1; 32], [2; 32]].map(|salt| HashKey::derive(barrier_hash, &salt));
         assert_ne!(keys[0].hash(b"value"), keys[1].hash(b"value"));
     }

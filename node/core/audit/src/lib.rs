@@ -36,6 +36,8 @@ mod sink;
 pub mod sinks;
 mod writer;
 
+mod deprecated;
+
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -56,9 +58,9 @@ pub use sink::{AppendError, Sink, SinkError};
 pub use tail::{Ending, TAIL_BYTES_MAX, Tail, Torn};
 pub use verify::{Expectation, Fault, FaultKind, Prefix, Report, Verifier, verify};
 
-// The names of version 0.1.0.
 #[doc(hidden)]
-pub use self::{DeferredLines as Held, FieldCache as Told};
+#[expect(deprecated, reason = "keeps the released paths")]
+pub use deprecated::{Held, Told};
 
 /// The default line length limit. In a longer line, each body is replaced by one hash.
 pub const LINE_BYTES_MAX: usize = 4 << 20;

@@ -6,9 +6,9 @@ use crate::chain::{CLOSING_BYTES_MAX, Hashing, OpenLine};
 use crate::device::DeviceOptions;
 use crate::filter;
 use crate::key::HashKey;
-use crate::object::{Object, cut, format_time, write_text};
+use crate::object::{Object, format_time, truncate, write_string};
 use crate::record::{AuthPart, MountPart, Record, RequestPart, ResponsePart, TokenPart, WrapPart};
-use crate::values::{Form, Rules, write_body, write_whole};
+use crate::values::{Form, Rules, write_body, write_single_hash};
 
 /// Longer errors, warnings and headers are truncated.
 const TEXT_BYTES_MAX: usize = 4096;
@@ -85,52 +85,52 @@ impl Line<'_> {
         let mut out = Vec::with_capacity(LINE_BYTES_USUAL + 2 * bodies.min(LINE_BYTES_USUAL));
         out.extend_from_slice(self.format.options.prefix.as_bytes());
         let mut line = Object::begin(&mut out);
-        line.text("time", &format_time(record.time_ms));
-        line.text("type", if response.is_some() { "response" } else { "request" });
-        let asked = |line: &mut Object<'_>| {
+        line.string("time", &format_time(record.time_ms));
+        line.string("type", if response.is_some() { "response" } else { "request" });
+        let write_shared = |line: &mut Object<'_>| {
             if let Some(auth) = &record.auth {
                 line.object("auth", |object| self.auth(auth, object));
             }
             line.object("request", |object| self.request(request, object));
         };
         let hashing = match record.told.filter(|_| self.detail == Detail::Values) {
-            Some(told) => told.repeat(&self.format.options.path, &mut line, asked),
+            Some(cache) => cache.write_cached(&self.format.options.path, &mut line, write_shared),
             None => {
-                asked(&mut line);
+                write_shared(&mut line);
                 Hashing::begin()
             }
         };
         if let Some(response) = response {
             line.object("response", |object| self.response(request, response, object));
         }
-        line.text("error", &self.message(record.error));
-        line.text("alarm", record.alarm);
-        line.text("forwarded_from", record.forwarded_from);
+        line.string("error", &self.message(record.error));
+        line.string("alarm", record.alarm);
+        line.string("forwarded_from", record.forwarded_from);
         line.flag("brief", self.detail == Detail::Brief);
         (out, hashing)
     }
 
     fn auth(self, auth: &AuthPart<'_>, object: &mut Object<'_>) {
         self.token(["client_token", "accessor"], &auth.token, object);
-        object.text("display_name", self.cut(auth.display_name));
-        object.texts("policies", texts(self.unless_brief(auth.policies)));
-        object.texts("token_policies", texts(self.unless_brief(auth.token_policies)));
-        object.texts("identity_policies", texts(self.unless_brief(auth.identity_policies)));
+        object.string("display_name", self.truncate(auth.display_name));
+        object.strings("policies", strings(self.unless_brief(auth.policies)));
+        object.strings("token_policies", strings(self.unless_brief(auth.token_policies)));
+        object.strings("identity_policies", strings(self.unless_brief(auth.identity_policies)));
         object.flag("no_default_policy", auth.no_default_policy);
         if let Some(metadata) =
             self.unless_brief(auth.metadata).filter(|metadata| !metadata.is_empty())
         {
             object.object("metadata", |object| {
                 for (name, value) in metadata {
-                    write_text(value, object.chosen_field(name));
+                    write_string(value, object.escaped_field(name));
                 }
             });
         }
         object.number("num_uses", auth.num_uses);
         object.number("remaining_uses", auth.remaining_uses);
-        object.text("entity_id", auth.entity_id);
+        object.string("entity_id", auth.entity_id);
         object.flag("entity_created", auth.entity_created);
-        object.text("token_type", auth.token_type);
+        object.string("token_type", auth.token_type);
         object.number("token_ttl", auth.token_ttl_s);
         object.time("token_issue_time", auth.token_issue_time_ms);
         let Some(results) = &auth.policy_results else { return };
@@ -144,9 +144,9 @@ impl Line<'_> {
             for (number, policy) in results.granting_policies.iter().enumerate() {
                 out.push(if number == 0 { b'[' } else { b',' });
                 let mut object = Object::begin(out);
-                object.text("name", &policy.name);
-                object.text("namespace_id", &policy.namespace_id);
-                object.text("type", policy.kind);
+                object.string("name", &policy.name);
+                object.string("namespace_id", &policy.namespace_id);
+                object.string("type", policy.kind);
                 object.end();
             }
             out.push(b']');
@@ -154,32 +154,32 @@ impl Line<'_> {
     }
 
     fn request(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
-        object.text("id", request.id);
-        object.text("client_id", request.client_id);
-        object.text("operation", request.operation);
+        object.string("id", request.id);
+        object.string("client_id", request.client_id);
+        object.string("operation", request.operation);
         self.mount(&request.mount, object);
         self.token(["client_token", "client_token_accessor"], &request.token, object);
         object.object("namespace", |object| {
-            object.text("id", request.namespace.id);
+            object.string("id", request.namespace.id);
             self.path("path", request.namespace.path, object);
         });
         self.path("path", request.path, object);
         self.request_data(request, object);
-        object.text("remote_address", request.remote_address);
+        object.string("remote_address", request.remote_address);
         object.number("remote_port", request.remote_port.into());
         object.number("wrap_ttl", request.wrap_ttl_s);
         self.headers(request, object);
-        object.text(
+        object.string(
             "client_certificate_serial_number",
-            self.cut(request.client_certificate_serial_number),
+            self.truncate(request.client_certificate_serial_number),
         );
     }
 
     fn mount(self, mount: &MountPart<'_>, object: &mut Object<'_>) {
         self.path("mount_point", mount.point, object);
-        object.text("mount_type", mount.kind);
-        object.text("mount_accessor", mount.accessor);
-        object.text("mount_class", mount.class);
+        object.string("mount_type", mount.kind);
+        object.string("mount_accessor", mount.accessor);
+        object.string("mount_class", mount.class);
     }
 
     fn request_data(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
@@ -188,14 +188,14 @@ impl Line<'_> {
         let Some(query) = request.query.filter(|query| !query.is_empty()) else { return };
         let out = object.field(if request.body.is_empty() { "data" } else { "query" });
         if self.detail != Detail::Values {
-            let text = serde_json::to_vec(query).expect("texts by name can be written");
-            return write_whole(&text, rules.key, out);
+            let text = serde_json::to_vec(query).expect("a map of strings serializes");
+            return write_single_hash(&text, rules.key, out);
         }
         for (number, (name, value)) in query.iter().enumerate() {
             out.push(if number == 0 { b'{' } else { b',' });
             rules.write_name(name, out);
-            match rules.shows(name) {
-                true => write_text(value, out),
+            match rules.is_readable(name) {
+                true => write_string(value, out),
                 false => rules.key.write(value.as_bytes(), out),
             }
         }
@@ -221,7 +221,7 @@ impl Line<'_> {
         self.body(response.data, rules, object);
         let warnings = self.unless_brief(response.warnings).iter().take(TEXTS_MAX);
         let warnings: Vec<_> = warnings.map(|warning| self.message(warning)).collect();
-        object.texts("warnings", texts(&warnings));
+        object.strings("warnings", strings(&warnings));
         self.path("redirect", response.redirect, object);
         if let Some(wrap) = &response.wrap {
             object.object("wrap_info", |object| self.wrap(wrap, object));
@@ -232,7 +232,7 @@ impl Line<'_> {
         object.number("ttl", wrap.ttl_s);
         self.secret("token", wrap.token, object);
         self.accessor("accessor", wrap.accessor, object);
-        object.text("creation_time", wrap.creation_time);
+        object.string("creation_time", wrap.creation_time);
         self.path("creation_path", wrap.creation_path, object);
         self.accessor("wrapped_accessor", wrap.wrapped_accessor, object);
     }
@@ -241,14 +241,17 @@ impl Line<'_> {
         if self.detail == Detail::Brief { T::default() } else { part }
     }
 
-    fn cut(self, text: &str) -> &str {
-        cut(text, if self.detail == Detail::Brief { BRIEF_TEXT_BYTES_MAX } else { TEXT_BYTES_MAX })
+    fn truncate(self, text: &str) -> &str {
+        truncate(
+            text,
+            if self.detail == Detail::Brief { BRIEF_TEXT_BYTES_MAX } else { TEXT_BYTES_MAX },
+        )
     }
 
     fn rules<'r>(&'r self, readable: &'r [String], count_lists: bool) -> Rules<'r> {
-        let DeviceOptions { hmac_names: hides_names, danger_log_raw: raw, .. } =
+        let DeviceOptions { hmac_names: hashes_names, danger_log_raw: raw, .. } =
             *self.format.options;
-        Rules { key: self.format.key, readable, count_lists, hides_names, raw }
+        Rules { key: self.format.key, readable, count_lists, hashes_names, raw }
     }
 
     /// Hashes the quoted or bracketed parts of an error or warning, which are caller input. Paths
@@ -260,14 +263,14 @@ impl Line<'_> {
         }
         let (mut message, mut rest) = (String::new(), text);
         while let Some(at) = rest.find(['"', '[']).filter(|_| !danger_log_raw) {
-            let (said, quoted) = rest.split_at(at + 1);
-            let closing = if said.ends_with('[') { "]" } else { "\"" };
+            let (before, quoted) = rest.split_at(at + 1);
+            let closing = if before.ends_with('[') { "]" } else { "\"" };
             // Match the last delimiter, because the input may contain one.
-            let (hidden, after) = quoted.rsplit_once(closing).unwrap_or((quoted, ""));
-            message.extend([said, &self.format.key.hash(hidden.as_bytes()), closing]);
+            let (input, after) = quoted.rsplit_once(closing).unwrap_or((quoted, ""));
+            message.extend([before, &self.format.key.hash(input.as_bytes()), closing]);
             rest = after;
         }
-        self.cut(&(message + rest)).to_owned()
+        self.truncate(&(message + rest)).to_owned()
     }
 
     /// Writes `data`, and `data_form` if the body is a single hash.
@@ -279,12 +282,12 @@ impl Line<'_> {
         let form = match self.detail {
             Detail::Values => write_body(body, rules, out),
             Detail::Bodies | Detail::Brief => {
-                write_whole(body, rules.key, out);
-                Form::Whole("too long for one line")
+                write_single_hash(body, rules.key, out);
+                Form::SingleHash("too long for one line")
             }
         };
-        if let Form::Whole(why) = form {
-            object.text("data_form", why);
+        if let Form::SingleHash(why) = form {
+            object.string("data_form", why);
         }
     }
 
@@ -304,7 +307,7 @@ impl Line<'_> {
         }
         object.object("headers", |object| {
             for (name, (values, hmac)) in &allowed {
-                let out = object.chosen_field(name);
+                let out = object.escaped_field(name);
                 out.push(b'[');
                 for (number, value) in values.iter().take(TEXTS_MAX).enumerate() {
                     if number > 0 {
@@ -312,7 +315,7 @@ impl Line<'_> {
                     }
                     match hmac {
                         true => self.format.key.write(value.as_bytes(), out),
-                        false => write_text(cut(value, TEXT_BYTES_MAX), out),
+                        false => write_string(truncate(value, TEXT_BYTES_MAX), out),
                     }
                 }
                 out.push(b']');
@@ -320,25 +323,25 @@ impl Line<'_> {
         });
     }
 
-    /// A token and its accessor under these names.
+    /// Writes a token and its accessor under these field names.
     fn token(self, names: [&'static str; 2], token: &TokenPart<'_>, object: &mut Object<'_>) {
         let options = self.format.options;
-        let hides_both = options.hmac_accessor && !options.danger_log_raw;
-        let whole = !token.text.is_empty() && !token.accessor.is_empty();
-        let Some(hash) = token.hash.filter(|_| hides_both && whole) else {
+        let hashes_both = options.hmac_accessor && !options.danger_log_raw;
+        let has_both = !token.text.is_empty() && !token.accessor.is_empty();
+        let Some(hash) = token.hash.filter(|_| hashes_both && has_both) else {
             self.secret(names[0], token.text, object);
             return self.accessor(names[1], token.accessor, object);
         };
-        let hidden = self.format.key.hash_token(hash, token.text, token.accessor);
-        for (name, hidden) in names.into_iter().zip(&hidden) {
-            object.field(name).extend_from_slice(hidden);
+        let hashed = self.format.key.hash_token(hash, token.text, token.accessor);
+        for (name, hashed) in names.into_iter().zip(&hashed) {
+            object.field(name).extend_from_slice(hashed);
         }
     }
 
     fn secret(self, name: &'static str, value: &str, object: &mut Object<'_>) {
         match (value.is_empty(), self.format.options.danger_log_raw) {
             (true, _) => (),
-            (false, true) => object.text(name, value),
+            (false, true) => object.string(name, value),
             (false, false) => self.format.key.write(value.as_bytes(), object.field(name)),
         }
     }
@@ -346,7 +349,7 @@ impl Line<'_> {
     fn accessor(self, name: &'static str, value: &str, object: &mut Object<'_>) {
         match self.format.options.hmac_accessor {
             true => self.secret(name, value, object),
-            false => object.text(name, value),
+            false => object.string(name, value),
         }
     }
 
@@ -356,13 +359,13 @@ impl Line<'_> {
             self.detail == Detail::Brief && value.len() > self.format.line_bytes_max / 15;
         match self.format.options.hash_paths || is_too_long {
             true => self.secret(name, value, object),
-            false => object.text(name, value),
+            false => object.string(name, value),
         }
     }
 }
 
-fn texts(texts: &[String]) -> impl Iterator<Item = &str> {
-    texts.iter().map(String::as_str)
+fn strings(strings: &[String]) -> impl Iterator<Item = &str> {
+    strings.iter().map(String::as_str)
 }
 
 const LINE_BYTES_USUAL: usize = 1536;

@@ -1,6 +1,6 @@
 //! Markers: records about the device itself, such as reopening, torn lines and missed records.
 
-use crate::object::{Object, format_time, write_text};
+use crate::object::{Object, format_time, write_string};
 use crate::tail::Torn;
 use serde::Deserialize;
 
@@ -13,7 +13,7 @@ pub(crate) enum Event {
     Recovered,
     /// The latest lines may not have reached the disk.
     SyncFailed,
-    /// It was too slow for some records.
+    /// The device was too slow for some records.
     Missed,
 }
 
@@ -45,15 +45,15 @@ impl Marker {
     /// The record without its closing brace.
     pub(crate) fn write(&self, time_ms: u64, path: &str, out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"time\":");
-        write_text(&format_time(time_ms), out);
+        write_string(&format_time(time_ms), out);
         out.extend_from_slice(b",\"type\":\"device\",\"device\":");
         let mut device = Object::begin(out);
-        device.text("path", path);
-        device.text("event", self.event.name());
+        device.string("path", path);
+        device.string("event", self.event.name());
         device.number("missed", self.missed);
         if let Some(torn) = &self.torn {
             device.number("torn_bytes", torn.bytes);
-            device.text("torn_sha256", &hex::encode(torn.sha256));
+            device.string("torn_sha256", &hex::encode(torn.sha256));
         }
         device.end();
     }

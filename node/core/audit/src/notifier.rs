@@ -32,7 +32,7 @@ impl Notifier {
     }
 
     /// Returns a context that wakes `context` through the relay.
-    pub(crate) fn before(&self, context: &Context<'_>) -> Context<'_> {
+    pub(crate) fn relay_context(&self, context: &Context<'_>) -> Context<'_> {
         self.writer.register(context.waker());
         Context::from_waker(&self.signal)
     }
@@ -64,15 +64,15 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_wakes_once_and_after_its_end() {
+    fn a_burst_wakes_the_writer_once() {
         let executor = Arc::new(Executor::default());
         let (notifier, wakes) = (Notifier::start(&executor.ports()), Arc::new(Wakes::default()));
         let writer = Waker::from(wakes.clone());
         for bursts in 0..3 {
             for _ in 0..5 {
-                notifier.before(&Context::from_waker(&writer)).waker().wake_by_ref();
+                notifier.relay_context(&Context::from_waker(&writer)).waker().wake_by_ref();
             }
-            // The notifier's task has heard it, and gives the others a turn before it wakes anybody.
+            // The relay has received the signal, and yields once before it wakes the writer.
             executor.run(yield_once());
             assert_eq!(wakes.0.load(Ordering::Relaxed), bursts);
             executor.run(yield_once());

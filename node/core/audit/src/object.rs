@@ -12,7 +12,7 @@ impl<'o> Object<'o> {
     }
 
     /// The buffer. **Append only complete, comma-prefixed fields**, and only after the first field.
-    pub(crate) fn text_so_far(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn buffer(&mut self) -> &mut Vec<u8> {
         self.out
     }
 
@@ -26,9 +26,9 @@ impl<'o> Object<'o> {
     }
 
     /// Writes and escapes an untrusted field name.
-    pub(crate) fn chosen_field(&mut self, name: &str) -> &mut Vec<u8> {
+    pub(crate) fn escaped_field(&mut self, name: &str) -> &mut Vec<u8> {
         self.separate();
-        write_text(name, self.out);
+        write_string(name, self.out);
         self.out.push(b':');
         self.out
     }
@@ -39,9 +39,9 @@ impl<'o> Object<'o> {
         }
     }
 
-    pub(crate) fn text(&mut self, name: &'static str, value: &str) {
+    pub(crate) fn string(&mut self, name: &'static str, value: &str) {
         if !value.is_empty() {
-            write_text(value, self.field(name));
+            write_string(value, self.field(name));
         }
     }
 
@@ -57,7 +57,7 @@ impl<'o> Object<'o> {
         }
     }
 
-    pub(crate) fn texts<'t>(
+    pub(crate) fn strings<'t>(
         &mut self,
         name: &'static str,
         values: impl IntoIterator<Item = &'t str>,
@@ -69,7 +69,7 @@ impl<'o> Object<'o> {
         let out = self.field(name);
         for (number, value) in values.enumerate() {
             out.push(if number == 0 { b'[' } else { b',' });
-            write_text(value, out);
+            write_string(value, out);
         }
         out.push(b']');
     }
@@ -83,7 +83,7 @@ impl<'o> Object<'o> {
     /// Milliseconds since the Unix epoch as RFC 3339 in UTC.
     pub(crate) fn time(&mut self, name: &'static str, ms: u64) {
         if ms != 0 {
-            self.text(name, &format_time(ms));
+            self.string(name, &format_time(ms));
         }
     }
 
@@ -92,7 +92,7 @@ impl<'o> Object<'o> {
     }
 }
 
-pub(crate) fn write_text(text: &str, out: &mut Vec<u8>) {
+pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
     serde_json::to_writer(out, text).expect("a string can be written to memory");
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn format_time(ms: u64) -> String {
 }
 
 /// Truncates `text` to `bytes_max` at a character boundary.
-pub(crate) fn cut(text: &str, bytes_max: usize) -> &str {
+pub(crate) fn truncate(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 
@@ -111,24 +111,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_empty_is_left_out() {
+    fn empty_fields_are_omitted() {
         let mut out = Vec::new();
         let mut object = Object::begin(&mut out);
-        object.text("a", "");
+        object.string("a", "");
         object.number("b", 0);
         object.flag("c", false);
-        object.texts("d", []);
+        object.strings("d", []);
         object.time("e", 0);
-        object.text("f", "q\"\n");
-        object.texts("g", ["x", "y"]);
+        object.string("f", "q\"\n");
+        object.strings("g", ["x", "y"]);
         object.object("h", |inner| inner.number("i", 7));
         object.time("j", 1_521_685_466_945);
-        object.chosen_field("\"k").push(b'8');
+        object.escaped_field("\"k").push(b'8');
         object.end();
         assert_eq!(
             String::from_utf8(out).unwrap(),
             r#"{"f":"q\"\n","g":["x","y"],"h":{"i":7},"j":"2018-03-22T02:24:26.945Z","\"k":8}"#
         );
-        assert_eq!(cut("aé", 2), "a");
+        assert_eq!(truncate("aé", 2), "a");
     }
 }

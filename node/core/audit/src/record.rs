@@ -20,7 +20,8 @@ pub struct Record<'a> {
     pub alarm: &'a str,
     /// The node that forwarded the request.
     pub forwarded_from: &'a str,
-    /// Shared by the records of one request, which differ only in time, error and alarm.
+    /// Caches the fields shared by the records of one request, which may differ only in time, error
+    /// and alarm.
     pub told: Option<&'a FieldCache>,
 }
 
@@ -62,9 +63,9 @@ pub struct AuthPart<'a> {
     pub entity_created: bool,
     /// `service` or `batch`.
     pub token_type: &'a str,
-    /// Seconds.
+    /// The token's TTL in seconds.
     pub token_ttl_s: u64,
-    /// Milliseconds since the Unix epoch; 0 where unknown.
+    /// Milliseconds since the Unix epoch; 0 if unknown.
     pub token_issue_time_ms: u64,
     /// The authorization result, if evaluated.
     pub policy_results: Option<PolicyResults<'a>>,
@@ -82,18 +83,18 @@ pub struct PolicyResults<'a> {
 /// A policy that allowed a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrantingPolicy {
-    /// Its name.
+    /// The policy name.
     pub name: String,
     /// The policy's namespace.
     pub namespace_id: String,
-    /// `acl`.
+    /// The policy type: `acl`.
     pub kind: &'static str,
 }
 
 /// The request fields of a record.
 #[derive(Clone, Copy, Default)]
 pub struct RequestPart<'a> {
-    /// Unique; the same in the response's record.
+    /// The unique request ID, which the response record repeats.
     pub id: &'a str,
     /// The entity ID, or a substitute for a token without one.
     pub client_id: &'a str,
@@ -130,9 +131,9 @@ pub struct RequestPart<'a> {
 pub struct MountPart<'a> {
     /// The mount path, with a trailing slash.
     pub point: &'a str,
-    /// `kv`, `userpass`.
+    /// The mount type, such as `kv` or `userpass`.
     pub kind: &'a str,
-    /// `kv_1a2b3c4d`.
+    /// The mount accessor, such as `kv_1a2b3c4d`.
     pub accessor: &'a str,
     /// `secret` or `auth`.
     pub class: &'a str,
@@ -145,7 +146,7 @@ pub struct MountPart<'a> {
 /// A namespace.
 #[derive(Clone, Copy, Default)]
 pub struct NamespacePart<'a> {
-    /// `root` or the id.
+    /// The namespace ID, or `root`.
     pub id: &'a str,
     /// The path with a trailing slash; empty for the root namespace.
     pub path: &'a str,
@@ -171,7 +172,7 @@ pub struct ResponsePart<'a> {
 /// A wrapped response.
 #[derive(Clone, Copy, Default)]
 pub struct WrapPart<'a> {
-    /// Seconds.
+    /// The wrapping TTL in seconds.
     pub ttl_s: u64,
     /// The wrapping token, which is logged as a hash.
     pub token: &'a str,

@@ -9,7 +9,7 @@ use crate::Tail;
 
 /// A destination for lines. One dedicated task runs each call to completion, so `append` may block.
 pub trait Sink: Send + 'static {
-    /// Passes complete, newline-terminated lines to the kernel.
+    /// Passes complete, newline-terminated lines to the OS.
     ///
     /// # Errors
     /// Reports how much was written before the failure.

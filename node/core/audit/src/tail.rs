@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_log_goes_on_at_its_last_line() {
+    fn an_intact_log_resumes_at_its_last_line() {
         let (log, head) = log();
         let tail = Tail { head: Some(head), ending: Ending::Whole };
         assert_eq!(Tail::read(&log, ""), tail);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_crash_left_is_told() {
+    fn a_torn_tail_is_reported() {
         let (log, head) = log();
         for torn in [&b"{"[..], b"{\"a\":3,\"seq\":3", b"\0\0\0", b"{\n{"] {
             let broken = [&log, torn].concat();
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_wrote_is_no_record_and_is_named() {
+    fn foreign_content_counts_as_a_torn_line() {
         let ending = Ending::Torn { torn: Torn::of(b"x\ny"), terminated: true };
         assert_eq!(Tail::read(b"x\ny\n", ""), Tail { head: None, ending });
         let (log, _) = log();

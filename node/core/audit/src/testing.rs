@@ -46,7 +46,7 @@ impl Executor {
         Ports { clock: handle(), rng: handle(), spawn: handle() }
     }
 
-    /// Runs `future` and every task until it is done.
+    /// Runs `future` to completion, together with the spawned tasks.
     pub fn run<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
         let mut context = Context::from_waker(Waker::noop());
@@ -66,7 +66,7 @@ impl Executor {
         }
     }
 
-    /// Lets time pass.
+    /// Advances virtual time, running the tasks meanwhile.
     pub fn sleep(self: &Arc<Self>, duration: Duration) {
         self.run(self.ports().clock.sleep(duration));
     }
@@ -224,7 +224,7 @@ impl Sink for MemorySink {
     }
 }
 
-/// Compares `text` with a golden file of this folder; `UPDATE=1` writes it instead.
+/// Compares `text` with a file in `src/golden`; `UPDATE=1` rewrites the file.
 #[cfg(test)]
 pub(crate) fn check_golden(name: &str, text: &str) {
     let path = [env!("CARGO_MANIFEST_DIR"), "/src/golden/", name].concat();

@@ -31,7 +31,7 @@ fn record(id: &str) -> Record<'_> {
     }
 }
 
-/// Every line that is no record of the device itself.
+/// Parses every line except the markers.
 fn records(text: &str) -> Vec<serde_json::Value> {
     let lines = text.lines().map(|line| serde_json::from_str(line).expect("every line is JSON"));
     lines.filter(|line: &serde_json::Value| line["type"] != "device").collect()

@@ -15,7 +15,7 @@ use std::fmt;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::object::write_text;
+use crate::object::write_string;
 use crate::{HashKey, names};
 
 /// The maximum nesting that is hashed value by value. The gateway rejects deeper bodies.
@@ -37,7 +37,7 @@ pub(crate) struct Rules<'a> {
     /// Replaces `keys` and `key_info` by counts.
     pub(crate) count_lists: bool,
     /// Hashes field names that the API does not define.
-    pub(crate) hides_names: bool,
+    pub(crate) hashes_names: bool,
     /// Everything stays readable.
     pub(crate) raw: bool,
 }
@@ -45,15 +45,15 @@ pub(crate) struct Rules<'a> {
 impl Rules<'_> {
     /// Writes a field's name and its colon.
     pub(crate) fn write_name(&self, name: &str, out: &mut Vec<u8>) {
-        match self.hides_names && !names::is_api_field(name) && !self.shows(name) {
+        match self.hashes_names && !names::is_api_field(name) && !self.is_readable(name) {
             true => self.key.write(name.as_bytes(), out),
-            false => write_text(name, out),
+            false => write_string(name, out),
         }
         out.push(b':');
     }
 
-    /// Whether the value of a field at the top stays readable.
-    pub(crate) fn shows(&self, name: &str) -> bool {
+    /// Whether the value of a top-level field stays readable.
+    pub(crate) fn is_readable(&self, name: &str) -> bool {
         self.raw || self.readable.iter().any(|readable| readable == name)
     }
 }
@@ -64,7 +64,7 @@ pub(crate) enum Form {
     /// Value by value.
     Values,
     /// As a single hash, for the given reason.
-    Whole(&'static str),
+    SingleHash(&'static str),
 }
 
 /// Writes an untrusted body.
@@ -76,8 +76,8 @@ pub(crate) fn write_body(body: &[u8], rules: Rules<'_>, out: &mut Vec<u8>) -> Fo
     {
         return Form::Values;
     }
-    write_whole(body, rules.key, out);
-    Form::Whole(fault)
+    write_single_hash(body, rules.key, out);
+    Form::SingleHash(fault)
 }
 
 /// Writes nothing if it fails.
@@ -113,7 +113,7 @@ fn with_member_lists_as_strings(body: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Writes an object with one hash of the whole body, so that `data` is an object in every line.
-pub(crate) fn write_whole(body: &[u8], key: &HashKey, out: &mut Vec<u8>) {
+pub(crate) fn write_single_hash(body: &[u8], key: &HashKey, out: &mut Vec<u8>) {
     out.extend_from_slice(b"{\"body\":");
     key.write(body, out);
     out.push(b'}');
@@ -196,7 +196,7 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
 
     fn visit_str<E: de::Error>(self, value: &str) -> Result<(), E> {
         if self.readable {
-            write_text(value, self.state.out);
+            write_string(value, self.state.out);
             return self.state.count();
         }
         self.state.scalar(value.as_bytes(), false)
@@ -241,7 +241,7 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
                 access.next_value_seed(Counted(self.state))?;
                 continue;
             }
-            let readable = rules.raw || (top && rules.shows(&name));
+            let readable = rules.raw || (top && rules.is_readable(&name));
             access.next_value_seed(Value { state: &mut *self.state, depth, readable })?;
         }
         self.state.out.push(b'}');
@@ -249,7 +249,7 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
     }
 }
 
-/// Writes how many elements or fields there are; a scalar is written as elsewhere.
+/// Writes the length of an array or object. Any other value is an error.
 struct Counted<'v, 's>(&'v mut State<'s>);
 
 impl<'de> DeserializeSeed<'de> for Counted<'_, '_> {
@@ -284,7 +284,7 @@ impl<'de> Visitor<'de> for Counted<'_, '_> {
     }
 }
 
-/// A name of a field, borrowed where it holds no escapes.
+/// A field name, borrowed if it has no escapes.
 struct Name<'n>(Cow<'n, str>);
 
 impl<'de> de::Deserialize<'de> for Name<'de> {
@@ -324,7 +324,7 @@ mod tests {
     fn written(body: &str, change: impl FnOnce(&mut Rules<'_>)) -> (String, Form) {
         let key = key();
         let mut rules =
-            Rules { key: &key, readable: &[], count_lists: false, hides_names: false, raw: false };
+            Rules { key: &key, readable: &[], count_lists: false, hashes_names: false, raw: false };
         change(&mut rules);
         let mut out = Vec::new();
         let form = write_body(body.as_bytes(), rules, &mut out);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn every_scalar_is_hidden() {
+    fn every_scalar_is_hashed() {
         let body = r#"{"s":"x","n":-5,"f":1.50,"b":true,"z":null,"o":{"i":[1,[2],{}],"é\"":""}}"#;
         let h = hashed;
         assert_eq!(
@@ -353,15 +353,16 @@ mod tests {
         );
     }
 
+    /// CVE-2025-62513.
     #[test]
-    fn row_069_a_name_that_somebody_chose_is_hidden() {
+    fn user_chosen_field_names_are_hashed() {
         let body = r#"{"data":{"sk-live-1":null,"password":null}}"#;
         let expected = format!(r#"{{"data":{{{}:null,"password":null}}}}"#, hashed("sk-live-1"));
-        assert_eq!(written(body, |rules| rules.hides_names = true).0, expected);
+        assert_eq!(written(body, |rules| rules.hashes_names = true).0, expected);
     }
 
     #[test]
-    fn named_fields_stay_readable_at_the_top_only() {
+    fn non_hmac_keys_apply_only_at_the_top_level() {
         let readable = ["a".to_owned()];
         let body = r#"{"a":["x",1,{"a":"y"}],"b":{"a":"z"}}"#;
         let key = key();
@@ -369,7 +370,7 @@ mod tests {
             key: &key,
             readable: &readable,
             count_lists: false,
-            hides_names: false,
+            hashes_names: false,
             raw: false,
         };
         let mut out = Vec::new();
@@ -395,8 +396,9 @@ mod tests {
         assert_eq!(written(body, |rules| rules.count_lists = true).0, expected);
     }
 
+    /// CVE-2025-6203.
     #[test]
-    fn row_049_what_is_deep_long_or_no_json_is_one_hash() {
+    fn a_deep_wide_or_invalid_body_becomes_one_hash() {
         let deep = format!("{}1{}", "[".repeat(100_000), "]".repeat(100_000));
         let many = format!("[{}1]", "1,".repeat(VALUES_MAX));
         let long_number = format!("{{\"n\":{}}}", "9".repeat(1 << 20));
@@ -410,7 +412,7 @@ mod tests {
             ("\u{0}", "not JSON"),
         ] {
             let (text, form) = written(body, |_| ());
-            assert_eq!(form, Form::Whole(fault), "{}", &body[..body.len().min(40)]);
+            assert_eq!(form, Form::SingleHash(fault), "{}", &body[..body.len().min(40)]);
             assert_eq!(text, format!("{{\"body\":{}}}", hashed(body)));
             assert_eq!(written(body, |rules| rules.raw = true).0, text, "raw hides it, too");
         }
@@ -418,12 +420,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn row_055_any_bytes_yield_one_json_value_without_the_strings(
+        fn any_body_yields_valid_json_without_its_strings(
             body in proptest::collection::vec(any::<u8>(), 0..200),
             secret in "[a-z]{12}",
         ) {
             let key = key();
-            let rules = Rules { key: &key, readable: &[], count_lists: true, hides_names: false, raw: false };
+            let rules = Rules { key: &key, readable: &[], count_lists: true, hashes_names: false, raw: false };
             let mut bytes = body;
             bytes.extend_from_slice(secret.as_bytes());
             for body in [bytes, format!("{{\"keys\":\"{secret}\",\"a\":[\"{secret}\"]}}").into_bytes()] {

@@ -56,7 +56,7 @@ impl Prefix {
 pub struct Report {
     /// The number of valid lines before the fault.
     pub lines: u64,
-    /// The number of the first line; 0 where there is none.
+    /// The sequence number of the first line; 0 for an empty log.
     pub begins: u64,
     /// The last valid line.
     pub head: Option<Head>,
@@ -64,7 +64,7 @@ pub struct Report {
     pub torn: u64,
     /// The log ends in a partial line, from a crash or truncation.
     pub torn_end: bool,
-    /// The number of the first line that no anchor covers; `None` where anchors cover all.
+    /// The sequence number of the first line that no anchor covers, if any.
     pub unanchored_from: Option<u64>,
     /// The first fault.
     pub fault: Option<Fault>,
@@ -88,34 +88,34 @@ pub enum FaultKind {
     Edited,
     /// The line is valid, but the next line links to a different one.
     Replaced {
-        /// Its number.
+        /// The line's sequence number.
         seq: u64,
     },
     /// Lines are missing before this one.
     Missing {
-        /// The first number that is missing.
+        /// The first missing sequence number.
         from: u64,
-        /// The last one.
+        /// The last missing sequence number.
         to: u64,
     },
     /// The line precedes one that was written earlier.
     Reordered {
-        /// The number of that earlier line.
+        /// The sequence number of that earlier line.
         seq: u64,
     },
     /// The sequence number has already appeared.
     Duplicated {
-        /// The number.
+        /// The repeated sequence number.
         seq: u64,
     },
     /// The device was reopened and reused an earlier sequence number.
     Restarted {
-        /// The number.
+        /// The reused sequence number.
         seq: u64,
     },
     /// The line does not match its anchor, so the log was rewritten.
     Rewritten {
-        /// The number.
+        /// The anchor's sequence number.
         seq: u64,
     },
     /// The marker describes a torn line that is absent.
@@ -225,7 +225,7 @@ impl Verifier {
     pub fn read(&mut self, name: &str, file: &mut dyn BufRead) -> io::Result<()> {
         self.at = Position { file: name.to_owned(), line: 0 };
         let mut piece = Vec::new();
-        while self.reads_on() {
+        while self.should_continue() {
             piece.clear();
             if (&mut *file).take(PIECE_BYTES_MAX).read_until(b'\n', &mut piece)? == 0 {
                 break;
@@ -253,7 +253,7 @@ impl Verifier {
     }
 
     /// A later restart can explain an anchor mismatch, so reading continues after one.
-    fn reads_on(&self) -> bool {
+    fn should_continue(&self) -> bool {
         let fault = self.report.fault.as_ref();
         fault.is_none_or(|fault| matches!(fault.kind, FaultKind::Rewritten { .. }))
     }
@@ -296,7 +296,7 @@ impl Verifier {
         if self.restart.is_none() && self.is_restart(json, link) {
             self.restart = Some((self.at.clone(), seq));
         }
-        if self.head.is_some_and(|doubted| doubted.seq == seq)
+        if self.head.is_some_and(|mismatched| mismatched.seq == seq)
             && self.anchors.get(&seq) == Some(&hash)
             && let Some((at, seq)) = self.restart.take()
         {
@@ -343,7 +343,7 @@ impl Verifier {
             _ if self.is_restart(json, link) => {
                 self.fault(self.at.clone(), FaultKind::Restarted { seq: link.head.seq });
             }
-            Some(head) if !link.follows(&head) => self.stray(link, head),
+            Some(head) if !link.follows(&head) => self.out_of_sequence(link, head),
             None if self
                 .anchors
                 .get(&(link.head.seq - 1))
@@ -382,8 +382,8 @@ impl Verifier {
         }
     }
 
-    /// A line that does not come right after `head`.
-    fn stray(&mut self, link: &Link, head: Head) {
+    /// Classifies a line that does not directly follow `head`.
+    fn out_of_sequence(&mut self, link: &Link, head: Head) {
         let (seq, at) = (link.head.seq, self.at.clone());
         if seq < self.report.begins {
             self.fault(self.last_line_at.clone(), FaultKind::Reordered { seq });
@@ -419,5 +419,5 @@ fn is_marker(json: &[u8]) -> bool {
     json.get(..TYPE_WITHIN).unwrap_or(json).windows(TYPE.len()).any(|window| window == TYPE)
 }
 
-/// The type comes right after the time.
+/// A line's `type` field directly follows its time, so it lies within this many bytes.
 const TYPE_WITHIN: usize = 72;

@@ -20,10 +20,10 @@ use crate::notifier::Notifier;
 use crate::sink::{Sink, SinkError};
 use crate::{Ending, Head, Tail, Torn};
 
-/// The most jobs of one write.
+/// The maximum number of jobs per write.
 const BATCH_MAX: usize = 256;
 
-/// No line is added to a write of this size.
+/// A batch accepts no more jobs once it has this size.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum delay before a sync starts. A healthy disk completes it within 100 ms.
@@ -36,7 +36,7 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(1);
 /// Lines to write. The sender is notified if all are written, and dropped otherwise.
 pub(crate) struct Job {
     pub(crate) lines: Vec<OpenLine>,
-    pub(crate) taken: oneshot::Sender<()>,
+    pub(crate) ack: oneshot::Sender<()>,
 }
 
 impl Job {
@@ -144,16 +144,16 @@ impl Writer {
         self.attempt().await;
         loop {
             match self.next().await {
-                Next::Job(job) => self.take(job).await,
+                Next::Job(job) => self.write_batch(job).await,
                 Next::Retry => self.attempt().await,
                 Next::SyncDue => self.begin_sync(),
                 Next::Synced(head, outcome) => self.synced(head, outcome),
-                Next::Control(Control::Reopen(answer)) => {
-                    let _ = answer.send(self.reopen().await);
+                Next::Control(Control::Reopen(reply)) => {
+                    let _ = reply.send(self.reopen().await);
                 }
-                Next::Control(Control::Close(answer)) => {
+                Next::Control(Control::Close(reply)) => {
                     self.finish().await;
-                    let _ = answer.send(());
+                    let _ = reply.send(());
                     return;
                 }
                 Next::Ended => return self.finish().await,
@@ -182,7 +182,7 @@ impl Writer {
         if let Poll::Ready(Some(control)) = self.control.poll_recv(context) {
             return Poll::Ready(Next::Control(control));
         }
-        match self.jobs.poll_recv(&mut self.notifier.before(context)) {
+        match self.jobs.poll_recv(&mut self.notifier.relay_context(context)) {
             Poll::Ready(Some(job)) => Poll::Ready(Next::Job(job)),
             Poll::Ready(None) => Poll::Ready(Next::Ended),
             Poll::Pending => Poll::Pending,
@@ -190,16 +190,16 @@ impl Writer {
     }
 
     /// Writes the queued jobs, or rejects them while the device is failing.
-    async fn take(&mut self, first: Job) {
+    async fn write_batch(&mut self, first: Job) {
         let jobs = self.batch(first);
         if self.retry.is_some() {
-            return self.shared.miss(jobs.iter().map(Job::records).sum());
+            return self.shared.count_missed(jobs.iter().map(Job::records).sum());
         }
         self.apply_anchor();
-        self.owe_missed();
+        self.add_missed_to_marker();
         let mut lines: Vec<Line> = self.marker_line().into_iter().collect();
-        let own_lines = lines.len();
-        let own = (self.pending_marker.take(), std::mem::take(&mut self.needs_newline));
+        let marker_lines = lines.len();
+        let marker_state = (self.pending_marker.take(), std::mem::take(&mut self.needs_newline));
         let mut head = lines.last().map_or(self.head, |(_, head)| *head);
         let mut waiting = Vec::with_capacity(jobs.len());
         for job in jobs {
@@ -208,20 +208,20 @@ impl Writer {
                 lines.push((line.into(), after));
                 head = after;
             }
-            waiting.push((lines.len(), job.taken));
+            waiting.push((lines.len(), job.ack));
         }
         let all = lines.len();
         let written = self.append(lines).await;
-        if written < own_lines && self.partial.is_none() {
-            (self.pending_marker, self.needs_newline) = own;
+        if written < marker_lines && self.partial.is_none() {
+            (self.pending_marker, self.needs_newline) = marker_state;
         }
-        let mut taken = written.max(own_lines);
-        if taken > own_lines && self.sync_each && !self.sync_now().await {
-            taken = own_lines;
+        let mut accepted = written.max(marker_lines);
+        if accepted > marker_lines && self.sync_each && !self.sync_now().await {
+            accepted = marker_lines;
         }
-        self.shared.miss((all - taken) as u64);
-        for (_, answer) in waiting.into_iter().take_while(|(end, _)| *end <= taken) {
-            let _ = answer.send(());
+        self.shared.count_missed((all - accepted) as u64);
+        for (_, ack) in waiting.into_iter().take_while(|(end, _)| *end <= accepted) {
+            let _ = ack.send(());
         }
     }
 
@@ -239,27 +239,27 @@ impl Writer {
 
     /// Returns the number of complete lines written. A short write marks the device as failing.
     async fn append(&mut self, lines: Vec<Line>) -> usize {
-        self.shared.begin(self.ports.clock.monotonic());
+        self.shared.begin_write(self.ports.clock.monotonic());
         let bytes = lines.iter().map(|(line, _)| line.clone()).collect();
-        let (taken, failed) = match self.sink.append(bytes).await {
+        let (accepted, failed) = match self.sink.append(bytes).await {
             Ok(()) => (lines.len(), None),
             Err(error) => (error.lines.min(lines.len()), Some(error)),
         };
-        if let Some((_, head)) = lines[..taken].last() {
+        if let Some((_, head)) = lines[..accepted].last() {
             self.advance(*head);
         }
         let Some(error) = failed else {
             if !self.sync_each {
                 self.succeed();
             }
-            return taken;
+            return accepted;
         };
-        if let Some((line, head)) = lines.get(taken).filter(|_| error.bytes > 0) {
+        if let Some((line, head)) = lines.get(accepted).filter(|_| error.bytes > 0) {
             let written = error.bytes.min(line.len());
             self.partial = Some(Partial { line: line.clone(), written, head: *head });
         }
         self.fail(&error.error, Event::Recovered);
-        taken
+        accepted
     }
 
     fn advance(&mut self, head: Head) {
@@ -272,11 +272,11 @@ impl Writer {
 
     /// Writes a pending marker, or retries after a failure.
     async fn attempt(&mut self) {
-        self.shared.begin(self.ports.clock.monotonic());
+        self.shared.begin_write(self.ports.clock.monotonic());
         if !(self.reopen_if_due().await && self.complete_partial().await) {
             return;
         }
-        self.owe_missed();
+        self.add_missed_to_marker();
         while let Some(line) = self.marker_line() {
             let marker = self.pending_marker.take();
             let newline = std::mem::take(&mut self.needs_newline);
@@ -332,11 +332,13 @@ impl Writer {
     fn opened(&mut self, tail: Tail, event: Event) {
         self.reopen_first = false;
         if std::mem::take(&mut self.unopened) {
-            self.go_on_after(tail.head.unwrap_or(Head::START));
+            self.resume_from(tail.head.unwrap_or(Head::START));
         }
         // A line that lacks only its newline is complete.
-        if let Some(whole) = self.partial.take_if(|begun| begun.written + 1 == begun.line.len()) {
-            self.advance(whole.head);
+        if let Some(complete) =
+            self.partial.take_if(|partial| partial.written + 1 == partial.line.len())
+        {
+            self.advance(complete.head);
         }
         let partial = self.partial.take().map(|partial| Torn::of(&partial.line[..partial.written]));
         // The sink may be unable to see a torn line that is still unreported.
@@ -354,32 +356,33 @@ impl Writer {
 
     /// Applies a late anchor: a device that started while sealed had none.
     fn apply_anchor(&mut self) {
-        let Some(known) = self.shared.take_known().filter(|known| known.seq > self.head.seq) else {
+        let Some(anchor) = self.shared.take_anchor().filter(|anchor| anchor.seq > self.head.seq)
+        else {
             return;
         };
-        self.tell_missing(self.head, known);
-        self.head = known;
-        self.durable = known;
-        self.shared.restart_at(known);
+        self.log_missing_tail(self.head, anchor);
+        self.head = anchor;
+        self.durable = anchor;
+        self.shared.restart_at(anchor);
     }
 
-    fn tell_missing(&self, found: Head, known: Head) {
+    fn log_missing_tail(&self, found: Head, anchor: Head) {
         tracing::error!(
             device = self.path,
             found = found.seq,
-            known = known.seq,
+            anchor = anchor.seq,
             "the end of the audit log is missing or modified; run `conclave audit verify \
              -ask-cluster`"
         );
     }
 
     /// Continues from the end of the log, or from the anchor if that is later.
-    fn go_on_after(&mut self, found: Head) {
-        let known = self.head;
-        if known.seq >= found.seq && known != found {
-            self.tell_missing(found, known);
+    fn resume_from(&mut self, found: Head) {
+        let anchor = self.head;
+        if anchor.seq >= found.seq && anchor != found {
+            self.log_missing_tail(found, anchor);
         }
-        if found.seq > known.seq {
+        if found.seq > anchor.seq {
             self.head = found;
             self.durable = found;
             self.shared.restart_at(found);
@@ -390,7 +393,7 @@ impl Writer {
     async fn reopen(&mut self) -> Result<(), SinkError> {
         let head = self.head;
         match self.sink.sync().await {
-            Ok(()) => self.now_durable(head),
+            Ok(()) => self.mark_durable(head),
             Err(error) => self.fail(&error, Event::SyncFailed),
         }
         let tail = self.sink.reopen().await?;
@@ -400,7 +403,7 @@ impl Writer {
         Ok(())
     }
 
-    fn owe_missed(&mut self) {
+    fn add_missed_to_marker(&mut self) {
         let missed = self.shared.take_missed();
         if missed > 0 {
             self.pending_marker.get_or_insert(Marker::new(Event::Missed)).missed += missed;
@@ -442,7 +445,7 @@ impl Writer {
 
     fn synced(&mut self, head: Head, outcome: Result<(), SinkError>) {
         match outcome {
-            Ok(()) => self.now_durable(head),
+            Ok(()) => self.mark_durable(head),
             Err(error) => self.fail(&error, Event::SyncFailed),
         }
     }
@@ -458,7 +461,7 @@ impl Writer {
         durable
     }
 
-    fn now_durable(&mut self, head: Head) {
+    fn mark_durable(&mut self, head: Head) {
         if head.seq > self.durable.seq {
             self.durable = head;
             self.shared.durable(head);
@@ -470,11 +473,11 @@ impl Writer {
         self.jobs.close();
         for _ in 0..QUEUE_MAX {
             let Ok(job) = self.jobs.try_recv() else { break };
-            self.take(job).await;
+            self.write_batch(job).await;
         }
         let head = self.head;
         match self.sink.sync().await {
-            Ok(()) => self.now_durable(head),
+            Ok(()) => self.mark_durable(head),
             Err(error) => {
                 tracing::error!(device = self.path, %error, "the end of the audit log may be lost");
             }

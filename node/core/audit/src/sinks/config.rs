@@ -66,15 +66,15 @@ pub enum Target {
     Stdout,
     /// Writes nothing. Test suites use it.
     Discard,
-    /// Sends datagrams to the system log.
+    /// Sends datagrams to syslog.
     Syslog {
-        /// Its socket.
+        /// The syslog socket.
         socket: PathBuf,
-        /// The number of the facility.
+        /// The facility number.
         facility: u8,
-        /// The name of the program.
+        /// The program name in each message.
         tag: String,
-        /// The longest message that the system log stores whole, with its header.
+        /// The longest message, including its header, that syslog stores without truncation.
         message_bytes_max: usize,
     },
     /// Sends lines over a socket.
@@ -124,7 +124,7 @@ impl DeviceConfig {
             "file" => ("file", read_file(&mut options, base)?),
             "syslog" => ("syslog", read_syslog(&mut options)?),
             "socket" => ("socket", read_socket(&mut options, base)?),
-            _ => return Err(wrong("type", "set it to file, syslog or socket")),
+            _ => return Err(invalid("type", "set it to file, syslog or socket")),
         };
         let common = read_common(&mut options)?;
         let device = DeviceOptions { path, kind, description: raw.description, shown, ..common };
@@ -155,28 +155,30 @@ impl DeviceConfig {
     /// The device is not allowed.
     pub fn check_from_api(&self, directory: Option<&Path>) -> Result<(), DeviceConfigError> {
         if !self.device.prefix.is_empty() || self.device.danger_log_raw {
-            return Err(wrong("prefix", NO_PREFIX));
+            return Err(invalid("prefix", NO_PREFIX));
         }
         let (path, mode) = match &self.target {
             Target::File { path, mode } => (path, mode),
             Target::Stdout => return Ok(()),
-            Target::Discard => return Err(wrong("file_path", NOT_BY_API)),
-            Target::Syslog { .. } | Target::Socket { .. } => return Err(wrong("type", NOT_BY_API)),
+            Target::Discard => return Err(invalid("file_path", NOT_BY_API)),
+            Target::Syslog { .. } | Target::Socket { .. } => {
+                return Err(invalid("type", NOT_BY_API));
+            }
         };
         let Some(directory) = directory else {
-            return Err(wrong(
+            return Err(invalid(
                 "file_path",
                 "the API cannot create audit files; set `audit_api_directory` or add an `audit` \
                  block in the server configuration",
             ));
         };
         if mode & !0o640 != 0 {
-            return Err(wrong("mode", "the API can grant at most 0640"));
+            return Err(invalid("mode", "the API can grant at most 0640"));
         }
         match inside_of(path, directory) && path.is_absolute() {
             true => Ok(()),
             false => {
-                Err(wrong("file_path", "it must be a regular file inside `audit_api_directory`"))
+                Err(invalid("file_path", "it must be a regular file inside `audit_api_directory`"))
             }
         }
     }
@@ -187,7 +189,7 @@ impl DeviceConfig {
             return self.check_from_api(node.api_directory.as_deref());
         }
         if self.device.danger_log_raw || !(self.device.prefix.is_empty() || node.api_prefix) {
-            return Err(wrong("prefix", NO_PREFIX));
+            return Err(invalid("prefix", NO_PREFIX));
         }
         Ok(())
     }
@@ -209,11 +211,11 @@ fn inside_of(path: &Path, directory: &Path) -> bool {
 
 fn device_path(text: &str) -> Result<String, DeviceConfigError> {
     let name = text.strip_suffix('/').unwrap_or(text);
-    let good = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
     let segments = name.split('/').all(|segment| !matches!(segment, "" | "." | ".."));
-    match segments && name.chars().all(good) && name.len() <= TEXT_BYTES_MAX {
+    match segments && name.chars().all(is_valid) && name.len() <= TEXT_BYTES_MAX {
         true => Ok(format!("{name}/")),
-        false => Err(wrong(
+        false => Err(invalid(
             "path",
             "set it to letters, digits, `-`, `_` and `.`, separated by single slashes",
         )),
@@ -222,20 +224,20 @@ fn device_path(text: &str) -> Result<String, DeviceConfigError> {
 
 fn read_common(options: &mut Options) -> Result<DeviceOptions, DeviceConfigError> {
     if options.boolean("log_raw")? == Some(true) {
-        return Err(wrong(
+        return Err(invalid(
             "log_raw",
             "set it to false, or use `danger_log_raw` in the server configuration",
         ));
     }
     if options.take("format").is_some_and(|format| !format.eq_ignore_ascii_case("json")) {
-        return Err(wrong("format", "set it to json"));
+        return Err(invalid("format", "set it to json"));
     }
     let filter = options.take("filter").map(|text| Filter::parse(&text)).transpose();
-    let filter = filter.map_err(|error| wrong("filter", error.to_string()))?;
+    let filter = filter.map_err(|error| invalid("filter", error.to_string()))?;
     options.take("skip_test");
     let fallback = options.boolean("fallback")?.unwrap_or(false);
     if fallback && filter.is_some() {
-        return Err(wrong("fallback", "set it to false for a device that has a `filter`"));
+        return Err(invalid("fallback", "set it to false for a device that has a `filter`"));
     }
     Ok(DeviceOptions {
         prefix: options.text("prefix")?.unwrap_or_default(),
@@ -254,7 +256,7 @@ fn read_common(options: &mut Options) -> Result<DeviceOptions, DeviceConfigError
 fn read_file(options: &mut Options, base: &Path) -> Result<Target, DeviceConfigError> {
     let path = options.take("file_path").or_else(|| options.take("path"));
     let path = path.filter(|path| !path.is_empty());
-    let path = path.ok_or_else(|| wrong("file_path", "set it to the path of the log file"))?;
+    let path = path.ok_or_else(|| invalid("file_path", "set it to the path of the log file"))?;
     match path.as_str() {
         "stdout" | "/dev/stdout" => return Ok(Target::Stdout),
         "discard" | "/dev/null" => return Ok(Target::Discard),
@@ -262,11 +264,12 @@ fn read_file(options: &mut Options, base: &Path) -> Result<Target, DeviceConfigE
     }
     let mode = match options.take("mode") {
         None => 0o600,
-        Some(text) => {
-            u32::from_str_radix(&text, 8).ok().filter(|mode| mode & !0o666 == 0).ok_or_else(
-                || wrong("mode", "set it to octal permissions without execute bits, such as 0600"),
-            )?
-        }
+        Some(text) => u32::from_str_radix(&text, 8)
+            .ok()
+            .filter(|mode| mode & !0o666 == 0)
+            .ok_or_else(|| {
+                invalid("mode", "set it to octal permissions without execute bits, such as 0600")
+            })?,
     };
     Ok(Target::File { path: base.join(path), mode })
 }
@@ -277,26 +280,27 @@ fn read_syslog(options: &mut Options) -> Result<Target, DeviceConfigError> {
     let facility = known.map(|(_, number)| *number);
     let tag = options.text("tag")?.unwrap_or_else(|| "conclave".to_owned());
     if tag.is_empty() || tag.len() > 48 || !tag.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(wrong("tag", "set it to at most 48 ASCII characters without spaces"));
+        return Err(invalid("tag", "set it to at most 48 ASCII characters without spaces"));
     }
     Ok(Target::Syslog {
         socket: options.take("socket").unwrap_or_else(|| "/dev/log".to_owned()).into(),
         facility: facility.ok_or_else(|| {
-            wrong("facility", "set it to AUTH, AUTHPRIV, DAEMON, USER or LOCAL0 to LOCAL7")
+            invalid("facility", "set it to AUTH, AUTHPRIV, DAEMON, USER or LOCAL0 to LOCAL7")
         })?,
         tag,
         message_bytes_max: match options.take("max_message_size") {
             None => SYSLOG_MESSAGE_BYTES,
             Some(text) => (text.parse().ok().filter(|bytes| (4096..=65_536).contains(bytes)))
-                .ok_or_else(|| wrong("max_message_size", "set it to 4096 to 65536 bytes"))?,
+                .ok_or_else(|| invalid("max_message_size", "set it to 4096 to 65536 bytes"))?,
         },
     })
 }
 
 fn read_socket(options: &mut Options, base: &Path) -> Result<Target, DeviceConfigError> {
     let address = options.take("address").filter(|address| !address.is_empty());
-    let address = address
-        .ok_or_else(|| wrong("address", "set it to host:port, or to the path of a unix socket"))?;
+    let address = address.ok_or_else(|| {
+        invalid("address", "set it to host:port, or to the path of a unix socket")
+    })?;
     let port =
         address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
     let named = port.is_some_and(|(host, port)| !host.is_empty() && port > 0);
@@ -304,8 +308,8 @@ fn read_socket(options: &mut Options, base: &Path) -> Result<Target, DeviceConfi
         None | Some("tcp") if named => SocketAddress::Tcp(address),
         Some("udp") if named => SocketAddress::Udp(address),
         Some("unix") => SocketAddress::Unix(base.join(address)),
-        None | Some("tcp" | "udp") => return Err(wrong("address", "set it to host:port")),
-        Some(_) => return Err(wrong("socket_type", "set it to tcp, udp or unix")),
+        None | Some("tcp" | "udp") => return Err(invalid("address", "set it to host:port")),
+        Some(_) => return Err(invalid("socket_type", "set it to tcp, udp or unix")),
     };
     let write_timeout = options.duration("write_timeout")?.unwrap_or(WRITE_TIMEOUT);
     Ok(Target::Socket { address, write_timeout })
@@ -323,7 +327,7 @@ impl Options {
                 Value::String(text) => text,
                 Value::Bool(value) => value.to_string(),
                 Value::Number(value) => value.to_string(),
-                _ => return Err(wrong("options", "set it to strings, numbers or booleans")),
+                _ => return Err(invalid("options", "set it to strings, numbers or booleans")),
             };
             options.insert(name, text);
         }
@@ -339,28 +343,28 @@ impl Options {
     /// A short single-line string without `{`, which starts a record.
     fn text(&mut self, name: &'static str) -> Result<Option<String>, DeviceConfigError> {
         let Some(text) = self.take(name) else { return Ok(None) };
-        let good =
+        let is_valid =
             text.len() <= TEXT_BYTES_MAX && !text.contains(|c: char| c.is_control() || c == '{');
-        match good {
+        match is_valid {
             true => Ok(Some(text)),
-            false => Err(wrong(name, "set it to at most 256 printable characters without `{`")),
+            false => Err(invalid(name, "set it to at most 256 printable characters without `{`")),
         }
     }
 
     fn boolean(&mut self, name: &'static str) -> Result<Option<bool>, DeviceConfigError> {
         let Some(text) = self.take(name) else { return Ok(None) };
-        parse_boolean(&text).map(Some).ok_or_else(|| wrong(name, "set it to true or false"))
+        parse_boolean(&text).map(Some).ok_or_else(|| invalid(name, "set it to true or false"))
     }
 
     fn duration(&mut self, name: &'static str) -> Result<Option<Duration>, DeviceConfigError> {
         let Some(text) = self.take(name) else { return Ok(None) };
         let allowed = Duration::from_millis(1)..=Duration::from_millis(WRITE_TIMEOUT_MS_MAX);
         let duration = conclave_duration::parse(&text).filter(|value| allowed.contains(value));
-        duration.map(Some).ok_or_else(|| wrong(name, "set it to 1ms to 60s"))
+        duration.map(Some).ok_or_else(|| invalid(name, "set it to 1ms to 60s"))
     }
 }
 
-fn wrong(key: &'static str, expected: impl Into<String>) -> DeviceConfigError {
+fn invalid(key: &'static str, expected: impl Into<String>) -> DeviceConfigError {
     DeviceConfigError { key, expected: expected.into() }
 }
 
@@ -392,7 +396,7 @@ mod tests {
     use super::*;
 
     fn read(value: Value) -> Result<DeviceConfig, DeviceConfigError> {
-        let raw = serde_json::from_value(value).expect("it has the shape of a device");
+        let raw = serde_json::from_value(value).expect("the device deserializes");
         DeviceConfig::new(raw, Path::new("/etc/conclave"), &mut Vec::new())
     }
 
@@ -420,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_reads_is_named() {
+    fn unknown_options_produce_warnings() {
         let raw = json!({"type": "file", "options": {"file_path": "/a", "colour": "red"}});
         let mut warnings = Vec::new();
         let raw = serde_json::from_value(raw).unwrap();
@@ -429,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_devices_are_refused_by_key() {
+    fn errors_name_the_invalid_key() {
         let file = |option: &str, value: Value| json!({"type": "file", "options": {"file_path": "/a", option: value}});
         let socket = |address: &str, kind: &str| json!({"type": "socket", "options": {"address": address, "socket_type": kind}});
         let cases = [
@@ -461,8 +465,9 @@ mod tests {
         }
     }
 
+    /// CVE-2025-6000.
     #[test]
-    fn row_075_an_api_enables_only_plain_files_inside_the_allowed_directory() {
+    fn the_api_enables_only_regular_files_inside_the_allowed_directory() {
         let root = tempfile::tempdir().unwrap();
         let allowed = root.path().join("audit");
         std::fs::create_dir(&allowed).unwrap();
@@ -473,9 +478,9 @@ mod tests {
             read(json!({"type": "file", "options": {"file_path": path, option: value}})).unwrap()
         };
         let check = |device: &DeviceConfig| device.check_from_api(Some(&allowed));
-        let good = device(allowed.join("a.log"), "sync", "true");
-        assert_eq!(check(&good), Ok(()));
-        assert!(good.check_from_api(None).is_err(), "no directory is allowed");
+        let valid = device(allowed.join("a.log"), "sync", "true");
+        assert_eq!(check(&valid), Ok(()));
+        assert!(valid.check_from_api(None).is_err(), "no directory is allowed");
         let paths = [
             "../a",
             "../audit-other/a",

@@ -25,7 +25,7 @@ pub(super) struct FileSink {
     file: Arc<File>,
     /// The offset up to which pages were evicted. Evicting from the start at each sync would
     /// discard the read-ahead of other readers.
-    dropped: Arc<AtomicU64>,
+    evicted: Arc<AtomicU64>,
     /// The file's length after a failed append, whose line the next append may complete.
     failed_at: Option<u64>,
 }
@@ -39,8 +39,8 @@ impl FileSink {
     ) -> Result<(Self, Tail), SinkError> {
         let destination = (path.clone(), prefix.clone());
         let (file, tail) = blocking(move || open(&destination.0, mode, &destination.1)).await?;
-        let (file, dropped) = (Arc::new(file), Arc::default());
-        Ok((Self { path, mode, prefix, file, dropped, failed_at: None }, tail))
+        let (file, evicted) = (Arc::new(file), Arc::default());
+        Ok((Self { path, mode, prefix, file, evicted, failed_at: None }, tail))
     }
 
     /// Fails if the file was truncated, because a partial line can then not be completed.
@@ -62,10 +62,10 @@ impl Sink for FileSink {
     }
 
     fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>> {
-        let (file, dropped) = (self.file.clone(), self.dropped.clone());
+        let (file, evicted) = (self.file.clone(), self.evicted.clone());
         let sync = move || {
             file.sync_data()?;
-            drop_old_pages(&file, &dropped);
+            evict_old_pages(&file, &evicted);
             Ok(())
         };
         blocking(sync).boxed()
@@ -123,10 +123,10 @@ fn sync_directory(path: &Path) -> io::Result<()> {
 }
 
 /// Evicts all but the end of the log from the page cache, where it would displace the state.
-fn drop_old_pages(file: &File, dropped: &AtomicU64) {
+fn evict_old_pages(file: &File, evicted: &AtomicU64) {
     let Ok(metadata) = file.metadata() else { return };
     let end = (metadata.len() / KEPT_BYTES).saturating_sub(1) * KEPT_BYTES;
-    let start = dropped.swap(end, Ordering::Relaxed);
+    let start = evicted.swap(end, Ordering::Relaxed);
     if let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) {
         // This is only a hint.
         let _ = fadvise(file, start, Some(bytes), Advice::DontNeed);
@@ -162,12 +162,12 @@ fn write(file: impl AsFd, lines: &[Bytes]) -> (usize, Option<SinkError>) {
 
 /// Converts a byte count to a position in `lines`.
 fn stopped_at(lines: &[Bytes], mut written: usize, error: SinkError) -> AppendError {
-    let whole = lines.iter().take_while(|line| {
+    let complete = lines.iter().take_while(|line| {
         let fits = line.len() <= written;
         written -= if fits { line.len() } else { 0 };
         fits
     });
-    AppendError { lines: whole.count(), bytes: written, error }
+    AppendError { lines: complete.count(), bytes: written, error }
 }
 
 fn unusable(path: &Path, error: &io::Error) -> SinkError {
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn lines_are_written_one_after_the_other() {
-        let directory = tempfile::tempdir().expect("there is room");
+        let directory = tempfile::tempdir().expect("temporary files can be created");
         let path = directory.path().join("audit.log");
         let file = File::create(&path).expect("it can be made");
         let lines = ["", "abc\n", "", "de\n"].map(|line| Bytes::from_static(line.as_bytes()));
@@ -195,24 +195,25 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_dropped_behind_the_end_and_anew_after_a_cut() {
-        let (file, dropped) = (tempfile::tempfile().expect("there is room"), AtomicU64::new(0));
+    fn old_pages_are_evicted_and_truncation_resets_the_offset() {
+        let (file, evicted) =
+            (tempfile::tempfile().expect("temporary files can be created"), AtomicU64::new(0));
         let kept = KEPT_BYTES;
         for (bytes, end) in
             [(0, 0), (2 * kept - 1, 0), (2 * kept, kept), (5 * kept + 1, 4 * kept), (9, 0)]
         {
-            file.set_len(bytes).expect("a hole takes no room");
-            drop_old_pages(&file, &dropped);
-            assert_eq!(dropped.load(Ordering::Relaxed), end, "{bytes}");
+            file.set_len(bytes).expect("a sparse file needs no space");
+            evict_old_pages(&file, &evicted);
+            assert_eq!(evicted.load(Ordering::Relaxed), end, "{bytes}");
         }
     }
 
     #[test]
-    fn a_write_that_ends_early_is_told_by_lines() {
+    fn a_short_write_reports_its_line_and_offset() {
         let lines = ["abc\n", "de\n", "f\n"].map(|line| Bytes::from_static(line.as_bytes()));
-        for (written, whole, rest) in [(0, 0, 0), (3, 0, 3), (4, 1, 0), (6, 1, 2), (7, 2, 0)] {
+        for (written, complete, rest) in [(0, 0, 0), (3, 0, 3), (4, 1, 0), (6, 1, 2), (7, 2, 0)] {
             let error = stopped_at(&lines, written, SinkError::Full);
-            assert_eq!((error.lines, error.bytes), (whole, rest), "{written}");
+            assert_eq!((error.lines, error.bytes), (complete, rest), "{written}");
         }
     }
 }

@@ -29,13 +29,13 @@ use socket::SocketSink;
 use stdout::StdoutSink;
 use syslog::SyslogSink;
 
-/// Starts a device. `known` is the cluster's latest anchor for it.
-pub fn start_device(destination: Destination, known: Option<Head>, ports: &Ports) -> Arc<Device> {
+/// Starts a device. `anchor` is the cluster's latest for it.
+pub fn start_device(destination: Destination, anchor: Option<Head>, ports: &Ports) -> Arc<Device> {
     let options = destination.config.device.clone();
     let sink: Box<dyn Sink> = match &destination.config.target {
         Target::File { .. } => {
             let sink = Box::new(LazyFile::new(Ok(destination)));
-            return Device::start_unopened(options, sink, known, ports);
+            return Device::start_unopened(options, sink, anchor, ports);
         }
         Target::Stdout => Box::new(StdoutSink { discards: false }),
         Target::Discard => Box::new(StdoutSink { discards: true }),
@@ -47,18 +47,18 @@ pub fn start_device(destination: Destination, known: Option<Head>, ports: &Ports
             Box::new(SocketSink::new(address.clone(), *write_timeout))
         }
     };
-    Device::start(options, sink, Tail::EMPTY, known, ports)
+    Device::start(options, sink, Tail::EMPTY, anchor, ports)
 }
 
 /// Starts a device that rejects every record, because this node cannot use its configuration.
 pub fn start_unusable(
     path: String,
     reason: String,
-    known: Option<Head>,
+    anchor: Option<Head>,
     ports: &Ports,
 ) -> Arc<Device> {
     let options = DeviceOptions { path, ..DeviceOptions::default() };
-    Device::start_unopened(options, Box::new(LazyFile::new(Err(reason))), known, ports)
+    Device::start_unopened(options, Box::new(LazyFile::new(Err(reason))), anchor, ports)
 }
 
 /// Fails if a file device cannot open its file.

@@ -75,7 +75,7 @@ impl Sink for SocketSink {
         futures::future::ready(Ok(())).boxed()
     }
 
-    /// The next line connects.
+    /// Drops the connection; the next append reconnects.
     fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>> {
         self.connection = None;
         let ending = if self.is_torn { Ending::Unterminated } else { Ending::Whole };
@@ -136,20 +136,20 @@ impl Connection {
     /// Detects a closed TCP connection, which a write would not report at once.
     fn is_open(&self) -> bool {
         let Self::Tcp(stream) = self else { return true };
-        let look = || -> io::Result<usize> {
+        let peek = || -> io::Result<usize> {
             stream.set_nonblocking(true)?;
             let received = stream.peek(&mut [0]);
             stream.set_nonblocking(false)?;
             received
         };
-        match look() {
+        match peek() {
             Ok(received) => received > 0,
             Err(error) => error.kind() == WouldBlock,
         }
     }
 }
 
-/// Connects and disconnects, to learn whether the receiver is there.
+/// Connects and disconnects, to check that the receiver is reachable.
 pub(super) fn probe(address: &SocketAddress, timeout: Duration) -> io::Result<()> {
     Connection::open(address, timeout).map(drop)
 }

@@ -18,7 +18,7 @@ use crate::{AppendError, Sink, SinkError, Tail};
 /// The priority and the timestamp.
 const HEADER_BYTES_MAX: usize = "<191>Jan  1 00:00:00 ".len();
 
-/// For each datagram.
+/// The timeout of each datagram.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends lines to the system log.
@@ -70,7 +70,7 @@ impl Sink for SyslogSink {
         futures::future::ready(Ok(())).boxed()
     }
 
-    /// The next line connects.
+    /// Drops the connection; the next append reconnects.
     fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>> {
         self.connection = None;
         futures::future::ready(Ok(Tail::EMPTY)).boxed()

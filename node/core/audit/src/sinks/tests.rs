@@ -20,8 +20,8 @@ pub(super) fn assert_documented(option: &str) {
 }
 
 fn config(value: Value) -> DeviceConfig {
-    let raw = serde_json::from_value(value).expect("it has the shape of a device");
-    DeviceConfig::new(raw, Path::new("/"), &mut Vec::new()).expect("it is a good device")
+    let raw = serde_json::from_value(value).expect("the device deserializes");
+    DeviceConfig::new(raw, Path::new("/"), &mut Vec::new()).expect("the device is valid")
 }
 
 fn file_config(path: &Path) -> DeviceConfig {
@@ -38,7 +38,7 @@ async fn audit_of(config: &DeviceConfig) -> Audit {
     Audit::new(vec![(device, key(&ports))], ports)
 }
 
-/// Its own record is the first that an open device writes.
+/// Waits until the device has written its `opened` marker.
 async fn until_open(device: &Device) {
     for _ in 0..12_000 {
         if device.head().seq > 0 {
@@ -63,7 +63,7 @@ fn record(id: &str) -> Record<'_> {
     Record { time_ms: 1, request, ..Record::default() }
 }
 
-/// The ids of the requests in the lines.
+/// The request IDs in a log.
 fn ids(text: &str) -> Vec<String> {
     let lines = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("it is JSON"));
     lines.filter_map(|line| Some(line["request"]["id"].as_str()?.to_owned())).collect()
@@ -86,13 +86,13 @@ async fn pause(duration: Duration) {
     system::ports().clock.sleep(duration).await;
 }
 
-/// Asks again and again until the record is taken.
-async fn until_taken(audit: &Audit, id: &str) {
+/// Retries until the record is accepted.
+async fn until_accepted(audit: &Audit, id: &str) {
     for _ in 0..200 {
         if audit.request(&record(id)).await.is_ok() {
             return;
         }
         pause(Duration::from_millis(20)).await;
     }
-    panic!("the device did not heal");
+    panic!("the device did not recover");
 }

@@ -1,8 +1,10 @@
+//! Batching, syncing, failure and recovery of in-memory devices.
+
 use std::time::Duration;
 
 use super::*;
 
-fn begun() -> (Arc<Executor>, MemorySink, Audit) {
+fn setup() -> (Arc<Executor>, MemorySink, Audit) {
     let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
     let audit = audit(&executor, &sink, options("file/"));
     (executor, sink, audit)
@@ -12,7 +14,7 @@ fn device(audit: &Audit) -> Arc<Device> {
     audit.devices().next().unwrap().clone()
 }
 
-/// The records of the device itself.
+/// The markers in a log.
 fn events(text: &str) -> Vec<serde_json::Value> {
     let lines = text.lines().filter_map(|line| serde_json::from_str(line).ok());
     lines
@@ -22,7 +24,7 @@ fn events(text: &str) -> Vec<serde_json::Value> {
 }
 
 #[test]
-fn nothing_is_refused_where_nothing_is_logged() {
+fn no_request_is_blocked_without_devices() {
     let executor = Arc::new(Executor::default());
     let audit = Audit::new(Vec::new(), executor.ports());
     assert_eq!(executor.run(audit.request(&record("1"))), Ok(()));
@@ -30,8 +32,8 @@ fn nothing_is_refused_where_nothing_is_logged() {
 }
 
 #[test]
-fn a_record_is_handed_over_before_its_request_goes_on_and_synced_soon() {
-    let (executor, sink, audit) = begun();
+fn a_record_is_written_at_once_and_synced_within_100_ms() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
     assert_eq!(records(&sink.text()).len(), 1);
     assert_eq!(device(&audit).head().seq, 2);
@@ -43,7 +45,7 @@ fn a_record_is_handed_over_before_its_request_goes_on_and_synced_soon() {
 
 #[test]
 fn an_idle_device_syncs_nothing() {
-    let (executor, sink, audit) = begun();
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
     executor.sleep(Duration::from_secs(60));
     assert_eq!(sink.change(|memory| memory.syncs), 1);
@@ -65,8 +67,8 @@ fn with_sync_each_record_is_durable_first() {
 }
 
 #[test]
-fn records_that_wait_together_are_written_together() {
-    let (executor, sink, audit) = begun();
+fn queued_records_share_one_write() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("0"))).unwrap();
     let before = sink.change(|memory| memory.appends);
     let ids: Vec<_> = (0..100).map(|id| id.to_string()).collect();
@@ -80,36 +82,36 @@ fn records_that_wait_together_are_written_together() {
 }
 
 #[test]
-fn a_held_record_is_written_with_its_answers_or_alone() {
-    let (executor, sink, audit) = begun();
+fn a_deferred_record_is_written_with_its_response_or_alone() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
     let before = sink.change(|memory| memory.appends);
-    let held = audit.hold_request(&record("2"));
+    let deferred = audit.hold_request(&record("2"));
     executor.sleep(Duration::from_secs(1));
     assert_eq!(records(&sink.text()).len(), 1);
-    let answer = ResponsePart::default();
-    executor.run(audit.response_after(held, &record("2"), &answer)).unwrap();
+    let response = ResponsePart::default();
+    executor.run(audit.response_after(deferred, &record("2"), &response)).unwrap();
     assert_eq!(sink.change(|memory| memory.appends) - before, 1);
     drop(audit.hold_request(&record("3")));
     executor.sleep(Duration::from_secs(1));
     let lines = records(&sink.text());
-    let told = |line: &serde_json::Value| format!("{} {}", line["request"]["id"], line["type"]);
+    let describe = |line: &serde_json::Value| format!("{} {}", line["request"]["id"], line["type"]);
     assert_eq!(
-        lines.iter().map(told).collect::<Vec<_>>(),
+        lines.iter().map(describe).collect::<Vec<_>>(),
         [r#""1" "request""#, r#""2" "request""#, r#""2" "response""#, r#""3" "request""#]
     );
     assert_eq!(checked(&sink.text(), true).fault, None);
 }
 
 #[test]
-fn an_answer_is_blocked_where_only_its_requests_record_fits() {
-    let (executor, sink, audit) = begun();
+fn a_response_is_blocked_if_only_the_request_record_fits() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
     let line_bytes = sink.text().lines().last().unwrap().len() + 1;
-    let held = audit.hold_request(&record("2"));
+    let deferred = audit.hold_request(&record("2"));
     sink.change(|memory| memory.space = line_bytes + 10);
-    let answer = ResponsePart::default();
-    let outcome = executor.run(audit.response_after(held, &record("2"), &answer));
+    let response = ResponsePart::default();
+    let outcome = executor.run(audit.response_after(deferred, &record("2"), &response));
     assert_eq!(outcome, Err(Blocked));
     sink.change(|memory| memory.space = usize::MAX);
     executor.sleep(Duration::from_secs(2));
@@ -118,9 +120,9 @@ fn an_answer_is_blocked_where_only_its_requests_record_fits() {
 }
 
 #[test]
-fn a_full_disk_blocks_requests_and_heals_by_itself() {
+fn a_full_disk_blocks_requests_and_the_device_recovers() {
     for space in [0, 1, 300, 700] {
-        let (executor, sink, audit) = begun();
+        let (executor, sink, audit) = setup();
         executor.run(audit.request(&record("1"))).unwrap();
         sink.change(|memory| memory.space = space);
         let mut refused = 0;
@@ -133,7 +135,7 @@ fn a_full_disk_blocks_requests_and_heals_by_itself() {
         assert!(audit.blocked_for().unwrap() >= Duration::from_secs(3));
         sink.change(|memory| memory.space = usize::MAX);
         executor.sleep(Duration::from_secs(2));
-        assert_eq!(audit.blocked_for(), None, "it heals without a request");
+        assert_eq!(audit.blocked_for(), None, "it recovers without a request");
         executor.run(audit.request(&record("3"))).unwrap();
         let report = checked(&sink.text(), true);
         assert_eq!((report.fault, report.torn), (None, 0), "the torn line was completed");
@@ -144,8 +146,8 @@ fn a_full_disk_blocks_requests_and_heals_by_itself() {
 }
 
 #[test]
-fn space_that_comes_bit_by_bit_ends_well() {
-    let (executor, sink, audit) = begun();
+fn the_chain_stays_valid_when_space_is_freed_gradually() {
+    let (executor, sink, audit) = setup();
     sink.change(|memory| memory.space = 0);
     assert_eq!(executor.run(audit.request(&record("1"))), Err(Blocked));
     for _ in 0..100 {
@@ -159,8 +161,8 @@ fn space_that_comes_bit_by_bit_ends_well() {
 }
 
 #[test]
-fn a_slow_device_is_waited_for_this_long_and_not_longer() {
-    let (executor, sink, audit) = begun();
+fn a_stalled_device_times_out_after_three_seconds() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
     sink.change(|memory| memory.stalled = true);
     let clock = executor.ports().clock;
@@ -180,11 +182,11 @@ fn a_slow_device_is_waited_for_this_long_and_not_longer() {
     assert_eq!(checked(&sink.text(), true).fault, None);
     let missed: u64 =
         events(&sink.text()).iter().filter_map(|event| event["missed"].as_u64()).sum();
-    assert!(missed >= 900, "what found the queue full is counted: {missed}");
+    assert!(missed >= 900, "records dropped by a full queue are counted: {missed}");
 }
 
 #[test]
-fn one_device_that_takes_the_record_is_enough() {
+fn one_accepting_device_is_enough() {
     let executor = Arc::new(Executor::default());
     let (good, bad) = (MemorySink::default(), MemorySink::default());
     let devices = [(&bad, "bad/"), (&good, "good/")];
@@ -202,11 +204,11 @@ fn one_device_that_takes_the_record_is_enough() {
     assert!(audit.blocked_for().is_some());
     good.change(|memory| memory.space = usize::MAX);
     executor.sleep(Duration::from_secs(2));
-    assert_eq!(audit.blocked_for(), None, "nor must both come back");
+    assert_eq!(audit.blocked_for(), None, "one recovered device is enough");
 }
 
 #[test]
-fn filters_choose_and_the_fallback_takes_the_rest() {
+fn the_fallback_logs_records_that_no_filter_accepts() {
     let executor = Arc::new(Executor::default());
     let (lists, rest) = (MemorySink::default(), MemorySink::default());
     let filter = Some(Filter::parse("operation == list").unwrap());
@@ -224,7 +226,7 @@ fn filters_choose_and_the_fallback_takes_the_rest() {
         records.iter().map(|record| record["request"]["id"].to_string()).collect::<Vec<_>>()
     };
     assert_eq!((ids(&lists), ids(&rest)), (vec!["\"l\"".into()], vec!["\"r\"".into()]));
-    // Only the device that must take it counts: the other one is no way out.
+    // Only the eligible device counts: the fallback does not replace a failing one.
     lists.change(|memory| memory.space = 0);
     assert_eq!(executor.run(audit.request(&list)), Err(Blocked));
     assert!(audit.blocked_for().is_some());
@@ -232,8 +234,8 @@ fn filters_choose_and_the_fallback_takes_the_rest() {
 }
 
 #[test]
-fn numbers_go_on_across_rotations_and_restarts() {
-    let (executor, sink, audit) = begun();
+fn sequence_numbers_continue_across_rotations_and_restarts() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
     sink.change(|memory| memory.rotated = true);
     let outcomes = executor.run(audit.reopen());
@@ -251,8 +253,8 @@ fn numbers_go_on_across_rotations_and_restarts() {
 }
 
 #[test]
-fn a_line_that_lacks_only_its_newline_keeps_its_number_when_the_log_is_opened_again() {
-    let (executor, sink, audit) = begun();
+fn an_unterminated_line_keeps_its_number_after_a_reopen() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
     let bytes = sink.text().lines().last().unwrap().len();
     sink.change(|memory| memory.space = bytes);
@@ -264,14 +266,14 @@ fn a_line_that_lacks_only_its_newline_keeps_its_number_when_the_log_is_opened_ag
 }
 
 #[test]
-fn a_torn_line_is_kept_and_named() {
-    let (executor, sink, audit) = begun();
+fn a_torn_line_is_kept_and_reported() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
     executor.run(audit.request(&record("2"))).unwrap();
     executor.run(device(&audit).close());
-    let whole = sink.text().len();
+    let length = sink.text().len();
     let last = sink.text().trim_end().rfind('\n').unwrap() + 1;
-    for end in [last + 1, last + 100, whole - 2, whole - 1] {
+    for end in [last + 1, last + 100, length - 2, length - 1] {
         let torn = MemorySink::default();
         torn.change(|memory| memory.files = vec![sink.text().as_bytes()[..end].to_vec()]);
         let again = super::audit(&executor, &torn, options("file/"));
@@ -279,8 +281,8 @@ fn a_torn_line_is_kept_and_named() {
         let text = torn.text();
         assert!(text.as_bytes().starts_with(&sink.text().as_bytes()[..end]), "nothing was cut");
         let report = checked(&text, true);
-        // Where nothing but the newline was missing, the line is whole.
-        let torn_lines = u64::from(end < whole - 1);
+        // A line that lacks only its newline is not torn.
+        let torn_lines = u64::from(end < length - 1);
         assert_eq!((report.fault, report.torn), (None, torn_lines));
         let without = [&text[..last], &text[end..]].concat();
         let kind = checked(&without, true).fault.map(|fault| fault.kind);
@@ -295,40 +297,40 @@ fn a_torn_line_is_kept_and_named() {
 }
 
 #[test]
-fn a_log_whose_file_is_gone_goes_on_at_the_known_head() {
-    let (executor, sink, audit) = begun();
+fn a_deleted_log_continues_from_the_anchor() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
-    let known = device(&audit).head();
+    let anchor = device(&audit).head();
     executor.run(device(&audit).close());
     let fresh = MemorySink::default();
     let device = Device::start(
         options("file/"),
         Box::new(fresh.clone()),
         fresh.tail(),
-        Some(known),
+        Some(anchor),
         &executor.ports(),
     );
     let again = Audit::new(vec![(device, key())], executor.ports());
     executor.run(again.request(&record("2"))).unwrap();
     let both = [sink.text(), fresh.text()].concat();
     assert_eq!(checked(&both, true).fault, None);
-    // A log that was cut below what the cluster knows shows exactly the gap.
+    // A log truncated before the cluster's anchor shows exactly the gap.
     let cut = sink.text().lines().next().unwrap().to_owned() + "\n" + &fresh.text();
     let fault = checked(&cut, true).fault.unwrap();
     assert_eq!(fault.kind, FaultKind::Missing { from: 2, to: 2 });
 }
 
 #[test]
-fn a_receivers_log_tells_where_a_crashed_node_began_again() {
-    let (executor, sink, audit) = begun();
+fn a_receivers_log_shows_where_a_crashed_node_restarted() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
-    let (known, anchored) = (device(&audit).head(), sink.text());
+    let (anchor, anchored) = (device(&audit).head(), sink.text());
     for id in ["2", "3", "4"] {
         executor.run(audit.request(&record(id))).unwrap();
     }
     let fresh = MemorySink::default();
     let (options, ports) = (options("file/"), executor.ports());
-    let again = Device::start(options, Box::new(fresh.clone()), Tail::EMPTY, Some(known), &ports);
+    let again = Device::start(options, Box::new(fresh.clone()), Tail::EMPTY, Some(anchor), &ports);
     let again = Audit::new(vec![(again, key())], ports);
     executor.run(again.request(&record("5"))).unwrap();
     let (lost, newest) = (device(&audit).head(), device(&again).head());
@@ -338,7 +340,7 @@ fn a_receivers_log_tells_where_a_crashed_node_began_again() {
         fault.map(|fault| (fault.line, fault.kind))
     };
     let both = sink.text() + &fresh.text();
-    for anchors in [&[][..], &[known], &[known, newest]] {
+    for anchors in [&[][..], &[anchor], &[anchor, newest]] {
         assert_eq!(fault(&both, anchors), Some((6, FaultKind::Restarted { seq: 3 })));
         assert_eq!(fault(&(anchored.clone() + &fresh.text()), anchors), None, "as it advises");
     }
@@ -351,8 +353,8 @@ fn a_receivers_log_tells_where_a_crashed_node_began_again() {
 }
 
 #[test]
-fn a_line_torn_by_a_full_disk_is_named_in_the_next_file() {
-    let (executor, sink, audit) = begun();
+fn a_line_torn_by_a_full_disk_is_reported_in_the_next_file() {
+    let (executor, sink, audit) = setup();
     executor.run(audit.request(&record("1"))).unwrap();
     sink.change(|memory| memory.space = 50);
     assert_eq!(executor.run(audit.request(&record("2"))), Err(Blocked));

@@ -1,9 +1,11 @@
+//! The contents of audit lines: hashing, options and size limits.
+
 use std::collections::BTreeMap;
 
 use super::*;
 use crate::testing::check_golden;
 
-/// A record with something in every field; `mark` makes each secret one of its own.
+/// A record with every field set. Each secret starts with `mark`.
 struct Full {
     strings: BTreeMap<&'static str, String>,
     policies: Vec<String>,
@@ -60,8 +62,8 @@ impl Full {
         &self.strings[name]
     }
 
-    fn token(&self, whose: &str) -> TokenPart<'_> {
-        let text = |name| self.text(&format!("{whose}{name}"));
+    fn token(&self, prefix: &str) -> TokenPart<'_> {
+        let text = |name| self.text(&format!("{prefix}{name}"));
         TokenPart { text: text("token"), accessor: text("accessor"), hash: None }
     }
 
@@ -145,25 +147,25 @@ fn written(full: &Full, options: DeviceOptions) -> String {
     sink.text()
 }
 
-/// For ever: people's tools read these lines.
+/// This must never change: users' tools parse these lines.
 #[test]
 fn golden_lines() {
     let text = written(&Full::new("!"), options("file/"));
     check_golden("lines.txt", &text);
 }
 
-/// On two devices, so that neither repeats what the other wrote.
+/// Uses two devices, to check that neither reuses the other's cached fields.
 #[test]
-fn what_both_lines_of_a_request_say_is_the_same_written_once_or_twice() {
+fn the_field_cache_does_not_change_the_lines() {
     let full = Full::new("!");
-    let lines_with = |told: Option<&FieldCache>| {
+    let lines_with = |cache: Option<&FieldCache>| {
         let executor = Arc::new(Executor::default());
         let (plain, hashed) = (MemorySink::default(), MemorySink::default());
         let hides_paths = DeviceOptions { hash_paths: true, ..options("hashed/") };
         let devices = [(&plain, options("file/")), (&hashed, hides_paths)];
         let devices = devices.map(|(sink, options)| (sink.start(options, &executor), key()));
         let audit = Audit::new(devices.into(), executor.ports());
-        let record = Record { told, ..full.record() };
+        let record = Record { told: cache, ..full.record() };
         executor.run(audit.request(&record)).unwrap();
         let late = Record { time_ms: record.time_ms + 7, error: "late", ..record };
         executor.run(audit.response(&late, &full.response())).unwrap();
@@ -176,7 +178,7 @@ fn what_both_lines_of_a_request_say_is_the_same_written_once_or_twice() {
 }
 
 #[test]
-fn a_token_looks_the_same_whether_its_hash_is_known_or_not() {
+fn the_token_cache_does_not_change_the_lines() {
     let full = Full::new("!");
     let lines_with = |hash: Option<[u8; 32]>, options: &DeviceOptions| {
         let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
@@ -200,8 +202,9 @@ fn a_token_looks_the_same_whether_its_hash_is_known_or_not() {
     }
 }
 
+/// CVE-2024-8365.
 #[test]
-fn row_067_no_canary_is_in_any_line() {
+fn no_secret_appears_in_any_line() {
     const CANARY: &str = "canary-4711-";
     let full = Full::new(CANARY);
     for elide_list_responses in [false, true] {
@@ -216,8 +219,9 @@ fn row_067_no_canary_is_in_any_line() {
     assert!(!text.contains(&format!("{CANARY}token")));
 }
 
+/// CVE-2024-0831.
 #[test]
-fn row_068_a_raw_device_leaks_on_no_other() {
+fn a_raw_device_does_not_affect_other_devices() {
     let full = Full::new("canary");
     let executor = Arc::new(Executor::default());
     let (raw, hashed) = (MemorySink::default(), MemorySink::default());
@@ -235,8 +239,9 @@ fn row_068_a_raw_device_leaks_on_no_other() {
     assert!(!hashed.text().contains("canary"));
 }
 
+/// CVE-2025-4166.
 #[test]
-fn row_071_a_body_that_is_no_json_is_one_hash() {
+fn a_malformed_body_becomes_one_hash() {
     let mut full = Full::new("canary");
     for body in ["{\"password\": canary}", "canary", "{\"a\":\"canary\"", "[\"canary\"]}"] {
         full.body = body.into();
@@ -250,7 +255,7 @@ fn row_071_a_body_that_is_no_json_is_one_hash() {
 }
 
 #[test]
-fn what_a_mount_names_stays_readable() {
+fn non_hmac_keys_stay_readable() {
     let full = Full::new("!");
     let readable = ["value".to_owned(), "options".to_owned(), "version".to_owned()];
     let mut record = full.record();
@@ -283,10 +288,10 @@ fn options_change_what_is_readable() {
     assert_eq!(line["response"]["data"]["keys"], 2);
     assert!(!text.contains("secret/"));
     let prefix = Prefix::Exactly("@cee: ".into());
-    for (prefix, whole) in [(prefix, true), (Prefix::Any, true), (Prefix::default(), false)] {
+    for (prefix, is_valid) in [(prefix, true), (Prefix::Any, true), (Prefix::default(), false)] {
         let expectation = Expectation { prefix, from_start: true, ..Expectation::default() };
         let report = verify(&mut text.as_bytes(), expectation).unwrap();
-        assert_eq!(report.fault.is_none(), whole);
+        assert_eq!(report.fault.is_none(), is_valid);
     }
 }
 
@@ -307,7 +312,7 @@ fn a_line_that_would_be_too_long_has_one_hash_for_each_body() {
     long.request.path = &path;
     executor.run(device.request(&long)).unwrap();
     assert_eq!(records(&sink.text())[1]["request"]["path"], key().hash(path.as_bytes()));
-    // Not even a brief record fits a line that is this short.
+    // Not even a brief record fits into this limit.
     let sink = MemorySink::default();
     sink.change(|memory| memory.line_bytes_max = 512);
     let device = audit(&executor, &sink, options("file/"));
@@ -315,7 +320,7 @@ fn a_line_that_would_be_too_long_has_one_hash_for_each_body() {
 }
 
 #[test]
-fn nobody_makes_a_line_too_long_for_a_datagram() {
+fn caller_input_cannot_make_a_line_exceed_a_datagram() {
     let (long, path) = ("\u{1}".repeat(20_000), "\"".repeat(conclave_mount::path::PATH_BYTES_MAX));
     let mut full = Full::new("!");
     full.metadata.insert("k".into(), long.clone());
@@ -337,7 +342,7 @@ fn nobody_makes_a_line_too_long_for_a_datagram() {
 }
 
 #[test]
-fn an_error_is_told_and_bounded() {
+fn a_long_error_is_truncated() {
     let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
     let audit = audit(&executor, &sink, options("file/"));
     let error = "permission denied".repeat(1000);
@@ -349,7 +354,7 @@ fn an_error_is_told_and_bounded() {
 }
 
 #[test]
-fn a_person_finds_a_value_by_its_hash() {
+fn audit_hash_matches_logged_values() {
     let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
     let audit = audit(&executor, &sink, options("file/"));
     let record = Record {

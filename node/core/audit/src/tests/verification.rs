@@ -1,13 +1,19 @@
+//! Detection of modified logs.
+
 use proptest::prelude::*;
 
 use super::*;
 
 /// A log of this many requests, and its head.
 fn log(requests: usize) -> (Vec<String>, Head) {
+    log_of((0..requests).map(|number| number.to_string()))
+}
+
+fn log_of(ids: impl IntoIterator<Item = String>) -> (Vec<String>, Head) {
     let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
     let audit = audit(&executor, &sink, options("file/"));
-    for number in 0..requests {
-        executor.run(audit.request(&record(&number.to_string()))).unwrap();
+    for id in ids {
+        executor.run(audit.request(&record(&id))).unwrap();
     }
     let head = audit.devices().next().unwrap().head();
     (sink.text().lines().map(|line| format!("{line}\n")).collect(), head)
@@ -24,13 +30,13 @@ fn fault(lines: &[String], head: Head) -> (u64, FaultKind) {
 }
 
 #[test]
-fn a_log_that_nobody_touched_is_whole() {
+fn an_unmodified_log_verifies() {
     let (lines, head) = log(5);
-    let whole = Report { lines: 6, begins: 1, head: Some(head), ..Report::default() };
-    assert_eq!(report(&lines, vec![head]), whole);
+    let intact = Report { lines: 6, begins: 1, head: Some(head), ..Report::default() };
+    assert_eq!(report(&lines, vec![head]), intact);
     let anchor =
         Head { seq: 2, hash: chain::Link::of(lines[1].trim_end().as_bytes()).unwrap().head.hash };
-    let partly = Report { unanchored_from: Some(3), ..whole.clone() };
+    let partly = Report { unanchored_from: Some(3), ..intact.clone() };
     assert_eq!(report(&lines, vec![anchor]), partly);
     assert_eq!(report(&lines, vec![]).unanchored_from, Some(1));
     assert_eq!(report(&[], vec![]), Report::default());
@@ -42,7 +48,7 @@ fn a_log_that_nobody_touched_is_whole() {
 }
 
 #[test]
-fn a_log_that_begins_beyond_every_anchor_is_not_whole() {
+fn a_log_that_starts_after_every_anchor_has_a_gap() {
     let (lines, _) = log(5);
     let anchors = vec![report(&lines[..2], vec![]).head.unwrap()];
     let expectation = Expectation { anchors, ..Expectation::default() };
@@ -51,7 +57,7 @@ fn a_log_that_begins_beyond_every_anchor_is_not_whole() {
 }
 
 #[test]
-fn each_change_has_its_name() {
+fn each_kind_of_modification_is_identified() {
     let (lines, head) = log(5);
     let changed = |change: &dyn Fn(&mut Vec<String>)| {
         let mut lines = lines.clone();
@@ -82,18 +88,11 @@ fn each_change_has_its_name() {
     assert_eq!(changed(&|lines| lines.clear()), (1, FaultKind::Missing { from: 1, to: 6 }));
 }
 
-/// Somebody who knows the formula writes lines anew.
+/// An attacker who knows the formula recomputes the chain.
 #[test]
-fn a_log_that_was_written_anew_shows_against_its_anchor() {
+fn an_anchor_detects_a_rewritten_log() {
     let (mut lines, head) = log(5);
-    let (other, _) = {
-        let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
-        let audit = audit(&executor, &sink, options("file/"));
-        for number in ["0", "other", "2", "3", "4"] {
-            executor.run(audit.request(&record(number))).unwrap();
-        }
-        (sink.text().lines().map(|line| format!("{line}\n")).collect::<Vec<_>>(), ())
-    };
+    let (other, _) = log_of(["0", "other", "2", "3", "4"].map(String::from));
     assert_eq!(report(&other, vec![]).fault, None, "the chain alone cannot tell");
     assert_eq!(fault(&other, head), (6, FaultKind::Rewritten { seq: 6 }));
     lines[2] = other[2].clone();
@@ -105,7 +104,7 @@ fn a_log_that_was_written_anew_shows_against_its_anchor() {
 }
 
 #[test]
-fn a_log_whose_first_lines_were_hashed_as_they_once_were_goes_on() {
+fn a_log_with_legacy_hashes_can_be_continued() {
     let old = include_str!("../golden/chain-v1.txt").split_inclusive('\n').next().unwrap();
     let (executor, sink) = (Arc::new(Executor::default()), MemorySink::default());
     sink.change(|memory| memory.files = vec![old.into()]);

@@ -1,3 +1,5 @@
+//! The file sink: permissions, restarts, rotation and a full disk.
+
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +14,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[tokio::test]
-async fn a_record_is_in_the_file_before_its_request_goes_on() {
+async fn a_record_is_in_the_file_before_its_request_continues() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("audit.log");
     let audit = audit_of(&file_config(&path)).await;
@@ -33,7 +35,7 @@ async fn a_record_is_in_the_file_before_its_request_goes_on() {
 }
 
 #[tokio::test]
-async fn the_mode_is_what_was_asked_for() {
+async fn the_configured_mode_is_applied() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("audit.log");
     for (option, expected) in [("0640", 0o640), ("0", 0o640), ("0600", 0o600)] {
@@ -45,7 +47,7 @@ async fn the_mode_is_what_was_asked_for() {
 }
 
 #[tokio::test]
-async fn a_log_goes_on_after_a_restart_and_a_crash() {
+async fn a_log_continues_after_a_restart_and_a_crash() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("audit.log");
     for (id, torn) in [("1", ""), ("2", "{\"time\":\"2026"), ("3", "\0\0\0\n\0"), ("4", "")] {
@@ -58,7 +60,7 @@ async fn a_log_goes_on_after_a_restart_and_a_crash() {
     let report = verified(&[&path]);
     assert_eq!((report.fault, report.torn, report.lines), (None, 2, 8));
     for torn in ["{\"time\":\"2026\n", "\0\0\0\n\0\n"] {
-        assert!(read(&path).contains(torn), "what was torn is kept");
+        assert!(read(&path).contains(torn), "torn lines are kept");
     }
 }
 
@@ -96,8 +98,9 @@ async fn rotation_at_sighup_loses_nothing() {
     assert!(mode(paths[4]) == 0o600);
 }
 
+/// CVE-2025-6000.
 #[tokio::test]
-async fn row_075_only_a_plain_file_of_ours_is_written_to() {
+async fn links_and_special_files_are_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let at = |name: &str| directory.path().join(name);
     std::os::unix::fs::symlink(at("target"), at("link")).unwrap();
@@ -112,9 +115,9 @@ async fn row_075_only_a_plain_file_of_ours_is_written_to() {
     assert!(!at("target").exists());
 }
 
-/// Clients' suites give all nodes of a machine one file, which may be left from another server.
+/// Client test suites give all nodes on a machine one file, which another server may have left.
 #[tokio::test]
-async fn what_others_wrote_is_no_reason_to_refuse() {
+async fn foreign_content_does_not_block_logging() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("audit.log");
     fs::write(&path, "x\n".repeat(10 << 20)).unwrap();
@@ -126,12 +129,12 @@ async fn what_others_wrote_is_no_reason_to_refuse() {
         audit.devices().next().unwrap().close().await;
     }
     let text = read(&path).split_off(20 << 20);
-    assert_eq!(ids(&text), ["1", "2", "3"], "nothing is lost, and nothing of the others");
-    assert!(verified(&[&path]).fault.is_some(), "verifying says that it is no log of ours alone");
+    assert_eq!(ids(&text), ["1", "2", "3"], "both devices append");
+    assert!(verified(&[&path]).fault.is_some(), "verification reports the foreign lines");
 }
 
 #[tokio::test]
-async fn a_file_that_cannot_be_opened_anew_leaves_the_old_one_in_use() {
+async fn a_failed_reopen_keeps_the_old_file() {
     let directory = tempfile::tempdir().unwrap();
     let (path, moved) = (directory.path().join("audit.log"), directory.path().join("moved"));
     let audit = audit_of(&file_config(&path)).await;
@@ -145,7 +148,7 @@ async fn a_file_that_cannot_be_opened_anew_leaves_the_old_one_in_use() {
 
 /// Starts [`on_a_small_disk`] in a mount namespace of its own.
 #[test]
-fn row_007_a_full_disk_blocks_and_heals_by_itself() {
+fn a_full_disk_blocks_requests_until_space_is_freed() {
     let directory = tempfile::tempdir().unwrap();
     let namespace = || {
         let mut command = Command::new("unshare");
@@ -155,10 +158,10 @@ fn row_007_a_full_disk_blocks_and_heals_by_itself() {
     };
     let mount = "mount -t tmpfs -o size=128k none \"$DISK\"";
     if !namespace().arg(mount).status().is_ok_and(|status| status.success()) {
-        let lack = "`unshare` gives no mount namespace here, so no real disk is filled";
-        assert!(!std::env::var("CI").is_ok_and(|value| value == "true"), "{lack}");
-        // Not by `eprintln!`: the harness swallows that of a test that passes.
-        writeln!(std::io::stderr(), "SKIPPED: the audit's full disk: {lack}").unwrap();
+        let reason = "`unshare` gives no mount namespace here, so no real disk is filled";
+        assert!(!std::env::var("CI").is_ok_and(|value| value == "true"), "{reason}");
+        // The test harness would capture `eprintln!` in a passing test.
+        writeln!(std::io::stderr(), "SKIPPED: the audit's full disk: {reason}").unwrap();
         return;
     }
     let run = format!("{mount} && exec \"$0\" --exact {INNER} --ignored --nocapture");
@@ -185,39 +188,39 @@ async fn on_a_small_disk() {
         }
         assert!(audit.blocked_for().is_some());
         fs::remove_file(&filler).unwrap();
-        healed(&audit).await;
+        until_recovered(&audit).await;
         audit.request(&record(&format!("after-{round}"))).await.unwrap();
     }
     let report = verified(&[&path]);
     assert_eq!((report.fault, report.torn), (None, 0));
     let ids = ids(&read(&path));
     assert_eq!(ids.iter().filter(|id| id.starts_with("after")).count(), 3);
-    // A line that was begun when the space ran out is completed; the others never appear.
+    // A line that was cut short by the full disk is completed; later rejected ones never appear.
     assert!(ids.iter().filter(|id| *id == "refused").count() == 0);
 
-    // As `copytruncate` does: the rest of a line that was begun does not begin the emptied file.
+    // After `copytruncate`, the emptied file must not start with the rest of a partial line.
     fill_up(&audit, &filler).await;
     let elsewhere = tempfile::tempdir().unwrap();
     let copy = elsewhere.path().join("audit.log.1");
     fs::copy(&path, &copy).unwrap();
     OpenOptions::new().write(true).open(&path).unwrap().set_len(0).unwrap();
-    healed(&audit).await;
+    until_recovered(&audit).await;
     audit.request(&record("emptied")).await.unwrap();
     assert_eq!(verified(&[&copy, &path]).fault, None);
 }
 
-/// Takes all space by `filler`, and what the log's last page has by records.
+/// Fills the disk with `filler`, and the log's last page with records.
 async fn fill_up(audit: &Audit, filler: &std::path::Path) {
     let mut bytes = OpenOptions::new().create(true).append(true).open(filler).unwrap();
     while bytes.write(&[0; 4096]).is_ok_and(|written| written > 0) {}
-    let mut taken = 0;
+    let mut accepted = 0;
     while audit.request(&record("before")).await.is_ok() {
-        taken += 1;
-        assert!(taken < 100, "the disk is full");
+        accepted += 1;
+        assert!(accepted < 100, "the disk is full");
     }
 }
 
-async fn healed(audit: &Audit) {
+async fn until_recovered(audit: &Audit) {
     for _ in 0..200 {
         if audit.blocked_for().is_none() {
             break;

@@ -1,3 +1,5 @@
+//! The socket and syslog sinks.
+
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::{TcpListener, UdpSocket};
 use std::os::unix::net::{UnixDatagram, UnixListener};
@@ -29,11 +31,11 @@ async fn lines_arrive_over_tcp_and_again_after_the_receiver_was_restarted() {
     let first = lines(&stream, 2);
     assert_eq!(ids(&first), ["1"]);
     drop((stream, listener));
-    // The first write after the end of the connection is noticed, too.
+    // Even the first write after the connection closes must fail.
     pause(Duration::from_millis(50)).await;
     assert!(audit.request(&record("2")).await.is_err());
     let listener = TcpListener::bind(&address).unwrap();
-    until_taken(&audit, "3").await;
+    until_accepted(&audit, "3").await;
     let (stream, _) = listener.accept().unwrap();
     let second = lines(&stream, 2);
     assert_eq!(ids(&second), ["3"]);
@@ -43,16 +45,16 @@ async fn lines_arrive_over_tcp_and_again_after_the_receiver_was_restarted() {
 }
 
 #[tokio::test]
-async fn a_receiver_that_reads_nothing_is_given_up_in_time_and_told_what_was_torn() {
+async fn a_stalled_receiver_times_out_and_the_torn_line_is_reported() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let audit = audit_of(&socket_config("tcp", &address)).await;
     let mut log = String::new();
-    // The kernel's buffers may happen to be full at the very end of a line.
+    // The socket buffers may fill up exactly at the end of a line, so retry until one is torn.
     for _ in 0..3 {
-        write_until_refused(&audit).await;
+        write_until_blocked(&audit).await;
         listener.accept().unwrap().0.read_to_string(&mut log).unwrap();
-        until_taken(&audit, "2").await;
+        until_accepted(&audit, "2").await;
         if !log.ends_with('\n') {
             break;
         }
@@ -63,7 +65,7 @@ async fn a_receiver_that_reads_nothing_is_given_up_in_time_and_told_what_was_tor
     assert_eq!((report.fault, report.torn), (None, 1));
 }
 
-async fn write_until_refused(audit: &Audit) {
+async fn write_until_blocked(audit: &Audit) {
     let clock = system::ports().clock;
     let body = format!("{{\"a\":[{}1]}}", "1,".repeat(15_000)).into_bytes();
     let request = RequestPart { body: &body, ..record("1").request };
@@ -84,9 +86,9 @@ async fn lines_arrive_over_a_unix_socket() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("socket");
     let audit = audit_of(&socket_config("unix", path.to_str().unwrap())).await;
-    assert!(audit.request(&record("1")).await.is_err(), "nobody is there");
+    assert!(audit.request(&record("1")).await.is_err(), "there is no listener");
     let listener = UnixListener::bind(&path).unwrap();
-    until_taken(&audit, "2").await;
+    until_accepted(&audit, "2").await;
     let (stream, _) = listener.accept().unwrap();
     assert_eq!(ids(&lines(&stream, 2)), ["2"]);
     drop(stream);
@@ -108,7 +110,7 @@ async fn lines_arrive_in_datagrams() {
         text.push_str(std::str::from_utf8(&bytes[..count]).unwrap());
     }
     assert_eq!(ids(&text), ["1"]);
-    // What is longer than a datagram has one hash for its body.
+    // A line that exceeds a datagram has a single hash for its body.
     let body = format!("{{\"a\":[{}1]}}", "1,".repeat(10_000)).into_bytes();
     let request = RequestPart { body: &body, ..record("2").request };
     audit.request(&Record { request, ..record("2") }).await.unwrap();
@@ -119,11 +121,11 @@ async fn lines_arrive_in_datagrams() {
 }
 
 #[tokio::test]
-async fn a_datagram_that_is_refused_is_no_record() {
+async fn a_refused_datagram_blocks_the_request() {
     let receiver = UdpSocket::bind("127.0.0.1:0").unwrap();
     let audit = audit_of(&socket_config("udp", &receiver.local_addr().unwrap().to_string())).await;
     audit.request(&record("1")).await.unwrap();
-    // It keeps its port, and is there for itself alone.
+    // Connected to itself, the socket keeps its port but rejects other senders.
     receiver.connect(receiver.local_addr().unwrap()).unwrap();
     for _ in 0..3 {
         assert!(audit.request(&record("2")).await.is_err());
@@ -131,7 +133,7 @@ async fn a_datagram_that_is_refused_is_no_record() {
 }
 
 #[tokio::test]
-async fn the_system_log_gets_the_local_format_and_may_be_restarted() {
+async fn syslog_receives_the_local_format_across_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("log");
     let receiver = UnixDatagram::bind(&path).unwrap();
@@ -183,7 +185,7 @@ async fn rsyslog_with_default_limits_stores_whole_records_under_the_tag() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name| directory.path().join(name).display().to_string();
     let port = conclave_testkit::free_port();
-    // The TCP input only tells the test kit that rsyslog has started.
+    // The TCP input exists only so that the test kit can detect that rsyslog has started.
     let rules = format!(
         "module(load=\"imuxsock\" SysSock.Use=\"off\")\n\
          input(type=\"imuxsock\" Socket=\"{}\")\n\

@@ -4,7 +4,7 @@ use crate::listener::NO_NEXT_PORT;
 use crate::section::Section;
 use crate::{Address, ApiAddr, ConfigError, Listener, StorageKind, template};
 
-/// The URL that clients use. Without `api_addr` it is that of a listener, preferably one with TLS.
+/// The URL that clients use. It defaults to a listener's, preferring TCP and then TLS.
 pub(crate) fn read_api_addr(
     root: &mut Section,
     listeners: &[Listener],
@@ -13,7 +13,7 @@ pub(crate) fn read_api_addr(
     let (address, plain) = match root.address("api_addr")? {
         Some(text) => Address::parse_url(&text, 8200)
             .filter(|_| text.contains("://"))
-            .ok_or_else(|| root.wrong("api_addr", ApiAddr::EXPECTED))?,
+            .ok_or_else(|| root.invalid("api_addr", ApiAddr::EXPECTED))?,
         None => {
             let best = listeners.iter().min_by_key(|one| (one.socket.is_some(), one.plain));
             let best = best.ok_or_else(|| root.missing("api_addr", ApiAddr::EXPECTED))?;
@@ -38,7 +38,8 @@ pub(crate) struct Cluster {
     pub(crate) advertised: Address,
 }
 
-/// `configured` holds the listeners' `cluster_address` values.
+/// Resolves the bound and advertised peer addresses. `configured` holds the listeners'
+/// `cluster_address` values.
 pub(crate) fn read_cluster(
     root: &mut Section,
     kind: StorageKind,
@@ -51,16 +52,16 @@ pub(crate) fn read_cluster(
         let local = Address::any_loopback_port();
         return Ok(Cluster { bound: local.clone(), also_bound: Vec::new(), advertised: local });
     }
-    // Peers use TLS whatever the scheme says.
+    // Peers always use TLS, so the scheme is ignored.
     let given = given.map(|text| match Address::parse_url(&text, 8201) {
         Some((address, _)) if !address.is_unspecified() => Ok(address),
-        Some(_) => Err(root.wrong("cluster_addr", NOT_A_WILDCARD)),
-        None => Err(root.wrong("cluster_addr", Address::EXPECTED_REACHABLE)),
+        Some(_) => Err(root.invalid("cluster_addr", NOT_A_WILDCARD)),
+        None => Err(root.invalid("cluster_addr", Address::EXPECTED_REACHABLE)),
     });
     let given = given.transpose()?;
     let bound = if configured.is_empty() {
         default_bound(listeners, given.as_ref())
-            .ok_or_else(|| root.wrong("listener", NO_NEXT_PORT))?
+            .ok_or_else(|| root.invalid("listener", NO_NEXT_PORT))?
     } else {
         configured.remove(0)
     };
@@ -71,8 +72,8 @@ pub(crate) fn read_cluster(
     Ok(Cluster { bound, also_bound: configured, advertised })
 }
 
-/// One port above the first TCP listener. A loopback listener is passed over if peers are told to
-/// connect from elsewhere.
+/// One port above the first TCP listener. If the advertised address is not loopback, a non-loopback
+/// listener is preferred.
 fn default_bound(listeners: &[Listener], advertised: Option<&Address>) -> Option<Address> {
     let is_remote = advertised.is_some_and(|address| !address.is_loopback());
     let tcp = listeners.iter().filter(|listener| listener.socket.is_none());

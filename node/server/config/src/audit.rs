@@ -1,8 +1,8 @@
-//! `audit`: the devices of this node, and whether an API may add any.
+//! `audit`: this node's audit devices, and whether the API may add more.
 //!
 //! ```text
-//! audit "file" { options { file_path = "audit.log" } }            named by its type
-//! audit "file" "to-disk" { options { file_path = "audit.log" } }  named by itself
+//! audit "file" { options { file_path = "audit.log" } }            named after its type
+//! audit "file" "to-disk" { options { file_path = "audit.log" } }  named by its label
 //! audit_api_directory = "/var/log/conclave"
 //! ```
 
@@ -24,10 +24,10 @@ pub(crate) fn read(
         for (name, section) in named {
             let device = read_device(&kind, name, section, warnings)?;
             if devices.iter().any(|other| other.device.path == device.device.path) {
-                return Err(root.wrong("audit", "devices with different names"));
+                return Err(root.invalid("audit", "devices with different names"));
             }
             if devices.iter().any(|other| other.shares_file_with(&device)) {
-                return Err(root.wrong("audit", "devices that write to different files"));
+                return Err(root.invalid("audit", "devices that write to different files"));
             }
             devices.push(device);
         }
@@ -56,12 +56,12 @@ fn read_device(
         options: section.values("options")?,
     };
     section.ignore("local", None, warnings);
-    let place = section.location("options");
+    let location = section.location("options");
     let mut unknown = Vec::new();
-    let device = DeviceConfig::new(raw, place.base(), &mut unknown)
-        .map_err(|error| section.wrong(error.key, error.expected.replace("set it to ", "")))?;
-    if place.is_strict() && !unknown.is_empty() {
-        return Err(section.wrong("options", UNKNOWN_OPTION));
+    let device = DeviceConfig::new(raw, location.base(), &mut unknown)
+        .map_err(|error| section.invalid(error.key, error.expected.replace("set it to ", "")))?;
+    if location.is_strict() && !unknown.is_empty() {
+        return Err(section.invalid("options", UNKNOWN_OPTION));
     }
     warnings.append(&mut unknown);
     section.finish(warnings)?;
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_are_named_by_their_type_or_by_themselves() {
+    fn devices_are_named_by_type_label_or_path() {
         let config = parse(
             r#""audit_api_directory": "api", "audit": [
                 {"file": {"options": {"file_path": "a.log", "mode": "0640"}}},
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_word_nothing_is_logged_and_no_api_may_change_that() {
+    fn by_default_there_are_no_devices_and_the_api_cannot_add_any() {
         assert_eq!(
             parse(r#""cluster_name": "c""#).expect("it is valid").audit,
             AuditConfig::default()
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_devices_are_refused_by_key() {
+    fn invalid_devices_are_rejected_with_their_key() {
         let cases = [
             (r#"{"file": {"options": {}}}"#, "audit.file.file_path"),
             (r#"{"pipe": {"options": {}}}"#, "audit.pipe.type"),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_reads_is_named() {
+    fn unknown_keys_and_options_cause_warnings() {
         let audit =
             r#""audit": {"file": {"colour": 1, "options": {"file_path": "a", "depth": 1}}}"#;
         let warnings = parse(audit).expect("it is valid").warnings;

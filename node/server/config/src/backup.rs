@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::section::Section;
 use crate::{ConfigError, NodeName};
 
-/// One series of backups.
+/// One `backup` block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BackupSchedule {
@@ -16,7 +16,7 @@ pub struct BackupSchedule {
     pub interval: Duration,
     /// How many backups are kept; at least 1.
     pub retain: usize,
-    /// Where they are kept.
+    /// Where the backups are stored.
     pub destination: BackupDestination,
 }
 
@@ -35,7 +35,7 @@ pub enum BackupDestination {
 pub struct S3Location {
     /// The bucket's name, which needs no escaping in a URL.
     pub bucket: String,
-    /// The start of every key: empty, or ending with a slash.
+    /// The prefix of every object key. It is empty or ends with a slash.
     pub prefix: String,
     /// The bucket's region.
     pub region: String,
@@ -75,7 +75,7 @@ fn read_destination(section: &mut Section) -> Result<BackupDestination, ConfigEr
             directory.ok_or_else(|| section.missing("path_prefix", "the path of a directory"))
         }
         Some("aws-s3") => read_s3(section).map(BackupDestination::S3),
-        Some(_) => Err(section.wrong("storage_type", STORAGE_TYPES)),
+        Some(_) => Err(section.invalid("storage_type", STORAGE_TYPES)),
         None => Err(section.missing("storage_type", STORAGE_TYPES)),
     }
 }
@@ -84,7 +84,7 @@ fn read_s3(section: &mut Section) -> Result<S3Location, ConfigError> {
     let bucket = section.string("aws_s3_bucket")?;
     let bucket = bucket.ok_or_else(|| section.missing("aws_s3_bucket", "a bucket name"))?;
     if !bucket.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
-        return Err(section.wrong("aws_s3_bucket", "a bucket name, without a scheme or path"));
+        return Err(section.invalid("aws_s3_bucket", "a bucket name, without a scheme or path"));
     }
     let mut text = |key| section.string(key).map(Option::unwrap_or_default);
     let prefix = text("path_prefix")?;

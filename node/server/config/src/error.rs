@@ -37,7 +37,7 @@ pub enum ConfigError {
     Missing {
         /// The start of the enclosing block.
         place: Location,
-        /// The whole dotted path.
+        /// The key's full dotted path.
         key: String,
         /// The expected value.
         expected: &'static str,
@@ -47,7 +47,7 @@ pub enum ConfigError {
     Wrong {
         /// The key's location.
         place: Location,
-        /// The whole dotted path.
+        /// The key's full dotted path.
         key: String,
         /// The expected value.
         expected: String,
@@ -57,7 +57,7 @@ pub enum ConfigError {
     Twice {
         /// The second occurrence.
         place: Location,
-        /// The whole dotted path.
+        /// The key's full dotted path.
         key: String,
         /// The first occurrence.
         first: Location,
@@ -67,7 +67,7 @@ pub enum ConfigError {
     Unknown {
         /// The key's location.
         place: Location,
-        /// The whole dotted path.
+        /// The key's full dotted path.
         key: String,
         /// The most similar known key.
         nearest: Option<String>,
@@ -77,7 +77,7 @@ pub enum ConfigError {
     Unsupported {
         /// The key's location.
         place: Location,
-        /// The whole dotted path.
+        /// The key's full dotted path.
         key: String,
         /// Why, and what to do instead.
         reason: &'static str,

@@ -10,7 +10,7 @@ use http::{HeaderName, HeaderValue};
 use crate::section::Section;
 use crate::{ConfigError, Listener, NodeName};
 
-/// `x_forwarded_for_*` of a listener; none where it names no address.
+/// Reads a listener's `x_forwarded_for_*` keys. Returns `None` if no proxy address is listed.
 pub(crate) fn read_proxies(section: &mut Section) -> Result<Option<Proxies>, ConfigError> {
     let networks = read_networks(section, PROXY_ADDRESSES)?;
     let hop_skips = section.integer("x_forwarded_for_hop_skips", 0..=HOP_SKIPS_MAX)?;
@@ -31,7 +31,7 @@ pub(crate) fn read_certificate_header(
 ) -> Result<Option<CertificateHeader>, ConfigError> {
     const KEY: &str = "x_forwarded_for_client_cert_header";
     let Some(name) = section.string(KEY)? else { return Ok(None) };
-    let name = HeaderName::try_from(name).map_err(|_| section.wrong(KEY, "a header name"))?;
+    let name = HeaderName::try_from(name).map_err(|_| section.invalid(KEY, "a header name"))?;
     if proxies.is_none() {
         let key = section.key(KEY);
         warnings.push(format!("`{key}` has no effect: `{PROXY_ADDRESSES}` is not set"));
@@ -48,7 +48,7 @@ pub(crate) fn read_networks(
         |text: String| text.parse::<SocketAddr>().map_or(text, |socket| socket.ip().to_string());
     let texts: Vec<_> = section.items(key)?.into_iter().map(without_port).collect();
     let networks = Networks::parse(&texts)
-        .map_err(|_| section.wrong(key, "IP addresses or CIDR blocks, such as 10.1.0.0/16"))?;
+        .map_err(|_| section.invalid(key, "IP addresses or CIDR blocks, such as 10.1.0.0/16"))?;
     Ok((!texts.is_empty()).then_some(networks))
 }
 
@@ -61,7 +61,8 @@ pub(crate) fn read_custom(section: &mut Section) -> Result<ResponseHeaders, Conf
             let name = HeaderName::try_from(&key).ok().filter(|name| !is_reserved(name.as_str()));
             let name = name.ok_or_else(|| block.unsupported(&key, NO_NAME))?;
             let value = HeaderValue::try_from(block.strings(&key)?.join("; "));
-            let value = value.map_err(|_| block.wrong(&key, "strings of printable characters"))?;
+            let value =
+                value.map_err(|_| block.invalid(&key, "strings of printable characters"))?;
             headers.add(codes.clone(), name, value);
         }
     }
@@ -91,7 +92,7 @@ pub(crate) fn read_names(
     Ok(())
 }
 
-/// `default`, `4xx` or `404`.
+/// Parses a status code label: `default`, `4xx` or `404`.
 fn codes(label: &str) -> Option<RangeInclusive<u16>> {
     if label == "default" {
         return Some(EVERY_CODE);

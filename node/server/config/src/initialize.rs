@@ -22,7 +22,7 @@ pub struct InitialRequest {
     pub fields: Value,
     /// Whether initialization continues if the request fails.
     pub allow_failure: bool,
-    /// The directory at which relative file names start.
+    /// The base directory of relative file names.
     pub base: PathBuf,
 }
 
@@ -79,14 +79,14 @@ fn read_request(name: String, section: &mut Section) -> Result<InitialRequest, C
         Some("list") => Operation::List,
         Some("patch") => Operation::Patch,
         Some("delete") => Operation::Delete,
-        Some(_) => return Err(section.wrong("operation", OPERATIONS)),
+        Some(_) => return Err(section.invalid("operation", OPERATIONS)),
         None => return Err(section.missing("operation", OPERATIONS)),
     };
     let mut field = |key| section.take(key).map(|value| value.map(into_json));
     let (path, data, token) = (field("path")?, field("data")?, field("token")?);
     let path = path.ok_or_else(|| section.missing("path", "an API path without `/v1/`"))?;
     if data.as_ref().is_some_and(|data| !data.is_object()) {
-        return Err(section.wrong("data", "an object"));
+        return Err(section.invalid("data", "an object"));
     }
     Ok(InitialRequest {
         name,

@@ -5,7 +5,7 @@ use conclave_seal::KeyServiceConfig;
 use crate::section::Section;
 use crate::{ConfigError, Overrides};
 
-/// Reads the block, or returns `None` if `label` is no key service.
+/// Reads the block, or returns `None` if `label` is not a key service.
 pub(crate) fn read(
     label: &str,
     section: &mut Section,
@@ -22,15 +22,15 @@ pub(crate) fn read(
         let path = section.input_file(key)?.unwrap_or_default().display().to_string();
         // Errors name the path, so it must not be a pasted credential.
         if path.contains(['\n', '"']) {
-            return Err(section.wrong(key, "the path of a file, not its content"));
+            return Err(section.invalid(key, "the path of a file, not its content"));
         }
         config.set(key, path);
     }
     for key in service.booleans.split_whitespace() {
         config.set(key, section.boolean(key)?.map(|flag| flag.to_string()).unwrap_or_default());
     }
-    for (keys, why) in service.ignored {
-        keys.split_whitespace().for_each(|key| section.ignore(key, Some(why), warnings));
+    for (keys, reason) in service.ignored {
+        keys.split_whitespace().for_each(|key| section.ignore(key, Some(reason), warnings));
     }
     Ok(Some(config))
 }
@@ -40,17 +40,18 @@ fn read_indirect(section: &mut Section, key: &str) -> Result<String, ConfigError
     let text = section.string(key)?.unwrap_or_default();
     let content = if let Some(path) = text.strip_prefix("file://") {
         let bytes = std::fs::read(section.location(key).base().join(path));
-        let unreadable = |error| section.wrong(key, format!("a readable file ({error})"));
+        let unreadable = |error| section.invalid(key, format!("a readable file ({error})"));
         conclave_system::text::decode(&bytes.map_err(unreadable)?)
     } else if let Some(name) = text.strip_prefix("env://") {
-        std::env::var(name).map_err(|_| section.wrong(key, "a variable that is set"))?
+        std::env::var(name).map_err(|_| section.invalid(key, "a variable that is set"))?
     } else {
         return Ok(text);
     };
     Ok(content.trim_start_matches('\u{feff}').trim().to_owned())
 }
 
-/// Variables override a block. If several blocks have its type, they only fill in missing keys.
+/// Applies environment variables to a block. If `shared`, several blocks have this type, and
+/// variables only fill in missing keys.
 pub(crate) fn apply_variables(
     label: &str,
     section: &mut Section,
@@ -72,7 +73,7 @@ struct Service {
     strings: &'static str,
     files: &'static str,
     booleans: &'static str,
-    /// With the reason for the warning.
+    /// Keys that have no effect, and the reason to give in the warning.
     ignored: &'static [(&'static str, &'static str)],
 }
 
@@ -123,7 +124,7 @@ const SERVICES: [Service; 5] = [
     },
 ];
 
-/// Without their `VAULT_`, `BAO_` or `CONCLAVE_` prefix.
+/// Environment variables, without their `VAULT_`, `BAO_` or `CONCLAVE_` prefix, and their keys.
 pub(crate) const VARIABLES: [(&str, &str); 19] = [
     ("AWSKMS_SEAL_KEY_ID", "seal.awskms.kms_key_id"),
     ("AZUREKEYVAULT_VAULT_NAME", "seal.azurekeyvault.vault_name"),

@@ -1,8 +1,8 @@
 //! The server configuration, in HCL 1 or JSON, with Vault's block and key names.
 //!
-//! Reading yields a [`Config`] whose every field is validated, or an error that names file, line and
-//! column, the key, and what it expects. An unknown key is a line of [`Config::warnings`], except
-//! that in HCL a misspelling of a known key is an error.
+//! Loading returns a fully validated [`Config`], or an error with the file, line, column, key and
+//! expected value. An unknown key only adds to [`Config::warnings`], except that a misspelling of a
+//! known key is an error in HCL.
 //!
 //! Scalars and single blocks in later files replace earlier ones. Listeners, seals and audit
 //! devices accumulate.
@@ -10,6 +10,7 @@
 mod advertised;
 mod audit;
 mod backup;
+mod deprecated;
 mod error;
 mod headers;
 mod initialize;
@@ -42,6 +43,8 @@ pub use backup::{BackupDestination, BackupSchedule, S3Location};
 pub use conclave_audit::sinks::AuditConfig;
 pub use conclave_system::{Address, ApiAddr, NodeName};
 pub use conclave_tls::{TlsFiles, TlsPolicy, TlsVersion};
+#[doc(hidden)]
+pub use deprecated::*;
 pub use error::ConfigError;
 pub use initialize::InitialRequest;
 pub use listener::{Listener, ProxyProtocol, UnixSocket};
@@ -55,16 +58,12 @@ pub use timing::RaftTiming;
 use section::Section;
 use source::Source;
 
-// Compatibility with version 0.1.0.
-#[doc(hidden)]
-pub use self::Location as Place;
-
 /// The validated configuration of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// The API listeners; at least one.
     pub listeners: Vec<Listener>,
-    /// Where peers and joining nodes connect.
+    /// The address on which this node listens for peers and joining nodes.
     pub cluster_address: Address,
     /// The `cluster_address` values of further listeners.
     pub more_cluster_addresses: Vec<Address>,
@@ -86,13 +85,13 @@ pub struct Config {
     pub vault_compat: bool,
     /// Where audit logs are written.
     pub audit: AuditConfig,
-    /// The backups that this node takes while it leads.
+    /// Scheduled backups, which run while this node is the leader.
     pub backups: Vec<BackupSchedule>,
     /// The requests that set up a new cluster; empty if an operator initializes it.
     pub initialize: Vec<InitialRequest>,
     /// The URL under which clients reach this node.
     pub api_addr: ApiAddr,
-    /// Where peers reach this node.
+    /// The address that this node advertises to peers.
     pub cluster_addr: Address,
     /// The cluster's display name.
     pub cluster_name: String,
@@ -104,7 +103,7 @@ pub struct Config {
     pub log_format: LogFormat,
     /// Where to write the process id.
     pub pid_file: Option<PathBuf>,
-    /// Heartbeats and elections.
+    /// Heartbeat and election timeouts.
     pub raft: RaftTiming,
     /// For tests: a file that receives this node's peer traffic without TLS.
     pub danger_record_peer_frames: Option<PathBuf>,
@@ -115,9 +114,9 @@ pub struct Config {
 /// The members to which an unsealed leader sends the root key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PeerUnseal {
-    /// To members that an operator approved (they joined with a join token).
+    /// Send it to members that an operator approved with a join token.
     pub allow: bool,
-    /// Also to members that joined by the shared join secret.
+    /// Also send it to members that joined with the shared join secret.
     pub allow_join_secret_members: bool,
 }
 
@@ -136,16 +135,16 @@ impl Config {
     /// # Errors
     /// [`ConfigError`], which names the location and the key.
     pub fn load_with(paths: &[PathBuf], overrides: &Overrides) -> Result<Self, ConfigError> {
-        let mut texts = Vec::new();
+        let mut sources = Vec::new();
         for path in source::files_of(paths)? {
             let text = std::fs::read(&path)
                 .map(|bytes| conclave_system::text::decode(&bytes))
                 .map_err(|source| ConfigError::Read { path: path.clone(), source })?;
             let base = path.parent().unwrap_or(Path::new(""));
-            texts.push(Source::parse(&path.display().to_string(), &text, base)?);
+            sources.push(Source::parse(&path.display().to_string(), &text, base)?);
         }
         let names: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
-        Self::read(texts, &names.join(", "), overrides)
+        Self::read(sources, &names.join(", "), overrides)
     }
 
     /// Parses `text`, in which paths are relative to `base`.
@@ -153,18 +152,18 @@ impl Config {
     /// # Errors
     /// [`ConfigError`], which names the location and the key.
     pub fn parse(text: &str, base: &Path) -> Result<Self, ConfigError> {
-        let texts = vec![Source::parse("configuration", text, base)?];
-        Self::read(texts, "configuration", &Overrides::default())
+        let sources = vec![Source::parse("configuration", text, base)?];
+        Self::read(sources, "configuration", &Overrides::default())
     }
 
     fn read(
-        texts: Vec<(Arc<Source>, Body)>,
+        sources: Vec<(Arc<Source>, Body)>,
         name: &str,
         overrides: &Overrides,
     ) -> Result<Self, ConfigError> {
         let mut warnings = Vec::new();
-        let whole = Location::whole(Source::new(name, Path::new(""), true));
-        let mut root = Section::root(texts, whole);
+        let start = Location::without_position(Source::new(name, Path::new(""), true));
+        let mut root = Section::root(sources, start);
         root.apply(overrides, "");
         vault::ignore(&mut root, vault::ROOT, &mut warnings);
         let (mut listeners, cluster) = listener::read(&mut root, &mut warnings)?;
@@ -211,7 +210,7 @@ impl Config {
     }
 }
 
-/// Warns about variables of Vault's server that request something this node does not do.
+/// Warns about Vault server environment variables that have no effect here.
 fn warn_about_variables(overrides: &Overrides, config: &Config, warnings: &mut Vec<String>) {
     for (key, value, variable) in overrides.below("environment.") {
         let reason = match key {
@@ -230,7 +229,7 @@ fn warn_about_variables(overrides: &Overrides, config: &Config, warnings: &mut V
 fn read_outbound_allow(root: &mut Section) -> Result<AddressRule, ConfigError> {
     let expected = "IP addresses, CIDR blocks, host names or `*.domain`, without a scheme or port";
     AddressRule::parse(root.items("outbound_allow")?)
-        .map_err(|_| root.wrong("outbound_allow", expected))
+        .map_err(|_| root.invalid("outbound_allow", expected))
 }
 
 fn read_acme(
@@ -272,7 +271,7 @@ fn read_vault_compat(root: &mut Section) -> Result<bool, ConfigError> {
     match root.keyword("compat")?.as_deref() {
         None => Ok(false),
         Some("vault") => Ok(true),
-        Some(_) => Err(root.wrong("compat", "\"vault\", or remove it")),
+        Some(_) => Err(root.invalid("compat", "\"vault\", or remove it")),
     }
 }
 
@@ -293,7 +292,7 @@ fn read_peer_recording(
 fn read_log_level(root: &mut Section) -> Result<LogLevel, ConfigError> {
     let Some(text) = root.keyword("log_level")? else { return Ok(LogLevel::default()) };
     text.parse().map_err(|()| {
-        root.wrong("log_level", "one of \"error\", \"warn\", \"info\", \"debug\", \"trace\"")
+        root.invalid("log_level", "one of \"error\", \"warn\", \"info\", \"debug\", \"trace\"")
     })
 }
 
@@ -301,7 +300,7 @@ fn read_log_format(root: &mut Section) -> Result<LogFormat, ConfigError> {
     match root.keyword("log_format")?.as_deref() {
         None | Some("text" | "standard") => Ok(LogFormat::Text),
         Some("json") => Ok(LogFormat::Json),
-        Some(_) => Err(root.wrong("log_format", "\"standard\" or \"json\"")),
+        Some(_) => Err(root.invalid("log_format", "\"standard\" or \"json\"")),
     }
 }
 

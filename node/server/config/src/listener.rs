@@ -64,14 +64,14 @@ pub struct UnixSocket {
     pub group: Option<String>,
 }
 
-/// Whose PROXY protocol headers are trusted.
+/// Which peers may send PROXY protocol headers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProxyProtocol {
-    /// Those of every peer.
+    /// Headers from every peer are trusted.
     UseAlways,
-    /// Those of these networks. Headers of other peers are discarded.
+    /// Headers from these networks are trusted. Other peers' headers are discarded.
     AllowAuthorized(Networks),
-    /// Those of these networks. Other peers are disconnected.
+    /// Headers from these networks are trusted. Other peers are disconnected.
     DenyUnauthorized(Networks),
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn read(
         let address = address.unwrap_or_else(|| Address::of("127.0.0.1", 8200));
         let given = read_address(&mut section, "cluster_address")?;
         if given.is_none() && listeners.is_empty() && address.next_port().is_none() {
-            return Err(section.wrong("address", NO_NEXT_PORT));
+            return Err(section.invalid("address", NO_NEXT_PORT));
         }
         cluster.extend(given.filter(|given| !cluster.contains(given)));
         listeners.push(read_listener(address, socket, &mut section, warnings)?);
@@ -143,7 +143,7 @@ fn read_listener(
         request_bytes_max: section
             .limit("max_request_size", REQUEST_BYTES_MIN..=REQUEST_BYTES_MAX)?
             .unwrap_or(REQUEST_BYTES_DEFAULT),
-        // Zero stands for `default_max_request_duration` until that is read.
+        // `read_default_duration` replaces zero with the default.
         request_duration_max: section.duration("max_request_duration")?.unwrap_or_default(),
         json: read_json_limits(section)?,
         certificate_header: headers::read_certificate_header(section, proxies.as_ref(), warnings)?,
@@ -153,7 +153,7 @@ fn read_listener(
     })
 }
 
-/// Gives `default_max_request_duration` to the listeners that set no limit of their own.
+/// Applies `default_max_request_duration` to the listeners that set no limit of their own.
 pub(crate) fn read_default_duration(
     root: &mut Section,
     listeners: &mut [Listener],
@@ -167,7 +167,7 @@ pub(crate) fn read_default_duration(
 
 fn read_address(section: &mut Section, key: &str) -> Result<Option<Address>, ConfigError> {
     let Some(text) = section.address(key)? else { return Ok(None) };
-    Address::parse_bind(&text).map(Some).ok_or_else(|| section.wrong(key, Address::EXPECTED))
+    Address::parse_bind(&text).map(Some).ok_or_else(|| section.invalid(key, Address::EXPECTED))
 }
 
 fn read_socket(section: &mut Section) -> Result<UnixSocket, ConfigError> {
@@ -175,7 +175,7 @@ fn read_socket(section: &mut Section) -> Result<UnixSocket, ConfigError> {
     let path = path.ok_or_else(|| section.missing("address", "the path of the socket"))?;
     let mode = section.string("socket_mode")?.map_or(Ok(0o600), |text| {
         let mode = u32::from_str_radix(&text, 8).ok().filter(|mode| *mode <= 0o777);
-        mode.ok_or_else(|| section.wrong("socket_mode", "octal permissions, such as \"660\""))
+        mode.ok_or_else(|| section.invalid("socket_mode", "octal permissions, such as \"660\""))
     })?;
     let (user, group) = (section.string("socket_user")?, section.string("socket_group")?);
     Ok(UnixSocket { path, mode, user, group })
@@ -206,7 +206,7 @@ fn read_proxy_protocol(
             Err(section.missing(ADDRESSES, "the IP addresses or CIDR blocks of the proxies"))
         }
         (Some(_), _) => Err(section
-            .wrong(BEHAVIOR, "\"use_always\", \"allow_authorized\" or \"deny_unauthorized\"")),
+            .invalid(BEHAVIOR, "\"use_always\", \"allow_authorized\" or \"deny_unauthorized\"")),
     }
 }
 
@@ -242,7 +242,7 @@ fn read_tls_policy(
     const CA_FILE: &str = "tls_client_ca_file";
     let version_max = read_tls_version(section, "tls_max_version", warnings)?;
     if version_max.is_some() && version_max < version_min {
-        return Err(section.wrong("tls_max_version", "at least `tls_min_version`"));
+        return Err(section.invalid("tls_max_version", "at least `tls_min_version`"));
     }
     let ca_file = section.input_file(CA_FILE)?;
     let client_ca_file = match (section.boolean(REQUIRE)?.unwrap_or(false), ca_file) {
@@ -276,7 +276,7 @@ fn read_tls_version(
         }
         Some("tls12") => Ok(Some(TlsVersion::Tls12)),
         Some("tls13") => Ok(Some(TlsVersion::Tls13)),
-        Some(_) => Err(section.wrong(key, "\"tls12\" or \"tls13\"")),
+        Some(_) => Err(section.invalid(key, "\"tls12\" or \"tls13\"")),
     }
 }
 
@@ -308,12 +308,12 @@ fn read_restrictions(section: &mut Section) -> Result<Restrictions, ConfigError>
         redact_version: is_set("redact_version")?,
         require_request_header: is_set("require_request_header")?,
         disable_replication_status: is_set("disable_replication_status_endpoints")?,
-        // It is in the `telemetry` block.
+        // `read_telemetry` sets this.
         disallow_metrics: false,
     })
 }
 
-/// Returns whether metrics need no token, and whether nothing else is served.
+/// Returns `unauthenticated_metrics_access` and `metrics_only`.
 fn read_telemetry(
     section: &mut Section,
     restrictions: &mut Restrictions,
@@ -331,7 +331,7 @@ fn read_telemetry(
 const EXPECTED: &str = "a block `listener \"tcp\"` with an `address`";
 const LISTENERS_MAX: usize = 16;
 pub(crate) const NO_NEXT_PORT: &str = "a port below 65535, or set `cluster_address` too";
-/// A request of one value must fit.
+/// Large enough for a request that writes one value.
 const REQUEST_BYTES_MIN: u64 = 64 * 1024;
 const REQUEST_BYTES_MAX: u64 = 1 << 30;
 /// Vault's default.

@@ -52,6 +52,6 @@ pub enum LogFormat {
     /// Plain text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }

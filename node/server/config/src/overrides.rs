@@ -54,7 +54,7 @@ impl Overrides {
     }
 }
 
-/// Every variable with the key that it sets, in rising precedence.
+/// Every environment variable and the key that it sets, from lowest to highest precedence.
 pub fn variables() -> impl Iterator<Item = (String, &'static str)> {
     ["VAULT", "BAO", "CONCLAVE"].into_iter().flat_map(|prefix| {
         let all = VARIABLES.into_iter().chain(super::key_service::VARIABLES);

@@ -23,9 +23,9 @@ pub enum Seal {
     StaticFile(PathBuf),
     /// Auto-unseal with a key in an environment variable.
     StaticEnv(String),
-    /// `current_key`, and during a rotation `previous_key`: the node unseals itself.
+    /// Auto-unseal with `current_key` and, during a rotation, `previous_key`.
     StaticKeys {
-        /// The key that is to wrap the root key.
+        /// The key that should wrap the root key.
         current: KeySource,
         /// The key that it replaces.
         previous: Option<KeySource>,
@@ -68,7 +68,7 @@ pub type KeyServiceFactory =
     fn(&KeyServiceConfig, Arc<dyn Network>, Ports) -> Result<Arc<dyn KeyService>, String>;
 
 impl Seal {
-    /// As `seal-status` names it: `shamir` whenever unsealing needs shares.
+    /// The seal type that `seal-status` reports. It is `shamir` whenever unsealing needs shares.
     #[must_use]
     pub fn name(&self) -> &'static str {
         let set = match self {
@@ -107,7 +107,7 @@ impl Seal {
                     let create = key_services.context("this program has no key services")?;
                     let network = Arc::new(Outbound::new(ports.clone(), AddressRule::default()));
                     let service = create(&config, network, ports.clone())
-                        .map_err(|why| anyhow!("seal \"{name}\": {why}"))?;
+                        .map_err(|reason| anyhow!("seal \"{name}\": {reason}"))?;
                     seals.push(seal(disabled, Backend::Service(config.kind(), service)));
                 }
             }
@@ -161,11 +161,11 @@ pub(crate) fn read(
     let mut sections = root.labelled("seal")?;
     let named = overrides.below("environment.").filter(|(key, ..)| *key == "seal_type").last();
     if let Some((_, label, variable)) = named.filter(|_| sections.is_empty()) {
-        let place = Location::whole(Source::new(variable, Path::new(""), true));
-        sections.push((label.to_ascii_lowercase(), Section::empty(format!("seal.{label}"), place)));
+        let start = Location::without_position(Source::new(variable, Path::new(""), true));
+        sections.push((label.to_ascii_lowercase(), Section::empty(format!("seal.{label}"), start)));
     }
     if sections.len() > BLOCKS_MAX {
-        return Err(root.wrong("seal", format!("at most {BLOCKS_MAX} blocks")));
+        return Err(root.invalid("seal", format!("at most {BLOCKS_MAX} blocks")));
     }
     let labels: Vec<_> = sections.iter().map(|(label, _)| label.clone()).collect();
     let (mut blocks, mut has_shamir) = (Vec::new(), false);
@@ -215,11 +215,12 @@ fn read_mode(
         None | Some("any") => Ok(SealMode::Any),
         Some("all") if has_shamir => Ok(SealMode::AllAndShares),
         Some("all") => Ok(SealMode::All),
-        Some(_) => Err(root.wrong("seal_mode", "\"any\" or \"all\"")),
+        Some(_) => Err(root.invalid("seal_mode", "\"any\" or \"all\"")),
     }
 }
 
-/// With `shared`, there are several static seals, and a variable must not give all the same key.
+/// Reads a static seal. If `shared`, there are several, so the environment variables are ignored:
+/// they would give every seal the same key.
 fn read_static_seal(
     section: &mut Section,
     shared: bool,
@@ -286,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_openbao_are_understood() {
+    fn openbao_static_seal_keys_are_parsed() {
         let file = parse(r#"current_key_id = "first" current_key = "file://seal.key""#);
         assert_eq!(file.unwrap(), Seal::StaticFile("/etc/conclave/seal.key".into()));
         let both = parse(r#"current_key = "env://NEW" previous_key = "c2VjcmV0""#).unwrap();

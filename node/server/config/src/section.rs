@@ -13,7 +13,7 @@ use crate::{ConfigError, Location, Overrides, template};
 
 /// A block, or the top level of all files.
 pub(crate) struct Section {
-    at: String,
+    dotted_path: String,
     start: Location,
     values: BTreeMap<String, Vec<Occurrence>>,
     /// The location of each key, kept after it is read.
@@ -24,7 +24,7 @@ pub(crate) struct Section {
 /// One occurrence of a key.
 struct Occurrence {
     value: Value,
-    place: Location,
+    location: Location,
     /// Orders the values of one key across files.
     file_number: usize,
 }
@@ -39,9 +39,9 @@ impl Section {
         root
     }
 
-    pub(crate) fn empty(at: String, start: Location) -> Self {
+    pub(crate) fn empty(dotted_path: String, start: Location) -> Self {
         let (values, locations, known) = Default::default();
-        Self { at, start, values, locations, known }
+        Self { dotted_path, start, values, locations, known }
     }
 
     /// `a "b" { … }` counts as `a { b { … } }`.
@@ -55,11 +55,11 @@ impl Section {
                     Value::Object(Body { items: vec![Item { keys: inner, value, position }] })
                 }
             };
-            let place = Location::new(source, position);
-            self.locations.insert(first.text.clone(), place.clone());
+            let location = Location::new(source, position);
+            self.locations.insert(first.text.clone(), location.clone());
             self.values.entry(first.text).or_default().push(Occurrence {
                 value,
-                place,
+                location,
                 file_number,
             });
         }
@@ -70,11 +70,13 @@ impl Section {
     pub(crate) fn apply(&mut self, overrides: &Overrides, prefix: &str) {
         for (key, value, origin) in overrides.below(prefix) {
             self.take_all(key);
-            let place = Location::whole(Source::new(origin, Path::new(""), true));
-            self.locations.insert(key.to_owned(), place.clone());
+            let location = Location::without_position(Source::new(origin, Path::new(""), true));
+            self.locations.insert(key.to_owned(), location.clone());
             let value = Value::String(value.to_owned());
-            self.values
-                .insert(key.to_owned(), vec![Occurrence { value, place, file_number: usize::MAX }]);
+            self.values.insert(
+                key.to_owned(),
+                vec![Occurrence { value, location, file_number: usize::MAX }],
+            );
         }
     }
 
@@ -89,10 +91,10 @@ impl Section {
 
     /// The dotted path of `key`, or of the section if `key` is empty.
     pub(crate) fn key(&self, key: &str) -> String {
-        match (self.at.is_empty(), key.is_empty()) {
+        match (self.dotted_path.is_empty(), key.is_empty()) {
             (true, _) => key.to_owned(),
-            (false, true) => self.at.clone(),
-            (false, false) => format!("{}.{key}", self.at),
+            (false, true) => self.dotted_path.clone(),
+            (false, false) => format!("{}.{key}", self.dotted_path),
         }
     }
 
@@ -101,7 +103,7 @@ impl Section {
         self.locations.get(key).unwrap_or(&self.start).clone()
     }
 
-    pub(crate) fn wrong(&self, key: &str, expected: impl Into<String>) -> ConfigError {
+    pub(crate) fn invalid(&self, key: &str, expected: impl Into<String>) -> ConfigError {
         ConfigError::Wrong {
             place: self.location(key),
             key: self.key(key),
@@ -111,12 +113,12 @@ impl Section {
 
     /// The error for a required key that is absent or misspelled.
     pub(crate) fn missing(&self, key: &str, expected: &'static str) -> ConfigError {
-        let is_slip = |other: &str, given: &Occurrence| {
-            given.place.is_strict() && nearest(other, [key]).is_some()
+        let is_misspelling = |other: &str, given: &Occurrence| {
+            given.location.is_strict() && nearest(other, [key]).is_some()
         };
-        match self.unread().find(|(other, given)| is_slip(other, given)) {
+        match self.unread().find(|(other, given)| is_misspelling(other, given)) {
             Some((other, given)) => ConfigError::Unknown {
-                place: given.place.clone(),
+                place: given.location.clone(),
                 key: self.key(other),
                 nearest: Some(key.to_owned()),
             },
@@ -136,8 +138,8 @@ impl Section {
         self.values.remove(key).unwrap_or_default()
     }
 
-    /// Marks `key` as known and merges its other spellings into it: `API_ADDR` and `ApiAddr` are
-    /// both `api_addr`, as in Vault.
+    /// Marks `key` as known and merges its case variants into it: `API_ADDR` and `ApiAddr` are both
+    /// `api_addr`, as in Vault.
     fn recognize(&mut self, key: &str) {
         #[cfg(test)]
         super::tests::record_key(key);
@@ -151,7 +153,7 @@ impl Section {
             let all = self.values.entry(key.to_owned()).or_default();
             all.extend(given);
             all.sort_by_key(|given| given.file_number);
-            self.locations.extend(all.last().map(|last| (key.to_owned(), last.place.clone())));
+            self.locations.extend(all.last().map(|last| (key.to_owned(), last.location.clone())));
         }
     }
 
@@ -159,13 +161,14 @@ impl Section {
     pub(crate) fn take(&mut self, key: &str) -> Result<Option<Value>, ConfigError> {
         let mut given = self.take_all(key);
         let Some(last) = given.pop() else { return Ok(None) };
-        if let Some(first) = given.iter().find(|first| first.place.is_in_same_file(&last.place))
-            && last.place.is_strict()
+        if let Some(first) =
+            given.iter().find(|first| first.location.is_in_same_file(&last.location))
+            && last.location.is_strict()
         {
             return Err(ConfigError::Twice {
-                place: last.place.clone(),
+                place: last.location.clone(),
                 key: self.key(key),
-                first: first.place.clone(),
+                first: first.location.clone(),
             });
         }
         Ok(Some(last.value).filter(|value| value.as_str() != Some("")))
@@ -176,7 +179,7 @@ impl Section {
             None => Ok(None),
             Some(Value::String(text)) => Ok(Some(text)),
             Some(Value::Number(number)) => Ok(Some(number.as_str().to_owned())),
-            Some(_) => Err(self.wrong(key, "a string")),
+            Some(_) => Err(self.invalid(key, "a string")),
         }
     }
 
@@ -189,7 +192,7 @@ impl Section {
     pub(crate) fn address(&mut self, key: &str) -> Result<Option<String>, ConfigError> {
         let Some(text) = self.string(key)? else { return Ok(None) };
         let rendered = template::render(text.trim()).map_err(|reason| {
-            self.wrong(key, format!("an address, or a template that yields one ({reason})"))
+            self.invalid(key, format!("an address, or a template that yields one ({reason})"))
         });
         rendered.map(Some)
     }
@@ -220,21 +223,21 @@ impl Section {
         match as_integer(&value).map(|number| u64::try_from(number).unwrap_or(u64::MAX)) {
             Some(0) => Ok(None),
             Some(number) if number >= *range.start() => Ok(Some(number.min(*range.end()))),
-            _ => Err(self.wrong(
+            _ => Err(self.invalid(
                 key,
                 format!("an integer of at least {}, or 0 for the default", range.start()),
             )),
         }
     }
 
-    /// A list of strings, or one.
+    /// A list of strings, or a single string.
     pub(crate) fn strings(&mut self, key: &str) -> Result<Vec<String>, ConfigError> {
         let values = match self.take(key)? {
             Some(Value::List(elements)) => elements.into_iter().map(|one| one.value).collect(),
             one => Vec::from_iter(one),
         };
         let texts = values.iter().map(|value| value.as_str().map(str::to_owned));
-        texts.collect::<Option<_>>().ok_or_else(|| self.wrong(key, "a list of strings"))
+        texts.collect::<Option<_>>().ok_or_else(|| self.invalid(key, "a list of strings"))
     }
 
     /// The unread keys.
@@ -248,12 +251,12 @@ impl Section {
         Ok(text.map(|text| self.location(key).base().join(text)))
     }
 
-    /// A boolean, in quotes or not.
+    /// A boolean, quoted or not.
     pub(crate) fn boolean(&mut self, key: &str) -> Result<Option<bool>, ConfigError> {
         let Some(value) = self.take(key)? else { return Ok(None) };
         match as_boolean(&value) {
             Some(flag) => Ok(Some(flag)),
-            None => Err(self.wrong(key, "true or false")),
+            None => Err(self.invalid(key, "true or false")),
         }
     }
 
@@ -269,7 +272,7 @@ impl Section {
             Some(number) => Ok(Some(number)),
             None => {
                 Err(self
-                    .wrong(key, format!("an integer from {} to {}", range.start(), range.end())))
+                    .invalid(key, format!("an integer from {} to {}", range.start(), range.end())))
             }
         }
     }
@@ -287,7 +290,7 @@ impl Section {
         };
         match duration.filter(|duration| *duration <= DURATION_MAX) {
             Some(duration) => Ok(Some(duration).filter(|duration| !duration.is_zero())),
-            None => Err(self.wrong(key, "a duration like \"90s\", \"500ms\", \"2m\" or \"1h\"")),
+            None => Err(self.invalid(key, "a duration like \"90s\", \"500ms\", \"2m\" or \"1h\"")),
         }
     }
 
@@ -297,7 +300,7 @@ impl Section {
         let mut found = self.sections(key)?;
         match found.len() {
             0 | 1 => Ok(found.pop()),
-            _ => Err(self.wrong(key, "one object")),
+            _ => Err(self.invalid(key, "one object")),
         }
     }
 
@@ -305,8 +308,8 @@ impl Section {
     pub(crate) fn keep_latest(&mut self, key: &str) {
         self.recognize(key);
         let Some(given) = self.values.get_mut(key) else { return };
-        let Some(last) = given.last().map(|last| last.place.clone()) else { return };
-        given.retain(|one| one.place.is_in_same_file(&last));
+        let Some(last) = given.last().map(|last| last.location.clone()) else { return };
+        given.retain(|one| one.location.is_in_same_file(&last));
     }
 
     /// Any number of blocks, or a list of them.
@@ -329,13 +332,13 @@ impl Section {
         Ok(values)
     }
 
-    /// Whether one of these keys is there.
+    /// Whether any of `keys` is set.
     pub(crate) fn has_any(&mut self, keys: &[&str]) -> bool {
         keys.iter().for_each(|key| self.recognize(key));
         keys.iter().any(|key| self.values.contains_key(*key))
     }
 
-    /// Its keys as labels of blocks.
+    /// Treats each key as the label of a nested block.
     pub(crate) fn into_labelled(mut self) -> Result<Vec<(String, Self)>, ConfigError> {
         let mut blocks = Vec::new();
         for (label, given) in std::mem::take(&mut self.values) {
@@ -345,8 +348,8 @@ impl Section {
         Ok(blocks)
     }
 
-    /// Blocks with a label, `listener "tcp" { … }`, and each of the shapes that they have in JSON:
-    /// `{"tcp": {…}}`, `{"tcp": [{…}, {…}]}` and `[{"tcp": {…}}, …]`.
+    /// Labelled blocks, such as `listener "tcp" { … }`. In JSON they can be `{"tcp": {…}}`,
+    /// `{"tcp": [{…}, {…}]}` or `[{"tcp": {…}}, …]`.
     pub(crate) fn labelled(&mut self, key: &str) -> Result<Vec<(String, Self)>, ConfigError> {
         let mut blocks = Vec::new();
         for outer in self.sections(key)? {
@@ -356,45 +359,47 @@ impl Section {
         Ok(blocks)
     }
 
-    /// Each of `given` is an object or a list of objects.
+    /// Converts occurrences to sections. Each must be an object or a list of objects.
     fn objects(&self, key: &str, given: Vec<Occurrence>) -> Result<Vec<Self>, ConfigError> {
         let mut bodies = Vec::new();
-        for Occurrence { value, place, .. } in given {
+        for Occurrence { value, location, .. } in given {
             match value {
-                Value::Object(body) => bodies.push((body, place)),
+                Value::Object(body) => bodies.push((body, location)),
                 Value::List(elements) => {
                     for element in elements {
-                        let place = Location::new(place.source(), element.position);
+                        let location = Location::new(location.source(), element.position);
                         let Value::Object(body) = element.value else {
-                            return Err(self.wrong(key, OBJECTS));
+                            return Err(self.invalid(key, OBJECTS));
                         };
-                        bodies.push((body, place));
+                        bodies.push((body, location));
                     }
                 }
                 Value::String(text) if text.is_empty() => {}
-                _ => return Err(self.wrong(key, OBJECTS)),
+                _ => return Err(self.invalid(key, OBJECTS)),
             }
         }
         let numbered = bodies.len() > 1;
-        let sections = bodies.into_iter().enumerate().map(|(number, (body, place))| {
-            let at = self.key(key);
-            let at = if numbered { format!("{at}[{number}]") } else { at };
-            let source = Arc::clone(place.source());
-            let mut section = Self::empty(at, place);
+        let sections = bodies.into_iter().enumerate().map(|(number, (body, location))| {
+            let dotted_path = self.key(key);
+            let dotted_path =
+                if numbered { format!("{dotted_path}[{number}]") } else { dotted_path };
+            let source = Arc::clone(location.source());
+            let mut section = Self::empty(dotted_path, location);
             section.add(&source, body, 0);
             section
         });
         Ok(sections.collect())
     }
 
-    /// Accepts a key that has no effect. With `why`, warns if it is enabled.
-    pub(crate) fn ignore(&mut self, key: &str, why: Option<&str>, warnings: &mut Vec<String>) {
+    /// Accepts a key that has no effect. If there is a `reason`, warns unless the key is empty or
+    /// false.
+    pub(crate) fn ignore(&mut self, key: &str, reason: Option<&str>, warnings: &mut Vec<String>) {
         let given = self.take_all(key);
-        let asks = |given: &Occurrence| {
+        let is_enabled = |given: &Occurrence| {
             given.value.as_str() != Some("") && as_boolean(&given.value) != Some(false)
         };
-        if let (Some(why), true) = (why, given.iter().any(asks)) {
-            warnings.push(format!("`{}` has no effect: {why}", self.key(key)));
+        if let (Some(reason), true) = (reason, given.iter().any(is_enabled)) {
+            warnings.push(format!("`{}` has no effect: {reason}", self.key(key)));
         }
     }
 
@@ -405,19 +410,19 @@ impl Section {
             .iter()
             .filter_map(|(key, given)| Some((key.as_str(), given.first()?)))
             .collect();
-        left.sort_by_key(|(_, given)| given.place.position());
+        left.sort_by_key(|(_, given)| given.location.position());
         left.into_iter()
     }
 
     /// Warns about each unknown key. In HCL, a misspelling of a known key is an error instead,
-    /// because the setting that was meant may be a protection.
+    /// because the intended setting may be security-relevant.
     pub(crate) fn finish(self, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
         for (key, given) in self.unread() {
             let nearest = nearest(key, self.known.iter().map(String::as_str));
             let key = self.key(key);
-            if given.place.is_strict() && nearest.is_some() {
+            if given.location.is_strict() && nearest.is_some() {
                 let nearest = nearest.map(str::to_owned);
-                return Err(ConfigError::Unknown { place: given.place.clone(), key, nearest });
+                return Err(ConfigError::Unknown { place: given.location.clone(), key, nearest });
             }
             warnings.push(match nearest {
                 Some(nearest) => {

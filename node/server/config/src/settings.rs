@@ -16,7 +16,7 @@ pub(crate) fn read(
     let default_lease_ttl = root.duration("default_lease_ttl")?;
     let max_lease_ttl = root.duration("max_lease_ttl")?;
     if max_lease_ttl.is_some() && default_lease_ttl > max_lease_ttl {
-        return Err(root.wrong("default_lease_ttl", "at most `max_lease_ttl`"));
+        return Err(root.invalid("default_lease_ttl", "at most `max_lease_ttl`"));
     }
     let development = root.boolean("danger_development_mode")?.unwrap_or(false);
     if development {

@@ -54,8 +54,7 @@ impl Location {
         Self { source: Arc::clone(source), position: Some(position) }
     }
 
-    /// A location without line and column.
-    pub(crate) fn whole(source: Arc<Source>) -> Self {
+    pub(crate) fn without_position(source: Arc<Source>) -> Self {
         Self { source, position: None }
     }
 
@@ -68,7 +67,7 @@ impl Location {
         &self.source.base
     }
 
-    /// Whether unknown keys there are errors.
+    /// Whether misspelled and repeated keys in this file are errors.
     pub(crate) fn is_strict(&self) -> bool {
         self.source.strict
     }
@@ -108,7 +107,7 @@ pub(crate) fn files_of(paths: &[PathBuf]) -> Result<Vec<PathBuf>, ConfigError> {
         } else {
             files.push(path.clone());
         }
-        // Container entry points add a directory that may hold a file that is also named.
+        // Container entry points add a directory, which may contain a file that is also listed.
         let mut seen = BTreeSet::new();
         files.retain(|file| seen.insert(file.canonicalize().unwrap_or_else(|_| file.clone())));
         if files.len() > FILES_MAX {
@@ -127,7 +126,7 @@ pub(crate) fn files_of(paths: &[PathBuf]) -> Result<Vec<PathBuf>, ConfigError> {
     }
 }
 
-/// Skips editors' temporary files.
+/// Lists a directory's configuration files, skipping editors' temporary files.
 fn files_in(directory: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     let unreadable = |source| ConfigError::Read { path: directory.to_owned(), source };
     let mut files = Vec::new();

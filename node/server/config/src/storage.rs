@@ -57,16 +57,17 @@ impl StorageKind {
     }
 }
 
-/// When the disk counts as full.
+/// The limits at which the disk counts as full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpaceLimits {
-    /// With less than this left, or than a tenth of the file system, the node takes no writes.
+    /// The node rejects writes when free space is below this. A tenth of the file system's size is
+    /// used instead if that is smaller.
     pub reserve_bytes: u64,
     /// The size limit of the data directory, if any.
     pub data_bytes_max: Option<u64>,
 }
 
-/// One node to join through.
+/// A peer through which to join the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetryJoin {
     /// Its peer listener.
@@ -159,13 +160,13 @@ fn read_storage(
     })
 }
 
-/// The configured name, or the machine's: in a pod that is the pod's name.
+/// The configured `node_id`, or the host name. In a pod, that is the pod's name.
 fn read_name(section: &mut Section) -> Result<NodeName, ConfigError> {
     let name = match section.string("node_id")? {
         Some(text) => NodeName::parse(&text),
         None => rustix::system::uname().nodename().to_str().ok().and_then(NodeName::parse),
     };
-    name.ok_or_else(|| section.wrong("node_id", NodeName::EXPECTED))
+    name.ok_or_else(|| section.invalid("node_id", NodeName::EXPECTED))
 }
 
 fn read_state_engine(section: &mut Section) -> Result<EngineKind, ConfigError> {
@@ -173,11 +174,11 @@ fn read_state_engine(section: &mut Section) -> Result<EngineKind, ConfigError> {
         None => Ok(EngineKind::default()),
         Some("redb") => Ok(EngineKind::Redb),
         Some("sled") => Ok(EngineKind::Sled),
-        Some(_) => Err(section.wrong("state_engine", "\"redb\" or \"sled\"")),
+        Some(_) => Err(section.invalid("state_engine", "\"redb\" or \"sled\"")),
     }
 }
 
-/// Vault's name for it, or ours.
+/// Reads `snapshot_entries` or its Vault alias, `snapshot_threshold`.
 fn read_snapshot_entries(section: &mut Section) -> Result<u64, ConfigError> {
     let ours = section.integer("snapshot_entries", SNAPSHOT_MIN..=ENTRIES_MAX)?;
     let vaults = section.integer("snapshot_threshold", SNAPSHOT_MIN..=ENTRIES_MAX)?;
@@ -196,7 +197,7 @@ fn read_retry_join(
 ) -> Result<Vec<RetryJoin>, ConfigError> {
     let sections = section.sections("retry_join")?;
     if sections.len() > RETRY_JOIN_MAX {
-        return Err(section.wrong("retry_join", format!("at most {RETRY_JOIN_MAX} nodes")));
+        return Err(section.invalid("retry_join", format!("at most {RETRY_JOIN_MAX} nodes")));
     }
     let entries = sections.into_iter().map(|entry| read_retry_join_entry(entry, warnings));
     entries.filter_map(Result::transpose).collect()
@@ -212,14 +213,14 @@ fn read_retry_join_entry(
         None => None,
         Some(text) => Some(
             ApiAddr::parse(&text)
-                .ok_or_else(|| entry.wrong("leader_api_addr", ApiAddr::EXPECTED))?,
+                .ok_or_else(|| entry.invalid("leader_api_addr", ApiAddr::EXPECTED))?,
         ),
     };
     let cluster = match entry.address("leader_cluster_addr")? {
         Some(text) => Some(
             Address::parse_url(&text, 8201)
                 .map(|(address, _)| address)
-                .ok_or_else(|| entry.wrong("leader_cluster_addr", Address::EXPECTED))?,
+                .ok_or_else(|| entry.invalid("leader_cluster_addr", Address::EXPECTED))?,
         ),
         None => api.as_ref().and_then(|api| api.address().next_port()),
     };

@@ -48,7 +48,7 @@ fn interfaces() -> std::io::Result<Vec<Interface>> {
             name: found.name,
         });
     }
-    all.sort_by_key(|one| (!one.has_default_route, one.network.addr().is_ipv6()));
+    all.sort_by_key(|interface| (!interface.has_default_route, interface.network.addr().is_ipv6()));
     Ok(all)
 }
 
@@ -70,26 +70,26 @@ fn render_with(mut text: &str, all: &[Interface]) -> Result<String, &'static str
 fn evaluate(action: &str, all: &[Interface]) -> Result<IpAddr, &'static str> {
     let mut found = Vec::new();
     let only = |keep: &dyn Fn(&Interface) -> bool| -> Vec<&Interface> {
-        all.iter().filter(|one| keep(one)).collect()
+        all.iter().filter(|interface| keep(interface)).collect()
     };
     for command in split(action)? {
         match command.as_slice() {
             ["GetAllInterfaces"] => found = only(&|_| true),
-            ["GetDefaultInterfaces"] => found = only(&|one| one.has_default_route),
+            ["GetDefaultInterfaces"] => found = only(&|interface| interface.has_default_route),
             ["GetPrivateInterfaces" | "GetPrivateIP" | "GetPrivateIPs"] => {
                 found = only(&is_private)
             }
             ["GetPublicInterfaces" | "GetPublicIP" | "GetPublicIPs"] => found = only(&is_public),
             ["GetInterfaceIP" | "GetInterfaceIPs", name] => {
                 let name = Regex::new(name).map_err(|_| BAD_PATTERN)?;
-                found = only(&|one| name.is_match(&one.name));
-                found.sort_by_key(|one| !is_forwardable(one));
+                found = only(&|interface| name.is_match(&interface.name));
+                found.sort_by_key(|interface| !is_forwardable(interface));
             }
             [filter @ ("include" | "exclude"), selector, value] => {
                 let mut kept = Vec::new();
-                for one in found {
-                    if is_selected(one, selector, value)? == (*filter == "include") {
-                        kept.push(one);
+                for interface in found {
+                    if is_selected(interface, selector, value)? == (*filter == "include") {
+                        kept.push(interface);
                     }
                 }
                 found = kept;
@@ -99,8 +99,8 @@ fn evaluate(action: &str, all: &[Interface]) -> Result<IpAddr, &'static str> {
             ["offset", count] => {
                 found.drain(..found.len().min(count.parse().map_err(|_| UNSUPPORTED)?));
             }
-            ["unique", "name"] => found.dedup_by_key(|one| one.name.clone()),
-            ["unique", "address"] => found.dedup_by_key(|one| one.network.addr()),
+            ["unique", "name"] => found.dedup_by_key(|interface| interface.name.clone()),
+            ["unique", "address"] => found.dedup_by_key(|interface| interface.network.addr()),
             ["attr", "address"] | ["join", "address", _] => {}
             _ => return Err(UNSUPPORTED),
         }
@@ -109,7 +109,7 @@ fn evaluate(action: &str, all: &[Interface]) -> Result<IpAddr, &'static str> {
         }
     }
     match found.as_slice() {
-        [one] => Ok(one.network.addr()),
+        [interface] => Ok(interface.network.addr()),
         [] => Err("the template matches no address of this machine"),
         _ => Err("the template matches more than one address"),
     }
@@ -144,8 +144,8 @@ fn split(action: &str) -> Result<Vec<Vec<&str>>, &'static str> {
     Ok(commands)
 }
 
-fn is_selected(one: &Interface, selector: &str, value: &str) -> Result<bool, &'static str> {
-    let address = one.network.addr();
+fn is_selected(interface: &Interface, selector: &str, value: &str) -> Result<bool, &'static str> {
+    let address = interface.network.addr();
     let matches = |text: &str| Ok(Regex::new(value).map_err(|_| BAD_PATTERN)?.is_match(text));
     let test = |item: &str| match (selector.to_ascii_lowercase().as_str(), item) {
         ("network", network) => {
@@ -155,18 +155,18 @@ fn is_selected(one: &Interface, selector: &str, value: &str) -> Result<bool, &'s
         ("type", "ip") => Ok(true),
         ("type", "ipv4") => Ok(address.is_ipv4()),
         ("type", "ipv6") => Ok(address.is_ipv6()),
-        ("size", bits) => Ok(bits.parse() == Ok(one.network.prefix_len())),
+        ("size", bits) => Ok(bits.parse() == Ok(interface.network.prefix_len())),
         ("rfc", "1918") => Ok(matches!(address, IpAddr::V4(address) if address.is_private())),
-        ("rfc", "6890") => Ok(!is_public(one)),
-        ("flag" | "flags", "up") => Ok(one.is_up),
+        ("rfc", "6890") => Ok(!is_public(interface)),
+        ("flag" | "flags", "up") => Ok(interface.is_up),
         ("flag" | "flags", "loopback") => Ok(address.is_loopback()),
-        ("flag" | "flags", "forwardable") => Ok(is_forwardable(one)),
+        ("flag" | "flags", "forwardable") => Ok(is_forwardable(interface)),
         _ => Err(UNSUPPORTED),
     };
     let lower = value.to_ascii_lowercase();
     let results = || lower.split('|').map(test).collect::<Result<Vec<_>, _>>();
     match selector {
-        "name" => matches(&one.name),
+        "name" => matches(&interface.name),
         "address" => matches(&address.to_string()),
         "flag" | "flags" => Ok(!results()?.contains(&false)),
         _ => Ok(results()?.contains(&true)),
@@ -187,23 +187,23 @@ fn sort(found: &mut [&Interface], key: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-fn is_forwardable(one: &Interface) -> bool {
-    match one.network.addr() {
+fn is_forwardable(interface: &Interface) -> bool {
+    match interface.network.addr() {
         IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
         IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
     }
 }
 
-fn is_private(one: &Interface) -> bool {
-    match one.network.addr() {
+fn is_private(interface: &Interface) -> bool {
+    match interface.network.addr() {
         // 100.64.0.0/10 is shared address space (RFC 6598), which overlay networks use.
         IpAddr::V4(address) => address.is_private() || address.to_bits() >> 22 == 0x191,
         IpAddr::V6(address) => address.is_unique_local(),
     }
 }
 
-fn is_public(one: &Interface) -> bool {
-    is_forwardable(one) && !is_private(one)
+fn is_public(interface: &Interface) -> bool {
+    is_forwardable(interface) && !is_private(interface)
 }
 
 const UNSUPPORTED: &str = "the template uses an unsupported function or argument";

@@ -1,4 +1,4 @@
-//! Golden tests of what a configuration means, warns about and refuses.
+//! Golden tests of parsed values, warnings and errors.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use super::*;
 
 mod errors;
 mod files;
+mod forms;
 mod reference;
-mod spellings;
 mod vault;
 
 pub(crate) use reference::record_key;
@@ -44,7 +44,7 @@ fn a_minimal_file_gets_every_default() {
 }
 
 #[test]
-fn a_full_file_is_read_key_by_key() {
+fn every_key_of_a_full_file_is_parsed() {
     let config = parse(
         r#"{
         "listener": {"tcp": {
@@ -96,7 +96,7 @@ fn a_full_file_is_read_key_by_key() {
 }
 
 #[test]
-fn every_shape_of_a_labelled_block_means_the_same() {
+fn all_json_forms_of_a_labelled_block_are_equivalent() {
     let expected = parse(MINIMAL).expect("it is valid");
     for listener in [
         r#"[{"tcp": {"address": "127.0.0.1:8200"}}]"#,
@@ -112,7 +112,7 @@ fn every_shape_of_a_labelled_block_means_the_same() {
 }
 
 #[test]
-fn unknown_keys_are_named_with_their_whole_path() {
+fn unknown_key_warnings_give_the_full_path() {
     let config = parse(
         r#"{
         "nodes": 3,
@@ -137,7 +137,7 @@ fn unknown_keys_are_named_with_their_whole_path() {
 }
 
 #[test]
-fn recording_peer_frames_is_warned_about() {
+fn recording_peer_frames_causes_a_warning() {
     let text = MINIMAL.replacen('{', r#"{"danger_record_peer_frames": "frames.bin","#, 1);
     let config = parse(&text).expect("it is valid");
     let path = Path::new("/etc/conclave/frames.bin");
@@ -147,7 +147,7 @@ fn recording_peer_frames_is_warned_about() {
 }
 
 #[test]
-fn row_094_no_value_of_a_key_is_repeated_in_an_error() {
+fn errors_never_contain_configured_values() {
     let canary = "canary 3f0a";
     for key in
         ["log_level", "api_addr", "cluster_addr", "seal", "raft", "peer_unseal", "log_format"]
@@ -162,7 +162,7 @@ fn row_094_no_value_of_a_key_is_repeated_in_an_error() {
 }
 
 #[test]
-fn addresses_print_as_they_parse() {
+fn addresses_round_trip() {
     for text in ["127.0.0.1:8200", "[::1]:8201", "node-1.example:1"] {
         assert_eq!(Address::parse(text).expect("it is valid").to_string(), text);
     }
@@ -174,7 +174,7 @@ fn addresses_print_as_they_parse() {
 }
 
 #[test]
-fn an_unreadable_file_is_named() {
+fn read_errors_name_the_file() {
     let error = Config::load(&["/nonexistent/c.json".into()]).expect_err("there is none");
     assert!(error.to_string().contains("/nonexistent/c.json"), "{error}");
 }

@@ -14,12 +14,12 @@ pub struct RaftTiming {
     pub election_timeout_min: Duration,
     /// The maximum election timeout.
     pub election_timeout_max: Duration,
-    /// How long a read may wait for others to share its round.
+    /// How long a read waits so that other reads can share its read barrier.
     pub read_linger: Duration,
 }
 
-/// The defaults suit one data centre; `multiplier` (Vault's `performance_multiplier`) stretches
-/// them.
+/// Reads the `raft` block. The defaults suit one data centre and are scaled by `multiplier`,
+/// Vault's `performance_multiplier`.
 pub(crate) fn read(
     root: &mut Section,
     multiplier: u64,
@@ -35,10 +35,12 @@ pub(crate) fn read(
     let min = read("election_timeout_ms_min", MIN_MS)?;
     let max = read("election_timeout_ms_max", MAX_MS)?;
     if min < heartbeat.saturating_mul(2) {
-        return Err(section.wrong("election_timeout_ms_min", "at least twice `heartbeat_ms`"));
+        return Err(section.invalid("election_timeout_ms_min", "at least twice `heartbeat_ms`"));
     }
     if max <= min {
-        return Err(section.wrong("election_timeout_ms_max", "more than `election_timeout_ms_min`"));
+        return Err(
+            section.invalid("election_timeout_ms_max", "more than `election_timeout_ms_min`")
+        );
     }
     let linger = section.integer("read_linger_ms", 0..=LINGER_MS_MAX)?.unwrap_or(0);
     section.finish(warnings)?;

@@ -10,8 +10,8 @@ type Ignored = (&'static str, Option<&'static str>);
 
 /// Accepts every key of `table`.
 pub(crate) fn ignore(section: &mut Section, table: &[Ignored], warnings: &mut Vec<String>) {
-    for (key, why) in table {
-        section.ignore(key, *why, warnings);
+    for (key, reason) in table {
+        section.ignore(key, *reason, warnings);
     }
 }
 

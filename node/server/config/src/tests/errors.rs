@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A small valid file with `extra` inside one of its blocks. Line 2 is `extra`'s first.
+/// The block of a minimal valid file into which a case is inserted. The case starts on line 2.
 #[derive(Debug, Clone, Copy)]
 enum In {
     Whole,
@@ -24,26 +24,26 @@ impl In {
 }
 
 #[test]
-fn errors_name_place_and_key_and_what_it_expects() {
+fn errors_give_location_key_and_expected_value() {
     for (part, extra, expected) in GOLDEN {
-        let error = parse(&part.file(extra)).expect_err("it must be refused");
+        let error = parse(&part.file(extra)).expect_err("it is invalid");
         assert_eq!(error.to_string(), format!("configuration{expected}"), "{part:?} {extra}");
     }
 }
 
 #[test]
-fn every_key_that_is_taken_without_effect_is_taken() {
+fn ignored_vault_keys_are_accepted_and_warn_only_if_enabled() {
     for (part, table) in [
         (In::Root, super::super::vault::ROOT),
         (In::Listener, super::super::vault::LISTENER),
         (In::Raft, super::super::vault::RAFT),
     ] {
         let raft = if matches!(part, In::Raft) { "path = \"d\" node_id = \"n\"\n" } else { "" };
-        for (key, why) in table {
+        for (key, reason) in table {
             let config = parse(&part.file(&format!("{raft}{key} = true"))).expect(key);
-            assert_eq!(config.warnings.len(), usize::from(why.is_some()), "{key}");
+            assert_eq!(config.warnings.len(), usize::from(reason.is_some()), "{key}");
             let config = parse(&part.file(&format!("{raft}{key} = false"))).expect(key);
-            assert_eq!(config.warnings, Vec::<String>::new(), "{key} asks for nothing");
+            assert_eq!(config.warnings, Vec::<String>::new(), "{key} is disabled");
         }
     }
 }

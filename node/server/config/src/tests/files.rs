@@ -1,43 +1,43 @@
-//! Several files, and directories of them.
+//! Loading several files and directories.
 
 use super::*;
 
 const STORAGE: &str = "storage \"raft\" { path = \"data\" node_id = \"n\" }";
 
-fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
-    let folder = tempfile::tempdir().expect("a folder");
+fn directory(files: &[(&str, &str)]) -> tempfile::TempDir {
+    let directory = tempfile::tempdir().expect("a temporary directory");
     for (name, text) in files {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         std::fs::create_dir_all(path.parent().expect("it has one")).expect("writable");
         std::fs::write(path, text).expect("writable");
     }
-    folder
+    directory
 }
 
 #[test]
 fn later_files_replace_scalars_and_single_blocks_and_add_listeners() {
-    let folder = folder(&[
+    let directory = directory(&[
         ("a.hcl", "log_level = \"warn\"\nlistener \"tcp\" { address = \"127.0.0.1:8200\" }"),
         ("b.json", r#"{"log_level": "error", "cluster_name": "b"}"#),
         ("c.hcl", "listener \"tcp\" { address = \"127.0.0.1:8300\" }"),
         ("d.hcl", STORAGE),
         ("sub/e.hcl", "storage \"raft\" { path = \"other\" node_id = \"e\" }"),
     ]);
-    let one = Config::load(&[folder.path().to_owned()]).expect("valid together");
+    let one = Config::load(&[directory.path().to_owned()]).expect("valid together");
     assert_eq!(one.log_level, LogLevel::Error);
     assert_eq!(one.cluster_name, "b");
     let addresses: Vec<_> = one.listeners.iter().map(|one| one.address.to_string()).collect();
     assert_eq!(addresses, ["127.0.0.1:8200", "127.0.0.1:8300"]);
-    assert_eq!(one.storage.path, folder.path().join("data"), "the directory below is not read");
-    let more = Config::load(&[folder.path().to_owned(), folder.path().join("sub/e.hcl")]);
+    assert_eq!(one.storage.path, directory.path().join("data"), "the directory below is not read");
+    let more = Config::load(&[directory.path().to_owned(), directory.path().join("sub/e.hcl")]);
     let more = more.expect("valid together");
-    assert_eq!(more.storage.path, folder.path().join("sub/other"), "from its own directory");
+    assert_eq!(more.storage.path, directory.path().join("sub/other"), "from its own directory");
     assert_eq!(more.storage.node_name.as_str(), "e");
 }
 
 #[test]
-fn what_editors_leave_is_no_configuration() {
-    let folder = folder(&[
+fn editor_temporary_files_are_ignored() {
+    let directory = directory(&[
         ("a.hcl", STORAGE),
         ("b.hcl", "listener \"tcp\" {}"),
         (".a.hcl", "{"),
@@ -45,42 +45,45 @@ fn what_editors_leave_is_no_configuration() {
         ("a.hcl~", "{"),
         ("readme.txt", "{"),
     ]);
-    Config::load(&[folder.path().to_owned()]).expect("the others are not read");
+    Config::load(&[directory.path().to_owned()]).expect("the others are not read");
 }
 
 #[test]
 fn errors_name_the_file() {
-    let folder =
-        folder(&[("a.hcl", STORAGE), ("b.hcl", "listener \"tcp\" {\n  adress = \"x\"\n}")]);
-    let file = folder.path().join("b.hcl");
-    let error = Config::load(&[folder.path().to_owned()]).expect_err("a slip").to_string();
+    let directory =
+        directory(&[("a.hcl", STORAGE), ("b.hcl", "listener \"tcp\" {\n  adress = \"x\"\n}")]);
+    let file = directory.path().join("b.hcl");
+    let error =
+        Config::load(&[directory.path().to_owned()]).expect_err("a key is misspelled").to_string();
     let expected = "unknown key `listener.tcp.adress`; did you mean `address`?";
     assert_eq!(error, format!("{}:2:3: {expected}", file.display()));
-    let error = Config::load(&[folder.path().join("a.hcl")]).expect_err("no listener").to_string();
+    let error =
+        Config::load(&[directory.path().join("a.hcl")]).expect_err("no listener").to_string();
     let expected = "`listener` is missing; set it to a block `listener \"tcp\"` with an `address`";
-    assert_eq!(error, format!("{}: {expected}", folder.path().join("a.hcl").display()));
+    assert_eq!(error, format!("{}: {expected}", directory.path().join("a.hcl").display()));
 }
 
 #[test]
-fn a_directory_without_a_configuration_is_named() {
-    let folder = folder(&[("readme.txt", "")]);
-    let error = Config::load(&[folder.path().to_owned()]).expect_err("nothing there").to_string();
+fn a_directory_without_configuration_files_is_an_error() {
+    let directory = directory(&[("readme.txt", "")]);
+    let error =
+        Config::load(&[directory.path().to_owned()]).expect_err("nothing there").to_string();
     assert!(error.contains("the directory contains no .hcl or .json file"), "{error}");
 }
 
 #[test]
 fn an_empty_directory_and_a_file_named_twice_add_nothing() {
-    let (empty, full) = (folder(&[]), folder(&[("a.json", MINIMAL)]));
+    let (empty, full) = (directory(&[]), directory(&[("a.json", MINIMAL)]));
     let paths = [empty.path().to_owned(), full.path().to_owned(), full.path().join("./a.json")];
     assert_eq!(Config::load(&paths).expect("valid").listeners.len(), 1);
 }
 
 #[test]
-fn files_saved_on_windows_mean_the_same() {
+fn windows_encodings_and_line_endings_are_accepted() {
     let hcl = format!("# Zürich\nlistener \"tcp\" {{}}\n{STORAGE}\n");
-    let folder = folder(&[]);
+    let directory = directory(&[]);
     let load = |bytes: &[u8]| {
-        let file = folder.path().join("node.hcl");
+        let file = directory.path().join("node.hcl");
         std::fs::write(&file, bytes).expect("writable");
         Config::load(&[file]).expect("valid")
     };

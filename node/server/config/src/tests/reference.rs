@@ -7,7 +7,7 @@ use super::*;
 
 const REFERENCE: &str = include_str!("../../../../../docs/configuration.md");
 
-/// Has every type of block. The reader of a block asks for all of its keys, set or not.
+/// Contains every block type. Parsing a block looks up all of its keys, whether set or not.
 const EVERY_BLOCK: &str = r#"
 listener "tcp" { telemetry {} }
 listener "unix" { address = "socket" }
@@ -35,7 +35,7 @@ thread_local! {
     static KEYS: RefCell<BTreeSet<String>> = RefCell::default();
 }
 
-/// Called for each key that a reader asks for.
+/// Records a key that the parser looks up.
 pub(crate) fn record_key(key: &str) {
     KEYS.with_borrow_mut(|keys| keys.insert(key.to_owned()));
 }

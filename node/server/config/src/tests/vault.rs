@@ -1,11 +1,11 @@
-//! A configuration as people have it for Vault, taken apart.
+//! Typical Vault configurations.
 
 use conclave_audit::sinks::Target;
 use conclave_gateway::JsonLimits;
 
 use super::*;
 
-/// What people write for Raft storage, all together.
+/// The common settings of a Vault server with Raft storage, in one file.
 const FULL: &str = r#"
 # The cluster of the example.
 ui                = true
@@ -92,7 +92,7 @@ telemetry {
 "#;
 
 #[test]
-fn a_full_configuration_of_vault_is_read_key_by_key() {
+fn every_key_of_a_full_vault_configuration_is_parsed() {
     let config = parse(FULL).expect("it is valid");
     assert_eq!(
         config.warnings,
@@ -149,7 +149,7 @@ fn a_full_configuration_of_vault_is_read_key_by_key() {
 }
 
 #[test]
-fn the_same_in_json_means_the_same() {
+fn hcl_and_json_are_equivalent() {
     let hcl = parse(
         r#"
         listener "tcp" { address = "127.0.0.1:8200" tls_disable = true }
@@ -173,7 +173,7 @@ fn the_same_in_json_means_the_same() {
 }
 
 #[test]
-fn what_protects_is_refused_where_it_cannot_be_had() {
+fn unenforceable_security_settings_are_rejected() {
     for line in [
         "tls_require_and_verify_client_cert = true tls_disable = true",
         "chroot_namespace = \"team\"",
@@ -188,7 +188,7 @@ fn what_protects_is_refused_where_it_cannot_be_had() {
 }
 
 #[test]
-fn durations_are_read_as_vault_writes_them() {
+fn vault_duration_formats_are_accepted() {
     for (text, seconds) in
         [("90", 90), ("\"90\"", 90), ("\"90s\"", 90), ("\"1m30s\"", 90), ("\"1d\"", 86_400)]
     {
@@ -208,7 +208,7 @@ fn listener_with(lines: &str) -> Result<Listener, ConfigError> {
 }
 
 #[test]
-fn proxies_are_believed_only_where_some_are_named() {
+fn only_listed_proxies_are_trusted() {
     let proxies = |value: &str| {
         let line = format!("x_forwarded_for_authorized_addrs = {value}");
         listener_with(&line).map(|listener| listener.proxies)
@@ -219,22 +219,22 @@ fn proxies_are_believed_only_where_some_are_named() {
     for none in ["[]", r#""""#] {
         assert_eq!(proxies(none).unwrap(), None);
     }
-    for wrong in [r#"",""#, r#""proxy.example""#, "[1]"] {
-        assert!(proxies(wrong).is_err(), "{wrong}");
+    for invalid in [r#"",""#, r#""proxy.example""#, "[1]"] {
+        assert!(proxies(invalid).is_err(), "{invalid}");
     }
 }
 
 #[test]
-fn no_custom_header_breaks_an_answer() {
+fn invalid_and_reserved_custom_headers_are_rejected() {
     let custom = |line: &str| listener_with(&format!("custom_response_headers {{ {line} }}"));
     custom(r#""default" = { "A" = ["b", "c"], "D" = ["e"] }, "2xx" = { "A" = ["f"] }"#).unwrap();
-    for (line, said) in [
+    for (line, expected) in [
         (r#""6xx" = { "A" = ["b"] }"#, "a status class"),
         (r#""200" = { "Content-Length" = ["1"] }"#, "reserved for the server"),
         (r#""200" = { "X-Vault-Index" = ["1"] }"#, "reserved for the server"),
         (r#""200" = { "A" = ["b\nC: d"] }"#, "printable"),
     ] {
         let error = custom(line).expect_err(line).to_string();
-        assert!(error.contains(said), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! The variety of configurations that Vault and OpenBao accept.
+//! Alternative forms of keys, values and addresses that Vault and OpenBao accept.
 
 use super::*;
 
@@ -13,7 +13,7 @@ fn listener(keys: &str) -> Listener {
 }
 
 #[test]
-fn booleans_have_every_spelling_in_hcl_and_json() {
+fn all_boolean_forms_are_accepted_in_hcl_and_json() {
     let on = ["true", "1", r#""1""#, r#""true""#, r#""True""#, r#""TRUE""#, r#""t""#];
     let off = ["false", "0", r#""0""#, r#""False""#, r#""F""#, r#""""#];
     for (values, expected) in [(&on[..], true), (&off[..], false)] {
@@ -27,7 +27,7 @@ fn booleans_have_every_spelling_in_hcl_and_json() {
 }
 
 #[test]
-fn keys_labels_and_words_ignore_case() {
+fn keys_labels_and_keywords_are_case_insensitive() {
     let config = parse(
         r#"Listener "TCP" { Address = ":8300" TLS_MIN_VERSION = "TLS13" }
            STORAGE "Raft" { path = "d" node_id = 7 }
@@ -59,7 +59,7 @@ fn zero_selects_the_default_and_a_negative_limit_the_highest() {
 }
 
 #[test]
-fn peers_are_reached_however_their_address_is_written() {
+fn all_forms_of_cluster_addr_are_accepted() {
     for address in [
         "http://127.0.0.1:8201",
         "https://127.0.0.1",

@@ -1,4 +1,4 @@
-//! What the cluster answered to one operation on one path, in the shapes that scripts read.
+//! The response to an API request, and its rendering in the formats of Vault's CLI.
 
 use conclave_sdk::{Error, LogicalResponse};
 use serde_json::{Map, Value, json};
@@ -7,29 +7,28 @@ use crate::commands::Failure;
 use crate::output::{self, Format, Output};
 use crate::{duration, numbers};
 
-/// An answer.
 #[derive(Clone, Default)]
 pub(crate) struct Answer {
     pub(crate) request_id: String,
-    /// Empty where the data is the caller's for good.
+    /// Empty if there is no lease.
     pub(crate) lease_id: String,
     pub(crate) renewable: bool,
     pub(crate) lease_duration_s: u64,
-    /// `null` where the operation has nothing to say.
+    /// `null` if the response has no data.
     pub(crate) data: Value,
-    /// A token that was made or renewed.
+    /// The created or renewed token.
     pub(crate) auth: Option<Map<String, Value>>,
-    /// What opens the answer, where it is wrapped.
+    /// The wrapping token, if the response is wrapped.
     pub(crate) wrap_info: Option<Map<String, Value>>,
     pub(crate) warnings: Vec<String>,
-    /// It is the body of a 404.
+    /// Whether this is the body of a 404.
     pub(crate) is_absent: bool,
-    /// HTTP has its data alone, without an envelope.
+    /// Whether the HTTP API returns the data without the response envelope.
     pub(crate) is_bare: bool,
 }
 
 impl Answer {
-    /// The SDK's answer, parsed.
+    /// Parses the JSON fields of the SDK's response.
     pub(crate) fn new(response: LogicalResponse) -> Result<Self, Error> {
         let data = match &response.data[..] {
             [] => Value::Null,
@@ -62,13 +61,12 @@ impl Answer {
         })
     }
 
-    /// Whether there is nothing to show.
     pub(crate) fn is_empty(&self) -> bool {
         let says_nothing = self.data.is_null() && self.warnings.is_empty();
         says_nothing && self.auth.is_none() && self.wrap_info.is_none() && self.lease_id.is_empty()
     }
 
-    /// Whether warnings are all there is to show.
+    /// Whether the response has warnings but no data or token.
     pub(crate) fn only_warns(&self) -> bool {
         let has_token = self.auth.is_some() || self.wrap_info.is_some();
         self.data.is_null() && !has_token && !self.warnings.is_empty()
@@ -79,12 +77,12 @@ impl Answer {
         self.data.as_object()
     }
 
-    /// The names that a list has, unless there are none.
+    /// The keys of a list response; `None` if there are none.
     pub(crate) fn keys(&self) -> Option<&Vec<Value>> {
         self.data.get("keys")?.as_array().filter(|keys| !keys.is_empty())
     }
 
-    /// All of it, as the API has it.
+    /// The response as the HTTP API's JSON envelope.
     pub(crate) fn envelope(&self) -> Value {
         let mut envelope = json!({
             "request_id": self.request_id,
@@ -103,7 +101,7 @@ impl Answer {
         envelope
     }
 
-    /// The whole answer, or one field of it.
+    /// Renders the whole response, or one field of it.
     pub(crate) fn show(&self, format: Format, field: Option<&str>) -> Result<Output, Failure> {
         if let Some(field) = field {
             let shown = one_field(format, self.field(field), field)?;
@@ -117,7 +115,7 @@ impl Answer {
         Ok(Output::good(text).with_notes(&self.warning_text()))
     }
 
-    /// What is told to people beside the answer.
+    /// The warnings, formatted for standard error.
     pub(crate) fn warning_text(&self) -> String {
         if self.warnings.is_empty() {
             return String::new();
@@ -163,7 +161,7 @@ impl Answer {
             rows.push(("lease_duration".to_owned(), duration));
             rows.push(("lease_renewable".to_owned(), self.renewable.to_string()));
         } else if self.lease_duration_s > 0 {
-            // The data has no lease that one could renew: this is how long it may be kept.
+            // Without a lease, the duration is how long the data may be cached.
             let interval = duration::in_words(self.lease_duration_s);
             rows.push(("refresh_interval".to_owned(), interval));
         }
@@ -177,7 +175,7 @@ impl Answer {
     }
 }
 
-/// What `-field` asked for.
+/// Renders the value that `-field` selected, or fails if it is missing.
 pub(crate) fn one_field(
     format: Format,
     value: Option<Value>,
@@ -191,7 +189,7 @@ pub(crate) fn one_field(
     Ok(output::single(format, &value))
 }
 
-/// What scripts call the parts of `wrap_info`.
+/// The names that Vault's CLI gives to the fields of `wrap_info`.
 const WRAPPING_FIELDS: [(&str, &str); 6] = [
     ("wrapping_token", "token"),
     ("wrapping_accessor", "accessor"),
@@ -201,7 +199,7 @@ const WRAPPING_FIELDS: [(&str, &str); 6] = [
     ("wrapped_accessor", "wrapped_accessor"),
 ];
 
-/// With the colons that scripts have learnt to cut off.
+/// The keys end in a colon, as in Vault's CLI.
 fn wrapping_rows(info: &Map<String, Value>) -> Vec<(String, String)> {
     let present =
         WRAPPING_FIELDS.iter().filter_map(|(field, name)| Some((field, info.get(*name)?)));
@@ -211,7 +209,7 @@ fn wrapping_rows(info: &Map<String, Value>) -> Vec<(String, String)> {
 fn auth_rows(auth: &Map<String, Value>) -> Vec<(String, String)> {
     let of = |name: &str| auth.get(name).cloned().unwrap_or_default();
     let seconds = of("lease_duration").as_u64().unwrap_or(0);
-    // A token that never ends.
+    // A TTL of zero means that the token never expires.
     let duration = if seconds == 0 { "∞".to_owned() } else { duration::in_words(seconds) };
     let mut rows: Vec<(String, String)> = [
         ("token", output::plain(&of("client_token"))),
@@ -231,7 +229,7 @@ fn auth_rows(auth: &Map<String, Value>) -> Vec<(String, String)> {
     rows
 }
 
-/// `["a" "b"]`, as Go prints a list of texts with quotes.
+/// Formats a list as Go's `%q` does: `["a" "b"]`.
 fn quoted(list: &Value) -> String {
     let items = list.as_array().map(Vec::as_slice).unwrap_or_default();
     let words: Vec<String> = items.iter().map(Value::to_string).collect();

@@ -1,9 +1,9 @@
-//! Seconds as people read them: `768h`, `1h30m`, `45s`.
+//! Formats seconds as durations such as `768h`, `1h30m` and `45s`.
 
 pub(crate) use conclave_sdk::parse_duration as parse;
 use serde_json::Value;
 
-/// Hours, minutes and seconds; parts that are nought are left out behind the first.
+/// Formats hours, minutes and seconds, omitting the parts that are zero.
 pub(crate) fn in_words(seconds: u64) -> String {
     let (hours, minutes, rest) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
     let mut text = String::new();
@@ -19,7 +19,7 @@ pub(crate) fn in_words(seconds: u64) -> String {
     text
 }
 
-/// Whether the field's name says that its number is a time in seconds.
+/// Whether a field of this name holds a duration in seconds.
 pub(crate) fn is_named_so(field: &str) -> bool {
     let ends = ["period", "ttl", "duration"];
     let is = |end: &str| {
@@ -28,7 +28,7 @@ pub(crate) fn is_named_so(field: &str) -> bool {
     ends.into_iter().any(is) || ["lease_max", "ttl_max"].contains(&field)
 }
 
-/// The field's value in words if it is a time.
+/// Formats a field's value if it is a duration.
 pub(crate) fn of_field(field: &str, value: &Value) -> Option<String> {
     value.as_u64().filter(|_| is_named_so(field)).map(in_words)
 }

@@ -1,13 +1,13 @@
-//! Variables of the environment, by three families of names.
+//! Environment variables with the prefixes `CONCLAVE_`, `BAO_` and `VAULT_`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// The variables as the process found them.
+/// A snapshot of the process's variables.
 pub(crate) struct Environment(BTreeMap<String, String>);
 
 impl Environment {
-    /// Those of this process. What is not UTF-8 is left out.
+    /// Reads this process's variables, skipping those that are not UTF-8.
     pub(crate) fn of_process() -> Self {
         let text = |word: std::ffi::OsString| word.into_string().ok();
         Self(
@@ -34,7 +34,6 @@ impl Environment {
         copy
     }
 
-    /// Where the user's own files are.
     pub(crate) fn home(&self) -> Option<PathBuf> {
         self.plain("HOME").map(PathBuf::from)
     }
@@ -44,12 +43,12 @@ impl Environment {
         Self::names(name).into_iter().find(|name| self.plain(name).is_some())
     }
 
-    /// The variable's full name in each family.
+    /// The variable's full name with each prefix.
     pub(crate) fn names(name: &str) -> [String; 3] {
         FAMILIES.map(|family| format!("{family}_{name}"))
     }
 
-    /// A variable of no family.
+    /// Reads a variable by its full name.
     pub(crate) fn plain(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
@@ -60,7 +59,7 @@ impl Environment {
     }
 }
 
-/// Earlier ones win.
+/// In order of precedence.
 const FAMILIES: [&str; 3] = ["CONCLAVE", "BAO", "VAULT"];
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The command line: its tree, what every command takes, and one dash for two.
+//! The global flags, and the translation of Go-style flags (`-name value`) for clap.
 
 use std::ffi::{OsStr, OsString};
 use std::num::ParseIntError;
@@ -33,13 +33,13 @@ pub(crate) struct Global {
     /// PEM file with CA certificates [default: the system's trust store] [env: CONCLAVE_CACERT]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) ca_cert: Option<PathBuf>,
-    /// Folder of such files, where -ca-cert names none
+    /// Directory of PEM files with CA certificates, used without -ca-cert
     #[arg(long, global = true, hide = true)]
     pub(crate) ca_path: Option<PathBuf>,
-    /// PEM file with a certificate of one's own
+    /// PEM file with a TLS client certificate
     #[arg(long, global = true, hide = true)]
     pub(crate) client_cert: Option<PathBuf>,
-    /// PEM file with its key
+    /// PEM file with the certificate's private key
     #[arg(long, global = true, hide = true)]
     pub(crate) client_key: Option<PathBuf>,
     /// Host name to expect in the server's certificate [env: CONCLAVE_TLS_SERVER_NAME]
@@ -67,21 +67,21 @@ pub(crate) struct Global {
     /// Accepted for compatibility: redirects are never followed
     #[arg(long = "disable-redirects", global = true, hide = true)]
     pub(crate) _disable_redirects: bool,
-    /// A header for every request, NAME=VALUE
+    /// Additional HTTP header; can be repeated
     #[arg(long, global = true, hide = true, value_name = "NAME=VALUE")]
     pub(crate) header: Vec<String>,
-    /// Fail where a question would be asked
+    /// Fail instead of prompting
     #[arg(long, global = true, hide = true)]
     pub(crate) non_interactive: bool,
-    /// Print the request as a line for `curl`, and do not send it
+    /// Print an equivalent curl command instead of sending the request
     #[arg(long, global = true, hide = true)]
     pub(crate) output_curl_string: bool,
-    /// Print the policy that the request needs, and do not send it
+    /// Print the policy that the request needs instead of sending it
     #[arg(long, global = true, hide = true)]
     pub(crate) output_policy: bool,
 }
 
-/// Of the whole program: each command's own help is long enough.
+/// Lists the hidden global flags once, to keep each command's help short.
 const AFTER_HELP: &str = "\
 More options, accepted by every command:
       --ca-path <FOLDER>      Directory of PEM files with CA certificates [env: CONCLAVE_CAPATH]
@@ -106,7 +106,7 @@ impl std::fmt::Debug for Global {
     }
 }
 
-/// A number, or `-1`, which scripts write for a flag that is to count as left out.
+/// A number, or `-1`, which Vault's CLI treats as an omitted flag.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Count(Option<u64>);
 
@@ -115,7 +115,7 @@ impl Count {
         self.0
     }
 
-    /// For flags to which 0 can mean nothing else either.
+    /// For flags where 0 also means omitted.
     pub(crate) fn positive(self) -> Option<u64> {
         self.0.filter(|count| *count > 0)
     }
@@ -129,12 +129,12 @@ impl FromStr for Count {
     }
 }
 
-/// Makes `-name`, `-name=value` and `-name value` into `--name` and `--name=value`, which is all
-/// clap takes. Values, `-` alone and everything behind `--` stay as they are. A flag that is only
-/// there or not may say so: `-orphan=true`, `-orphan=false`.
+/// Rewrites `-name`, `-name=value` and `-name value` as `--name` and `--name=value`, the forms that
+/// clap accepts. A boolean flag may have a value, as in `-orphan=false`. Values, a lone `-` and
+/// everything after `--` are unchanged.
 pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
     let root = Cli::command();
-    // One name may be a switch here and take a value there: `-prefix`.
+    // Track the subcommand: `-prefix` is a boolean in one command and has a value in another.
     let mut command = &root;
     let mut rest = arguments.into_iter().peekable();
     let mut words = Vec::from_iter(rest.next());
@@ -143,7 +143,7 @@ pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
             words.push(word);
             break;
         }
-        // From the destination on, the words belong to ssh.
+        // The destination and everything after it belong to ssh.
         if command.get_name() == "ssh" && !word.as_encoded_bytes().starts_with(b"-") {
             words.extend(["--".into(), word]);
             break;
@@ -158,7 +158,7 @@ pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
                 add_switch(&mut words, flag, word);
             }
             Some(flag) if !flag.is_require_equals_set() => {
-                // Where a variable was not set, the next flag must not become the value.
+                // After an unset shell variable, the next flag must not become the value.
                 let is_value = |next: &OsString| find(&with_two_dashes(next.clone())).is_none();
                 words.extend(with_value(word, || rest.next_if(is_value)));
             }
@@ -169,7 +169,7 @@ pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
     words
 }
 
-/// Single letters (`-f`, `-n=5`) keep their one.
+/// Short flags (`-f`, `-n=5`) keep their single dash.
 fn with_two_dashes(word: OsString) -> OsString {
     let is_long = match word.as_encoded_bytes() {
         [b'-', first, second, ..] => first.is_ascii_alphabetic() && *second != b'=',
@@ -180,7 +180,7 @@ fn with_two_dashes(word: OsString) -> OsString {
     longer
 }
 
-/// Whether `word` is this flag by any of its names, with a value or without.
+/// Whether `argument` is `flag` under any of its names, with or without a value.
 fn is_named(flag: &Arg, word: &OsStr) -> bool {
     let word = word.to_string_lossy();
     let name = word.split('=').next().unwrap_or_default();
@@ -189,7 +189,7 @@ fn is_named(flag: &Arg, word: &OsStr) -> bool {
         || flag.get_short().is_some_and(|letter| name == format!("-{letter}"))
 }
 
-/// `--name=true` is `--name`; `--name=false` takes back what stands before it.
+/// `--name=true` becomes `--name`. `--name=false` removes the flag's earlier occurrences.
 fn add_switch(words: &mut Vec<OsString>, flag: &Arg, word: OsString) {
     match word.to_str().and_then(|text| text.split_once('=')) {
         Some((name, "true" | "True" | "TRUE" | "t" | "T" | "1")) => words.push(name.into()),
@@ -200,8 +200,8 @@ fn add_switch(words: &mut Vec<OsString>, flag: &Arg, word: OsString) {
     }
 }
 
-/// The flag and its value as one word, so that a value with a dash is not taken for a flag.
-/// `None` where the flag is to count as left out.
+/// Joins a flag and its value, so that a value that starts with a dash is not parsed as a flag.
+/// Returns `None` if the flag counts as omitted.
 fn with_value(mut word: OsString, next: impl FnOnce() -> Option<OsString>) -> Option<OsString> {
     if !word.as_encoded_bytes().contains(&b'=')
         && let Some(value) = next()
@@ -213,9 +213,10 @@ fn with_value(mut word: OsString, next: impl FnOnce() -> Option<OsString>) -> Op
     (!is_absent).then_some(word)
 }
 
-/// Flags that scripts fill from variables that may be unset. To the others empty means something
-/// (`-description`, `-namespace`), or leaving them out would do more than was asked, or do it
-/// elsewhere: a token without `-role` gets all of its parent's policies, `-mount` says what is deleted.
+/// Flags that count as omitted when empty, because scripts fill them from variables that may be
+/// unset. For other flags, an empty value has a meaning (`-description`, `-namespace`) or omitting
+/// them is dangerous: a token without `-role` gets all of its parent's policies, and `-mount`
+/// selects what is deleted.
 const ABSENT_IF_EMPTY: [&str; 9] = [
     "after",
     "agent-address",
@@ -228,7 +229,7 @@ const ABSENT_IF_EMPTY: [&str; 9] = [
     "tls-server-name",
 ];
 
-/// The words that programs in Go take for false.
+/// The values that Go's `strconv.ParseBool` reads as false.
 pub(crate) fn is_false(word: &str) -> bool {
     matches!(word, "false" | "False" | "FALSE" | "f" | "F" | "0")
 }
@@ -321,8 +322,8 @@ mod tests {
         }
     }
 
-    /// A flag of all commands fills whatever has its id in one of them: a token that is only to be
-    /// looked up would become the token to act with.
+    /// clap copies a global flag to and from any argument with the same ID. The token to look up
+    /// would then become the token that authenticates the request.
     #[test]
     fn no_command_has_a_word_with_the_id_of_a_global_flag() {
         let root = Cli::command();

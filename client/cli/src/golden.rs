@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// Fails unless `text` is what the file with this name holds.
+/// Asserts that `text` equals the golden file `name`.
 pub(crate) fn check(name: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
     if std::env::var_os("UPDATE").is_some_and(|value| value == "1") {

@@ -59,7 +59,7 @@ fn main() -> ExitCode {
     let cli = match flags::Cli::try_parse_from(arguments) {
         Ok(cli) => cli,
         Err(error) => {
-            // Help is an answer; anything else is a mistake on this side.
+            // clap also returns `-help` as an error.
             let code = if error.use_stderr() { EXIT_LOCAL } else { EXIT_GOOD };
             let printed = error.print();
             return ExitCode::from(if printed.is_ok() { code } else { EXIT_LOCAL });
@@ -84,7 +84,7 @@ fn finish(result: Result<Output, Failure>, style: Style) -> ExitCode {
         Ok(output) => output,
         Err(Failure::Shown(request)) => Output::good(request),
         Err(failure) => {
-            // Standard error is the last place to complain to; if it is closed, the code remains.
+            // If standard error is closed, the exit code still reports the failure.
             let _ = std::io::stderr().write_all(failure.told(style).as_bytes());
             return ExitCode::from(failure.exit_code());
         }
@@ -97,7 +97,7 @@ fn finish(result: Result<Output, Failure>, style: Style) -> ExitCode {
     let lost = format!("the command succeeded, but its output could not be written: {error}");
     match output.advice_if_lost {
         Some(advice) => finish(Err(Failure::local(format!("{lost}; {advice}"))), style),
-        // As with `| head`: the reader has had enough.
+        // The reader has closed the pipe, as `head` does.
         None if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::from(EXIT_LOCAL),
         None => finish(Err(Failure::local(lost)), style),
     }

@@ -1,8 +1,9 @@
-//! JSON whose numbers stay as they were written.
+//! JSON that preserves the exact text of numbers.
 //!
-//! A [`Value`] rounds `12345678901234567890123` and shortens `1.10`, and a secret must not change on its way. The
-//! feature of `serde_json` that keeps them would be on in the node too, wherever both are built together. So such a
-//! number stands in a value as an object of one reserved key, from [`parse`] to [`Exact`].
+//! A [`Value`] rounds `12345678901234567890123` and shortens `1.10`, which would alter a secret.
+//! The `arbitrary_precision` feature of `serde_json` avoids that, but Cargo would also enable it in
+//! the node when both are built together. So [`parse`] stores such a number as an object with one
+//! reserved key, and [`Exact`] writes it back.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,12 +13,13 @@ use serde::ser::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Error, Value, json};
 
-/// Reads a JSON text.
+/// Parses JSON, preserving the numbers that a [`Value`] would alter.
 pub(crate) fn parse(text: &[u8]) -> Result<Value, Error> {
     value_of(serde_json::from_slice(text)?, DEPTH_MAX)
 }
 
-/// A field as a variable's value: a string as it is, null as nothing, and the rest as JSON.
+/// Converts a field to an environment variable's value: a string as is, null as empty, and anything
+/// else as JSON.
 pub(crate) fn text_of(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -50,12 +52,12 @@ fn value_of(raw: &RawValue, depth_left: usize) -> Result<Value, Error> {
     }
 }
 
-/// The digits of a number that [`parse`] has kept.
+/// The text of a number that [`parse`] has preserved.
 pub(crate) fn digits(value: &Value) -> Option<&str> {
     value.get(KEY)?.as_str()
 }
 
-/// A value as JSON, with those numbers in their places; `{:#}` is for people.
+/// Serializes a value with its preserved numbers. `{:#}` pretty-prints it.
 pub(crate) struct Exact<'a>(pub(crate) &'a Value);
 
 impl Serialize for Exact<'_> {
@@ -82,7 +84,7 @@ impl fmt::Display for Exact<'_> {
 }
 
 const KEY: &str = "\0conclave number";
-/// As `serde_json` has it.
+/// The recursion limit of `serde_json`.
 const DEPTH_MAX: usize = 128;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Answers as text: tables for people, JSON and YAML for scripts.
+//! A command's output: tables, JSON and YAML.
 
 use std::io::IsTerminal;
 
@@ -9,7 +9,6 @@ use serde_json::{Map, Value};
 use crate::numbers::{self, Exact};
 use crate::{duration, yaml};
 
-/// How to print an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum Format {
     /// Aligned columns.
@@ -26,7 +25,6 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    /// Whether a person reads it.
     pub(crate) fn is_table(self) -> bool {
         self == Self::Table
     }
@@ -39,27 +37,26 @@ pub(crate) struct Output {
     /// For standard error.
     pub(crate) notes: String,
     pub(crate) code: u8,
-    /// What to do if the text cannot be written, where it holds keys that are told only once.
+    /// Recovery advice for a failed write of `text`, if it contains keys that are shown only once.
     pub(crate) advice_if_lost: Option<&'static str>,
 }
 
 impl Output {
-    /// Text of a success.
+    /// Successful output.
     pub(crate) fn good(text: String) -> Self {
         Self { text, notes: String::new(), code: crate::EXIT_GOOD, advice_if_lost: None }
     }
 
-    /// A success with nothing to say.
     pub(crate) fn silent() -> Self {
         Self::good(String::new())
     }
 
-    /// A sentence for people; scripts learn the same from the exit code.
+    /// A success message, printed in the table format only. Scripts rely on the exit code.
     pub(crate) fn done(format: Format, sentence: &str) -> Self {
         if format.is_table() { Self::good(format!("{sentence}\n")) } else { Self::silent() }
     }
 
-    /// A JSON document of a success, in any format but a table.
+    /// `value` as JSON or YAML. The table format prints JSON.
     pub(crate) fn document(format: Format, value: &Value) -> Self {
         Self::good(match format {
             Format::Yaml => yaml::document(value),
@@ -68,28 +65,27 @@ impl Output {
         })
     }
 
-    /// The same under another exit code.
     pub(crate) fn with_code(self, code: u8) -> Self {
         Self { code, ..self }
     }
 
-    /// The same for keys that are told only once, with what to do if they are lost.
+    /// Marks output with keys that cannot be retrieved again. `advice` is printed if it is lost.
     pub(crate) fn told_once(self, advice: &'static str) -> Self {
         Self { advice_if_lost: Some(advice), ..self }
     }
 
-    /// Nothing where a field was asked for: a script would take a sentence for its value.
+    /// Drops a success message if `-field` is set, because a script would take it for the value.
     pub(crate) fn unless_for(self, field: Option<&str>) -> Self {
         if field.is_some() { Self::silent() } else { self }
     }
 
-    /// The same with words on standard error.
+    /// Appends text for standard error.
     pub(crate) fn with_notes(self, notes: &str) -> Self {
         Self { notes: self.notes + notes, ..self }
     }
 }
 
-/// JSON as people read it.
+/// Indented JSON with a final newline.
 pub(crate) fn pretty(value: &Value) -> String {
     format!("{:#}\n", Exact(value))
 }
@@ -102,7 +98,7 @@ pub(crate) fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     columns(&all)
 }
 
-/// The same without a header.
+/// A table without a header.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
@@ -117,7 +113,7 @@ pub(crate) fn columns(rows: &[Vec<String>]) -> String {
     text
 }
 
-/// Rows of two columns.
+/// A `Key`/`Value` table.
 pub(crate) fn pairs<K: Into<String>>(rows: impl IntoIterator<Item = (K, String)>) -> String {
     let rows: Vec<Vec<String>> =
         rows.into_iter().map(|(key, value)| vec![key.into(), value]).collect();
@@ -129,31 +125,30 @@ pub(crate) fn object_table(object: &Map<String, Value>) -> String {
     pairs(object.iter().map(|(key, value)| (key.as_str(), cell(key, value))))
 }
 
-/// A field's value in a table.
+/// Formats a field's value for a table.
 pub(crate) fn cell(field: &str, value: &Value) -> String {
     duration::of_field(field, value).unwrap_or_else(|| plain(value))
 }
 
-/// A title in a rule that is as wide as the keys below it and the word `Value`.
+/// A `Key`/`Value` table under a heading as wide as its header row.
 pub(crate) fn titled(title: &str, object: &Map<String, Value>) -> String {
     let longest = object.keys().map(|key| key.chars().count()).max().unwrap_or(0);
     format!("{}\n{}", ruled(title, longest + VALUE_COLUMN), object_table(object))
 }
 
-/// A path under a title.
+/// A path under a heading.
 pub(crate) fn titled_path(title: &str, path: &str) -> String {
     format!("{}\n{path}\n", ruled(title, path.chars().count()))
 }
 
-/// A title in a rule, as wide as it can be made with both sides equal.
+/// Centers a title between equal runs of `=`, to about `width` characters.
 pub(crate) fn ruled(title: &str, wide: usize) -> String {
     let free = wide.saturating_sub(title.chars().count() + 2);
     let side = "=".repeat(if free == 0 { 2 } else { free.div_ceil(2) });
     format!("{side} {title} {side}")
 }
 
-/// A value as Go prints it, which scripts have learnt to take apart: text without quotes, `[a b]`,
-/// `map[k:v]`.
+/// Formats a value as Go's `%v` does, which scripts parse: unquoted strings, `[a b]`, `map[k:v]`.
 pub(crate) fn plain(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -171,7 +166,7 @@ fn joined(words: impl Iterator<Item = String>) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// One value alone. A line end is added for a terminal only, so that scripts get the exact bytes.
+/// Prints one value. Only a terminal gets a final newline, so that scripts get the exact bytes.
 pub(crate) fn single(format: Format, value: &Value) -> Output {
     let end = if std::io::stdout().is_terminal() { "\n" } else { "" };
     match format {
@@ -183,7 +178,7 @@ pub(crate) fn single(format: Format, value: &Value) -> Output {
     }
 }
 
-/// A stored value must not steer the terminal that shows it.
+/// Escapes control characters, so that a stored value cannot send terminal escape sequences.
 fn printable(cell: &str) -> String {
     if cell.is_empty() {
         return "n/a".to_owned();

@@ -1,22 +1,19 @@
-//! Whose words the program speaks: by the name under which it was called.
+//! Selects Conclave's, Vault's or OpenBao's wording by the name that the program was run as.
 
 use std::ffi::OsStr;
 use std::path::Path;
 
-/// A link named `vault` or `bao` to this program serves scripts written for those.
+/// Run through a link named `vault` or `bao`, the program imitates that CLI for existing scripts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Style {
-    /// Our own.
     #[default]
     Conclave,
-    /// Vault's.
     Vault,
-    /// OpenBao's.
     Bao,
 }
 
 impl Style {
-    /// By the first word of the command line.
+    /// Selects the style by `argv[0]`.
     pub(crate) fn of_program(called: Option<&OsStr>) -> Self {
         let name = called.map(Path::new).and_then(Path::file_name).and_then(OsStr::to_str);
         match name {
@@ -26,7 +23,7 @@ impl Style {
         }
     }
 
-    /// The program's name in advice.
+    /// The program's name, for suggested commands.
     pub(crate) fn program(self) -> &'static str {
         match self {
             Self::Conclave => "conclave",
@@ -35,7 +32,6 @@ impl Style {
         }
     }
 
-    /// The product's name in prose.
     pub(crate) fn product(self) -> &'static str {
         match self {
             Self::Conclave => "Conclave",
@@ -44,8 +40,8 @@ impl Style {
         }
     }
 
-    /// What the scripts of those suites compare features with: the version of their API that we
-    /// serve.
+    /// The version to report. For Vault and OpenBao it is the API version that Conclave implements,
+    /// which scripts use to detect features.
     pub(crate) fn version(self) -> &'static str {
         match self {
             Self::Conclave => env!("CARGO_PKG_VERSION"),
@@ -54,7 +50,7 @@ impl Style {
         }
     }
 
-    /// The version of a node of ours, as `sys/seal-status` tells it to those suites.
+    /// A node's version. For Vault and OpenBao it matches what `sys/seal-status` reports.
     pub(crate) fn version_of_node(self, own: String) -> String {
         match self {
             Self::Conclave => own,

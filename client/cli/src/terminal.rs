@@ -1,4 +1,4 @@
-//! Asks for a secret at the terminal without showing it.
+//! Prompts for secrets and prints warnings.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, IsTerminal, Write};
@@ -7,8 +7,7 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr
 
 use crate::commands::Failure;
 
-/// One line: typed at the terminal without echo, or from standard input where that is a pipe or
-/// file.
+/// Reads one line from the terminal without echo, or from standard input if that is redirected.
 pub(crate) fn read_secret(prompt: &str) -> Result<String, Failure> {
     let line = if std::io::stdin().is_terminal() {
         ask(prompt)
@@ -30,7 +29,7 @@ fn ask(prompt: &str) -> std::io::Result<String> {
     Ok(line)
 }
 
-/// While it lives, the terminal shows nothing of what is typed.
+/// Disables the terminal's echo until it is dropped.
 struct Silence {
     terminal: File,
     before: Termios,
@@ -48,7 +47,7 @@ impl Silence {
 
 impl Drop for Silence {
     fn drop(&mut self) {
-        // Nothing better can be done with a terminal that went away.
+        // A terminal that has been closed cannot be restored.
         let _ = tcsetattr(&self.terminal, OptionalActions::Now, &self.before);
     }
 }

@@ -1,5 +1,4 @@
-//! Where the token is kept: the flag, the environment, and what `login` leaves: a file, or whatever
-//! a helper program does with it.
+//! Finds the client token, and stores it for `login` in a file or with a token helper.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -13,7 +12,7 @@ use crate::commands::Failure;
 use crate::environment::Environment;
 use crate::input;
 
-/// The token to act with at `address`, if there is any.
+/// The token for the cluster at `address`: from the flag, the environment or the store.
 pub(crate) fn find(
     flag: Option<&str>,
     environment: &Environment,
@@ -26,17 +25,17 @@ pub(crate) fn find(
     }
 }
 
-/// Where `login` keeps a token.
+/// Where `login` stores the token.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Store {
-    /// In this file, readable to its owner only.
+    /// A file that only its owner can read.
     File(PathBuf),
-    /// By this program, which is told `get`, `store` or `erase`.
+    /// A token helper: a program that is run with the argument `get` or `store`.
     Helper(PathBuf),
 }
 
 impl Store {
-    /// As the user's configuration says; `None` where the user has no home.
+    /// The configured store; `None` if there is none and `HOME` is unset.
     pub(crate) fn of(environment: &Environment) -> Result<Option<Self>, Failure> {
         if let Some(helper) = helper(environment)? {
             return Ok(Some(Self::Helper(helper)));
@@ -47,10 +46,9 @@ impl Store {
         })
     }
 
-    /// What is kept for the cluster at `address`.
     fn get(&self, address: &str) -> Result<Option<String>, Failure> {
         let text = match self {
-            // Most users have no such file; who needs a token then is told so by the cluster.
+            // A missing file is normal. The server reports it if a token is required.
             Self::File(path) => match input::file(path) {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     let path = path.display();
@@ -66,7 +64,7 @@ impl Store {
         Ok((!token.is_empty()).then(|| token.to_owned()))
     }
 
-    /// Keeps `token`, which is of the cluster at `address`.
+    /// Stores the token for the cluster at `address`.
     pub(crate) fn put(&self, address: &str, token: &str) -> Result<(), Failure> {
         match self {
             Self::File(path) => replace(path, token).map_err(|error| {
@@ -78,7 +76,7 @@ impl Store {
     }
 }
 
-/// The file gets its name once it is whole; nobody else could ever read it.
+/// Replaces the file atomically. The token is never readable by other users.
 fn replace(path: &Path, token: &str) -> io::Result<()> {
     let mut name = path.file_name().ok_or(io::ErrorKind::IsADirectory)?.to_owned();
     name.push(format!(".{}.part", std::process::id()));
@@ -90,12 +88,12 @@ fn replace(path: &Path, token: &str) -> io::Result<()> {
         },
     );
     written.and_then(|()| fs::rename(&draft, path)).inspect_err(|_| {
-        // It may not be there; the first error is the one to tell.
+        // The file may not exist. Only the first error is reported.
         let _ = fs::remove_file(&draft);
     })
 }
 
-/// A helper may keep a token for each cluster; which one is meant it reads from the variables.
+/// The address variables let a helper store one token per cluster.
 fn ask(program: &Path, word: &str, address: &str, token: Option<&str>) -> Result<String, Failure> {
     let failed = |why: String| {
         let program = program.display();
@@ -132,9 +130,9 @@ fn helper(environment: &Environment) -> Result<Option<PathBuf>, Failure> {
     })
 }
 
-/// In the user's home.
+/// In the home directory.
 const FILE: &str = ".vault-token";
-/// In the user's home; the first that is there counts.
+/// In the home directory. The first readable one applies.
 const CONFIGURATIONS: [&str; 3] = [".conclave", ".bao", ".vault"];
 
 #[cfg(test)]

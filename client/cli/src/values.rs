@@ -1,4 +1,4 @@
-//! `key=value`, `key=@file`, `key=-`, `@file.json` and `-` to one JSON object.
+//! Parses `key=value`, `key=@file`, `key=-`, `@file.json` and `-` into one JSON object.
 
 use std::io::{self, Read};
 
@@ -49,7 +49,7 @@ fn parse_with(
         text.map_err(|error| Failure::local(format!("cannot read {source}: {error}")))
     };
     let mut object = Map::new();
-    // An empty argument is what an unset shell variable in quotes leaves.
+    // An unset shell variable in quotes leaves an empty argument.
     for word in words.iter().filter(|word| !word.is_empty()) {
         match word.split_once('=') {
             _ if word == "-" || word.starts_with('@') => {
@@ -75,7 +75,7 @@ fn parse_with(
 
 const STDIN: &str = "standard input";
 
-/// Puts a value beside the one that is there.
+/// Inserts a value, or appends it to a list if the key is repeated.
 fn add(object: &mut Map<String, Value>, key: &str, value: Value) {
     match object.get_mut(key) {
         None => drop(object.insert(key.to_owned(), value)),
@@ -84,7 +84,7 @@ fn add(object: &mut Map<String, Value>, key: &str, value: Value) {
     }
 }
 
-/// `key=value` words of a flag that may be repeated.
+/// Parses the `key=value` values of a repeatable flag.
 pub(crate) fn pairs(words: &[String]) -> Result<Map<String, Value>, Failure> {
     let pair = |word: &String| match word.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), Value::from(value))),
@@ -102,7 +102,7 @@ pub(crate) fn object_from(text: &str, source: &str) -> Result<Map<String, Value>
     }
 }
 
-/// The word may be a secret whose key was forgotten, so it is not repeated.
+/// The argument is not quoted, because it may be a secret whose key was forgotten.
 fn malformed(_: &str) -> Failure {
     Failure::local("invalid argument; use key=value, key=@file, key=-, @file.json or -".into())
 }

@@ -1,13 +1,14 @@
-//! JSON values as YAML 1.2 block text.
+//! Writes JSON values as block-style YAML that YAML 1.1 and 1.2 parsers read alike.
 //!
-//! Every JSON string is a YAML double-quoted scalar, so the writer only has to decide which strings
-//! are safe without quotes.
+//! Every JSON string is a valid double-quoted YAML scalar, so the writer only has to decide which
+//! strings are safe without quotes. The serializer of `serde_saphyr` is not used because it cannot
+//! write a number verbatim: it would alter a secret that holds `1.10` or an integer above 128 bits.
 
 use serde_json::{Map, Value};
 
 use crate::numbers::{self, Exact};
 
-/// The document, with a line end.
+/// Returns the document with a final newline.
 pub(crate) fn document(value: &Value) -> String {
     let mut text = String::new();
     match value {
@@ -36,7 +37,7 @@ fn write_value(text: &mut String, value: &Value, depth: usize) {
             text.push('\n');
             write_object(text, object, depth + 1);
         }
-        // A list may stand as deep as its key.
+        // A list needs no more indentation than its key.
         Value::Array(items) if !items.is_empty() => {
             text.push('\n');
             write_list(text, items, depth);
@@ -54,7 +55,7 @@ fn write_list(text: &mut String, items: &[Value], depth: usize) {
         indent(text, depth);
         text.push('-');
         match item {
-            // The first key stands behind the dash.
+            // The first key goes on the line of the dash.
             Value::Object(object) if has_fields(item) => {
                 let mut inner = String::new();
                 write_object(&mut inner, object, depth + 1);
@@ -71,19 +72,20 @@ fn has_fields(value: &Value) -> bool {
     value.as_object().is_some_and(|object| !object.is_empty()) && numbers::digits(value).is_none()
 }
 
-/// A value on one line.
+/// Formats a scalar or an empty collection.
 fn inline(value: &Value) -> String {
     match value {
         Value::String(text) => word(text),
         _ if value.is_number() || numbers::digits(value).is_some() => {
             number(&Exact(value).to_string())
         }
-        // Null, booleans, `{}` and `[]` are spelt as in JSON.
+        // Null, booleans, `{}` and `[]` are written as in JSON.
         other => other.to_string(),
     }
 }
 
-/// To a reader of YAML 1.1 a number with an exponent is a text, unless it has a point and the exponent a sign.
+/// YAML 1.1 reads a number with an exponent as a string, unless it has a decimal point and a signed
+/// exponent.
 fn number(json: &str) -> String {
     let Some((mantissa, exponent)) = json.split_once(['e', 'E']) else { return json.to_owned() };
     let point = if mantissa.contains('.') { "" } else { ".0" };
@@ -91,11 +93,11 @@ fn number(json: &str) -> String {
     format!("{mantissa}{point}e{sign}{exponent}")
 }
 
-/// Bare where no reader can take it for anything but this text.
+/// Omits the quotes only if every parser reads the result as this string.
 fn word(text: &str) -> String {
     let first = text.chars().next().is_some_and(|letter| letter.is_ascii_alphabetic());
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "_-./".contains(letter);
-    // Words that a reader of YAML 1.1 or 1.2 has another meaning for.
+    // YAML 1.1 or 1.2 parsers may read these as booleans, null or floats.
     let lower = text.to_ascii_lowercase();
     let taken = ["y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"];
     if first && text.chars().all(plain) && !taken.contains(&lower.as_str()) {
@@ -104,7 +106,7 @@ fn word(text: &str) -> String {
     Value::from(text).to_string().chars().map(escaped).collect()
 }
 
-/// What JSON leaves as it is, and a reader of YAML folds as a line break or refuses.
+/// Escapes the characters that JSON allows but YAML parsers fold as line breaks or reject.
 fn escaped(letter: char) -> String {
     match letter {
         '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {

@@ -6,7 +6,6 @@ use super::mount::{Disable, Enable, Kind, List, Relocate, Tune};
 use super::{Context, Failure, path, path_help};
 use crate::output::Output;
 
-/// Auth methods.
 #[derive(Debug, Subcommand)]
 #[command(disable_help_subcommand = true)]
 pub(crate) enum Auth {
@@ -24,7 +23,6 @@ pub(crate) enum Auth {
     Help(Help),
 }
 
-/// Show the API help for an auth method
 #[derive(Debug, Args)]
 pub(crate) struct Help {
     /// Mount path of the auth method

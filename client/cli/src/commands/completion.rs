@@ -1,4 +1,4 @@
-//! `conclave completion`, `-autocomplete-install`, which has it done, and `-uninstall`.
+//! `conclave completion`, `-autocomplete-install` and `-autocomplete-uninstall`.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -14,7 +14,6 @@ use crate::flags::Cli;
 use crate::output::Output;
 use crate::style::Style;
 
-/// Print a shell completion script
 #[derive(Debug, Args)]
 pub(crate) struct Completion {
     /// The shell. For bash, add `source <(conclave completion bash)` to ~/.bashrc. For zsh, save
@@ -24,7 +23,6 @@ pub(crate) struct Completion {
     shell: Shell,
 }
 
-/// The shells that have scripts.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Shell {
     Bash,
@@ -38,7 +36,6 @@ impl Completion {
     }
 }
 
-/// For the name under which the program was called.
 fn script(shell: Shell, program: &str) -> String {
     let mut command = Cli::command();
     let mut script = Vec::new();
@@ -50,11 +47,11 @@ fn script(shell: Shell, program: &str) -> String {
     String::from_utf8(script).expect("the command tree is text")
 }
 
-/// The words that may end the line, where a shell asks for them: `complete -C vault vault`, which
-/// the other suites have left in people's files, has it call this program with `COMP_LINE`.
+/// The completions for `COMP_LINE`, if a shell is requesting them. Vault's and OpenBao's installers
+/// add `complete -C vault vault` to a shell's startup file, which runs this program that way.
 pub(crate) fn answer(style: Style, environment: &Environment) -> Option<String> {
     let line = environment.plain("COMP_LINE")?;
-    // What completes another program's words may call this one to have something done.
+    // Another program's completion script may run this one as an ordinary command.
     let called = line.split(' ').next().map(OsStr::new);
     if style == Style::Conclave || Style::of_program(called) != style {
         return None;
@@ -63,13 +60,13 @@ pub(crate) fn answer(style: Style, environment: &Environment) -> Option<String> 
     let line: String = line.chars().take(cursor.unwrap_or(usize::MAX)).collect();
     let (before, begun) = line.rsplit_once(' ').unwrap_or_default();
     let words = words_behind(before).into_iter();
-    // Flags are offered to who has typed a dash.
+    // Flags are offered only after a dash.
     let fits =
         |word: &String| word.starts_with(begun) && word.starts_with('-') == begun.starts_with('-');
     Some(words.filter(fits).map(|word| word + "\n").collect())
 }
 
-/// The commands below the one that `line` names, and its flags.
+/// The subcommands and flags of the command that `line` names.
 fn words_behind(line: &str) -> Vec<String> {
     let root = Cli::command();
     let mut command = &root;
@@ -82,7 +79,7 @@ fn words_behind(line: &str) -> Vec<String> {
     below.chain(flags).collect()
 }
 
-/// Adds a line to what each shell of this user reads at its start.
+/// Adds a line to the startup file of each shell that the user has.
 pub(crate) fn install(style: Style, environment: &Environment) -> Result<Output, Failure> {
     let home = home(environment)?;
     let mut text = String::new();
@@ -102,7 +99,7 @@ pub(crate) fn install(style: Style, environment: &Environment) -> Result<Output,
     Ok(Output::good(text))
 }
 
-/// Takes those lines away again.
+/// Removes the lines that [`install`] added.
 pub(crate) fn uninstall(style: Style, environment: &Environment) -> Result<Output, Failure> {
     let home = home(environment)?;
     let mut text = String::new();
@@ -119,7 +116,7 @@ fn home(environment: &Environment) -> Result<PathBuf, Failure> {
     environment.home().ok_or_else(|| Failure::local("HOME is not set".into()))
 }
 
-/// What shows that a shell is used, the file, and the line.
+/// For each shell: the path that shows it is in use, its startup file, and the line to add.
 fn shells(style: Style) -> [(&'static str, String, String); 3] {
     let program = style.program();
     let fish = format!(".config/fish/completions/{program}.fish");
@@ -134,7 +131,7 @@ fn shells(style: Style) -> [(&'static str, String, String); 3] {
     ]
 }
 
-/// At the end, unless it is there.
+/// Appends the line unless the file has it.
 fn add_line(file: &Path, line: &str) -> io::Result<()> {
     let text = if file.exists() { fs::read_to_string(file)? } else { String::new() };
     if text.lines().any(|there| there == line) {
@@ -145,7 +142,7 @@ fn add_line(file: &Path, line: &str) -> io::Result<()> {
     file.write_all(format!("\n{line}\n").as_bytes())
 }
 
-/// In place, for the file may be a link; one that lacks the line is not touched.
+/// Edits in place, because the file may be a symbolic link. A file without the line is untouched.
 fn remove_line(file: &Path, line: &str) -> io::Result<()> {
     let text = fs::read_to_string(file)?;
     let rest: String =

@@ -23,7 +23,7 @@ use crate::output::Format;
 use crate::style::Style;
 use crate::{duration, terminal, token};
 
-/// The flags and the environment.
+/// The global flags, the environment and the style of one invocation.
 pub(crate) struct Context {
     global: Global,
     environment: Environment,
@@ -43,12 +43,11 @@ impl Context {
         self.default_timeout.get_or_init(|| LONG_TIMEOUT);
     }
 
-    /// The variables.
     pub(crate) fn environment(&self) -> &Environment {
         &self.environment
     }
 
-    /// The token to act with.
+    /// The token that authenticates requests.
     pub(crate) fn token(&self) -> Result<Option<String>, Failure> {
         token::find(self.global.token.as_deref(), &self.environment, &self.addresses().join(","))
     }
@@ -58,7 +57,6 @@ impl Context {
         self.global.namespace.as_deref().or(self.environment.get("NAMESPACE")).unwrap_or_default()
     }
 
-    /// How to print.
     pub(crate) fn format(&self) -> Result<Format, Failure> {
         match (self.global.format, self.environment.get("FORMAT")) {
             (Some(format), _) => Ok(format),
@@ -69,13 +67,13 @@ impl Context {
         }
     }
 
-    /// How to print by the flag alone.
+    /// The format, ignoring the environment.
     pub(crate) fn format_by_flag(&self) -> Format {
         self.global.format.unwrap_or_default()
     }
 
-    /// How to print where all there is to say is a sentence. The other suites have no formats for
-    /// those, so their scripts look for the sentence whatever the variable says.
+    /// The format for a command that prints only a success message. In Vault's CLI such commands
+    /// have no formats, so its scripts expect the message whatever the variable says.
     pub(crate) fn sentence_format(&self) -> Result<Format, Failure> {
         match self.style {
             Style::Conclave => self.format(),
@@ -83,7 +81,7 @@ impl Context {
         }
     }
 
-    /// The nodes' addresses. Scripts of other suites repeat the flag to overrule an earlier one.
+    /// The nodes' addresses. In Vault's CLI, a repeated `-address` replaces the earlier one.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let text = match self.global.address.last() {
             None => self.environment.get("ADDR").unwrap_or(ADDRESS_DEFAULT).to_owned(),
@@ -114,18 +112,17 @@ impl Context {
         addresses.into_iter().map(as_url).collect()
     }
 
-    /// The one node that a command on a single node is for: the first address.
+    /// The first address, for commands that act on a single node.
     pub(crate) fn node_address(&self) -> Result<String, Failure> {
         let first = self.endpoints().into_iter().next();
         first.ok_or_else(|| Failure::local("no address specified; use -address".into()))
     }
 
-    /// Whether to show all there is to know.
     pub(crate) fn is_detailed(&self, flag: bool) -> bool {
         flag || self.environment.get("DETAILED").is_some_and(is_true)
     }
 
-    /// Asks for a secret that the command line lacks.
+    /// Prompts for a secret that the command line lacks.
     pub(crate) fn ask(&self, prompt: &str) -> Result<String, Failure> {
         if self.global.non_interactive {
             let question = prompt.lines().last().unwrap_or_default();
@@ -137,13 +134,13 @@ impl Context {
         terminal::read_secret(prompt)
     }
 
-    /// A client as flags and environment describe it, for what has no path of its own.
+    /// An SDK client, for commands that use its typed calls instead of an API path.
     pub(crate) async fn client(&self) -> Result<Client, Failure> {
         self.refuse_printing()?;
         Ok(Client::connect_with(self.config(self.token()?)?, self.options()).await?)
     }
 
-    /// A client for what only the HTTP API of the first node offers, outside any namespace.
+    /// A client for endpoints that only the HTTP API has. It uses the first node and no namespace.
     pub(crate) async fn http_client(&self) -> Result<Client, Failure> {
         self.refuse_printing()?;
         let addresses = vec![self.node_address()?];
@@ -179,27 +176,26 @@ impl Context {
         Ok(())
     }
 
-    /// Operations on paths, as flags and environment describe them. Their answers come as they are:
-    /// who asks this command for wrapped ones is told that it has none. The variable is meant for
-    /// many commands and does not count here; one whose answer has secrets must wrap it, or call
-    /// [`refuse_wrapping`](Self::refuse_wrapping).
+    /// An API client whose responses are not wrapped. It rejects `-wrap-ttl`, but ignores the
+    /// variable, which may be set for other commands. **A command whose response contains secrets
+    /// must wrap it or call [`refuse_wrapping`](Self::refuse_wrapping).**
     pub(crate) async fn api(&self) -> Result<Api, Failure> {
         self.api_as(self.token()?).await
     }
 
-    /// The same, with answers that are wrapped where flags or environment say so.
+    /// An API client whose responses are wrapped if `-wrap-ttl` or its variable is set.
     pub(crate) async fn wrapping_api(&self) -> Result<Api, Failure> {
         self.wrapping(self.plain_api().await?)
     }
 
-    /// `api` with such answers.
+    /// Applies `-wrap-ttl` or its variable to `api`.
     pub(crate) fn wrapping(&self, api: Api) -> Result<Api, Failure> {
         let Some(wrap_ttl) = self.wrap_ttl() else { return Ok(api) };
         let curl = api.curl.map(|curl| Curl { wrap_ttl: wrap_ttl.to_owned(), ..curl });
         Ok(Api { logical: api.logical.with_wrap_ttl(wrap_ttl)?, curl, ..api })
     }
 
-    /// For a command that prints secrets and cannot have them wrapped.
+    /// Fails if wrapping is requested. For commands that print secrets and cannot wrap them.
     pub(crate) fn refuse_wrapping(&self) -> Result<(), Failure> {
         if self.wrap_ttl().is_none() {
             return Ok(());
@@ -216,7 +212,7 @@ impl Context {
         wrap_ttl.filter(|ttl| !["", "0", "0s"].contains(ttl))
     }
 
-    /// As [`api`](Self::api), with this token or with none.
+    /// Like [`api`](Self::api), with another token or none.
     pub(crate) async fn api_as(&self, token: Option<String>) -> Result<Api, Failure> {
         if self.global.wrap_ttl.is_some() && self.wrap_ttl().is_some() {
             return Err(Failure::local(
@@ -228,12 +224,12 @@ impl Context {
         self.connect(token).await
     }
 
-    /// For what a command asks on its own behalf, whatever is to become of its answer.
+    /// An API client that ignores wrapping, for a command's preliminary requests.
     pub(crate) async fn plain_api(&self) -> Result<Api, Failure> {
         self.connect(self.token()?).await
     }
 
-    /// The same without a token.
+    /// Like [`plain_api`](Self::plain_api), without a token.
     pub(crate) async fn tokenless_api(&self) -> Result<Api, Failure> {
         self.connect(None).await
     }
@@ -266,8 +262,8 @@ impl Context {
         let name = self.global.tls_server_name.as_deref();
         config.server_name = name.or(self.environment.get("TLS_SERVER_NAME")).map(str::to_owned);
         config.danger_accept_invalid_certs = self.trusts_all();
-        // The addresses that were typed are the ones to use; any node hands writes on. One command
-        // is not worth a session in the cluster, so a write with a lost answer is reported.
+        // Use only the given addresses; any node forwards writes. One command is not worth a
+        // session, so a write whose response is lost is reported instead of retried.
         config.discover = false;
         config.request_ids = false;
         config.retry.pause_min = PAUSE_MIN;
@@ -286,7 +282,7 @@ impl Context {
         Ok(retries.saturating_add(1))
     }
 
-    /// Nought asks for no limit.
+    /// A timeout of zero means no limit.
     fn timeout(&self) -> Result<Option<Duration>, Failure> {
         let Some(text) = self.environment.get("CLIENT_TIMEOUT") else {
             return Ok(self.default_timeout.get().copied());
@@ -310,12 +306,12 @@ impl Context {
         })
     }
 
-    /// The code of a second factor that the environment has for logins.
+    /// The MFA passcode from the environment, for logins.
     pub(super) fn pass_codes(&self) -> Vec<String> {
         self.environment().get("MFA").map(str::to_owned).into_iter().collect()
     }
 
-    /// Names and values; a name may come again.
+    /// The names and values of `-header`. A name may repeat.
     fn headers(&self) -> Result<Vec<(&str, &str)>, Failure> {
         let pairs = self.global.header.iter().map(|header| header.split_once('='));
         let pairs: Option<_> = pairs.collect();
@@ -327,7 +323,7 @@ impl Context {
         self.global.tls_skip_verify.unwrap_or_else(said)
     }
 
-    /// A file, or a folder of files.
+    /// A PEM file, or a directory of them.
     fn ca_file(&self) -> Option<PathBuf> {
         let file = self.place(&self.global.ca_cert, "CACERT");
         file.or_else(|| self.place(&self.global.ca_path, "CAPATH"))
@@ -360,15 +356,15 @@ impl Context {
     }
 }
 
-/// Operations on paths.
+/// Sends requests to API paths.
 pub(crate) struct Api {
     pub(super) client: Client,
     logical: Logical,
     base: String,
     style: Style,
-    /// Prints what would be sent, where that was asked for.
+    /// Set by `-output-curl-string`.
     curl: Option<Curl>,
-    /// Prints the policy that it needs.
+    /// Set by `-output-policy`.
     output_policy: bool,
 }
 
@@ -378,14 +374,14 @@ impl Api {
         Self { logical: client.logical(), client, ..self }
     }
 
-    /// The same, with codes of second factors: each behind its method.
+    /// Adds MFA passcodes, each as `METHOD:CODE`.
     pub(super) fn with_pass_codes(self, pass_codes: Vec<String>) -> Result<Self, Failure> {
         let logical = self.logical.with_pass_codes(&pass_codes)?;
         let curl = self.curl.map(|curl| Curl { pass_codes, ..curl });
         Ok(Self { logical, curl, ..self })
     }
 
-    /// Does `operation` on `path`. `doing` says in words what for: `reading secret/a`.
+    /// Sends `operation` to `path`. `action` describes it in errors, such as `reading secret/a`.
     pub(crate) async fn call(
         &self,
         doing: &str,
@@ -395,7 +391,7 @@ impl Api {
         body: Option<&Value>,
     ) -> Result<Answer, Failure> {
         let url = format!("{}/v1/{path}", self.base);
-        // What a command asks on the way to its request is asked all the same.
+        // A mount lookup only prepares the request to print, so it is still sent.
         let is_meant = !path.starts_with(MOUNT_OF);
         if self.output_policy && is_meant {
             return Err(Failure::Shown(needed::policy(&self.logical, operation, path).await?));
@@ -415,7 +411,7 @@ impl Api {
         })
     }
 
-    /// Reads `path`; `None` where nothing is there.
+    /// Reads `path`; `None` on a 404.
     pub(crate) async fn read(
         &self,
         path: &str,
@@ -424,7 +420,7 @@ impl Api {
         self.found(self.ask(Operation::Read, path, query).await)
     }
 
-    /// The same where a 404 with a body is an answer too, one that [`is_absent`](Answer::is_absent).
+    /// Like [`read`](Self::read), but a 404 with a body is returned as a response.
     pub(crate) async fn read_even_absent(
         &self,
         path: &str,
@@ -437,12 +433,12 @@ impl Api {
         }
     }
 
-    /// Lists what is below `path`; `None` where nothing is.
+    /// Lists the keys under `path`; `None` on a 404.
     pub(crate) async fn list(&self, path: &str) -> Result<Option<Answer>, Failure> {
         self.names(Operation::List, path, &BTreeMap::new()).await
     }
 
-    /// The same, or with [`Operation::Scan`] what is below at any depth; `query` may name a page.
+    /// Sends a list or a scan. `query` may select a page.
     pub(crate) async fn names(
         &self,
         operation: Operation,
@@ -452,8 +448,8 @@ impl Api {
         self.found(self.ask(operation, path, query).await)
     }
 
-    /// Reads, lists or scans a path that somebody typed, who must hear what a 404 says. To
-    /// scripts of other suites that is an answer.
+    /// Reads, lists or scans a path that the user typed. A 404 with a body is reported as an error
+    /// in Conclave's style, and returned as a response in Vault's.
     pub(crate) async fn look(
         &self,
         operation: Operation,
@@ -471,7 +467,6 @@ impl Api {
         }
     }
 
-    /// Writes to `path`.
     pub(crate) async fn write(
         &self,
         doing: &str,
@@ -481,7 +476,6 @@ impl Api {
         self.call(doing, Operation::Write, path, &BTreeMap::new(), Some(body)).await
     }
 
-    /// Deletes `path`.
     pub(crate) async fn delete(&self, doing: &str, path: &str) -> Result<Answer, Failure> {
         self.call(doing, Operation::Delete, path, &BTreeMap::new(), None).await
     }
@@ -499,8 +493,8 @@ impl Api {
         self.call(&doing, operation, &path, query, None).await
     }
 
-    /// An answer of 404 is no failure to who asks whether something is there. To people it makes a
-    /// difference whether the whole mount is missing; scripts know one text for both.
+    /// Maps a 404 to `None`. In Conclave's style a missing mount remains an error; Vault's CLI
+    /// prints the same message for both.
     fn found(&self, answer: Result<Answer, Failure>) -> Result<Option<Answer>, Failure> {
         let keeps = |failure: &Failure| {
             self.style == Style::Conclave && failure.to_string().contains("no handler for route")
@@ -515,7 +509,7 @@ impl Api {
     }
 }
 
-/// As the other suites spell it.
+/// The values that Go's `strconv.ParseBool` reads as true.
 pub(super) fn is_true(text: &str) -> bool {
     matches!(text, "1" | "t" | "T" | "true" | "TRUE" | "True")
 }
@@ -524,13 +518,12 @@ fn not_a(name: &str, what: &str) -> Failure {
     Failure::local(format!("the {name} variable must be a {what}"))
 }
 
-/// Tells what is mounted at the path behind it.
+/// Prefixed to a path, returns the path's mount.
 pub(crate) const MOUNT_OF: &str = "sys/internal/ui/mounts/";
-/// Where a node of one's own listens.
 const ADDRESS_DEFAULT: &str = "https://127.0.0.1:8200";
-/// Enough for an election; with the pauses, about five seconds.
+/// With the backoff this is about five seconds, enough for an election.
 const ATTEMPTS_MAX: u32 = 10;
-/// As good as none, and still a time that a clock can add.
+/// Stands for no timeout, without overflowing a clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// A node's default `max_request_duration`.
 const LONG_TIMEOUT: Duration = Duration::from_secs(90);

@@ -1,4 +1,4 @@
-//! A request as a line for `curl`, for `-output-curl-string`.
+//! Formats a request as a `curl` command, for `-output-curl-string`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,25 +11,25 @@ use crate::numbers::Exact;
 
 use super::failure::method;
 
-/// What all lines of a command have in common.
+/// The connection settings that appear in the command.
 pub(super) struct Curl {
-    /// Prints the token when the line is run, so that the line itself holds none.
+    /// The command runs `PROGRAM print token`, so that it contains no token itself.
     pub(super) program: &'static str,
     pub(super) ca_file: Option<PathBuf>,
     pub(super) client_certificate: Option<ClientCertificate>,
     pub(super) trusts_all: bool,
-    /// Empty for the root.
+    /// Empty for the root namespace.
     pub(super) namespace: String,
-    /// Empty where the answer is not to be wrapped.
+    /// Empty if the response is not wrapped.
     pub(super) wrap_ttl: String,
-    /// Of second factors, each behind its method.
+    /// MFA passcodes, each as `METHOD:CODE`.
     pub(super) pass_codes: Vec<String>,
-    /// The caller's own, each as `Name: value`.
+    /// The values of `-header`, each as `Name: value`.
     pub(super) headers: Vec<String>,
 }
 
 impl Curl {
-    /// The line, to be pasted into a shell.
+    /// Returns a command line for a POSIX shell.
     pub(super) fn line(
         &self,
         operation: Operation,
@@ -84,12 +84,12 @@ impl Curl {
     }
 }
 
-/// One word of a POSIX shell.
+/// Quotes one argument for a POSIX shell.
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// Percent-encoded but for what may stand in a path, a scheme or a port.
+/// Percent-encodes everything but unreserved characters and the delimiters `/:[]`.
 fn encoded(text: &str) -> String {
     const NAME: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     const URL: &AsciiSet = &NAME.remove(b'/').remove(b':').remove(b'[').remove(b']');

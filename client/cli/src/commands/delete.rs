@@ -7,7 +7,6 @@ use super::{Context, Failure, path};
 use crate::output::{Format, Output};
 use crate::values;
 
-/// Delete a path.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Print only this field of the response
@@ -36,7 +35,6 @@ impl Delete {
     }
 }
 
-/// Scripts look for these words.
 pub(crate) fn deleted(format: Format, path: &str) -> Output {
     Output::done(format, &format!("Success! Data deleted (if it existed) at: {path}"))
 }

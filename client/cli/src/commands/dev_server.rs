@@ -60,13 +60,13 @@ pub(super) struct DevServer {
 }
 
 impl DevServer {
-    /// Whether these words ask for such a server.
+    /// Whether the arguments select a development server.
     pub(super) fn is_meant(arguments: &[OsString]) -> bool {
         let signs = ["--dev", "--dev-tls", "--dev-kv-v1", "--dev-ha"];
         arguments.iter().any(|word| signs.iter().any(|sign| word == sign))
     }
 
-    /// What `conclaved` is told.
+    /// Returns the arguments for `conclaved`, and stores the root token.
     pub(super) fn words(&self, environment: &Environment) -> Result<Vec<OsString>, Failure> {
         let mut words: Vec<OsString> = vec!["dev".into(), "--nodes=1".into(), "--relaxed".into()];
         if !self.dev_tls {
@@ -127,7 +127,7 @@ fn parse_address(address: &str) -> Result<SocketAddr, Failure> {
     })
 }
 
-/// Not in the cluster's own spelling, which nobody else may choose.
+/// The prefix differs from that of generated tokens, which a custom token ID may not use.
 fn random_token() -> Result<String, Failure> {
     let mut bytes = [0; 16];
     match getrandom::fill(&mut bytes) {

@@ -1,4 +1,4 @@
-//! Why a command failed, on whose side, and in whose words that is told.
+//! Command failures, with their exit codes and messages.
 
 use conclave_sdk::{Error, ErrorCode, Operation};
 
@@ -8,31 +8,31 @@ use crate::numbers;
 use crate::output::Output;
 use crate::style::Style;
 
-/// The end of a command that did not do what it should.
+/// Why a command did not complete.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// On this side: flags, input, files.
+    /// An error in the flags, the input or a local file.
     #[error("{0}")]
     Local(String),
-    /// The cluster, or the way to it.
+    /// An error from the cluster or the network.
     #[error("{0}")]
     Server(String),
-    /// The cluster refused one operation on one path.
+    /// A failed request to an API path.
     #[error(transparent)]
     Api(Box<ApiFailure>),
-    /// Nothing was done, because the request was to be printed; this is it.
+    /// The request was not sent, because of `-output-curl-string` or `-output-policy`. This is the
+    /// text to print instead.
     #[error("{0}")]
     Shown(String),
 }
 
-/// What was asked for, and why it was not had.
+/// A request and its error.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{}", doing_prefix(.doing), in_words(.error))]
 pub(crate) struct ApiFailure {
-    /// `reading secret/a`.
+    /// Such as `reading secret/a`.
     pub(crate) doing: String,
     pub(crate) operation: Operation,
-    /// The node's URL and the path.
     pub(crate) url: String,
     #[source]
     pub(crate) error: Error,
@@ -53,7 +53,7 @@ impl Failure {
         }
     }
 
-    /// All that goes to standard error.
+    /// The text for standard error.
     pub(crate) fn told(&self, style: Style) -> String {
         match (style, self) {
             (Style::Conclave, failure) => format!("error: {failure}\n"),
@@ -62,7 +62,7 @@ impl Failure {
         }
     }
 
-    /// Whether the cluster has no such path, object or operation there.
+    /// The error code of a failed API request.
     pub(crate) fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Api(api) => api.error.code(),
@@ -70,8 +70,8 @@ impl Failure {
         }
     }
 
-    /// Adds the wrapping token to the failure of a request that waits for approval. Its table goes to
-    /// standard error, where no script takes it for the secret.
+    /// Adds the wrapping token to the failure of a request that awaits approval. A table goes to
+    /// standard error, so that no script takes it for the secret.
     pub(crate) fn show_held(self, context: &Context) -> Result<Output, Self> {
         let Self::Api(api) = &self else { return Err(self) };
         let Error::Held { wrap_info, .. } = &api.error else { return Err(self) };
@@ -86,7 +86,8 @@ impl Failure {
         Ok(output.with_code(self.exit_code()))
     }
 
-    /// A 404 with a body, as the answer that it is over HTTP: words beside it are a warning.
+    /// Converts a 404 with a body to the response that it is over HTTP. Its message becomes a
+    /// warning.
     pub(crate) fn as_answer(&self) -> Option<Answer> {
         let Self::Api(api) = self else { return None };
         let Error::Refused { code: ErrorCode::NotFound, message, data } = &api.error else {
@@ -100,7 +101,7 @@ impl Failure {
 }
 
 impl ApiFailure {
-    /// The shape that scripts written for those suites look into for `Code: 403` and the texts.
+    /// The error format of Vault's CLI, which scripts search for `Code: 403` and the message.
     fn as_scripts_know_it(&self) -> String {
         let Self { doing, operation, url, error } = self;
         match error {
@@ -130,14 +131,13 @@ impl From<Error> for Failure {
 
 fn in_words(error: &Error) -> String {
     let message = error.to_string();
-    // The text that Vault's clients look for does not say what to do.
+    // This message is fixed by Vault's clients and contains no advice.
     if error.code() == Some(ErrorCode::Sealed) && message == "Vault is sealed" {
         return format!("{message}; {}", error.advice());
     }
     message
 }
 
-/// What lies on this side needs no word of what it was for.
 fn doing_prefix(doing: &str) -> String {
     if doing.is_empty() { String::new() } else { format!("{doing}: ") }
 }

@@ -13,7 +13,6 @@ use crate::flags::Count;
 use crate::output::{self, Format, Output};
 use crate::style::Style;
 
-/// List the names below a path.
 #[derive(Debug, Args)]
 pub(crate) struct List {
     /// Print only this field of the response
@@ -29,7 +28,6 @@ pub(crate) struct List {
     path: String,
 }
 
-/// Which of the names.
 #[derive(Debug, Args)]
 pub(crate) struct Page {
     /// List only keys after this one, usually the last key of the previous page
@@ -79,7 +77,7 @@ impl List {
     }
 }
 
-/// A list without names is no answer; scripts of other suites parse what they get all the same.
+/// An empty list is an error. For JSON and YAML, Vault's CLI prints `{}` and exits with 2.
 pub(crate) fn nothing_below(path: &str, format: Format, style: Style) -> Result<Output, Failure> {
     if format.is_table() || style == Style::Conclave {
         return Err(nothing_at(path));
@@ -88,7 +86,7 @@ pub(crate) fn nothing_below(path: &str, format: Format, style: Style) -> Result<
     Ok(Output::document(format, &empty).with_code(crate::EXIT_SERVER))
 }
 
-/// The names; scripts get the list alone.
+/// Renders the keys. JSON and YAML get the list without the response envelope.
 pub(crate) fn show(answer: &Answer, format: Format, path: &str) -> Result<Output, Failure> {
     let keys =
         answer.keys().ok_or_else(|| Failure::Server(format!("No entries found at {path}")))?;
@@ -99,7 +97,7 @@ pub(crate) fn show(answer: &Answer, format: Format, path: &str) -> Result<Output
     Ok(Output::good(output::table(&["Keys"], &rows)).with_notes(&answer.warning_text()))
 }
 
-/// The names, with a column for each thing that is known of any of them.
+/// Renders the keys with a column for each field of `key_info`.
 pub(crate) fn detailed(answer: &Answer) -> Output {
     let known = &answer.data["key_info"];
     let names: Vec<String> = answer.keys().into_iter().flatten().map(output::plain).collect();

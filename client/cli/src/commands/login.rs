@@ -12,7 +12,6 @@ use crate::style::Style;
 use crate::token::Store;
 use crate::{flags, terminal, values};
 
-/// Log in, and keep the token for the next commands.
 #[derive(Args)]
 pub(crate) struct Login {
     /// Auth method, such as token, approle, cert, github, jwt, kubernetes, ldap, oidc or userpass
@@ -65,7 +64,7 @@ impl Login {
         self.finish(&answer, format, context)
     }
 
-    /// A first word without a key is a token; `-` is one on standard input.
+    /// A first argument without `=` is a token, and `-` reads it from standard input.
     fn parse(&self, method: &str) -> Result<Map<String, Value>, Failure> {
         match self.data.as_slice() {
             [word, rest @ ..] if method == TOKEN && !word.contains('=') => {
@@ -106,7 +105,7 @@ impl Login {
     fn login_api(&self, context: &Context, api: Api) -> Result<Api, Failure> {
         let codes = if self.mfa.is_empty() { context.pass_codes() } else { self.mfa.clone() };
         let api = api.with_pass_codes(codes)?;
-        // A token that is to be kept would have to be unwrapped at once.
+        // A token that is stored would have to be unwrapped at once, so it is not wrapped.
         if self.no_store || self.token_only { context.wrapping(api) } else { Ok(api) }
     }
 
@@ -121,7 +120,7 @@ impl Login {
         second_factor::complete(context, &api, answer).await
     }
 
-    /// Where the method is, without `auth/`. `mount=…` among the data says so, too.
+    /// The method's mount path without `auth/`. `mount=…` in the data overrides `-path`.
     fn mount(&self, method: &str, data: &mut Map<String, Value>) -> Result<String, Failure> {
         let named = data.remove("mount");
         let named = named.as_ref().and_then(Value::as_str).or(self.path.as_deref());
@@ -129,7 +128,7 @@ impl Login {
         Ok(mount.strip_prefix("auth/").unwrap_or(&mount).to_owned())
     }
 
-    /// Keeps the token where that is wanted, and says what became of it.
+    /// Stores the token unless a flag forbids it, and renders the response.
     fn finish(
         &self,
         answer: &Answer,
@@ -153,7 +152,7 @@ impl Login {
         })
     }
 
-    /// Words stand above the whole table only: who asks for less gets nothing else.
+    /// Puts `message` above the table. Single fields and other formats are printed without it.
     fn show_below(&self, words: &str, answer: &Answer, format: Format) -> Result<Output, Failure> {
         let shown = self.show(answer, format, TOKEN)?;
         if self.no_print || self.token_only || self.field.is_some() || !format.is_table() {
@@ -162,7 +161,7 @@ impl Login {
         Ok(Output { text: format!("{words}\n{}", shown.text), ..shown })
     }
 
-    /// As much of the answer as was asked for; `token_field` is what `-token-only` means.
+    /// Renders as much as the flags select. `token_field` is the field that `-token-only` prints.
     fn show(&self, answer: &Answer, format: Format, token_field: &str) -> Result<Output, Failure> {
         if self.no_print {
             return Ok(Output::silent());
@@ -172,7 +171,7 @@ impl Login {
     }
 }
 
-/// Supplies the settings that a person may omit, from the environment or a prompt.
+/// Supplies omitted settings from the environment or a prompt.
 pub(super) fn fill_in(
     context: &Context,
     method: &str,
@@ -201,7 +200,7 @@ pub(super) fn fill_in(
     Ok(())
 }
 
-/// The token is good if it can look itself up, or with `lookup=false` unasked; the answer is told as a login's.
+/// Validates the token with `lookup-self`, unless `lookup=false`, and returns a login response.
 async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Answer, Failure> {
     let token = match data.remove(TOKEN) {
         Some(Value::String(token)) => token,
@@ -216,7 +215,7 @@ async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Ans
     Ok(as_login(found, &token))
 }
 
-/// A lookup's data in the shape of a login's.
+/// Converts a token lookup to a login response.
 fn as_login(found: Answer, token: &str) -> Answer {
     let of = |name: &str| found.data.get(name).cloned().unwrap_or_default();
     let identity = of("identity_policies");

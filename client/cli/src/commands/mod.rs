@@ -1,4 +1,4 @@
-//! The commands, one file or folder each, and what they share.
+//! The command tree, with one file or directory for each command.
 
 mod agent;
 mod audit;
@@ -51,7 +51,6 @@ use conclave_sdk::Operation;
 
 use crate::output::Output;
 
-/// What can be done.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Read data from a path
@@ -191,7 +190,6 @@ pub(crate) enum Command {
     Version(version::Version),
 }
 
-/// Runs a command.
 pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, Failure> {
     match command {
         Command::Read(read) => read.run(context).await,

@@ -7,19 +7,19 @@ use conclave_sdk::{ErrorCode, Logical, Operation};
 use super::Failure;
 use crate::answer::Answer;
 
-/// A rule that allows `operation` on `path` and nothing else. Whether it takes `sudo` the cluster
-/// knows.
+/// Returns a rule that allows only `operation` on `path`. The path's OpenAPI description shows
+/// whether it requires `sudo`.
 pub(super) async fn policy(
     logical: &Logical,
     operation: Operation,
     path: &str,
 ) -> Result<String, Failure> {
-    // A list is asked for with a slash at the end, which neither help nor a rule needs.
+    // List requests end in a slash, which neither the help nor the rule needs.
     let path = path.trim_end_matches('/');
     let query = BTreeMap::from([("help".to_owned(), "1".to_owned())]);
     let asked = logical.call_with_query(Operation::Read, path, &query, None).await;
     let about = match asked.and_then(Answer::new) {
-        // Of mounts that the token has no rights in nothing is told; they take no `sudo`.
+        // Mounts that the token cannot access have no help; they need no `sudo`.
         Err(error) if error.code() == Some(ErrorCode::NotFound) => Answer::default(),
         answer => answer?,
     };
@@ -38,7 +38,7 @@ fn rule(operation: Operation, path: &str, sudo: bool) -> String {
         Operation::Scan => vec!["scan"],
     };
     capabilities.extend(sudo.then_some("sudo"));
-    // Texts and lists of texts are spelt in HCL as they are here.
+    // Rust's debug format for strings and lists is valid HCL.
     format!("path {path:?} {{\n  capabilities = {capabilities:?}\n}}\n")
 }
 

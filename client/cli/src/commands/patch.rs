@@ -7,7 +7,6 @@ use super::write::Change;
 use super::{Context, Failure};
 use crate::output::Output;
 
-/// Change some fields of what a path has.
 #[derive(Args)]
 pub(crate) struct Patch {
     /// Print only this field of the response

@@ -1,4 +1,4 @@
-//! Paths as people type them.
+//! Normalizes the paths and query parameters of the command line.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::Failure;
 use crate::output;
 
-/// [`tidy`], without blanks at either end, and not empty.
+/// Trims whitespace and calls [`normalize`]. An empty path is an error.
 pub(crate) fn clean(path: &str) -> Result<String, Failure> {
     let path = tidy(path.trim());
     if path.is_empty() {
@@ -18,12 +18,12 @@ pub(crate) fn clean(path: &str) -> Result<String, Failure> {
     Ok(path)
 }
 
-/// Without slashes at either end, and with one where a script has joined two.
+/// Removes leading, trailing and repeated slashes.
 pub(crate) fn tidy(path: &str) -> String {
     path.split('/').filter(|segment| !segment.is_empty()).collect::<Vec<_>>().join("/")
 }
 
-/// What stands behind the path of an operation without a body.
+/// Converts `key=value` data to query parameters. Lists are joined with commas.
 pub(crate) fn query(data: &serde_json::Map<String, Value>) -> BTreeMap<String, String> {
     let text = |value: &Value| match value {
         Value::Array(items) => items.iter().map(output::plain).collect::<Vec<_>>().join(","),

@@ -10,7 +10,6 @@ use super::{Context, Failure, path};
 use crate::answer::Answer;
 use crate::output::{Format, Output};
 
-/// What a path is for, and what it takes; as JSON or YAML, the OpenAPI document about it.
 #[derive(Debug, Args)]
 pub(crate) struct PathHelp {
     /// API path, such as `auth/token/create`
@@ -25,7 +24,7 @@ impl PathHelp {
     }
 }
 
-/// What the cluster says of a path.
+/// Fetches a path's help: text for the table format, otherwise its OpenAPI document.
 pub(crate) async fn of_path(context: &Context, path: &str) -> Result<Output, Failure> {
     let format = context.format()?;
     let query = BTreeMap::from([("help".to_owned(), "1".to_owned())]);

@@ -1,4 +1,4 @@
-//! `conclave print`: what this program would use.
+//! `conclave print`.
 
 use clap::Subcommand;
 use serde_json::json;
@@ -6,7 +6,6 @@ use serde_json::json;
 use super::{Context, Failure};
 use crate::output::Output;
 
-/// What this program would use.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Print {
     /// Print the token that commands currently use
@@ -16,7 +15,7 @@ pub(crate) enum Print {
 impl Print {
     pub(crate) fn run(&self, context: &Context) -> Result<Output, Failure> {
         let Self::Token = self;
-        // The lines of -output-curl-string call this, whatever variables are set.
+        // The format variable is ignored, because `-output-curl-string` embeds this command.
         let format = context.format_by_flag();
         let token = context.token()?.unwrap_or_default();
         Ok(if format.is_table() {

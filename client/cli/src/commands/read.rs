@@ -9,7 +9,6 @@ use super::{Context, Failure, path};
 use crate::output::{Format, Output};
 use crate::values;
 
-/// Read a path.
 #[derive(Debug, Args)]
 pub(crate) struct Read {
     /// Print only this field of the response
@@ -53,7 +52,6 @@ impl Read {
     }
 }
 
-/// Scripts look for these words.
 pub(crate) fn nothing_at(path: &str) -> Failure {
     Failure::Server(format!("No value found at {path}"))
 }

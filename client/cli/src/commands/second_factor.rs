@@ -1,12 +1,12 @@
-//! What a login needs beside a password: asked for, and sent.
+//! Completes a login that requires MFA.
 
 use serde_json::{Map, Value, json};
 
 use super::{Api, Context, Failure};
 use crate::answer::Answer;
 
-/// Gives the login's answer where it has a token; where it waits for a second factor, asks for the code
-/// and gives what comes of that.
+/// If the login requires MFA, prompts for the passcodes and validates them. Otherwise returns
+/// `response` unchanged.
 pub(super) async fn complete(
     context: &Context,
     api: &Api,
@@ -23,8 +23,8 @@ pub(super) async fn complete(
     api.write("validating the second factor", "sys/mfa/validate", &body).await
 }
 
-/// A code for each rule, by the id of its method. Of several methods any will do: an empty answer goes on
-/// to the next.
+/// Prompts for one passcode per MFA constraint, and returns them by method ID. Any method satisfies
+/// its constraint; empty input skips to the next method.
 fn ask<'a>(
     rules: impl Iterator<Item = &'a Value>,
     read: impl Fn(&str) -> Result<String, Failure>,

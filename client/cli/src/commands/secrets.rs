@@ -6,7 +6,6 @@ use super::mount::{Disable, Enable, Kind, List, Relocate, Tune};
 use super::{Context, Failure};
 use crate::output::Output;
 
-/// Secrets engines.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Secrets {
     /// Enable a secrets engine

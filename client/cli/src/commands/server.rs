@@ -10,7 +10,6 @@ use crate::environment::Environment;
 use crate::flags::is_false;
 use crate::output::Output;
 
-/// Start a server by running `conclaved`
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Server {
@@ -43,7 +42,7 @@ pub(crate) fn replace_process(arguments: &[OsString]) -> Result<Output, Failure>
     }
 }
 
-/// Returns `server` with the flags that apply, and the names of those that deserve a warning.
+/// Returns `server` with the flags that apply, and the names of the ignored flags.
 fn translate(arguments: &[OsString]) -> Result<(Vec<OsString>, Vec<String>), Failure> {
     let is_listed = |list: &str, name: &str| list.split_whitespace().any(|one| one == name);
     let mut flags = Vec::new();
@@ -99,7 +98,7 @@ mod tests {
     use crate::commands::Command;
     use crate::flags::{Cli, rewrite};
 
-    /// The words for `conclaved` or the development server, and the ignored flags.
+    /// The arguments for `conclaved` or the development server, and the ignored flags.
     fn translated(line: &str) -> Result<(String, Vec<String>), Failure> {
         let words = rewrite(line.split(' ').map(OsString::from).collect());
         let Command::Server(server) = Cli::try_parse_from(words).expect(line).command else {

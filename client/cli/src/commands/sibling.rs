@@ -1,4 +1,4 @@
-//! The sibling program `conclaved`, which reads what belongs to a node.
+//! Runs `conclaved`, the server binary, which alone parses snapshots and audit logs.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use super::Failure;
 use crate::output::Format;
 
-/// Becomes `conclaved` with these words. Comes back only if it cannot be started.
+/// Replaces this process with `conclaved`. Returns only if it cannot be started.
 pub(crate) fn replace_process<S: AsRef<OsStr>>(words: impl IntoIterator<Item = S>) -> Failure {
     let program = program();
     let error = Command::new(&program).args(words).exec();
@@ -19,8 +19,8 @@ pub(crate) fn replace_process<S: AsRef<OsStr>>(words: impl IntoIterator<Item = S
     ))
 }
 
-/// What `conclaved` says to these words; `None` where it is not installed. Its temporary files go into `room`
-/// unless the user has named a place: the machine's own may be small, or not to be written.
+/// Runs `conclaved` and captures its output; `None` if it is not installed. Unless `TMPDIR` is set,
+/// its temporary files go to `temp_dir`, because the system's directory may be small or read-only.
 pub(crate) fn ask(words: &[OsString], room: &Path) -> io::Result<Option<Output>> {
     let room = std::env::var_os("TMPDIR").unwrap_or_else(|| room.into());
     match Command::new(program()).args(words).env("TMPDIR", room).output() {
@@ -29,12 +29,12 @@ pub(crate) fn ask(words: &[OsString], room: &Path) -> io::Result<Option<Output>>
     }
 }
 
-/// `conclaved` knows two formats; whatever scripts read is JSON there.
+/// `conclaved` has only two formats, so every format but a table becomes JSON.
 pub(crate) fn format_word(format: Format) -> &'static str {
     if format.is_table() { "--format=table" } else { "--format=json" }
 }
 
-/// The one beside this program, else whichever the PATH has.
+/// Prefers the binary next to this one, and falls back to the `PATH`.
 fn program() -> PathBuf {
     let beside_us = || {
         let here = std::env::current_exe().ok()?;
@@ -44,5 +44,4 @@ fn program() -> PathBuf {
     beside_us().unwrap_or_else(|| PathBuf::from(PROGRAM))
 }
 
-/// The node's program.
 const PROGRAM: &str = "conclaved";

@@ -15,7 +15,6 @@ use super::{Context, Failure, path};
 use crate::answer::Answer;
 use crate::output::Output;
 
-/// Connect to a host.
 #[derive(Debug, Args)]
 pub(crate) struct Ssh {
     /// Credential type [default: the role's type if the token may read it, otherwise otp]
@@ -146,7 +145,7 @@ impl Ssh {
         }
     }
 
-    /// Asks for OpenSSH's usual permissions, and falls back to the role's default extensions.
+    /// Requests OpenSSH's usual permissions, and falls back to the role's default extensions.
     async fn sign(&self, api: &Api, mount: &str, to: &Destination) -> Result<Answer, Failure> {
         let file = self
             .public_key_path

@@ -8,7 +8,6 @@ use super::{Context, Failure};
 use crate::answer;
 use crate::output::{self, Format, Output};
 
-/// Show the state of the node at the first address.
 #[derive(Debug, Args)]
 pub(crate) struct Status {
     /// Print only this field, such as `sealed`
@@ -20,7 +19,7 @@ impl Status {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let address = context.node_address()?;
-        // Here 2 means sealed, so every error is 1.
+        // Exit code 2 means sealed here, so every error exits with 1.
         let asked = async {
             let operator = context.client().await?.operator();
             Ok((operator.status(Some(&address)).await?, operator.paused(Some(&address)).await?))
@@ -37,7 +36,7 @@ impl Status {
     }
 }
 
-/// The state of a node; the exit code tells whether it is sealed.
+/// Renders a node's status. The exit code shows whether it is sealed.
 pub(crate) fn render(status: &NodeStatus, format: Format) -> Output {
     render_with(status, None, format)
 }
@@ -145,7 +144,6 @@ fn document(status: &NodeStatus, paused: Option<&Paused>) -> Value {
     document
 }
 
-/// The node is sealed.
 const EXIT_SEALED: u8 = 2;
 
 #[cfg(test)]

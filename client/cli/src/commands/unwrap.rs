@@ -8,7 +8,6 @@ use crate::answer::Answer;
 use crate::output::{Format, Output};
 use crate::terminal;
 
-/// Open a wrapped answer, which can be done once.
 #[derive(Args)]
 pub(crate) struct Unwrap {
     /// Print only this field of the response
@@ -32,7 +31,7 @@ impl Unwrap {
             Some("-") => Some(terminal::read_secret("Wrapping token (will be hidden): ")?),
             token => token.map(str::to_owned),
         };
-        // Who has no other token needs none: it opens its own answer.
+        // Without a different client token, the wrapping token authenticates the request itself.
         let own = context.token()?;
         let (acting, body) = match (own, token) {
             (Some(own), Some(token)) if own != token => (Some(own), json!({ "token": token })),

@@ -7,7 +7,6 @@ use super::{Context, Failure};
 use crate::output::Output;
 use crate::style::Style;
 
-/// Show the version of this program
 #[derive(Debug, Args)]
 pub(crate) struct Version {}
 

@@ -9,7 +9,6 @@ use crate::answer::Answer;
 use crate::output::{Format, Output};
 use crate::values;
 
-/// Write to a path.
 #[derive(Args)]
 pub(crate) struct Write {
     /// Print only this field of the response
@@ -44,7 +43,7 @@ impl Write {
     }
 }
 
-/// What `write` and `patch` share.
+/// The request of `write` and `patch`.
 pub(crate) struct Change<'a> {
     pub(crate) operation: Operation,
     pub(crate) field: Option<&'a str>,
@@ -95,7 +94,6 @@ fn is_configuration(path: &str) -> bool {
         && matches!(segments[..], ["sys" | "auth" | "identity", ..] | [_, "config" | "roles"])
 }
 
-/// Scripts look for these words.
 pub(crate) fn written(format: Format, path: &str) -> Output {
     Output::done(format, &format!("Success! Data written to: {path}"))
 }

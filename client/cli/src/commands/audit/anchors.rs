@@ -1,4 +1,4 @@
-//! What the cluster committed of its audit logs, as `sys/audit-anchors` answers it.
+//! Parses `sys/audit-anchors`: the hash chain heads that the cluster committed for its audit logs.
 
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ pub(super) struct LogAnchors {
     time: String,
 }
 
-/// Of every log; `document` is the answer, or its `data`.
+/// Returns the anchors of every log. `document` is the response or its `data`.
 pub(super) fn parse(document: &Value) -> Result<Vec<LogAnchors>, Failure> {
     let data = document.get("data").unwrap_or(document);
     let logs = data.get("anchors").and_then(Value::as_array);
@@ -42,7 +42,7 @@ impl LogAnchors {
     }
 }
 
-/// Those of the one log that is meant.
+/// Selects the one log that matches `node` and `device`.
 pub(super) fn choose(
     mut all: Vec<LogAnchors>,
     node: Option<&str>,

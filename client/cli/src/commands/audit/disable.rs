@@ -5,7 +5,6 @@ use clap::Args;
 use super::{Context, Failure, path};
 use crate::output::Output;
 
-/// Disable an audit device.
 #[derive(Debug, Args)]
 pub(crate) struct Disable {
     /// Path of the audit device

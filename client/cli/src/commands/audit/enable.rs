@@ -7,7 +7,6 @@ use super::{Context, Failure, path};
 use crate::output::Output;
 use crate::values;
 
-/// Enable an audit device.
 #[derive(Debug, Args)]
 pub(crate) struct Enable {
     /// Path of the audit device [default: the type]

@@ -8,7 +8,6 @@ use serde_json::{Map, Value};
 use super::{Context, Failure};
 use crate::output::{self, Format, Output};
 
-/// List enabled audit devices
 #[derive(Debug, Args)]
 pub(crate) struct List {
     /// Show detailed information
@@ -26,7 +25,7 @@ impl List {
     }
 }
 
-/// That there is none is worth an exit code: nobody watches then.
+/// An empty table exits with 2, because requests are then not audited.
 fn render(devices: &Map<String, Value>, detailed: bool, format: Format) -> Output {
     if !format.is_table() {
         return Output::document(format, &Value::Object(devices.clone()));
@@ -51,7 +50,7 @@ fn render(devices: &Map<String, Value>, detailed: bool, format: Format) -> Outpu
     Output::good(output::table(shown, &rows))
 }
 
-/// `key=value`, one after the other.
+/// Formats the options as space-separated `key=value` pairs.
 fn options(options: &Value) -> String {
     let object = options.as_object().cloned().unwrap_or_default();
     let pairs = object.iter().map(|(key, value)| format!("{key}={}", output::plain(value)));

@@ -11,7 +11,6 @@ use clap::Subcommand;
 use super::{Context, Failure, path};
 use crate::output::Output;
 
-/// Audit devices and logs.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Audit {
     /// Enable an audit device

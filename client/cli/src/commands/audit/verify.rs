@@ -1,4 +1,4 @@
-//! `conclave audit verify`: becomes the sibling program `conclaved`, which reads logs.
+//! `conclave audit verify`: collects the anchors and runs `conclaved`, which reads the logs.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -13,7 +13,6 @@ use super::{Context, Failure, anchors};
 use crate::commands::sibling;
 use crate::output::{Format, Output};
 
-/// Verify that no record of an audit log is missing or modified
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
     /// An anchor that the cluster committed for this log; can be repeated
@@ -46,14 +45,14 @@ pub(crate) struct Verify {
 }
 
 impl Verify {
-    /// Comes back only with a failure: the other program tells the rest.
+    /// Returns only on failure; otherwise `conclaved` replaces this process.
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let known = self.known(context).await?;
         Err(sibling::replace_process(self.words(&known, format)))
     }
 
-    /// The heads that the cluster committed, as far as they are asked for.
+    /// The anchors from `-anchors` or `-ask-cluster`.
     async fn known(&self, context: &Context) -> Result<Vec<String>, Failure> {
         let document = match &self.anchors {
             Some(file) => read_document(file)?,

@@ -8,7 +8,6 @@ use super::{Context, Failure};
 use crate::commands::delete::deleted;
 use crate::output::Output;
 
-/// Delete versions of a secret.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     #[command(flatten)]

@@ -7,7 +7,6 @@ use super::{Context, Failure};
 use crate::commands::path;
 use crate::output::Output;
 
-/// Upgrade a KV version 1 mount to version 2; this cannot be undone
 #[derive(Debug, Args)]
 pub(crate) struct EnableVersioning {
     /// Mount path

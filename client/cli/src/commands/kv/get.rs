@@ -14,7 +14,6 @@ use crate::commands::read::nothing_at;
 use crate::output::{self, Output};
 use crate::style::Style;
 
-/// Read a secret.
 #[derive(Debug, Args)]
 pub(crate) struct Get {
     #[command(flatten)]
@@ -75,8 +74,8 @@ impl Get {
         Ok(Output::good(text).with_notes(&answer.warning_text()))
     }
 
-    /// The 404 of a deleted version has its metadata, for whoever may read the data. Scripts of
-    /// other suites get it as an answer without data, for they know nothing else.
+    /// Handles the 404 of a deleted version, whose body has its metadata. Vault's CLI prints that
+    /// as a response without data.
     fn absent(&self, style: Style, target: &Target, answer: Answer) -> Result<Answer, Failure> {
         let path = target.path("data");
         let told = Deleted::of(&answer.data).filter(|_| target.has_versions());
@@ -89,21 +88,21 @@ impl Get {
     }
 }
 
-/// What became of a version, where `body` is that of the 404 for one without data.
 pub(crate) fn why_absent(body: &Value) -> Option<String> {
     Some(Deleted::of(body)?.in_words("the secret's undelete/ path"))
 }
 
-/// A version without data.
+/// A KV version that was deleted or destroyed.
 #[derive(Debug, PartialEq, Eq)]
 struct Deleted {
     version: u64,
-    /// When it was deleted; `None` if its data was destroyed.
+    /// The deletion time; `None` if the version was destroyed.
     at: Option<String>,
 }
 
 impl Deleted {
-    /// Only for the body of a 404: the `deletion_time` of a live version may lie ahead.
+    /// Parses the body of a 404. Do not pass a live version, whose `deletion_time` may be in the
+    /// future.
     fn of(body: &Value) -> Option<Self> {
         let found = body.get("metadata")?;
         let version = found.get("version")?.as_u64()?;
@@ -126,12 +125,13 @@ impl Deleted {
     }
 }
 
-/// One field of a secret; `data` is all of them, unless one has that name.
+/// One field of a secret. `data` selects the whole secret, unless a field has that name.
 fn field_of<'a>(secret: &'a Value, field: &str) -> Option<&'a Value> {
     secret.get(field).or((field == "data").then_some(secret))
 }
 
-/// The same, else of the metadata. Scripts of other suites would take that for the secret's own.
+/// Like [`field_of`], but Conclave's style falls back to the metadata. Scripts for Vault would
+/// mistake that for a field of the secret.
 fn field_of_version<'a>(answer: &'a Value, field: &str, style: Style) -> Option<&'a Value> {
     let own = field_of(&answer["data"], field);
     match style {
@@ -150,7 +150,7 @@ fn render(path: &str, answer: &Value) -> String {
     format!("{place}\n{metadata}\n{data}")
 }
 
-/// Who was written when, with words for what is absent.
+/// Renders a version's metadata. An empty deletion time becomes `n/a`.
 pub(super) fn metadata_table(metadata: Option<&Map<String, Value>>) -> String {
     let mut metadata = metadata.cloned().unwrap_or_default();
     if let Some(time) = metadata.get_mut("deletion_time").filter(|time| *time == "") {

@@ -8,7 +8,6 @@ use super::{Context, Failure};
 use crate::commands::list::{Page, nothing_below, show};
 use crate::output::Output;
 
-/// List the names below a path.
 #[derive(Debug, Args)]
 #[command(mut_arg("path", optional_with_mount))]
 pub(crate) struct List {
@@ -34,7 +33,7 @@ impl List {
     }
 }
 
-/// `-mount` alone names the top of the mount.
+/// With `-mount`, the path defaults to the mount's root.
 fn optional_with_mount(path: Arg) -> Arg {
     path.required(false).required_unless_present("mount").default_value("").hide_default_value(true)
 }

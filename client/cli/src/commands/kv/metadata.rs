@@ -16,7 +16,6 @@ use crate::commands::write::written;
 use crate::flags::Count;
 use crate::output::{self, Output};
 
-/// Manage a secret's metadata and version history
 #[derive(Debug, Subcommand)]
 pub(crate) enum Metadata {
     /// Show a secret's metadata and version history
@@ -42,7 +41,6 @@ impl Metadata {
     }
 }
 
-/// Show a secret's metadata and version history
 #[derive(Debug, Args)]
 pub(crate) struct Get {
     #[command(flatten)]
@@ -70,7 +68,7 @@ impl Get {
     }
 }
 
-/// Settings first, then every version under a title of its own, the oldest first.
+/// Renders the settings, then each version from the oldest.
 fn render(path: &str, data: &Map<String, Value>) -> String {
     let mut settings = data.clone();
     let versions = settings.remove("versions").unwrap_or_default();
@@ -91,14 +89,12 @@ fn render(path: &str, data: &Map<String, Value>) -> String {
     text
 }
 
-/// Write a secret's metadata, replacing all custom metadata
 #[derive(Debug, Args)]
 pub(crate) struct Put {
     #[command(flatten)]
     settings: Settings,
 }
 
-/// Update a secret's metadata, keeping other custom metadata
 #[derive(Debug, Args)]
 pub(crate) struct Patch {
     #[command(flatten)]
@@ -171,7 +167,6 @@ impl Settings {
     }
 }
 
-/// Permanently delete a secret with all versions and metadata
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     #[command(flatten)]

@@ -1,5 +1,6 @@
-//! `conclave kv`: secrets in key-value mounts of both versions. Which version a mount has is asked
-//! of the cluster; the paths of version 2 are put together here.
+//! `conclave kv`: secrets in KV version 1 and 2 mounts.
+//!
+//! Each command looks up the mount's version and builds the API path for it.
 
 mod delete;
 mod diff;
@@ -27,7 +28,6 @@ use conclave_sdk::Operation;
 use super::{Context, Failure};
 use crate::output::Output;
 
-/// Secrets in key-value mounts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Kv {
     /// Write a secret; KV version 2 stores it as a new version

@@ -15,7 +15,6 @@ use crate::output::Output;
 use crate::style::Style;
 use crate::values;
 
-/// Change some fields of a secret; the others stay. Needs a mount with versions.
 #[derive(Args)]
 pub(crate) struct Patch {
     #[command(flatten)]
@@ -69,14 +68,14 @@ impl Patch {
             let body = json!({ "data": data, "options": options(cas) });
             let patched = api.call(&doing, Operation::Patch, &path, &none, Some(&body)).await;
             let code = patched.as_ref().err().and_then(Failure::code);
-            // Policies that are older than the right to patch give only those to read and update.
+            // Policies that predate the `patch` capability grant only `read` and `update`.
             if self.method.is_some() || code != Some(ErrorCode::PermissionDenied) {
                 return show(patched?);
             }
         }
         let found = api.read(&path, &none).await?.ok_or_else(|| nothing_at(&path))?;
-        // Who chose no method gets the same secret whatever the token may do; other suites' scripts
-        // get what they know.
+        // The fallback merges as PATCH would, so the result does not depend on the token's
+        // capabilities. Vault's CLI replaces nested objects instead.
         let merges = self.method.is_none() && context.style == Style::Conclave;
         let old = &found.data["data"];
         let whole = if merges { merged(old, data) } else { replaced(old, data) };
@@ -84,13 +83,13 @@ impl Patch {
     }
 }
 
-/// What is written in the place of what was read: only if nobody wrote in between.
+/// The body of the write. Check-and-set makes it fail if the secret changed after the read.
 fn changed(found: &Value, whole: Value, cas: Option<u64>) -> Value {
     let version = cas.or(found["metadata"]["version"].as_u64());
     json!({ "data": whole, "options": options(version) })
 }
 
-/// Each field that is named takes the place of the old one, whatever that held.
+/// Replaces or removes top-level fields, without merging nested objects.
 fn replaced(old: &Value, changes: Map<String, Value>) -> Value {
     let mut whole = old.as_object().cloned().unwrap_or_default();
     for (name, value) in changes {
@@ -102,7 +101,7 @@ fn replaced(old: &Value, changes: Map<String, Value>) -> Value {
     Value::Object(whole)
 }
 
-/// RFC 7396, as a node does it.
+/// Applies a JSON merge patch (RFC 7396), as the server does.
 fn merged(old: &Value, changes: Map<String, Value>) -> Value {
     let mut whole = old.as_object().cloned().unwrap_or_default();
     for (name, value) in changes {

@@ -1,4 +1,4 @@
-//! From what people type to the API's paths.
+//! Resolves a secret's path on the command line to its mount and API paths.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,6 @@ use crate::commands::Failure;
 use crate::commands::context::{Api, MOUNT_OF};
 use crate::commands::path::tidy;
 
-/// Which secret.
 #[derive(Debug, Args)]
 pub(super) struct Place {
     /// Mount path of the KV engine [default: detected from PATH]
@@ -20,10 +19,10 @@ pub(super) struct Place {
     path: String,
 }
 
-/// A place in a mount whose version is known.
+/// A secret or folder in a mount whose KV version is known.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Target {
-    /// With its slash.
+    /// With a trailing slash.
     mount: String,
     has_versions: bool,
     /// Relative to the mount; empty for the mount itself.
@@ -31,7 +30,7 @@ pub(super) struct Target {
 }
 
 impl Place {
-    /// Asks the cluster what is mounted there. The place must have a name below its mount.
+    /// Looks up the mount. The path must name something below it.
     pub(super) async fn secret(&self, api: &Api) -> Result<Target, Failure> {
         let target = self.directory(api).await?;
         if target.name.is_empty() {
@@ -40,20 +39,20 @@ impl Place {
         Ok(target)
     }
 
-    /// The same where the mount itself will do, too.
+    /// Like [`secret`](Self::secret), but also accepts the mount itself.
     pub(super) async fn directory(&self, api: &Api) -> Result<Target, Failure> {
         let asked = tidy(self.mount.as_ref().unwrap_or(&self.path));
         let path = format!("{MOUNT_OF}{asked}");
         let doing = format!("looking up the mount of {asked}");
         match api.call(&doing, Operation::Read, &path, &BTreeMap::new(), None).await {
             Ok(answer) => {
-                // An auth method is told of without what stands before all of them.
+                // The response omits the `auth/` prefix of an auth method's mount.
                 let above = if asked.starts_with("auth/") { "auth/" } else { "" };
                 let mount = [above, answer.data["path"].as_str().unwrap_or_default()].concat();
                 let has_versions = answer.data["options"]["version"] == "2";
                 Ok(self.target(&mount, has_versions))
             }
-            // An old server, or nothing is mounted: the operation itself will tell.
+            // The server is old or nothing is mounted. The actual request reports which.
             Err(failure) if failure.code() == Some(ErrorCode::NotFound) => {
                 let first = asked.split('/').next().unwrap_or_default();
                 Ok(self.target(first, false))
@@ -62,7 +61,7 @@ impl Place {
         }
     }
 
-    /// What can be said without the cluster: that the path has no name.
+    /// Rejects a path without a secret name, before any request is sent.
     pub(super) fn check_name(&self) -> Result<(), Failure> {
         let path = self.path.trim_matches('/');
         let is_named = match &self.mount {
@@ -72,8 +71,8 @@ impl Place {
         if is_named { Ok(()) } else { Err(nameless()) }
     }
 
-    /// The name of another secret in the same mount, typed as this one is: with the mount before
-    /// it, unless `-mount` says it.
+    /// Resolves a second path in the same mount to its name. Like the first, it starts with the
+    /// mount unless `-mount` is set.
     pub(super) fn beside(&self, target: &Target, typed: &str) -> Result<String, Failure> {
         let typed = &*tidy(typed);
         let name =
@@ -98,7 +97,7 @@ impl Place {
 }
 
 impl Target {
-    /// Whether the mount keeps versions.
+    /// Whether the mount is KV version 2.
     pub(super) fn has_versions(&self) -> bool {
         self.has_versions
     }
@@ -118,7 +117,7 @@ impl Target {
         format!("{}{}", self.mount, self.name)
     }
 
-    /// The API's path: with versions, the kind of record stands between mount and name.
+    /// The API path. KV version 2 has `kind`, such as `data`, between the mount and the name.
     pub(super) fn path(&self, kind: &str) -> String {
         let Self { mount, has_versions, name } = self;
         let path =
@@ -126,7 +125,7 @@ impl Target {
         path.trim_end_matches('/').to_owned()
     }
 
-    /// The same for what only a mount with versions has.
+    /// Like [`path`](Self::path), but fails on KV version 1.
     pub(super) fn versioned(&self, kind: &str) -> Result<String, Failure> {
         if self.has_versions {
             return Ok(self.path(kind));

@@ -12,7 +12,6 @@ use crate::flags::Count;
 use crate::output::{self, Format, Output};
 use crate::values;
 
-/// Write a secret.
 #[derive(Args)]
 pub(crate) struct Put {
     #[command(flatten)]
@@ -39,7 +38,7 @@ impl Put {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         self.place.check_name()?;
-        // Nothing but unset shell variables must not replace a secret with an empty one.
+        // Unset shell variables must not replace a secret with an empty one.
         if self.data.iter().all(String::is_empty) {
             return Err(Failure::local("Must supply data".into()));
         }
@@ -70,12 +69,12 @@ pub(super) async fn write(
     api.write(&format!("writing data to {path}"), &path, &body).await
 }
 
-/// `options` of a body.
+/// The `options` field of a KV version 2 write.
 pub(super) fn options(cas: Option<u64>) -> Value {
     cas.map_or_else(|| json!({}), |cas| json!({ "cas": cas }))
 }
 
-/// The path and the new version's metadata.
+/// Renders the path and the new version's metadata.
 pub(super) fn show_written(
     format: Format,
     target: &Target,

@@ -12,7 +12,6 @@ use crate::commands::context::Api;
 use crate::commands::read::nothing_at;
 use crate::output::Output;
 
-/// Write an earlier version of a secret as its latest version
 #[derive(Debug, Args)]
 pub(crate) struct Rollback {
     #[command(flatten)]
@@ -23,7 +22,7 @@ pub(crate) struct Rollback {
 }
 
 impl Rollback {
-    /// The new version is written only if nobody wrote one since it was looked up.
+    /// Check-and-set makes the write fail if another version was written after the lookup.
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         self.place.check_name()?;
@@ -44,8 +43,8 @@ impl Rollback {
     }
 }
 
-/// The newest version tells its number, which takes no right to read the metadata. One that is
-/// deleted tells nothing.
+/// Reads the number from the latest version, which needs no access to `metadata/`. Falls back to
+/// the metadata if that version is deleted.
 async fn current_version(api: &Api, target: &Target) -> Result<u64, Failure> {
     if let Some(newest) = api.read(&target.path("data"), &BTreeMap::new()).await? {
         return Ok(newest.data["metadata"]["version"].as_u64().unwrap_or(0));

@@ -92,8 +92,8 @@ fn parse_yaml(text: &str) -> Result<Map<String, Value>, String> {
     }
 }
 
-/// Deserializes a value, given the result of the first pass. A number that JSON cannot spell becomes
-/// a string.
+/// Deserializes a value, given the result of the first pass. A number that is not valid JSON
+/// becomes a string.
 struct Verbatim<'a>(Option<&'a Value>);
 
 /// The first pass records only that a scalar is a number or a string.

@@ -7,7 +7,6 @@ use super::place::Place;
 use super::{Context, Failure};
 use crate::output::{self, Output};
 
-/// Give a secret another name, or a second one; the mount stays the same.
 #[derive(Debug, Args)]
 pub(crate) struct Transfer {
     #[command(flatten)]

@@ -8,14 +8,12 @@ use super::{Context, Failure};
 use crate::commands::write::written;
 use crate::output::Output;
 
-/// Restore soft-deleted versions of a secret
 #[derive(Debug, Args)]
 pub(crate) struct Undelete {
     #[command(flatten)]
     chosen: Chosen,
 }
 
-/// Permanently destroy versions of a secret
 #[derive(Debug, Args)]
 pub(crate) struct Destroy {
     #[command(flatten)]

@@ -9,7 +9,6 @@ use super::{Context, Failure};
 use crate::duration;
 use crate::output::{self, Output};
 
-/// List the leases whose revocation is pending or failing
 #[derive(Debug, Args)]
 pub(crate) struct Failing {
     /// Include the leases of child namespaces; those of deleted ones are always included

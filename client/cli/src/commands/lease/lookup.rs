@@ -6,7 +6,6 @@ use serde_json::json;
 use super::{Context, Failure, clean_id};
 use crate::output::Output;
 
-/// Show a lease's expiry time
 #[derive(Debug, Args)]
 pub(crate) struct Lookup {
     /// Print only this field of the response

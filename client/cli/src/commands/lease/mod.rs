@@ -11,7 +11,6 @@ use clap::Subcommand;
 use super::{Context, Failure};
 use crate::output::Output;
 
-/// Show, renew and revoke leases.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Lease {
     /// Show a lease's expiry time
@@ -44,7 +43,7 @@ impl Lease {
     }
 }
 
-/// The id of a lease: the path that it came from and a name of its own.
+/// Trims a lease ID and rejects an empty one.
 fn clean_id(id: &str) -> Result<&str, Failure> {
     let id = id.trim();
     if id.is_empty() { Err(Failure::local("Missing ID!".into())) } else { Ok(id) }

@@ -6,7 +6,6 @@ use serde_json::json;
 use super::{Context, Failure, clean_id};
 use crate::output::Output;
 
-/// Renew a lease
 #[derive(Debug, Args)]
 pub(crate) struct Renew {
     /// Requested TTL from now; the server may grant less

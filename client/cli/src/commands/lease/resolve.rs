@@ -72,7 +72,6 @@ impl Selection {
     }
 }
 
-/// Read or correct the settings of a disabled mount or a deleted namespace's mount
 #[derive(Args)]
 pub(crate) struct Repair {
     /// Mount accessor, as shown by `conclave lease failing`

@@ -7,7 +7,6 @@ use super::{Context, Failure, clean_id};
 use crate::commands::path;
 use crate::output::Output;
 
-/// Revoke leases and their credentials
 #[derive(Debug, Args)]
 pub(crate) struct Revoke {
     /// Remove the leases even if their credentials cannot be revoked; requires -prefix
@@ -34,7 +33,7 @@ impl Revoke {
         Ok(if self.force { done.with_notes(FORCED) } else { done })
     }
 
-    /// Scripts know the sentences.
+    /// The messages match Vault's CLI, because scripts search for them.
     fn request(&self) -> Result<Request, Failure> {
         let id = clean_id(&self.id)?;
         let below =
@@ -73,7 +72,7 @@ impl Revoke {
     }
 }
 
-/// What is asked for, and how it is told.
+/// A revocation request, with its descriptions for failure and success.
 #[derive(Debug, PartialEq)]
 struct Request {
     path: String,

@@ -5,7 +5,6 @@ use clap::Args;
 use super::{Context, Failure, Kind};
 use crate::output::Output;
 
-/// Disable a secrets engine or an auth method; all that it stores is deleted.
 #[derive(Debug, Args)]
 pub(crate) struct Disable {
     /// Mount path

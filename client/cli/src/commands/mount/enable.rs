@@ -7,7 +7,6 @@ use super::settings::Settings;
 use super::{Context, Failure, Kind};
 use crate::output::Output;
 
-/// Enable a secrets engine or an auth method.
 #[derive(Debug, Args)]
 pub(crate) struct Enable {
     /// Mount path [default: the type]
@@ -48,7 +47,7 @@ impl Enable {
         Ok(Output::done(format, &done).with_notes(&answer.warning_text()))
     }
 
-    /// Beside any other type than `plugin`, the other suites pass `-plugin-name` over, too.
+    /// As in Vault's CLI, `-plugin-name` is ignored unless the type is `plugin`.
     fn type_name(&self) -> Result<&str, Failure> {
         if self.kind != "plugin" {
             return Ok(self.kind.as_str());

@@ -8,7 +8,6 @@ use serde_json::{Map, Value};
 use super::{Context, Failure, Kind};
 use crate::output::{self, Format, Output};
 
-/// List the secrets engines or auth methods.
 #[derive(Debug, Args)]
 pub(crate) struct List {
     /// Show detailed information
@@ -43,7 +42,7 @@ fn render(kind: Kind, mounts: &Map<String, Value>, detailed: bool, format: Forma
     Output::good(output::table(&titles, &rows))
 }
 
-/// Title, and where in the mount its value stands.
+/// A title and the dotted path of its value in the mount's JSON.
 type Column = (&'static str, &'static str);
 
 fn simple_columns(kind: Kind) -> Vec<Column> {
@@ -93,7 +92,7 @@ fn cell(mount: &Value, place: &str) -> String {
         "local" if *value == true => "local".to_owned(),
         "local" => "replicated".to_owned(),
         "options" if value.is_null() => "map[]".to_owned(),
-        // Nought is the cluster's default; what the core itself serves gives no leases.
+        // Built-in mounts issue no leases. Elsewhere, zero selects the system default.
         "config.default_lease_ttl" | "config.max_lease_ttl" if is_of_core => String::new(),
         "config.default_lease_ttl" | "config.max_lease_ttl" if *value == 0 => "system".to_owned(),
         _ if value.is_null() => String::new(),

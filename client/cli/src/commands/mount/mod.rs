@@ -1,4 +1,4 @@
-//! What secrets engines and auth methods share: both are mounts.
+//! The subcommands that `conclave secrets` and `conclave auth` share.
 
 mod disable;
 mod enable;
@@ -15,7 +15,6 @@ pub(super) use tune::Tune;
 
 use super::{Context, Failure, path};
 
-/// Which of the two a command is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Secrets,
@@ -23,7 +22,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Where the API has them.
+    /// The API path of the mount table.
     fn table(self) -> &'static str {
         match self {
             Self::Secrets => "sys/mounts",
@@ -31,7 +30,7 @@ impl Kind {
         }
     }
 
-    /// With the article that sentences need.
+    /// The kind's name in messages, with its article.
     fn words(self) -> &'static str {
         match self {
             Self::Secrets => "the secrets engine",
@@ -39,7 +38,7 @@ impl Kind {
         }
     }
 
-    /// A mount of this kind as people type it: an auth method may stand with or without `auth/`.
+    /// Normalizes a mount path. An auth method's may have the prefix `auth/`.
     fn mount(self, typed: &str) -> Result<String, Failure> {
         let mount = path::clean(typed)?;
         match self {

@@ -10,7 +10,6 @@ use super::{Context, Failure, Kind};
 use crate::commands::Api;
 use crate::output::Output;
 
-/// Move a secrets engine or an auth method with all that it stores.
 #[derive(Debug, Args)]
 pub(crate) struct Relocate {
     /// Mount path
@@ -42,7 +41,7 @@ impl Relocate {
     }
 }
 
-/// Waits until the move is over.
+/// Polls until the migration has finished.
 async fn finished(api: &Api, id: &str) -> Result<(), Failure> {
     let path = format!("sys/remount/status/{id}");
     for _ in 0..LOOKS_MAX {
@@ -61,5 +60,5 @@ async fn finished(api: &Api, id: &str) -> Result<(), Failure> {
 }
 
 const PAUSE: Duration = Duration::from_secs(1);
-/// A quarter of an hour.
+/// 15 minutes.
 const LOOKS_MAX: u32 = 900;

@@ -48,12 +48,11 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// For people.
     pub(super) fn description(&self) -> Option<&str> {
         self.description.as_deref()
     }
 
-    /// What stands under `config`, or for `tune` at the top.
+    /// The `config` object of `enable`, which `tune` sends at the top level.
     pub(super) fn config(&self) -> Map<String, Value> {
         let texts = [
             ("default_lease_ttl", &self.default_lease_ttl),
@@ -75,7 +74,7 @@ impl Settings {
         texts.chain(lists).map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
-    /// What stands under `options`; `None` where nothing does.
+    /// The `options` object; `None` if it is empty.
     pub(super) fn options(&self) -> Result<Option<Value>, Failure> {
         let mut options = values::pairs(&self.options)?;
         if let Some(version) = self.version {

@@ -8,7 +8,6 @@ use super::settings::Settings;
 use super::{Context, Failure, Kind};
 use crate::output::Output;
 
-/// Change settings of a secrets engine or an auth method.
 #[derive(Debug, Args)]
 pub(crate) struct Tune {
     #[command(flatten)]
@@ -20,7 +19,6 @@ pub(crate) struct Tune {
     path: String,
 }
 
-/// When failed logins lock a name out.
 #[derive(Debug, Args)]
 struct LockOut {
     /// Number of failed logins after which an auth method locks a user out
@@ -42,7 +40,7 @@ impl Tune {
         let format = context.sentence_format()?;
         let mount = kind.mount(&self.path)?;
         let doing = format!("tuning {} {mount}/", kind.words());
-        // Not below `sys/auth`, which takes `sudo`: policies that were written for Vault's command name this path.
+        // `sys/auth` would require `sudo`, and policies written for Vault's CLI name this path.
         let path = match kind {
             Kind::Secrets => format!("sys/mounts/{mount}/tune"),
             Kind::Auth => format!("sys/mounts/auth/{mount}/tune"),
@@ -63,7 +61,7 @@ impl Tune {
 }
 
 impl LockOut {
-    /// What was said; `None` where nothing was.
+    /// The `user_lockout_config` object; `None` if no flag is set.
     fn config(&self) -> Option<Value> {
         let time = |text: &Option<String>| text.as_deref().map(Value::from);
         let fields = [

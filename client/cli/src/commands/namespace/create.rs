@@ -8,7 +8,6 @@ use crate::answer::Answer;
 use crate::output::Output;
 use crate::values;
 
-/// Create a namespace
 #[derive(Debug, Args)]
 pub(crate) struct Create {
     /// Custom metadata as key=value; can be repeated
@@ -51,7 +50,7 @@ impl Create {
     }
 }
 
-/// The shares for people, a line each, which the table need not repeat.
+/// Removes the key shares from the response, and renders one per line.
 fn take_shares(answer: &mut Answer) -> String {
     let shares = answer.data.as_object_mut().and_then(|data| data.remove("key_shares"));
     let Some(Value::Array(shares)) = shares else { return String::new() };

@@ -6,7 +6,6 @@ use super::{Context, Failure, place};
 use crate::answer::Answer;
 use crate::output::{Format, Output};
 
-/// Delete a namespace and all its data
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Path relative to the current namespace; it must have no child namespaces
@@ -22,7 +21,7 @@ impl Delete {
         Ok(self.told(format, &answer))
     }
 
-    /// Scripts know both sentences.
+    /// Both messages match Vault's CLI, because scripts search for them.
     fn told(&self, format: Format, answer: &Answer) -> Output {
         if answer.data.get("status").is_none() {
             return Output::silent().with_notes("Requested namespace does not exist\n");

@@ -11,7 +11,6 @@ use crate::commands::list;
 use crate::output::{Format, Output};
 use crate::style::Style;
 
-/// List namespaces.
 #[derive(Debug, Args)]
 pub(crate) struct List {
     /// Show detailed information
@@ -37,7 +36,7 @@ impl List {
     }
 }
 
-/// Scripts get what is known of each, by its path.
+/// JSON and YAML get `key_info`, which is keyed by path.
 fn detailed(answer: &Answer, format: Format) -> Output {
     match format.is_table() {
         true => list::detailed(answer),

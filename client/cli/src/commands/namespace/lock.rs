@@ -6,7 +6,6 @@ use serde_json::json;
 use super::{Context, Failure, lock_place};
 use crate::output::Output;
 
-/// Lock a namespace and its descendants against all requests
 #[derive(Debug, Args)]
 pub(crate) struct Lock {
     /// Path relative to the current namespace [default: the current namespace]

@@ -8,7 +8,6 @@ use conclave_sdk::Operation;
 use super::{Context, Failure, not_found, place};
 use crate::output::Output;
 
-/// Show a namespace.
 #[derive(Debug, Args)]
 pub(crate) struct Lookup {
     /// Print only this field of the response

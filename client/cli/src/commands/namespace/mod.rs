@@ -1,4 +1,4 @@
-//! `conclave namespace`: tenants below the namespace that `-namespace` names.
+//! `conclave namespace`: manages the children of the current namespace.
 
 mod create;
 mod delete;
@@ -14,7 +14,6 @@ use conclave_sdk::{ErrorCode, Operation};
 use super::{Context, Failure, path};
 use crate::output::Output;
 
-/// Namespaces: each has its own secrets, policies, tokens and identities.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Namespace {
     /// List child namespaces
@@ -50,12 +49,12 @@ impl Namespace {
     }
 }
 
-/// Where the API has a namespace.
+/// The API path of a namespace.
 fn place(name: &str) -> Result<String, Failure> {
     Ok(format!("{TABLE}/{}", path::clean(name)?))
 }
 
-/// The same of its lock. Without a name it is the one that is asked.
+/// The API path that locks or unlocks a namespace, by default the current one.
 fn lock_place(verb: &str, name: Option<&str>) -> Result<String, Failure> {
     let place = format!("{TABLE}/api-lock/{verb}");
     match name {
@@ -64,7 +63,7 @@ fn lock_place(verb: &str, name: Option<&str>) -> Result<String, Failure> {
     }
 }
 
-/// Scripts look for these words.
+/// Replaces a 404 with the message that scripts search for.
 fn not_found(failure: Failure) -> Failure {
     match failure.code() {
         Some(ErrorCode::NotFound) => Failure::Server("Namespace not found".to_owned()),

@@ -10,7 +10,6 @@ use super::{Context, Failure, not_found, place};
 use crate::output::Output;
 use crate::values;
 
-/// Update a namespace's custom metadata
 #[derive(Debug, Args)]
 pub(crate) struct Patch {
     /// Custom metadata as key=value; can be repeated

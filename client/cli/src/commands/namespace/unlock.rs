@@ -6,7 +6,6 @@ use serde_json::json;
 use super::{Context, Failure, lock_place};
 use crate::output::Output;
 
-/// Unlock a namespace
 #[derive(Args)]
 pub(crate) struct Unlock {
     /// The key returned by `namespace lock`; not needed with a root token

@@ -1,4 +1,4 @@
-//! An attempt at a key ceremony, and the share that a person gives to it.
+//! Selects the attempt of `generate-root` or `rekey`, and reads a key share for it.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -11,19 +11,19 @@ use crate::answer::Answer;
 use crate::commands::Api;
 use crate::{output, terminal};
 
-/// The attempt that a command is about.
+/// The attempt that a command applies to.
 pub(super) enum Attempt {
-    /// The command line has its nonce.
+    /// `-nonce` specifies it.
     Named(String),
-    /// The cluster says that the one with this nonce is under way.
+    /// The server reports that the attempt with this nonce is in progress.
     Current(String),
-    /// None was named, and none is under way.
+    /// There is no `-nonce` and no attempt in progress.
     Absent,
 }
 
 impl Attempt {
-    /// The one that is `named`, else the one that `status` tells of. Who names it need not be allowed to
-    /// look at it.
+    /// Uses `nonce` if it is set, and otherwise awaits `status`. A caller with the nonce therefore
+    /// needs no permission to read the status.
     pub(super) async fn choose(
         named: Option<&str>,
         status: impl Future<Output = Result<Answer, Failure>>,
@@ -38,7 +38,6 @@ impl Attempt {
         })
     }
 
-    /// Gives it up.
     pub(super) async fn cancel(&self, api: &Api, path: &str, doing: &str) -> Result<(), Failure> {
         let body = match self {
             Self::Named(nonce) | Self::Current(nonce) => Some(json!({ "nonce": nonce })),
@@ -47,11 +46,11 @@ impl Attempt {
         api.call(doing, Operation::Delete, path, &BTreeMap::new(), body.as_ref()).await.map(drop)
     }
 
-    /// The body that gives it the share `key`: `-` for standard input, nothing for a question at the terminal.
-    /// `None` where there is no attempt.
+    /// Returns the request body that submits a key share, or `None` if there is no attempt. A `key`
+    /// of `-` reads standard input, and `None` prompts.
     ///
-    /// A share that comes from a script must say which attempt it is for: another one may have been
-    /// started meanwhile. A person at a terminal is shown it.
+    /// A script must specify the nonce, because another attempt may have started in the meantime.
+    /// The terminal prompt shows the nonce instead.
     pub(super) fn share(
         &self,
         context: &Context,
@@ -82,7 +81,7 @@ mod tests {
     use crate::flags::Global;
     use crate::style::Style;
 
-    /// What the share `ab` on the command line comes to, where the cluster shows `status` or refuses to.
+    /// Submits the share `ab` as an argument. A `status` of `None` means that reading it is denied.
     async fn given(named: Option<&str>, status: Option<Value>) -> Result<Option<Value>, Failure> {
         let status = status.map(|data| Answer { data, ..Answer::default() });
         let status = async { status.ok_or_else(|| Failure::local("permission denied".into())) };

@@ -15,7 +15,6 @@ use crate::commands::Api;
 use crate::output::{self, Format, Output};
 use crate::terminal;
 
-/// Make a root token with unseal keys.
 #[derive(Args)]
 pub(crate) struct GenerateRoot {
     /// Start a root token generation; prints the one-time password that decodes the token
@@ -104,7 +103,7 @@ impl GenerateRoot {
     }
 }
 
-/// A word of the command line, or a line of standard input for `-`.
+/// Returns the argument, or a line of standard input for `-`.
 fn typed(word: &str) -> Result<String, Failure> {
     if word == "-" { terminal::read_secret("") } else { Ok(word.trim().to_owned()) }
 }
@@ -114,7 +113,7 @@ async fn status(api: &Api) -> Result<Answer, Failure> {
     api.call(doing, Operation::Read, ATTEMPT, &BTreeMap::new(), None).await
 }
 
-/// Characters that are drawn alike: 62 × 4 = 248 values of a byte, the others are thrown away.
+/// Rejection sampling keeps the characters uniform: only the 62 × 4 = 248 lowest bytes are used.
 fn make_otp() -> Result<String, Failure> {
     let mut otp = String::new();
     while otp.len() < OTP_LENGTH {
@@ -149,7 +148,7 @@ fn show_word(format: Format, name: &str, word: &str) -> Output {
     Output::document(format, &json!({ name: word }))
 }
 
-/// How far it is; the password and the token are shown to who must have them.
+/// Renders the progress, with the one-time password or encoded token if the response has one.
 fn render(answer: &Answer, format: Format) -> Output {
     if !format.is_table() {
         return Output::document(format, &answer.data);
@@ -182,7 +181,7 @@ fn render(answer: &Answer, format: Format) -> Output {
 const ATTEMPT: &str = "sys/generate-root/attempt";
 const UPDATE: &str = "sys/generate-root/update";
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-/// As long as a token.
+/// The length of a token.
 const OTP_LENGTH: usize = 28;
 
 #[cfg(test)]

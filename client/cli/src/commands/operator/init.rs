@@ -10,7 +10,6 @@ use super::{Context, Failure, pgp};
 use crate::output::{Format, Output};
 use crate::style::Style;
 
-/// Initialise a new cluster.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Init {
     /// Number of shares to split the unseal key into [default: 5]
@@ -95,7 +94,7 @@ impl Init {
         Ok(InitResult { keys: keys.collect(), root_token })
     }
 
-    /// How many shares there are to be, and how many of them are enough.
+    /// The number of shares and the threshold.
     fn split(&self, seal_type: &str) -> Result<(u32, u32), Failure> {
         if seal_type == SHAMIR && self.recovery_shares.or(self.recovery_threshold).is_some() {
             let message = "the Shamir seal has no recovery key; use -key-shares, -key-threshold and -pgp-keys";
@@ -118,7 +117,7 @@ fn tell(initialized: bool, format: Format, style: Style) -> Output {
     told.with_code(code)
 }
 
-/// Nothing is wrong with a cluster that is initialised; the way on is another command.
+/// Adds advice to the error for a cluster that is already initialized.
 fn next_step(failure: Failure, initialized: bool) -> Failure {
     match failure {
         Failure::Server(message) if initialized => Failure::Server(format!(
@@ -172,12 +171,10 @@ fn document(made: &InitResult, seal_type: &str, shares: u32, threshold: u32) -> 
     Value::Object(document)
 }
 
-/// A cluster that was just founded has nothing to lose.
+/// A new cluster has no data to lose.
 const KEYS_LOST: &str = "it contained the new cluster's key shares and root token; stop the nodes, empty their data \
  directories and initialize again";
-/// `-status` asked, and there is no cluster yet.
 const EXIT_NOT_DONE: u8 = 2;
-/// The seal whose keys people hold.
 const SHAMIR: &str = "shamir";
 
 #[cfg(test)]

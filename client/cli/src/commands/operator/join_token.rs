@@ -6,7 +6,6 @@ use serde_json::json;
 use super::{Context, Failure};
 use crate::output::{Format, Output};
 
-/// Create a single-use token that lets a node join the cluster
 #[derive(Debug, Args)]
 pub(crate) struct JoinToken {
     /// TTL in seconds, at most 600
@@ -21,7 +20,7 @@ impl JoinToken {
         let ttl_ms = self.ttl.saturating_mul(1000);
         let made = context.client().await?.operator().create_join_token(ttl_ms).await?;
         Ok(match format {
-            // Alone on its line, so that a script can take it as it is.
+            // Only the token, so that a script can capture it.
             Format::Table => Output::good(format!("{}\n", made.token)),
             format => {
                 let document = json!({ "token": made.token, "ttl_ms": made.ttl_ms });

@@ -10,7 +10,6 @@ use crate::answer::Answer;
 use crate::commands::Api;
 use crate::output::{self, Format, Output};
 
-/// Show the status of the active encryption key
 #[derive(Debug, Args)]
 pub(crate) struct KeyStatus {}
 

@@ -5,7 +5,6 @@ use clap::Args;
 use super::{Context, Failure, success};
 use crate::output::Output;
 
-/// Remove a member.
 #[derive(Debug, Args)]
 pub(crate) struct Remove {
     /// Name or ID of the member, as shown by `operator members`
@@ -13,7 +12,6 @@ pub(crate) struct Remove {
     server_id: String,
 }
 
-/// Promote a non-voter to a voter
 #[derive(Debug, Args)]
 pub(crate) struct Promote {
     /// Name or ID of the member, as shown by `operator members`
@@ -21,7 +19,6 @@ pub(crate) struct Promote {
     server_id: String,
 }
 
-/// Demote a voter to a permanent non-voter
 #[derive(Debug, Args)]
 pub(crate) struct Demote {
     /// Name or ID of the member, as shown by `operator members`

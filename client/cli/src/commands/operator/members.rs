@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 use super::{Context, Failure, join_token, member};
 use crate::output::{self, Format, Output};
 
-/// List or change cluster members
 #[derive(Debug, Args)]
 pub(crate) struct Members {
     #[command(subcommand)]
@@ -28,7 +27,6 @@ enum Verb {
     Token(join_token::JoinToken),
 }
 
-/// List the members.
 #[derive(Debug, Args)]
 pub(crate) struct List {}
 
@@ -105,7 +103,7 @@ fn health(member: &MemberStatus) -> &'static str {
     }
 }
 
-/// Enough to see at a glance whether nodes that applied the same hold the same.
+/// A prefix of the state hash, for comparing nodes at the same applied index.
 fn short_hash(member: &MemberStatus) -> String {
     let bytes = member.state_hash.get(..SHORT_HASH_BYTES).unwrap_or(&member.state_hash);
     hex::encode(bytes)

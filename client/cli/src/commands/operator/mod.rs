@@ -1,4 +1,4 @@
-//! `conclave operator`: the cluster's and its nodes' own affairs.
+//! `conclave operator`: administration of the cluster and its nodes.
 
 mod attempt;
 mod autopilot;
@@ -26,7 +26,6 @@ use serde_json::json;
 use super::{Context, Failure};
 use crate::output::{Format, Output};
 
-/// Initialise, unseal, seal and look after the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Operator {
     /// Initialize a new cluster and print its key shares and root token, once only
@@ -104,7 +103,7 @@ impl Operator {
     }
 }
 
-/// The answer of a command that has nothing else to say.
+/// A success message, or `{"success": true}` for JSON and YAML.
 fn success(format: Format, message: &str) -> Output {
     if format.is_table() {
         return Output::good(format!("Success! {message}\n"));

@@ -5,11 +5,9 @@ use clap::Args;
 use super::{Context, Failure, success};
 use crate::output::Output;
 
-/// Stop revocations, rotations and scheduled backups
 #[derive(Debug, Args)]
 pub(crate) struct Pause {}
 
-/// Resume revocations, rotations and scheduled backups
 #[derive(Debug, Args)]
 pub(crate) struct Resume {}
 

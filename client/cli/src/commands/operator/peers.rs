@@ -1,4 +1,4 @@
-//! `operator raft list-peers` in the words of other suites, whose scripts take them apart.
+//! `operator raft list-peers` in the layout of Vault's CLI, which scripts parse.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `conclave operator raft`: the same commands under the names that other suites have for them.
+//! `conclave operator raft`: membership and snapshots under Vault's command names.
 
 use std::time::Duration;
 
@@ -13,7 +13,6 @@ use super::{Context, Failure, member, peers, success};
 use crate::output::{self, Format, Output};
 use crate::style::Style;
 
-/// The members and backups, by the words of other suites.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Raft {
     /// List cluster members
@@ -34,7 +33,6 @@ pub(crate) enum Raft {
     Autopilot(Autopilot),
 }
 
-/// Join a cluster.
 #[derive(Debug, Args)]
 pub(crate) struct Join {
     /// Token from `operator join-token`; without it the node uses its configured join secret
@@ -50,7 +48,7 @@ pub(crate) struct Join {
     /// Keep retrying for at least ten minutes while the cluster is unavailable
     #[arg(long)]
     retry: bool,
-    /// Taken for compatibility, as the next two: nodes prove to each other that they know a secret
+    /// Accepted for compatibility, like the next two; nodes authenticate with a shared secret
     #[arg(long, hide = true)]
     leader_ca_cert: Option<String>,
     #[arg(long, hide = true)]
@@ -105,7 +103,7 @@ impl Join {
     }
 }
 
-/// Scripts of other suites look for `joined`.
+/// Scripts for Vault search for `joined`.
 fn joined(style: Style, format: Format) -> Output {
     match style {
         Style::Conclave => {
@@ -116,8 +114,8 @@ fn joined(style: Style, format: Format) -> Output {
     }
 }
 
-/// A node has one code for a cluster that is away and for a request that can never succeed; the
-/// data tells them apart. A node that is short of room or time has not asked the cluster at all.
+/// Whether a failed join is worth retrying. An unavailable cluster and a permanent error share a
+/// code, so the error data decides. A node that is busy or timed out has not contacted the cluster.
 fn may_pass(code: Option<ErrorCode>, data: Option<&[u8]>) -> bool {
     data == Some(ErrorCode::JOIN_LATER)
         || matches!(code, Some(ErrorCode::Busy | ErrorCode::DeadlineExceeded))
@@ -125,7 +123,7 @@ fn may_pass(code: Option<ErrorCode>, data: Option<&[u8]>) -> bool {
 
 const NO_CERTIFICATES: &str =
     "The -leader-* certificate flags are ignored: nodes authenticate with a shared secret.\n";
-/// With the pauses, as long as a join token lives.
+/// With the pauses, this is the TTL of a join token.
 const RETRIES_MAX: u32 = 300;
 const PAUSE: Duration = Duration::from_secs(2);
 

@@ -12,7 +12,6 @@ use crate::answer::Answer;
 use crate::commands::Api;
 use crate::output::{self, Format, Output};
 
-/// Split the unseal key anew.
 #[derive(Args)]
 pub(crate) struct Rekey {
     /// Start a rekey
@@ -71,7 +70,6 @@ pub(crate) struct Rekey {
     key: Option<String>,
 }
 
-/// Which key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Target {
     Barrier,
@@ -151,7 +149,7 @@ impl Rekey {
                         and the new keys are now active.";
             return Ok(Output::done(format, done));
         }
-        // The threshold is not told beside them. Shares that are in force already wait for nothing.
+        // The response lacks the threshold, which is needed only if the shares await verification.
         let (plan, advice) = match text(&answer, "verification_required") == "true" {
             true => (self.look(api).await.unwrap_or_default(), UNVERIFIED_SHARES_LOST),
             false => (Answer::default(), SHARES_LOST),
@@ -177,14 +175,14 @@ fn text(answer: &Answer, name: &str) -> String {
     answer.data.get(name).map(output::plain).unwrap_or_default()
 }
 
-/// How far it is, of either half.
+/// Renders the progress of the rekey or its verification.
 fn render_status(answer: &Answer, is_verification: bool, format: Format) -> Output {
     if !format.is_table() {
         return Output::document(format, &answer.data);
     }
     let of = |name: &str| text(answer, name);
     let started = of("started") == "true";
-    // A verification has as many steps as the new threshold.
+    // Verification needs as many shares as the new threshold.
     let (nonce, progress, steps) = match is_verification {
         false => ("Nonce", "Rekey Progress", of("required")),
         true => ("Verification Nonce", "Verification Progress", of("t")),
@@ -208,7 +206,7 @@ fn render_status(answer: &Answer, is_verification: bool, format: Format) -> Outp
     Output::good(output::pairs(rows))
 }
 
-/// The new shares, once.
+/// Renders the new shares, which are shown only once.
 fn render_keys(answer: &Answer, plan: &Answer, format: Format) -> Output {
     if !format.is_table() {
         return Output::document(format, &answer.data);
@@ -247,7 +245,7 @@ fn render_keys(answer: &Answer, plan: &Answer, format: Format) -> Output {
     Output::good(shown).with_notes(if is_encrypted { pgp::HOW_TO_DECRYPT } else { "" })
 }
 
-/// A leader that dies cannot say so itself.
+/// The CLI gives this advice itself, because a leader that crashed cannot.
 const ANSWER_LOST: &str = "the response was lost; if this was the last share of a rekey without -verify, new shares that \
  nobody has may be in effect; do not stop any node, submit the share again, and if that fails \
  see \"Lost rekey response\" in docs/sealing.md";

@@ -6,7 +6,6 @@ use serde_json::json;
 use super::{Context, Failure, key_status};
 use crate::output::Output;
 
-/// Rotate the encryption key used for new writes
 #[derive(Debug, Args)]
 pub(crate) struct Rotate {}
 

@@ -6,7 +6,6 @@ use conclave_sdk::{Error, ErrorCode};
 use super::{Context, Failure, success};
 use crate::output::{Format, Output};
 
-/// Seal a node.
 #[derive(Debug, Args)]
 pub(crate) struct Seal {
     /// Seal every member, ending with the leader
@@ -23,7 +22,8 @@ impl Seal {
             return Ok(success(format, "The node is sealed."));
         }
         let mut members = operator.members().await?;
-        // The leader goes last, so that leadership does not wander through nodes about to seal.
+        // Seal the leader last, so that leadership does not move to a node that is about to be
+        // sealed.
         members.sort_by_key(|member| member.leader);
         let mut attempts = Vec::new();
         for member in members {
@@ -34,8 +34,7 @@ impl Seal {
     }
 }
 
-/// One node that does not seal must not keep the others open, so all were tried; what is told are
-/// those that may still be open.
+/// Reports the nodes that may still be unsealed. One failure does not stop the other attempts.
 fn outcome(format: Format, attempts: &[(String, Result<(), Error>)]) -> Result<Output, Failure> {
     let open: Vec<String> = attempts
         .iter()

@@ -18,7 +18,6 @@ use crate::commands::sibling;
 use crate::output::{self, Format, Output};
 use crate::style::Style;
 
-/// Save, verify and restore snapshots of the cluster
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
     /// Save a signed snapshot that contains every acknowledged write
@@ -31,7 +30,6 @@ pub(crate) enum Snapshot {
     Inspect(Inspect),
 }
 
-/// Save a backup.
 #[derive(Debug, Args)]
 pub(crate) struct Save {
     /// Output file or pipe, such as /dev/stdout. An existing file is replaced only after the
@@ -42,7 +40,6 @@ pub(crate) struct Save {
     file: PathBuf,
 }
 
-/// Restore a backup.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     /// Accept a snapshot of another cluster; all nodes are then sealed and need that cluster's keys
@@ -60,7 +57,6 @@ pub(crate) struct Restore {
     file: PathBuf,
 }
 
-/// Check a backup.
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
     /// The expected signing key, as shown by `operator members`
@@ -71,7 +67,6 @@ pub(crate) struct Verify {
     file: PathBuf,
 }
 
-/// Show what a backup says of itself.
 #[derive(Debug, Args)]
 pub(crate) struct Inspect {
     /// The snapshot file
@@ -88,7 +83,7 @@ impl Snapshot {
                 Err(sibling::replace_process(verify_words(context.format()?, key.as_deref(), file)))
             }
             Self::Inspect(Inspect { file }) => {
-                // Scripts for the others take its success for a check of the sums.
+                // In Vault's CLI, `inspect` also verifies the checksums, and scripts rely on that.
                 let verb = if context.style == Style::Conclave { "inspect" } else { "verify" };
                 Err(sibling::replace_process(words(verb, context.format()?, file)))
             }
@@ -97,13 +92,13 @@ impl Snapshot {
 }
 
 impl Save {
-    /// The file gets its name once it is whole and, where `conclaved` is there to do it, verified
-    /// against the cluster's own key, if the token may read that.
+    /// The file is renamed into place once it is complete and, if `conclaved` is installed,
+    /// verified. Verification uses the cluster's signing key if the token may read it.
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let operator = context.client().await?.operator();
         let key = match operator.membership().await {
-            // The right to make a backup is enough to have one.
+            // Saving a snapshot does not require permission to read the membership.
             Err(error) if error.code() == Some(ErrorCode::PermissionDenied) => None,
             membership => Some(membership?.backup_key),
         };
@@ -132,7 +127,7 @@ impl Save {
     }
 }
 
-/// A file under a temporary name beside its own. It is removed where it is dropped unfinished.
+/// A temporary file in the target's directory. It is removed if it is dropped unfinished.
 struct Draft {
     file: NamedTempFile,
     target: PathBuf,
@@ -147,7 +142,7 @@ impl Draft {
         Self::beside(target)
     }
 
-    /// A draft in `folder` that is never finished.
+    /// A temporary file in `directory` that is never renamed.
     fn staged(folder: &Path) -> io::Result<Self> {
         Self::beside(folder.join("snapshot"))
     }
@@ -159,7 +154,7 @@ impl Draft {
         Ok(Self { file, target })
     }
 
-    /// Makes it durable under its name.
+    /// Syncs the file, renames it to the target and syncs the directory. Returns its size.
     fn finish(self) -> io::Result<u64> {
         self.file.as_file().sync_all()?;
         let file = self.file.persist(&self.target)?;
@@ -173,7 +168,7 @@ fn folder_of(target: &Path) -> &Path {
 }
 
 /// Opens `path` if it is standard output, a pipe or a character device. As with links, one that
-/// another user has put there is refused.
+/// belongs to another user is refused.
 fn open_pipe(path: &Path) -> io::Result<Option<File>> {
     let Ok(found) = fs::metadata(path) else { return Ok(None) };
     let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
@@ -201,9 +196,11 @@ fn spool(path: &Path) -> io::Result<Option<NamedTempFile>> {
     Ok(Some(copy))
 }
 
-/// The file that a path leads to, or would: a rename replaces a link or a device itself.
-/// Only links of `user` and of root count, or whoever may write to the folder would choose the file.
-/// Links among the folders on the way are followed whoever owns them.
+/// Resolves the symbolic links at the end of `path`, because a rename would replace the link
+/// itself. The target need not exist.
+///
+/// Only links of `user` and root are followed; otherwise anyone who can write to the directory
+/// could choose the file. Links in parent directories are followed regardless of their owner.
 fn follow_links(mut path: PathBuf, user: u32) -> io::Result<PathBuf> {
     for _ in 0..MOST_LINKS {
         let found = match fs::symlink_metadata(&path) {
@@ -221,10 +218,10 @@ fn follow_links(mut path: PathBuf, user: u32) -> io::Result<PathBuf> {
     Err(io::Error::other("too many levels of symbolic links"))
 }
 
-/// As many as Linux follows (`path_resolution(7)`).
+/// The limit of Linux (`path_resolution(7)`).
 const MOST_LINKS: usize = 40;
 
-/// What `conclaved` found; `None` where it is not there to look.
+/// Verifies the snapshot with `conclaved` and returns its report; `None` if it is not installed.
 fn check(draft: &Draft, key: Option<&str>) -> Result<Option<Value>, Failure> {
     let words = verify_words(Format::Json, key, draft.file.path());
     let asked = sibling::ask(&words, folder_of(&draft.target))
@@ -371,7 +368,7 @@ mod tests {
         assert_eq!(follow_links(link, owner).expect("followed"), folder.path().join("precious"));
     }
 
-    /// In a container every run has the same process id.
+    /// In a container, every run has the same process ID.
     #[test]
     fn what_a_killed_run_left_is_in_nobodys_way() {
         let folder = tempfile::tempdir().expect("a folder");

@@ -5,7 +5,6 @@ use clap::Args;
 use super::{Context, Failure, success};
 use crate::output::Output;
 
-/// Transfer leadership to another node
 #[derive(Debug, Args)]
 pub(crate) struct StepDown {}
 

@@ -8,7 +8,6 @@ use super::{Context, Failure};
 use crate::commands::status;
 use crate::output::Output;
 
-/// Give a node one unseal key.
 #[derive(Args)]
 pub(crate) struct Unseal {
     /// A key share in base64 or hex, or the static key of a cluster without shares. Omit it to be
@@ -42,7 +41,7 @@ impl Unseal {
             operator.unseal(&address, self.key(context)?).await?
         };
         status.version = context.style.version_of_node(status.version);
-        // Progress is a success, also while more keys are needed.
+        // Progress is a success, even if the node needs more shares.
         Ok(Output::good(status::render(&status, format).text))
     }
 
@@ -55,8 +54,7 @@ impl Unseal {
     }
 }
 
-/// Hexadecimal digits only are hexadecimal; anything else must be base64. The message does not
-/// repeat the key.
+/// Tries hex, then base64. The error does not quote the key.
 fn decode(text: &str) -> Result<Vec<u8>, Failure> {
     let key = hex::decode(text).ok().or_else(|| STANDARD.decode(text).ok());
     key.filter(|key| !key.is_empty())

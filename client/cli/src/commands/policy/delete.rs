@@ -5,7 +5,6 @@ use clap::Args;
 use super::{Context, Failure, clean_name};
 use crate::output::Output;
 
-/// Delete a policy.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Name of the policy

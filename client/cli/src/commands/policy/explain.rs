@@ -7,7 +7,6 @@ use super::{Context, Failure};
 use crate::answer::Answer;
 use crate::output::{self, Output};
 
-/// Tell whether a token or policies allow an operation, and which rule decides.
 #[derive(Args)]
 pub(crate) struct Explain {
     /// Evaluate these policies together; comma-separated or repeated
@@ -33,7 +32,6 @@ pub(crate) struct Explain {
     path: String,
 }
 
-/// What one can do with a path.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Operation {
     Create,
@@ -84,7 +82,7 @@ impl Explain {
     }
 }
 
-/// The decision, the rule that decided, and the rules that are about the path, too.
+/// Renders the decision, the deciding rule, and the other rules that match the path.
 fn render(answer: &Answer) -> String {
     let data = &answer.data;
     let verdict = if data.get("allowed").is_some_and(|allowed| *allowed == true) {
@@ -113,7 +111,7 @@ fn render(answer: &Answer) -> String {
     text
 }
 
-/// A title and a line for each rule; nothing where there is none.
+/// A title and one line per rule; empty if there are no rules.
 fn section(title: &str, data: &Value, name: &str, line: impl Fn(&Value) -> String) -> String {
     let rules = data.get(name).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     if rules.is_empty() {
@@ -137,7 +135,7 @@ fn source_words(source: &Value) -> String {
     format!(" (policy {:?} at {}:{})", of("policy"), of("line"), of("column"))
 }
 
-/// Why a rule lost; a reason that is new to this program stands for itself.
+/// Explains why a rule was overridden. An unknown reason is printed as is.
 fn loss(reason: &str) -> String {
     let words = match reason {
         "not_exact" => "the deciding rule is an exact match",

@@ -7,7 +7,6 @@ use clap::Args;
 use super::{Context, Failure, layout, read_text};
 use crate::output::Output;
 
-/// Format a policy file
 #[derive(Debug, Args)]
 pub(crate) struct Fmt {
     /// File to rewrite in place; - reads standard input and prints the result

@@ -1,11 +1,11 @@
-//! The usual layout of a policy: two spaces a level, `=` aligned, no blank lines in a row.
+//! Formats a policy: two-space indentation, aligned `=`, and no consecutive blank lines.
 //!
-//! It moves blanks only, line by line, and leaves comments and heredocs as they are. What it made is
-//! parsed again: if it does not mean the same, nothing is changed.
+//! Only whitespace changes, and comments and heredocs are preserved. The result is parsed again and
+//! rejected if its meaning differs.
 
 use conclave_hcl::{Body, Value};
 
-/// The text in the usual layout. The error begins with the place.
+/// Returns the formatted text. An error starts with the line and column.
 pub(super) fn lay_out(text: &str) -> Result<String, String> {
     let before = conclave_hcl::parse(text).map_err(|error| error.to_string())?;
     if text.trim_start().starts_with('{') {
@@ -19,11 +19,11 @@ pub(super) fn lay_out(text: &str) -> Result<String, String> {
     }
 }
 
-/// A line without the blanks at its ends.
+/// A trimmed line.
 struct Line {
     depth: usize,
     text: String,
-    /// Of a heredoc or a comment: every blank in it counts.
+    /// Inside a heredoc or block comment, where whitespace is preserved.
     verbatim: bool,
 }
 
@@ -42,7 +42,7 @@ fn indent(text: &str) -> Vec<Line> {
     lines
 }
 
-/// Where a line stands: how deep, and inside of what.
+/// The nesting depth and the open heredoc or comment, carried from line to line.
 #[derive(Default)]
 struct Scanner {
     depth: usize,
@@ -55,7 +55,7 @@ impl Scanner {
         self.heredoc.is_some() || self.comment
     }
 
-    /// Goes over a line; gives it back with single blanks between words.
+    /// Updates the state, and returns the line with runs of whitespace collapsed.
     fn scan(&mut self, raw: &str) -> String {
         if let Some(end) = &self.heredoc {
             if raw.trim() == end {
@@ -103,7 +103,7 @@ impl Scanner {
     }
 }
 
-/// `key = value` lines that follow each other have their `=` in one column.
+/// Aligns the `=` of consecutive `key = value` lines.
 fn align(mut lines: Vec<Line>) -> Vec<Line> {
     let mut start = 0;
     while start < lines.len() {
@@ -124,7 +124,7 @@ fn align(mut lines: Vec<Line>) -> Vec<Line> {
     lines
 }
 
-/// A key without blanks, and what is behind the first `=`.
+/// Splits a line at its first `=`, if the key is a simple name.
 fn assignment(line: &Line) -> Option<(String, String)> {
     let (key, value) = line.text.split_once('=').filter(|_| !line.verbatim)?;
     let key = key.trim();
@@ -135,7 +135,7 @@ fn assignment(line: &Line) -> Option<(String, String)> {
     fits.then(|| (key.to_owned(), value.trim().to_owned()))
 }
 
-/// Blank lines only between things, one at a time.
+/// Joins the lines. Blank lines are collapsed, and dropped at the start and end of a block.
 fn join(lines: Vec<Line>) -> String {
     let mut text = String::new();
     let mut blank = false;
@@ -158,7 +158,7 @@ fn join(lines: Vec<Line>) -> String {
     text
 }
 
-/// What a body says, wherever it stands.
+/// A body without positions, for comparison.
 fn meaning(body: &Body) -> Vec<(Vec<String>, Meaning)> {
     let item = |item: &conclave_hcl::Item| {
         let keys = item.keys.iter().map(|key| key.text.clone()).collect();

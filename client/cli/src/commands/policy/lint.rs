@@ -9,7 +9,6 @@ use super::rules::{Finding, check};
 use super::{Context, Failure, read_text};
 use crate::output::{Format, Output};
 
-/// Check a policy file for mistakes; needs no server
 #[derive(Debug, Args)]
 pub(crate) struct Lint {
     /// Policy file, or - for standard input
@@ -25,7 +24,7 @@ impl Lint {
     }
 }
 
-/// As compilers tell it, so that editors find the place. Findings make the exit code 1.
+/// Prints `file:line:column: message`, which editors parse. Any finding exits with 1.
 fn render(file: &str, findings: &[Finding], format: Format) -> Output {
     let code = if findings.is_empty() { crate::EXIT_GOOD } else { crate::EXIT_LOCAL };
     if !format.is_table() {

@@ -7,7 +7,6 @@ use super::{Context, Failure};
 use crate::answer::Answer;
 use crate::output::{self, Format, Output};
 
-/// List policies
 #[derive(Debug, Args)]
 pub(crate) struct List {}
 
@@ -19,7 +18,7 @@ impl List {
     }
 }
 
-/// One name a line, for scripts that read lines.
+/// The table format is one name per line, without a header.
 fn render(answer: &Answer, format: Format) -> Output {
     let names = answer.keys().cloned().unwrap_or_default();
     if !format.is_table() {

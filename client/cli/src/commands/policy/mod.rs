@@ -1,4 +1,4 @@
-//! `conclave policy`: policies, and why they allow or deny.
+//! `conclave policy`.
 
 mod delete;
 mod explain;
@@ -18,7 +18,6 @@ use super::{Context, Failure};
 use crate::input;
 use crate::output::Output;
 
-/// Policies, and why they allow or deny.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Policy {
     /// List policies
@@ -54,7 +53,7 @@ impl Policy {
     }
 }
 
-/// Names are compared in lower case.
+/// Policy names are case-insensitive.
 fn clean_name(name: &str) -> Result<String, Failure> {
     let name = name.trim().trim_matches('/').to_lowercase();
     if name.is_empty() {
@@ -63,7 +62,7 @@ fn clean_name(name: &str) -> Result<String, Failure> {
     Ok(name)
 }
 
-/// The text in the file, or for `-` on standard input.
+/// Reads the file, or standard input for `-`.
 fn read_text(file: &Path) -> Result<String, Failure> {
     let text =
         if file == Path::new("-") { input::all(std::io::stdin()) } else { input::file(file) };

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use super::{Context, Failure, clean_name};
 use crate::output::{Format, Output};
 
-/// Print a policy.
 #[derive(Debug, Args)]
 pub(crate) struct Read {
     /// Name of the policy

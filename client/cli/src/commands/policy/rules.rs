@@ -1,16 +1,15 @@
-//! What a policy may hold, as far as it can be told without a cluster: the words, not what they
-//! grant.
+//! The offline checks of `policy lint`. They validate keys and capability names, not what the
+//! policy grants.
 
 use conclave_hcl::{Body, Element, Item, Position, Value, parse};
 
-/// Something wrong, and where.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) position: Position,
     pub(super) message: String,
 }
 
-/// All that is wrong with a policy's text, in the order of the text.
+/// Returns all findings, rule by rule.
 pub(super) fn check(text: &str) -> Vec<Finding> {
     let body = match parse(text) {
         Ok(body) => body,
@@ -36,7 +35,7 @@ pub(super) fn check(text: &str) -> Vec<Finding> {
     findings
 }
 
-/// JSON has the paths as keys of one object, or of several in a list.
+/// In JSON, the paths are the keys of one object or of a list of objects.
 fn check_rules_of_json(item: &Item, findings: &mut Vec<Finding>) {
     let bodies: Vec<&Body> = match &item.value {
         Value::Object(body) => vec![body],
@@ -98,7 +97,7 @@ fn check_old_word(item: &Item, findings: &mut Vec<Finding>) {
     }
 }
 
-/// A block, or the one object in a list that JSON may have in its place.
+/// A block, which JSON may write as a list of one object.
 fn as_body(value: &Value) -> Option<&Body> {
     match value {
         Value::Object(body) => Some(body),

@@ -8,7 +8,6 @@ use serde_json::json;
 use super::{Context, Failure, clean_name, read_text};
 use crate::output::Output;
 
-/// Write a policy.
 #[derive(Debug, Args)]
 pub(crate) struct Write {
     /// Name of the policy

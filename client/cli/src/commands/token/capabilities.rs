@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 use super::{Context, Failure};
 use crate::output::{self, Format, Output};
 
-/// Show a token's capabilities on a path
 #[derive(Args)]
 pub(crate) struct Capabilities {
     /// Treat the first argument as a token accessor
@@ -49,7 +48,6 @@ impl Capabilities {
     }
 }
 
-/// In the order of their names.
 fn render(capabilities: Option<&Value>, format: Format) -> Output {
     let list = capabilities.and_then(Value::as_array).cloned().unwrap_or_default();
     let mut names: Vec<String> = list.iter().map(output::plain).collect();

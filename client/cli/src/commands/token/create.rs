@@ -8,7 +8,6 @@ use super::{Context, Failure};
 use crate::output::Output;
 use crate::values;
 
-/// Make a token.
 #[derive(Args)]
 pub(crate) struct Create {
     /// Policy to attach; can be repeated [default: the current token's policies]
@@ -76,7 +75,7 @@ impl Create {
         answer.show(format, self.field.as_deref())
     }
 
-    /// Only what was said: the rest is the cluster's or the role's to decide.
+    /// Omits unset flags, so that the role's or the server's defaults apply.
     fn body(&self) -> Result<Value, Failure> {
         let mut body = Map::new();
         let texts = [

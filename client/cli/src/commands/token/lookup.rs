@@ -8,7 +8,6 @@ use conclave_sdk::Operation;
 use super::{Context, Failure, Subject};
 use crate::output::Output;
 
-/// Show a token.
 #[derive(Args)]
 pub(crate) struct Lookup {
     /// Treat the argument as a token accessor
@@ -33,7 +32,7 @@ impl Lookup {
         let format = context.format()?;
         let subject = Subject::new(self.subject.as_deref(), self.accessor)?;
         let (path, body) = subject.request("lookup");
-        // Policies let a token read itself, and need not let it write there.
+        // Policies usually grant only `read` on `lookup-self`.
         let (operation, body) = match subject {
             Subject::Own => (Operation::Read, None),
             Subject::Token(_) | Subject::Accessor(_) => (Operation::Write, Some(&body)),

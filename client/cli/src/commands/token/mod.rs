@@ -1,4 +1,4 @@
-//! `conclave token`: making, showing, renewing and revoking tokens.
+//! `conclave token`.
 
 mod capabilities;
 mod create;
@@ -11,7 +11,6 @@ use clap::Subcommand;
 use super::{Context, Failure};
 use crate::output::Output;
 
-/// Make, show, renew and revoke tokens.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Token {
     /// Create a token as a child of the current token
@@ -40,7 +39,7 @@ impl Token {
     }
 }
 
-/// Whose token a command is about; the tokens themselves stay out of every message.
+/// The token that a command applies to. It never appears in a message.
 enum Subject<'a> {
     Own,
     Token(&'a str),
@@ -48,7 +47,7 @@ enum Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    /// The word is a token, or with `-accessor` an accessor.
+    /// The argument is a token, or an accessor with `-accessor`.
     fn new(word: Option<&'a str>, is_accessor: bool) -> Result<Self, Failure> {
         match (word.map(str::trim).filter(|word| !word.is_empty()), is_accessor) {
             (Some(accessor), true) => Ok(Self::Accessor(accessor)),
@@ -60,7 +59,7 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// The path of a verb, and what is sent there.
+    /// The path and body of `verb`, such as `renew`.
     fn request(&self, verb: &str) -> (String, serde_json::Value) {
         use serde_json::json;
         match self {

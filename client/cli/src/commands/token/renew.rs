@@ -5,7 +5,6 @@ use clap::Args;
 use super::{Context, Failure, Subject};
 use crate::output::Output;
 
-/// Prolong a token.
 #[derive(Args)]
 pub(crate) struct Renew {
     /// Treat the argument as a token accessor

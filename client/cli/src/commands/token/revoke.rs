@@ -7,7 +7,6 @@ use super::{Context, Failure, Subject};
 use crate::commands::path;
 use crate::output::Output;
 
-/// Revoke a token and its children
 #[derive(Args)]
 pub(crate) struct Revoke {
     /// Treat the argument as a token accessor

@@ -21,9 +21,9 @@ use crate::workload::{LENDING_MOUNT, SharedHistory};
 use crate::world::{Network, World};
 
 mod members;
-mod watch;
+mod observer;
 
-use watch::Watch;
+use observer::Watch;
 
 /// Half of them form the cluster, the others may join it.
 const MACHINES: u64 = 6;

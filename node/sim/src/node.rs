@@ -20,13 +20,13 @@ use crate::world::{
     Damage, Dice, Doing, Endpoint, Life, LivingDisk, Mood, Network, Started, World, copy_of,
 };
 
-mod opened;
-mod plants;
-mod remains;
+mod bugs;
+mod recovery;
 mod running;
+mod startup;
 
-use opened::{OpenError, Opened, RunningParts, StartError};
 pub(crate) use running::{RESERVE_BYTES, Running, SEALED};
+use startup::{OpenError, Opened, RunningParts, StartError};
 
 pub(crate) const CLUSTER_ID: [u8; 16] = *b"simulated cluste";
 /// A machine's monotonic clock shows up to this when it starts.
@@ -364,7 +364,7 @@ impl Machine {
     /// The planted bug.
     fn forget_vote(&self, inner: &mut Inner) {
         if self.plant == Some(Plant::ForgottenVote) && inner.dice.chance(500) {
-            let forgotten = plants::forget_vote(&inner.disk, boot_id(inner.boot, self.number));
+            let forgotten = bugs::forget_vote(&inner.disk, boot_id(inner.boot, self.number));
             if forgotten.is_some() {
                 self.world.event(format_args!("{} forgets a vote", self.name()));
             }

@@ -16,11 +16,11 @@ use crate::node::SEALED;
 use crate::request::{Answer, Ask, Refusal, Reply, TIME_LIMIT};
 use crate::world::Dice;
 
-mod beside;
-mod loans;
+mod leases;
+mod restore;
 mod tenants;
 
-pub(crate) use loans::{MOUNT as LENDING_MOUNT, expect_all_back, keep_borrowing};
+pub(crate) use leases::{MOUNT as LENDING_MOUNT, expect_all_back, keep_borrowing};
 pub(crate) use tenants::keep_tenants;
 
 pub(crate) const CLIENTS: u64 = 6;

@@ -22,8 +22,8 @@ use conclave_store::seen::SeenStore;
 use conclave_store::state::State;
 use futures::FutureExt;
 
-use super::opened::{Files, RunningParts};
-use super::plants::{PlantedLedger, Requests, stamp_with};
+use super::bugs::{PlantedLedger, Requests, stamp_with};
+use super::startup::{Files, RunningParts};
 use super::{Keys, lock};
 use crate::Plant;
 use crate::invariants::{EVERYTHING_OPENS, Violation};

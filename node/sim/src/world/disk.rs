@@ -11,8 +11,8 @@ use conclave_store::disk::{Disk, File, MemoryDisk, Open};
 use conclave_store::state::{EngineError, MemoryEngine, StateEngine, Writes};
 
 use crate::Plant;
-use crate::world::life::Life;
 use crate::world::power::Moment;
+use crate::world::process::Life;
 
 /// The log's next segment, before it has its name.
 const NEXT_SEGMENT: &str = "log/next";

@@ -4,10 +4,10 @@
 mod clock;
 mod damage;
 mod disk;
-mod door;
-mod life;
+mod external;
 mod network;
 mod power;
+mod process;
 mod rng;
 mod runtime;
 
@@ -20,17 +20,17 @@ use conclave_ports::Ports;
 pub(crate) use clock::{SimClock, Started};
 pub(crate) use damage::{Damage, copy_of};
 pub(crate) use disk::{Doing, LivingDisk, LivingEngine, Mood};
-pub(crate) use door::Door;
-pub(crate) use life::Life;
+pub(crate) use external::Door;
 pub(crate) use network::{CLIENT, Endpoint, Link, Network, PeerLinks, Serve};
 pub(crate) use power::{Cut, Moment, Power};
+pub(crate) use process::Life;
 pub(crate) use rng::{Dice, SimRng};
 pub(crate) use runtime::NodeRuntime;
 
 use crate::coverage::Coverage;
 use crate::invariants::Violation;
 use crate::trace::Trace;
-use life::WeakLife;
+use process::WeakLife;
 
 /// What all parts of one run share.
 pub(crate) struct World {

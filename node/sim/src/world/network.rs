@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 
 use crate::node::Running;
 use crate::request::{Answer, Ask, Refusal};
-use crate::world::life::Life;
+use crate::world::process::Life;
 use crate::world::{Dice, World};
 
 /// Where clients send from. Not a machine's number.

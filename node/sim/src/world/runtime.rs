@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_sim::SimRuntime;
 
-use crate::world::life::Life;
+use crate::world::process::Life;
 
 type Inner = SimRuntime;
 

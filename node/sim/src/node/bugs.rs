@@ -16,7 +16,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use prost::Message;
 
-use super::opened::SEGMENT_BYTES;
+use super::startup::SEGMENT_BYTES;
 use crate::Plant;
 
 /// Entries of a leader on their way into a node.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use conclave_runtime::node::recovery::{Recovery, Remains};
 
 use super::Machine;
-use super::opened::{open_log, open_state};
+use super::startup::{open_log, open_state};
 use crate::world::Life;
 
 impl Machine {

@@ -1,45 +1,45 @@
-//! Many seeds, one thread each at a time.
+//! Runs a range of seeds in parallel, each on one thread.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use crate::{Coverage, Outcome, Plant, Run};
+use crate::{Coverage, InjectedBug, Outcome, Run};
 
-/// Seeds to run.
+/// A range of seeds to run.
 #[derive(Debug, Clone, Copy)]
 pub struct Campaign {
-    /// The first one.
+    /// The first seed.
     pub first: u64,
-    /// How many.
+    /// The number of seeds.
     pub count: u64,
-    /// A bug to be found.
-    pub plant: Option<Plant>,
-    /// Whether one failure is enough.
+    /// The bug to inject, if any.
+    pub plant: Option<InjectedBug>,
+    /// Whether to stop at the first failure.
     pub stop_at_failure: bool,
     /// How many seeds run at once.
     pub threads: usize,
 }
 
-/// What came of them.
+/// The result of a campaign.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Seeds that ran.
+    /// The number of seeds that ran.
     pub ran: u64,
-    /// What they did in all.
+    /// The summed coverage of all runs.
     pub coverage: Coverage,
-    /// Virtual time in all, in seconds.
+    /// The total virtual time in seconds.
     pub virtual_s: f64,
-    /// Those that violated an invariant, by seed.
+    /// The runs that violated an invariant, sorted by seed.
     pub failures: Vec<Outcome>,
 }
 
 impl Campaign {
-    /// Runs all seeds, or all up to the first failure; `seen` hears of each as it ends.
+    /// Runs the seeds, and calls `on_outcome` as each one finishes.
     ///
     /// # Panics
-    /// Where the operating system gives no thread.
+    /// If a thread cannot be spawned.
     #[must_use]
-    pub fn run(&self, seen: &(dyn Fn(&Outcome) + Sync)) -> Report {
+    pub fn run(&self, on_outcome: &(dyn Fn(&Outcome) + Sync)) -> Report {
         let (next, stop) = (AtomicU64::new(0), AtomicBool::new(false));
         let report = Mutex::new(Report::default());
         let work = || {
@@ -50,11 +50,11 @@ impl Campaign {
                 }
                 let seed = self.first + number;
                 let outcome = Run { seed, plant: self.plant, keep_lines: false }.run();
-                seen(&outcome);
+                on_outcome(&outcome);
                 if outcome.violation.is_some() && self.stop_at_failure {
                     stop.store(true, Ordering::Relaxed);
                 }
-                report.lock().unwrap_or_else(PoisonError::into_inner).take(outcome);
+                report.lock().unwrap_or_else(PoisonError::into_inner).add(outcome);
             }
         };
         std::thread::scope(|scope| {
@@ -70,18 +70,19 @@ impl Campaign {
 }
 
 impl Report {
-    /// What so many seeds should have done and did not: without it they prove less than they say.
+    /// Describes the coverage that this many seeds should have reached but did not. A campaign with
+    /// such a gap is not valid evidence.
     #[must_use]
-    pub fn lack(&self) -> Option<String> {
+    pub fn coverage_gap(&self) -> Option<String> {
         let (cuts, missing) = (self.coverage.cuts(), self.coverage.missing());
         if self.ran >= SEEDS_FOR_CUTS && cuts < CUTS_MIN {
             return Some(format!("{cuts} power cuts of all machines instead of {CUTS_MIN}"));
         }
-        let is_void = self.ran >= SEEDS_FOR_COVERAGE && !missing.is_empty();
-        is_void.then(|| format!("no {}", missing.join(", no ")))
+        let is_incomplete = self.ran >= SEEDS_FOR_COVERAGE && !missing.is_empty();
+        is_incomplete.then(|| format!("no {}", missing.join(", no ")))
     }
 
-    fn take(&mut self, outcome: Outcome) {
+    fn add(&mut self, outcome: Outcome) {
         self.ran += 1;
         self.coverage.add(&outcome.coverage);
         self.virtual_s += outcome.virtual_time.as_secs_f64();
@@ -93,7 +94,7 @@ impl Report {
 
 /// Fewer seeds may miss a kind of fault by chance.
 const SEEDS_FOR_COVERAGE: u64 = 150;
-/// What every change runs.
+/// From this many seeds on, a campaign needs [`CUTS_MIN`] cluster-wide power cuts.
 const SEEDS_FOR_CUTS: u64 = 300;
 const CUTS_MIN: u64 = 1_000;
 
@@ -102,14 +103,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_campaign_that_did_too_little_is_told_apart() {
-        let lack = |ran, cuts_vote| {
+    fn insufficient_coverage_is_reported() {
+        let gap = |ran, cuts_vote| {
             let coverage = Coverage { cuts_vote, ..Coverage::default() };
-            Report { ran, coverage, ..Report::default() }.lack().unwrap_or_default()
+            Report { ran, coverage, ..Report::default() }.coverage_gap().unwrap_or_default()
         };
-        assert_eq!(lack(149, 0), "");
-        assert!(lack(299, 9).starts_with("no elections, no crashes"));
-        assert_eq!(lack(300, 999), "999 power cuts of all machines instead of 1000");
-        assert!(lack(300, 1_000).starts_with("no elections"));
+        assert_eq!(gap(149, 0), "");
+        assert!(gap(299, 9).starts_with("no elections, no crashes"));
+        assert_eq!(gap(300, 999), "999 power cuts of all machines instead of 1000");
+        assert!(gap(300, 1_000).starts_with("no elections"));
     }
 }

@@ -1,4 +1,4 @@
-//! A cluster, from its first start to the last look at it.
+//! The cluster under test: forming it, healing it and checking that it converges.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -13,96 +13,95 @@ use conclave_proto::v1;
 use conclave_raft::Readiness;
 use futures::future::Either;
 
-use crate::Plant;
-use crate::invariants::{History, Violation};
-use crate::node::{CLUSTER_ID, Keys, Machine, POLL, Running, Standing, lock};
-use crate::request::Ask;
-use crate::workload::{LENDING_MOUNT, SharedHistory};
-use crate::world::{Network, World};
+use crate::InjectedBug;
+use crate::invariants::{History, LIVENESS, Violation};
+use crate::node::{CLUSTER_ID, Keys, Machine, POLL, Running, StartStatus};
+use crate::request::ClientRequest;
+use crate::workload::LEASE_MOUNT;
+use crate::world::{Network, World, lock};
 
 mod members;
 mod observer;
 
-use observer::Watch;
+use observer::Observer;
 
-/// Half of them form the cluster, the others may join it.
+/// The first [`MEMBERS`] machines form the cluster. The others are spares that may join.
 const MACHINES: u64 = 6;
-/// Of a cluster that was formed.
+/// The initial number of members.
 pub(crate) const MEMBERS: u64 = 3;
-/// Forming a cluster on good links takes no longer.
-const FORM_MAX: Duration = Duration::from_secs(30);
-/// From the last fault until all nodes agree.
-pub(crate) const HEAL_MAX: Duration = Duration::from_secs(60);
-pub(crate) const LIVENESS: &str = "the cluster recovers in bounded time";
-/// Where the workload writes, and where it borrows.
+/// The time limit for forming a cluster on a healthy network.
+const FORM_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time limit from the last fault until all nodes have converged.
+pub(crate) const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The mounts that the workload uses: KV, and the engine that issues leases.
 const MOUNTS: [(&str, &str); 2] = [
     ("secret", r#"{"type":"kv","options":{"version":"2"}}"#),
-    (LENDING_MOUNT, r#"{"type":"lender"}"#),
+    (LEASE_MOUNT, r#"{"type":"lender"}"#),
 ];
 
 /// A cluster under test.
 pub(crate) struct Cluster {
     pub(crate) world: Arc<World>,
     pub(crate) network: Network,
-    history: SharedHistory,
-    pub(crate) plant: Option<Plant>,
+    history: Mutex<History>,
+    pub(crate) bug: Option<InjectedBug>,
     pub(crate) machines: Vec<Arc<Machine>>,
-    /// Held by whoever changes who belongs to the cluster, or takes a member's disk away for good:
-    /// one such thing at a time, so that no quorum is lost by the faults themselves.
-    pub(crate) surgery: tokio::sync::Mutex<()>,
-    /// Machines whose nodes are to be voters.
-    wanted: Mutex<BTreeSet<u64>>,
+    /// Held while changing the membership or destroying a member's disk. These faults must not
+    /// overlap, or they could lose the quorum by themselves.
+    pub(crate) membership_lock: tokio::sync::Mutex<()>,
+    /// The numbers of the machines that should be voters.
+    desired: Mutex<BTreeSet<u64>>,
     keys: Arc<OnceLock<Keys>>,
-    watch: Mutex<Watch>,
+    observer: Mutex<Observer>,
 }
 
 impl Cluster {
-    /// Machines without a cluster.
-    pub(crate) fn new(world: Arc<World>, seed: u64, plant: Option<Plant>) -> Self {
+    /// Creates the machines without starting them.
+    pub(crate) fn new(world: Arc<World>, seed: u64, bug: Option<InjectedBug>) -> Self {
         let network = Network::new(world.clone(), seed);
         let keys = Arc::new(OnceLock::new());
         let machines = (1..=MACHINES)
-            .map(|number| Machine::new(number, seed, (&world, &network), &keys, plant))
+            .map(|number| Machine::new(number, seed, (&world, &network), &keys, bug))
             .collect();
         Self {
             world,
             network,
             history: Mutex::default(),
-            plant,
+            bug,
             machines,
-            surgery: tokio::sync::Mutex::new(()),
-            wanted: Mutex::new((1..=MEMBERS).collect()),
+            membership_lock: tokio::sync::Mutex::new(()),
+            desired: Mutex::new((1..=MEMBERS).collect()),
             keys,
-            watch: Mutex::default(),
+            observer: Mutex::default(),
         }
     }
 
-    /// Makes a cluster of the first machines, unsealed.
+    /// Forms and unseals a cluster of the first [`MEMBERS`] machines.
     pub(crate) async fn form(&self) -> Result<(), Violation> {
         let failed = |what: String| Violation::new("a cluster forms", what);
         let founder = &self.machines[0];
-        founder.become_node(v1::JoinReply { node_id: 1, ..v1::JoinReply::default() });
+        founder.assign_identity(v1::JoinReply { node_id: 1, ..v1::JoinReply::default() });
         founder.start();
-        if !self.eventually(FORM_MAX, || founder.running().is_some()).await {
+        if !self.eventually(FORM_TIMEOUT, || founder.running().is_some()).await {
             return Err(failed("the founder does not start".to_owned()));
         }
         let member = founder.member(1);
-        let founded = founder.with(|running| found(running, member)).await;
-        let keys = founded.unwrap_or(Err("the founder died".to_owned())).map_err(failed)?;
+        let initialized = founder.run(|running| initialize(running, member)).await;
+        let keys = initialized.unwrap_or(Err("the founder died".to_owned())).map_err(failed)?;
         drop(self.keys.set(keys));
         for machine in self.members().iter().skip(1) {
             self.admit(machine).await.map_err(failed)?;
         }
-        let formed = self.eventually(FORM_MAX, || self.is_whole()).await;
+        let formed = self.eventually(FORM_TIMEOUT, || self.has_converged()).await;
         if formed { Ok(()) } else { Err(failed(self.describe())) }
     }
 
-    /// Whether the run is to go on: nothing was violated yet.
-    pub(crate) fn goes_on(&self) -> bool {
+    /// Whether no invariant has been violated yet.
+    pub(crate) fn has_no_violation(&self) -> bool {
         self.world.violation().is_none()
     }
 
-    /// What clients were told.
+    /// The history of client responses.
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {
         lock(&self.history)
     }
@@ -112,19 +111,19 @@ impl Cluster {
         self.keys.get().map(|keys| keys.token.clone()).unwrap_or_default()
     }
 
-    /// The machines that belong to the cluster, or are to.
+    /// The machines that should be members, including those that have not joined yet.
     pub(crate) fn members(&self) -> Vec<Arc<Machine>> {
-        let wanted = lock(&self.wanted);
-        self.machines.iter().filter(|machine| wanted.contains(&machine.number)).cloned().collect()
+        let desired = lock(&self.desired);
+        self.machines.iter().filter(|machine| desired.contains(&machine.number)).cloned().collect()
     }
 
-    /// The machines that do not.
+    /// The machines that should not be members.
     pub(crate) fn spares(&self) -> Vec<Arc<Machine>> {
-        let wanted = lock(&self.wanted);
-        self.machines.iter().filter(|machine| !wanted.contains(&machine.number)).cloned().collect()
+        let desired = lock(&self.desired);
+        self.machines.iter().filter(|machine| !desired.contains(&machine.number)).cloned().collect()
     }
 
-    /// The node that most believe to lead.
+    /// The machine that claims leadership in the highest term.
     pub(crate) fn leader(&self) -> Option<Arc<Machine>> {
         let leading = self.machines.iter().filter_map(|machine| {
             let status = machine.running()?.raft.status();
@@ -133,7 +132,7 @@ impl Cluster {
         leading.max_by_key(|(term, _)| *term).map(|(_, machine)| machine.clone())
     }
 
-    /// Runs `future` for at most so long.
+    /// Runs `future` with a timeout in virtual time.
     pub(crate) async fn within<T>(
         &self,
         limit: Duration,
@@ -146,25 +145,25 @@ impl Cluster {
         }
     }
 
-    /// Ends all faults and waits until the cluster is as if there had been none.
+    /// Clears all faults and waits until the cluster has converged.
     pub(crate) async fn heal(&self) {
         self.world.power.disarm();
         self.network.set_links(BTreeMap::new());
         for machine in &self.machines {
             machine.heal();
         }
-        self.keep_started();
-        if self.has_lost_its_quorum() {
+        self.restart_members();
+        if self.has_lost_quorum() {
             return;
         }
-        if !self.becomes_whole().await && self.goes_on() {
+        if !self.wait_for_convergence().await && self.has_no_violation() {
             self.world.report(Violation::new(LIVENESS, self.describe()));
         }
     }
 
-    /// A member that ended by itself is started again, and none stays sealed. Who is to go runs
-    /// until it votes no more: an operator who switches it off before takes a vote from the others.
-    fn keep_started(&self) {
+    /// Restarts stopped members and lets them unseal. A machine that is being removed runs until it
+    /// is no longer a voter, because stopping it earlier could cost the quorum.
+    fn restart_members(&self) {
         for machine in self.members() {
             machine.start();
             if let Some(running) = machine.running() {
@@ -172,12 +171,12 @@ impl Cluster {
             }
         }
         for machine in self.spares() {
-            if self.votes(&machine) { machine.start() } else { machine.retire() }
+            if self.is_voter(&machine) { machine.start() } else { machine.shut_down() }
         }
     }
 
-    /// Whether any member that runs counts it among the voters.
-    fn votes(&self, machine: &Machine) -> bool {
+    /// Whether any running member lists `machine` as a voter.
+    fn is_voter(&self, machine: &Machine) -> bool {
         let Some(node_id) = machine.node_id() else { return false };
         let members = self.members();
         let mut running = members.iter().filter_map(|member| member.running());
@@ -187,29 +186,30 @@ impl Cluster {
         })
     }
 
-    async fn becomes_whole(&self) -> bool {
-        let end = self.world.clock.elapsed() + HEAL_MAX;
-        while self.world.clock.elapsed() < end && self.goes_on() {
-            if self.is_whole() {
-                // Who was removed meanwhile may go.
-                self.keep_started();
+    async fn wait_for_convergence(&self) -> bool {
+        let deadline = self.world.clock.elapsed() + HEAL_TIMEOUT;
+        while self.world.clock.elapsed() < deadline && self.has_no_violation() {
+            if self.has_converged() {
+                // Stop the machines that were removed in the meantime.
+                self.restart_members();
                 return true;
             }
-            if self.world.clock.elapsed() + HEAL_MAX / 2 > end {
-                self.give_up_the_silent();
+            if self.world.clock.elapsed() + HEAL_TIMEOUT / 2 > deadline {
+                self.wipe_stuck_members();
             }
-            self.keep_started();
-            let mended = self.plant == Some(Plant::SkippedFsync) || self.mend_step().await;
-            let pause = if mended { POLL } else { POLL * 10 };
+            self.restart_members();
+            let reconciled =
+                self.bug == Some(InjectedBug::SkippedFsync) || self.reconcile_step().await;
+            let pause = if reconciled { POLL } else { POLL * 10 };
             self.world.clock.sleep(pause).await;
             self.observe();
         }
         false
     }
 
-    /// A node that waits for members who were all replaced waits for ever, and says so: an operator
-    /// wipes it, where the others serve.
-    fn give_up_the_silent(&self) {
+    /// Wipes members that still have not started while the cluster has a leader, as an operator
+    /// would. A node whose known peers were all replaced waits for its handshake forever.
+    fn wipe_stuck_members(&self) {
         if self.leader().is_none() {
             return;
         }
@@ -220,25 +220,29 @@ impl Cluster {
         }
     }
 
-    /// Nodes that serve: all, except those whose disk was refused.
+    /// The machines whose nodes are running, including spares.
     pub(crate) fn serving(&self) -> Vec<(Arc<Machine>, Arc<Running>)> {
         let running = self.machines.iter().map(|machine| (machine.clone(), machine.running()));
         running.filter_map(|(machine, running)| Some((machine, running?))).collect()
     }
 
-    /// Whether so many disks were refused (with a planted bug) that nobody can serve.
-    pub(crate) fn has_lost_its_quorum(&self) -> bool {
+    /// Whether [`InjectedBug::SkippedFsync`] has broken so many disks that no quorum is left.
+    pub(crate) fn has_lost_quorum(&self) -> bool {
         let members = self.members();
-        let refused =
-            members.iter().filter(|machine| machine.standing() == Standing::Refused).count();
-        self.plant == Some(Plant::SkippedFsync) && refused * 2 >= members.len()
+        let broken = members
+            .iter()
+            .filter(|machine| machine.start_status() == StartStatus::OpenFailed)
+            .count();
+        self.bug == Some(InjectedBug::SkippedFsync) && broken * 2 >= members.len()
     }
 
-    /// Whether one leads, and all have applied the same and are unsealed.
-    pub(crate) fn is_whole(&self) -> bool {
+    /// Whether the desired members are exactly the voters, follow one leader, are unsealed and have
+    /// applied its whole log to equal states.
+    pub(crate) fn has_converged(&self) -> bool {
         let members = self.members();
         let serving: Vec<_> = members.iter().filter_map(|machine| machine.running()).collect();
-        let able = members.iter().filter(|machine| machine.standing() == Standing::Good).count();
+        let healthy =
+            members.iter().filter(|machine| machine.start_status() == StartStatus::Healthy).count();
         let statuses: Vec<_> = serving.iter().map(|running| running.raft.status()).collect();
         let Some(leader) = statuses.iter().find(|status| status.is_leader) else { return false };
         let named: BTreeSet<_> = members.iter().map(|machine| machine.name()).collect();
@@ -249,7 +253,7 @@ impl Cluster {
             .map(|running| running.state.applied())
             .map(|applied| (applied.log_id, applied.state_hash))
             .collect();
-        serving.len() == able
+        serving.len() == healthy
             && voters == named
             && leader.members.len() == named.len()
             && serving.iter().all(|running| running.core().is_some())
@@ -259,11 +263,11 @@ impl Cluster {
             && hashes[0].0.is_some_and(|id| id.index == leader.last_log_index)
     }
 
-    /// Polls until `seen`.
-    pub(crate) async fn eventually(&self, limit: Duration, seen: impl Fn() -> bool) -> bool {
-        let end = self.world.clock.elapsed() + limit;
-        while self.world.clock.elapsed() < end && self.goes_on() {
-            if seen() {
+    /// Polls `condition` for up to `limit`, and checks the invariants meanwhile.
+    pub(crate) async fn eventually(&self, limit: Duration, condition: impl Fn() -> bool) -> bool {
+        let deadline = self.world.clock.elapsed() + limit;
+        while self.world.clock.elapsed() < deadline && self.has_no_violation() {
+            if condition() {
                 return true;
             }
             self.world.clock.sleep(POLL).await;
@@ -275,7 +279,7 @@ impl Cluster {
     fn describe(&self) -> String {
         let describe = |machine: &Arc<Machine>| {
             let Some(running) = machine.running() else {
-                return format!("{}: {:?}, not running", machine.name(), machine.standing());
+                return format!("{}: {:?}, not running", machine.name(), machine.start_status());
             };
             let status = running.raft.status();
             let members = status.members.iter().map(|view| {
@@ -299,13 +303,13 @@ impl Cluster {
         self.members().iter().map(describe).collect::<Vec<_>>().join("; ")
     }
 
-    fn watch(&self) -> MutexGuard<'_, Watch> {
-        lock(&self.watch)
+    fn observer(&self) -> MutexGuard<'_, Observer> {
+        lock(&self.observer)
     }
 }
 
-/// What `sys/init` does.
-async fn found(running: Arc<Running>, founder: v1::Member) -> Result<Keys, String> {
+/// Bootstraps and initializes the cluster as `sys/init` does, and creates the [`MOUNTS`].
+async fn initialize(running: Arc<Running>, founder: v1::Member) -> Result<Keys, String> {
     let raft = running.raft.clone();
     raft.bootstrap(founder).await.map_err(|error| error.to_string())?;
     raft.set_readiness(Readiness::Ready);
@@ -327,10 +331,10 @@ async fn found(running: Arc<Running>, founder: v1::Member) -> Result<Keys, Strin
         vec![recipient],
     )
     .map_err(|error| error.to_string())?;
-    let made = Core::initialise(new, &ports, Vec::new()).await;
-    let (barrier, token) = made.map_err(|error| error.to_string())?;
+    let initialized = Core::initialise(new, &ports, Vec::new()).await;
+    let (barrier, token) = initialized.map_err(|error| error.to_string())?;
     let root_key = *barrier.root_key().danger_expose();
-    running.serve_with(barrier).map_err(|error| error.to_string())?;
+    running.unseal_with(barrier).map_err(|error| error.to_string())?;
     for (path, mount) in MOUNTS {
         mount_at(&running, &token, path, mount).await.map_err(|error| error.to_string())?;
     }
@@ -343,7 +347,7 @@ async fn mount_at(
     path: &str,
     mount: &'static str,
 ) -> Result<(), conclave_core::Error> {
-    let ask = Ask {
+    let request = ClientRequest {
         operation: Operation::Write,
         path: format!("sys/mounts/{path}"),
         body: Bytes::from_static(mount.as_bytes()),
@@ -353,5 +357,5 @@ async fn mount_at(
         wrap: false,
     };
     let core = running.core().expect("a node that was just unsealed serves");
-    core.handle(&ask.to_request()).await.map(drop)
+    core.handle(&request.to_core_request()).await.map(drop)
 }

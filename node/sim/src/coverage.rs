@@ -1,9 +1,9 @@
-//! What a run did to its cluster. A campaign that never did one of these things proves nothing
-//! about it.
+//! Counters of the faults and operations in a run. A campaign proves nothing about an event whose
+//! counter stays at zero.
 
 use std::fmt;
 
-use crate::world::Moment;
+use crate::world::CrashPoint;
 
 macro_rules! coverage {
     ($($(#[doc = $doc:literal])+ $field:ident: $name:literal,)+) => {
@@ -19,7 +19,7 @@ macro_rules! coverage {
                 $(self.$field += other.$field;)+
             }
 
-            /// What never happened.
+            /// The names of the counters that are zero.
             pub fn missing(&self) -> Vec<&'static str> {
                 [$((self.$field, $name),)+]
                     .into_iter()
@@ -38,43 +38,43 @@ macro_rules! coverage {
 }
 
 coverage! {
-    /// Leaders seen, one a term.
+    /// Terms in which a leader was observed.
     elections: "elections",
-    /// Processes ended without a word.
+    /// Process crashes.
     crashes: "crashes",
-    /// Power cuts of one machine each.
+    /// Power cuts, counted per machine.
     power_cuts: "power cuts",
-    /// Power cuts of all machines at once, where none of the moments below was waited for.
+    /// Cluster-wide power cuts whose armed crash point was not reached.
     cuts_anywhere: "cuts of all power at any moment",
-    /// … and at chosen moments.
+    /// Cluster-wide power cuts during a log append.
     cuts_append: "at an append",
-    /// Of a vote.
+    /// Cluster-wide power cuts while a vote was saved.
     cuts_vote: "at a vote",
-    /// Of the log's end.
+    /// Cluster-wide power cuts while the log's tail was truncated.
     cuts_truncate: "at a truncation",
-    /// Of the log's beginning.
+    /// Cluster-wide power cuts while the log's head was purged.
     cuts_purge: "at a purge",
-    /// A new segment.
+    /// Cluster-wide power cuts during a segment roll.
     cuts_segment: "at a segment's roll",
-    /// A snapshot's bytes.
+    /// Cluster-wide power cuts while a snapshot was written.
     cuts_snapshot_write: "at a snapshot's write",
-    /// A snapshot's name.
+    /// Cluster-wide power cuts while a snapshot was renamed or deleted.
     cuts_snapshot_rename: "at a snapshot's rename",
-    /// The state engine.
+    /// Cluster-wide power cuts during a flush of the state engine.
     cuts_engine: "at an engine's flush",
-    /// Boot counter, marks, what was seen.
+    /// Cluster-wide power cuts during a write of the identity or peer progress files.
     cuts_small_file: "at a small file's write",
-    /// A node that reads its disk.
+    /// Cluster-wide power cuts while a node opened its files.
     cuts_start: "at a start",
-    /// Links cut, in whatever shape.
+    /// Network partitions of any shape.
     partitions: "partitions",
     /// Messages lost.
     messages_lost: "messages lost",
     /// Messages delivered twice.
     messages_doubled: "messages duplicated",
-    /// Times at which links were slow.
+    /// Periods of high network latency.
     slow_links: "slow links",
-    /// Wall clocks set to another time.
+    /// Wall clock jumps.
     clock_jumps: "clock jumps",
     /// Nodes sealed on purpose.
     seals: "seals",
@@ -82,102 +82,102 @@ coverage! {
     unseals: "unseals",
     /// Times at which all nodes were sealed.
     seals_of_all: "seals of all",
-    /// Sealed nodes that came to lead.
+    /// Terms led by a sealed node.
     caretakers: "caretaker elections",
-    /// Leaders told to hand over.
+    /// Requested leadership transfers.
     transfers: "transfers",
-    /// Nodes told to take a snapshot.
+    /// Requested snapshots.
     snapshots: "snapshots requested",
-    /// Logs that dropped entries behind a snapshot.
+    /// Log purges behind a snapshot.
     purges: "purges",
-    /// Snapshots sent to a peer that took them.
+    /// Snapshots that a follower received and installed.
     snapshots_installed: "snapshots installed",
-    /// Snapshots that a node fetched in place of its own before it took part.
+    /// Snapshots that a starting node fetched to replace its damaged ones.
     snapshots_fetched: "snapshots fetched",
-    /// States found damaged or behind, and rebuilt.
+    /// State machines that failed to open and were rebuilt.
     rebuilds: "states rebuilt",
-    /// Hashes of equal states at equal index, compared by the nodes themselves.
+    /// State hashes that the nodes exchanged to compare replicas.
     hash_comparisons: "hash comparisons",
-    /// Nodes that told a peer what they have.
+    /// Start-up handshakes that a peer served.
     greetings: "greetings",
-    /// Machines without space for writes.
+    /// Times that a node's free space fell below the reserve.
     full_disks: "full disks",
     /// Disks that became slow.
     slow_disks: "slow disks",
-    /// Disks that did nothing for a while.
+    /// Disks that hung for a while.
     hung_disks: "hung disks",
-    /// Syncs that failed, and the process with them.
+    /// Sync failures that stopped a process.
     failed_syncs: "failed syncs",
-    /// Files damaged while nobody looked.
+    /// Files corrupted while their node was down.
     damages: "damages",
-    /// Disks put back as they were earlier.
+    /// Disks rolled back to an earlier copy.
     rollbacks: "rollbacks",
-    /// Nodes that did not open what was spoiled.
+    /// Nodes that failed to open a deliberately corrupted disk.
     refused_disks: "refused disks",
-    /// Nodes told that their disk went back in time.
+    /// Nodes whose peers detected a disk rollback.
     told_rolled_back: "rollback notices",
-    /// Nodes told that the cluster went on without them.
+    /// Nodes that learned from their peers that they were fenced.
     told_fenced: "removal notices",
-    /// Machines that got an empty disk.
+    /// Disks replaced with empty ones.
     wipes: "wipes",
     /// Nodes admitted.
     joins: "joins",
-    /// Three of them at once.
+    /// Times that three nodes joined concurrently.
     joins_at_once: "three joins at once",
     /// Members removed.
     removals: "removals",
-    /// Voters made learners.
+    /// Voters demoted to learners.
     demotions: "demotions",
-    /// Learners made voters.
+    /// Learners promoted to voters.
     promotions: "promotions",
-    /// Survivors made the whole cluster.
+    /// Recoveries of a lost quorum from one survivor.
     recoveries: "recoveries of a lost quorum",
-    /// Backups that became the state.
+    /// Restores that took effect.
     restores: "restores",
-    /// Those that did not, or whose answer was lost.
+    /// Restores that did not take effect.
     restores_broken: "restores aborted",
     /// Removed nodes that were started again.
     returns: "returns of removed nodes",
-    /// Writes that were acknowledged.
+    /// Acknowledged writes and deletes.
     writes: "acknowledged writes",
-    /// Reads and lists that were answered.
+    /// Completed reads and lists.
     reads: "reads",
-    /// Namespaces that came and went, all steps acknowledged.
+    /// Namespace life cycles in which every step was acknowledged.
     tenants: "namespaces created and deleted",
-    /// Keys that were lent.
+    /// Leases issued.
     leases: "leases",
-    /// Those that were seen to end in time.
+    /// Leases observed to have expired.
     leases_ended: "leases expired",
-    /// Wrapped answers that were told.
+    /// Successful unwraps of a wrapped response.
     unwraps: "responses unwrapped",
-    /// Writes of which nobody knows what became of them.
+    /// Writes with an unknown outcome.
     unknown: "unknown outcomes",
-    /// Writes sent again under the id of the first try.
+    /// Writes retried with the same request number.
     retries: "retries",
-    /// Check-and-set writes refused.
+    /// Writes rejected by check-and-set.
     mismatches: "check-and-set mismatches",
 }
 
 impl Coverage {
-    /// Counts a power cut of all machines; none: at no chosen moment.
-    pub(crate) fn count_cut(&mut self, moment: Option<Moment>) {
-        let count = match moment {
+    /// Counts a cluster-wide power cut. `None` means that it hit no crash point.
+    pub(crate) fn count_cut(&mut self, point: Option<CrashPoint>) {
+        let count = match point {
             None => &mut self.cuts_anywhere,
-            Some(Moment::Append) => &mut self.cuts_append,
-            Some(Moment::Vote) => &mut self.cuts_vote,
-            Some(Moment::Truncate) => &mut self.cuts_truncate,
-            Some(Moment::Purge) => &mut self.cuts_purge,
-            Some(Moment::SegmentRoll) => &mut self.cuts_segment,
-            Some(Moment::SnapshotWrite) => &mut self.cuts_snapshot_write,
-            Some(Moment::SnapshotRename) => &mut self.cuts_snapshot_rename,
-            Some(Moment::EngineFlush) => &mut self.cuts_engine,
-            Some(Moment::SmallFile) => &mut self.cuts_small_file,
-            Some(Moment::Start) => &mut self.cuts_start,
+            Some(CrashPoint::Append) => &mut self.cuts_append,
+            Some(CrashPoint::Vote) => &mut self.cuts_vote,
+            Some(CrashPoint::Truncate) => &mut self.cuts_truncate,
+            Some(CrashPoint::Purge) => &mut self.cuts_purge,
+            Some(CrashPoint::SegmentRoll) => &mut self.cuts_segment,
+            Some(CrashPoint::SnapshotWrite) => &mut self.cuts_snapshot_write,
+            Some(CrashPoint::SnapshotRename) => &mut self.cuts_snapshot_rename,
+            Some(CrashPoint::EngineFlush) => &mut self.cuts_engine,
+            Some(CrashPoint::SmallFile) => &mut self.cuts_small_file,
+            Some(CrashPoint::Start) => &mut self.cuts_start,
         };
         *count += 1;
     }
 
-    /// Power cuts of all machines.
+    /// The total of cluster-wide power cuts.
     #[must_use]
     pub fn cuts(&self) -> u64 {
         let chosen = self.cuts_append + self.cuts_vote + self.cuts_truncate + self.cuts_purge;
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_never_happened_is_named() {
+    fn zero_counters_are_reported_as_missing() {
         let mut total = Coverage { crashes: 1, ..Coverage::default() };
         total.add(&Coverage { crashes: 2, writes: 5, ..Coverage::default() });
         assert_eq!((total.crashes, total.writes), (3, 5));

@@ -1,10 +1,12 @@
-//! A whole cluster in one thread under one seed.
+//! Deterministic simulation of a whole cluster in one thread.
 //!
-//! Owns the simulated world (time, chance, disks, network, processes that die), the faults, the
-//! workload, and the invariants that are checked after each step. What runs in it is the real
-//! thing: consensus, log, state, barrier and core; only the log's thread and the sockets are
-//! replaced. Its invariant: the same seed is the same run, event for event, so that a failure is
-//! replayed by its number. Production code must never import it.
+//! This crate owns the simulated environment (time, randomness, disks, network and processes), the
+//! fault injectors, the workload, and the invariants that are checked after each step. Consensus,
+//! log, state machine, barrier and core are the production code. Only their threads and I/O are
+//! replaced.
+//!
+//! Invariant: a seed determines every event of a run, so the seed is enough to replay a failure.
+//! Production code must never import this crate.
 //!
 //! Suggested reading order: [`Run`], `cluster`, `node`, `world`, `faults`, `workload`,
 //! `invariants`.
@@ -25,19 +27,23 @@ mod invariants;
 
 mod campaign;
 mod coverage;
+mod deprecated;
 mod trace;
 
 pub use campaign::{Campaign, Report};
 pub use coverage::Coverage;
+#[doc(hidden)]
+pub use deprecated::*;
 pub use invariants::Violation;
 pub use run::{Outcome, Run};
 
 /// A bug injected on purpose, to check that the simulator finds it.
 ///
-/// It counts as found when an invariant is violated, or when a safeguard detects it first: a node
-/// whose disk had no other fault refuses to open it, or is excluded by its peers.
+/// It counts as found when an invariant is violated or when a safeguard detects it first. The
+/// safeguards are a node failing to open a disk that had no other fault, and its peers excluding
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Plant {
+pub enum InjectedBug {
     /// Writes are acknowledged before they are durable: the disk's syncs do nothing.
     SkippedFsync,
     /// The log is not synced when a write contains a vote.
@@ -58,8 +64,8 @@ pub enum Plant {
     StaleFollowerRead,
 }
 
-impl Plant {
-    /// Its name on the command line.
+impl InjectedBug {
+    /// The bug's name on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -1,8 +1,9 @@
-//! One simulated machine: a disk, an engine, clocks, and the process that runs on them. What node it
-//! is may change: a machine that was wiped comes back under its name with another id.
+//! A simulated machine: its disk, state engine and clocks, and the process that runs on them.
+//!
+//! A machine is not a node. After a wipe, it rejoins under the same name with a new node ID.
 
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use conclave_ports::Spawn;
@@ -14,10 +15,11 @@ use conclave_store::log::LogWriter;
 use conclave_store::state::{Loss, MemoryEngine};
 use futures::FutureExt;
 
-use crate::Plant;
-use crate::invariants::Violation;
+use crate::InjectedBug;
+use crate::invariants::{READ_BACK, Violation};
 use crate::world::{
-    Damage, Dice, Doing, Endpoint, Life, LivingDisk, Mood, Network, Started, World, copy_of,
+    BootTime, Damage, DiskActivity, DiskFaults, Endpoint, Network, Prng, Process, SimDisk, World,
+    copy_of, lock,
 };
 
 mod bugs;
@@ -26,82 +28,83 @@ mod running;
 mod startup;
 
 pub(crate) use running::{RESERVE_BYTES, Running, SEALED};
-use startup::{OpenError, Opened, RunningParts, StartError};
+use startup::{OpenError, Opened, ProcessParts, StartError};
 
 pub(crate) const CLUSTER_ID: [u8; 16] = *b"simulated cluste";
-/// A machine's monotonic clock shows up to this when it starts.
+/// The upper bound of a machine's monotonic clock at boot.
 const MONOTONIC_US_MAX: u64 = 40 * 86_400 * 1_000_000;
 
-/// What the simulation knows of the cluster's secrets, once it is initialised.
+/// The secrets of an initialized cluster.
 pub(crate) struct Keys {
     pub(crate) root_key: [u8; 32],
     pub(crate) token: String,
 }
 
-/// A machine.
+/// A simulated machine.
 pub(crate) struct Machine {
-    /// From 1; also its name and its place in the network.
+    /// Starts at 1. It determines the machine's name and is its network address.
     pub(crate) number: u64,
-    pub(crate) mood: Arc<Mood>,
+    pub(crate) disk_faults: Arc<DiskFaults>,
     world: Arc<World>,
     network: Network,
     keys: Arc<OnceLock<Keys>>,
-    plant: Option<Plant>,
+    bug: Option<InjectedBug>,
     wall_offset_ms: Arc<AtomicI64>,
     inner: Mutex<Inner>,
 }
 
 struct Inner {
-    dice: Dice,
+    rng: Prng,
     disk: MemoryDisk,
     engine: Arc<MemoryEngine>,
-    /// Changes when the machine boots, not when the process does.
+    /// Counts reboots of the machine. A process restart does not change it.
     boot: u64,
-    started: Started,
-    /// Disks it had before this one.
+    boot_time: BootTime,
+    /// How often the disk was replaced.
     wipes: u64,
-    /// The node that its disk makes it.
+    /// The node ID stored on the disk.
     node_id: Option<u64>,
-    process: Option<Process>,
-    standing: Standing,
-    /// Somebody works on it: it is not started.
-    held: bool,
-    /// Its files were damaged, or went back in time: it need not open, or take part.
-    spoiled: bool,
-    /// The newest entry that the disk has since it went back in time.
+    instance: Option<Instance>,
+    start_status: StartStatus,
+    /// Prevents a start while a fault injector works on the disk.
+    held_down: bool,
+    /// The disk was damaged or rolled back, so the node may fail to open it or be excluded.
+    corrupted: bool,
+    /// The last log index on the disk after a rollback.
     rolled_back_to: Option<u64>,
-    /// The cluster goes on without it.
+    /// The node is being, or was, removed from the cluster.
     removed: bool,
-    /// As its disk was once, and the newest entry that its log had then.
-    copy: Option<(MemoryDisk, u64)>,
+    /// An earlier copy of the disk, and its last log index.
+    disk_copy: Option<(MemoryDisk, u64)>,
 }
 
-struct Process {
-    life: Life,
-    began: Duration,
-    /// The highest that the wall clock showed beyond the true time.
+/// The process that a machine currently runs, and the handles needed to observe and crash it.
+struct Instance {
+    process: Process,
+    started_at: Duration,
+    /// The wall clock's highest offset from the true time since the process started.
     offset_ms_max: i64,
     writer: Arc<Mutex<LogWriter>>,
     running: Arc<OnceLock<Arc<Running>>>,
 }
 
-/// What became of a machine's last start.
+/// The result of a machine's last start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
-    /// Nothing speaks against its taking part.
-    Good,
-    /// Its files do not open.
-    Refused,
-    /// It was told to stay out.
-    Out,
+pub(crate) enum StartStatus {
+    /// Nothing prevents the node from participating.
+    Healthy,
+    /// The node's files failed to open.
+    OpenFailed,
+    /// The start-up handshake excluded the node.
+    Excluded,
 }
 
-/// How a process ends.
+/// How a process is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum End {
-    /// The kernel lives on, with all that was written.
+pub(crate) enum StopKind {
+    /// Only the process dies. Unsynced writes survive in the page cache.
     Crash,
-    /// The machine loses what was not synced.
+    /// The machine reboots and may lose unsynced writes.
     PowerCut,
 }
 
@@ -111,33 +114,34 @@ impl Machine {
         seed: u64,
         (world, network): (&Arc<World>, &Network),
         keys: &Arc<OnceLock<Keys>>,
-        plant: Option<Plant>,
+        bug: Option<InjectedBug>,
     ) -> Arc<Self> {
-        let mut dice = Dice::new(seed, 100 + number);
-        let started = Started { at: Duration::ZERO, showing: dice.duration(0, MONOTONIC_US_MAX) };
+        let mut rng = Prng::new(seed, 100 + number);
+        let boot_time =
+            BootTime { at: Duration::ZERO, monotonic: rng.duration(0, MONOTONIC_US_MAX) };
         let inner = Inner {
-            dice,
+            rng,
             disk: MemoryDisk::new(),
             engine: Arc::new(MemoryEngine::new()),
             boot: 1,
-            started,
+            boot_time,
             wipes: 0,
             node_id: None,
-            process: None,
-            standing: Standing::Good,
-            held: false,
-            spoiled: false,
+            instance: None,
+            start_status: StartStatus::Healthy,
+            held_down: false,
+            corrupted: false,
             rolled_back_to: None,
             removed: false,
-            copy: None,
+            disk_copy: None,
         };
         Arc::new(Self {
             number,
-            mood: Arc::default(),
+            disk_faults: Arc::default(),
             world: world.clone(),
             network: network.clone(),
             keys: keys.clone(),
-            plant,
+            bug,
             wall_offset_ms: Arc::default(),
             inner: Mutex::new(inner),
         })
@@ -147,12 +151,12 @@ impl Machine {
         format!("node-{}", self.number)
     }
 
-    /// The node that its disk makes it, whether it runs or not.
+    /// The node ID stored on the disk, whether or not the process is running.
     pub(crate) fn node_id(&self) -> Option<u64> {
         self.lock().node_id
     }
 
-    /// How membership is to name it under an id.
+    /// The membership record of this machine as node `node_id`.
     pub(crate) fn member(&self, node_id: u64) -> v1::Member {
         let mut pin = [0; 32];
         pin[..8].copy_from_slice(&self.number.to_le_bytes());
@@ -168,202 +172,205 @@ impl Machine {
         }
     }
 
-    /// The process, if it takes part.
+    /// The node, if its process is alive and has started Raft.
     pub(crate) fn running(&self) -> Option<Arc<Running>> {
         let inner = self.lock();
-        let process = inner.process.as_ref().filter(|process| !process.life.has_ended())?;
-        process.running.get().cloned()
+        let instance = inner.instance.as_ref().filter(|instance| !instance.process.has_exited())?;
+        instance.running.get().cloned()
     }
 
-    pub(crate) fn standing(&self) -> Standing {
-        self.lock().standing
+    pub(crate) fn start_status(&self) -> StartStatus {
+        self.lock().start_status
     }
 
-    /// Whether nothing it does is held against it: its disk or its place in the cluster were
-    /// spoiled on purpose.
-    pub(crate) fn is_excused(&self) -> bool {
+    /// Whether a failure of this node is expected: its disk has an injected fault, or it was
+    /// removed.
+    pub(crate) fn may_fail(&self) -> bool {
         let inner = self.lock();
-        inner.spoiled || inner.removed || self.mood.is_failing()
+        inner.corrupted || inner.removed || self.disk_faults.is_failing()
     }
 
-    /// When its process began; never, where none runs.
-    pub(crate) fn began(&self) -> Duration {
+    /// When the process started, or `Duration::MAX` if there is none.
+    pub(crate) fn started_at(&self) -> Duration {
         let inner = self.lock();
-        inner.process.as_ref().map_or(Duration::MAX, |process| process.began)
+        inner.instance.as_ref().map_or(Duration::MAX, |instance| instance.started_at)
     }
 
-    /// The most that its wall clock showed beyond the true time since its process began.
+    /// The wall clock's highest offset from the true time since the process started.
     pub(crate) fn highest_offset_ms(&self) -> i64 {
         let now = self.wall_offset_ms.load(Ordering::Relaxed);
-        self.lock().process.as_ref().map_or(now, |process| now.max(process.offset_ms_max))
+        self.lock().instance.as_ref().map_or(now, |instance| now.max(instance.offset_ms_max))
     }
 
-    /// All that a fault may have done to it is undone.
+    /// Clears all transient faults. A corrupted disk stays corrupted.
     pub(crate) fn heal(&self) {
-        if !self.is_spoiled() {
-            self.mood.mend();
+        if !self.is_corrupted() {
+            self.disk_faults.clear();
         }
-        // Where no two clocks agree, a cluster that lost its power writes nothing, rightly.
-        self.set_clock_right();
+        // After a full restart, a cluster correctly refuses writes until a majority of clocks
+        // agree.
+        self.correct_clock();
         let mut inner = self.lock();
-        inner.held = false;
+        inner.held_down = false;
         inner.disk.fail_syncs(false);
         inner.disk.set_space_bytes_max(None);
     }
 
-    /// It does not belong to the cluster: its process ends.
-    pub(crate) fn retire(&self) {
-        self.end_process();
+    /// Stops the process of a machine that is not a member.
+    pub(crate) fn shut_down(&self) {
+        self.kill_process();
     }
 
-    /// From now on syncs succeed and make nothing durable.
-    pub(crate) fn plant_skipped_fsync(&self) {
+    /// Makes every later sync succeed without persisting anything.
+    pub(crate) fn inject_skipped_fsync(&self) {
         self.lock().disk.skip_fsync(true);
     }
 
-    /// What its disk does wrong is told to the disk.
+    /// A handle to the disk, for injecting faults.
     pub(crate) fn disk(&self) -> MemoryDisk {
         self.lock().disk.clone()
     }
 
-    /// Gives a machine with an empty disk a place in the cluster.
-    pub(crate) fn become_node(&self, place: v1::JoinReply) {
+    /// Saves the identity from a join reply to an empty disk.
+    pub(crate) fn assign_identity(&self, reply: v1::JoinReply) {
         let identities = IdentityStore::open(Arc::new(self.disk())).expect("a new disk opens");
         let identity = Identity {
             cluster_id: CLUSTER_ID.to_vec().into(),
-            node_id: place.node_id,
+            node_id: reply.node_id,
             node_name: self.name(),
-            joined: place.membership,
-            recovery: place.recovery,
+            joined: reply.membership,
+            recovery: reply.recovery,
             ..Identity::default()
         };
-        identities.save(&identity).expect("a new disk takes an identity");
-        self.lock().node_id = Some(place.node_id);
+        identities.save(&identity).expect("a new disk accepts an identity");
+        self.lock().node_id = Some(reply.node_id);
     }
 
-    /// Starts the process on what is on the disk; it takes part once it has greeted its peers.
-    /// Whatever does not open is a violation, except where it was spoiled on purpose.
+    /// Starts the process from the disk. It starts Raft after the start-up handshake. A failure to
+    /// open the disk is a violation, unless a fault explains it.
     pub(crate) fn start(self: &Arc<Self>) {
         if !self.may_start() {
             return;
         }
-        let life = Life::begin(&self.world);
-        let opened = Opened::open(self.parts(&life));
-        if life.has_ended() {
-            // The power failed meanwhile.
-            return life.bury();
+        let process = Process::start(&self.world);
+        let opened = Opened::open(self.parts(&process));
+        if process.has_exited() {
+            // The power failed while the files were being opened.
+            return process.reap();
         }
         let opened = match opened {
             Ok(opened) => opened,
             Err(OpenError(reason)) => {
-                life.bury();
-                return self.refuse(&reason);
+                process.reap();
+                return self.record_open_failure(&reason);
             }
         };
         let running = Arc::new(OnceLock::new());
-        let process = Process {
-            life: life.clone(),
-            began: self.world.clock.elapsed(),
+        let instance = Instance {
+            process: process.clone(),
+            started_at: self.world.clock.elapsed(),
             offset_ms_max: self.wall_offset_ms.load(Ordering::Relaxed),
             writer: opened.writer(),
             running: running.clone(),
         };
         let endpoint = Endpoint {
-            life: life.clone(),
+            process: process.clone(),
             node_id: opened.node_id(),
-            greeter: opened.greeter.clone(),
+            handshake: opened.handshake.clone(),
             running,
         };
         self.network.attach(self.number, endpoint);
-        self.lock().process = Some(process);
+        self.lock().instance = Some(instance);
         let node = self.clone();
-        life.spawn("starting", async move { node.take_part(opened).await }.boxed());
+        process.spawn("starting", async move { node.start_raft(opened).await }.boxed());
     }
 
-    async fn take_part(self: Arc<Self>, opened: Opened) {
-        let remembered = self.network.remembered_by_all(opened.node_id());
-        match opened.take_part().await {
-            Ok(running) => self.begin(running, remembered),
+    async fn start_raft(self: Arc<Self>, opened: Opened) {
+        let peer_mark = self.network.peer_high_water_mark(opened.node_id());
+        match opened.start_raft().await {
+            Ok(running) => self.mark_running(running, peer_mark),
             Err(StartError::Failed(OpenError(reason))) => {
-                self.end_process();
-                self.refuse(&reason);
+                self.kill_process();
+                self.record_open_failure(&reason);
             }
-            Err(StartError::Out(out)) => {
-                self.end_process();
-                self.stay_out(&out);
+            Err(StartError::Excluded(out)) => {
+                self.kill_process();
+                self.record_exclusion(&out);
             }
         }
     }
 
-    /// `remembered` by its peers before it greeted them: where they live on, they told it.
-    fn begin(&self, running: Arc<Running>, remembered: Option<(u64, Vec<Life>)>) {
+    /// Publishes the running node. `peer_mark` is its peers' high-water mark from before the
+    /// handshake. If the disk was rolled back below it and those peers are still up, the handshake
+    /// should have excluded this node.
+    fn mark_running(&self, running: Arc<Running>, peer_mark: Option<(u64, Vec<Process>)>) {
         self.world.event(format_args!("{} starts as {}", self.name(), running.node_id));
         let inner = self.lock();
-        let told = remembered
-            .filter(|(_, peers)| peers.iter().all(|peer| !peer.has_ended()))
-            .and_then(|(seen, _)| Some(inner.rolled_back_to? < seen));
-        if told == Some(true) {
-            let text = format!("{} participates", self.name());
-            self.world.report(Violation::new("a disk rollback is detected", text));
+        let missed_rollback = peer_mark
+            .filter(|(_, peers)| peers.iter().all(|peer| !peer.has_exited()))
+            .and_then(|(index, _)| Some(inner.rolled_back_to? < index));
+        if missed_rollback == Some(true) {
+            let detail = format!("{} participates", self.name());
+            self.world.report(Violation::new("a disk rollback is detected", detail));
         }
-        if let Some(process) = &inner.process {
+        if let Some(instance) = &inner.instance {
             // Only this task sets it.
-            drop(process.running.set(running));
+            drop(instance.running.set(running));
         }
     }
 
-    /// Ends the process at once, with a last batch half on its way to the disk or not.
-    pub(crate) fn end(&self, how: End) {
-        if self.lock().process.is_some() {
-            self.world.event(format_args!("{} ends: {how:?}", self.name()));
-            let count = match how {
-                End::Crash => |coverage: &mut crate::Coverage| coverage.crashes += 1,
-                End::PowerCut => |coverage: &mut crate::Coverage| coverage.power_cuts += 1,
+    /// Stops the process abruptly, possibly in the middle of a log write.
+    pub(crate) fn stop(&self, kind: StopKind) {
+        if self.lock().instance.is_some() {
+            self.world.event(format_args!("{} ends: {kind:?}", self.name()));
+            let count = match kind {
+                StopKind::Crash => |coverage: &mut crate::Coverage| coverage.crashes += 1,
+                StopKind::PowerCut => |coverage: &mut crate::Coverage| coverage.power_cuts += 1,
             };
             self.world.count(count);
         }
         self.write_last_batch_unsynced();
-        self.end_process();
+        self.kill_process();
         let mut inner = self.lock();
         let now = self.world.clock.elapsed();
-        let Inner { dice, boot, started, disk, engine, .. } = &mut *inner;
-        match how {
-            End::Crash => engine.crash(Loss::Suffix, &mut || dice.roll()),
-            End::PowerCut => {
+        let Inner { rng, boot, boot_time, disk, engine, .. } = &mut *inner;
+        match kind {
+            StopKind::Crash => engine.crash(Loss::Suffix, &mut || rng.next_u64()),
+            StopKind::PowerCut => {
                 *boot += 1;
-                *started = Started { at: now, showing: dice.duration(0, MONOTONIC_US_MAX) };
-                disk.power_cut(|| dice.roll());
-                let loss = *dice.pick(&[Loss::All, Loss::Suffix, Loss::Torn]);
-                engine.crash(loss, &mut || dice.roll());
+                *boot_time = BootTime { at: now, monotonic: rng.duration(0, MONOTONIC_US_MAX) };
+                disk.power_cut(|| rng.next_u64());
+                let loss = *rng.pick(&[Loss::All, Loss::Suffix, Loss::Torn]);
+                engine.crash(loss, &mut || rng.next_u64());
             }
         }
         self.forget_vote(&mut inner);
     }
 
-    /// What a process does last, half of the time: a batch is written, and its sync never returns.
+    /// In half of the cases, writes the log's pending batch without syncing it.
     fn write_last_batch_unsynced(&self) {
         let mut inner = self.lock();
-        let writes = inner.dice.chance(500);
-        let Some(process) = &inner.process else { return };
-        if !writes || process.life.has_ended() || self.mood.is_hung() {
+        let writes = inner.rng.chance(500);
+        let Some(instance) = &inner.instance else { return };
+        if !writes || instance.process.has_exited() || self.disk_faults.is_hung() {
             return;
         }
         inner.disk.fail_syncs(true);
-        lock(&process.writer).drain();
+        lock(&instance.writer).drain();
         inner.disk.fail_syncs(false);
     }
 
-    fn end_process(&self) {
+    fn kill_process(&self) {
         self.network.detach(self.number);
-        let Some(process) = self.lock().process.take() else { return };
-        process.life.end();
+        let Some(instance) = self.lock().instance.take() else { return };
+        instance.process.kill();
         self.lock().disk.crash();
-        process.life.bury();
+        instance.process.reap();
     }
 
-    /// The planted bug.
+    /// Injects [`InjectedBug::ForgottenVote`], if it is selected.
     fn forget_vote(&self, inner: &mut Inner) {
-        if self.plant == Some(Plant::ForgottenVote) && inner.dice.chance(500) {
+        if self.bug == Some(InjectedBug::ForgottenVote) && inner.rng.chance(500) {
             let forgotten = bugs::forget_vote(&inner.disk, boot_id(inner.boot, self.number));
             if forgotten.is_some() {
                 self.world.event(format_args!("{} forgets a vote", self.name()));
@@ -376,158 +383,160 @@ impl Machine {
         self.world.count(|coverage| coverage.clock_jumps += 1);
         self.world.event(format_args!("{}'s clock jumps by {by} ms", self.name()));
         let offset_ms = self.wall_offset_ms.fetch_add(by, Ordering::Relaxed) + by;
-        if let Some(process) = &mut self.lock().process {
-            process.offset_ms_max = process.offset_ms_max.max(offset_ms);
+        if let Some(instance) = &mut self.lock().instance {
+            instance.offset_ms_max = instance.offset_ms_max.max(offset_ms);
         }
     }
 
-    /// Somebody sets the wall clock right.
-    pub(crate) fn set_clock_right(&self) {
+    /// Resets the wall clock to the true time.
+    pub(crate) fn correct_clock(&self) {
         if self.wall_offset_ms.swap(0, Ordering::Relaxed) != 0 {
             self.world.event(format_args!("{}'s clock is corrected", self.name()));
         }
     }
 
-    /// Does something as this node's process; nothing where it does not run or dies meanwhile.
-    pub(crate) async fn with<T, F>(&self, act: impl FnOnce(Arc<Running>) -> F) -> Option<T>
+    /// Runs `act` as a task of this node's process. Returns `None` if the node is down or dies
+    /// first.
+    pub(crate) async fn run<T, F>(&self, act: impl FnOnce(Arc<Running>) -> F) -> Option<T>
     where
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
     {
         let running = self.running()?;
-        let life = self.lock().process.as_ref()?.life.clone();
-        life.run(act(running)).await
+        let process = self.lock().instance.as_ref()?.process.clone();
+        process.run(act(running)).await
     }
 
-    /// Keeps it from being started, or no more.
-    pub(crate) fn hold(&self, held: bool) {
-        self.lock().held = held;
+    /// Prevents or allows starts.
+    pub(crate) fn hold_down(&self, held_down: bool) {
+        self.lock().held_down = held_down;
     }
 
-    /// The cluster goes on without it, or counts on it again.
     pub(crate) fn set_removed(&self, removed: bool) {
         self.lock().removed = removed;
     }
 
-    /// Keeps a copy of its disk.
-    pub(crate) fn take_copy(&self) {
+    /// Saves a copy of the disk for a later rollback.
+    pub(crate) fn save_disk_copy(&self) {
         let last = self.running().and_then(|running| running.log.state().last);
         let mut inner = self.lock();
-        inner.copy = Some((copy_of(&inner.disk), last.map_or(u64::MAX, |id| id.index)));
+        inner.disk_copy = Some((copy_of(&inner.disk), last.map_or(u64::MAX, |id| id.index)));
     }
 
-    /// Whether a copy of its disk was kept, of this life of it.
-    pub(crate) fn has_copy(&self) -> bool {
-        self.lock().copy.is_some()
+    /// Whether a copy of the current disk exists.
+    pub(crate) fn has_disk_copy(&self) -> bool {
+        self.lock().disk_copy.is_some()
     }
 
-    /// What was done to its disk has passed; a spoiled one stays so.
-    pub(crate) fn is_good_again(&self) {
-        if !self.is_spoiled() {
-            self.mood.failing.store(false, Ordering::Relaxed);
+    /// Stops expecting disk errors, unless the disk is corrupted.
+    pub(crate) fn clear_disk_failure(&self) {
+        if !self.is_corrupted() {
+            self.disk_faults.failing.store(false, Ordering::Relaxed);
         }
     }
 
-    /// Whether its disk is not what it was, by a fault.
-    pub(crate) fn is_spoiled(&self) -> bool {
-        self.lock().spoiled
+    /// Whether a fault has damaged or rolled back the disk.
+    pub(crate) fn is_corrupted(&self) -> bool {
+        self.lock().corrupted
     }
 
-    /// Damages a file of a process that does not run.
+    /// Damages one file, and sometimes the state engine. The process must be stopped.
     pub(crate) fn damage(&self, damage: Damage) {
         let mut inner = self.lock();
-        let Inner { disk, copy, dice, engine, spoiled, .. } = &mut *inner;
-        let struck = damage.strike(disk, copy.as_ref().map(|(disk, _)| disk), dice);
-        let engine_too = dice.chance(200) && engine.damage(&mut || dice.roll());
-        if struck.is_none() && !engine_too {
+        let Inner { disk, disk_copy, rng, engine, corrupted, .. } = &mut *inner;
+        let damaged = damage.apply(disk, disk_copy.as_ref().map(|(disk, _)| disk), rng);
+        let engine_too = rng.chance(200) && engine.damage(&mut || rng.next_u64());
+        if damaged.is_none() && !engine_too {
             return;
         }
-        *spoiled = true;
+        *corrupted = true;
         drop(inner);
-        self.mood.failing.store(true, Ordering::Relaxed);
+        self.disk_faults.failing.store(true, Ordering::Relaxed);
         self.world.count(|coverage| coverage.damages += 1);
-        let what = struck.unwrap_or_default();
+        let what = damaged.unwrap_or_default();
         self.world.event(format_args!("{}: {damage:?} of {what:?}", self.name()));
     }
 
-    /// Puts the copy back, of the whole disk. It must be told so where every peer remembers more.
+    /// Replaces the disk with its copy. The node must then be excluded if all of its peers have
+    /// recorded a later log index.
     pub(crate) fn roll_back(&self) {
         let mut inner = self.lock();
-        let Some((copy, last)) = inner.copy.take() else { return };
-        inner.disk = copy;
+        let Some((disk_copy, last)) = inner.disk_copy.take() else { return };
+        inner.disk = disk_copy;
         inner.engine = Arc::new(MemoryEngine::new());
-        inner.spoiled = true;
+        inner.corrupted = true;
         inner.rolled_back_to = Some(last);
         drop(inner);
-        self.mood.failing.store(true, Ordering::Relaxed);
+        self.disk_faults.failing.store(true, Ordering::Relaxed);
         self.world.count(|coverage| coverage.rollbacks += 1);
         self.world.event(format_args!("{}'s disk is rolled back", self.name()));
     }
 
-    /// An operator gives it an empty disk.
+    /// Replaces the disk with an empty one, as an operator would.
     pub(crate) fn wipe(&self) {
-        self.end_process();
-        self.mood.mend();
+        self.kill_process();
+        self.disk_faults.clear();
         let mut inner = self.lock();
         inner.disk = MemoryDisk::new();
         inner.engine = Arc::new(MemoryEngine::new());
         inner.wipes += 1;
         inner.node_id = None;
-        inner.standing = Standing::Good;
-        inner.held = false;
-        inner.spoiled = false;
+        inner.start_status = StartStatus::Healthy;
+        inner.held_down = false;
+        inner.corrupted = false;
         inner.rolled_back_to = None;
         inner.removed = false;
-        inner.copy = None;
+        inner.disk_copy = None;
         drop(inner);
         self.world.count(|coverage| coverage.wipes += 1);
         self.world.event(format_args!("{} is wiped", self.name()));
     }
 
-    /// Whether its disk has no fault that is to end a process, and a start makes sense.
+    /// Whether a process should be started. Also cleans up a process that has already exited.
     fn may_start(&self) -> bool {
         let inner = self.lock();
-        let ended = inner.process.as_ref().is_some_and(|process| process.life.has_ended());
-        if inner.held || inner.node_id.is_none() || inner.standing != Standing::Good {
+        let exited = inner.instance.as_ref().is_some_and(|instance| instance.process.has_exited());
+        if inner.held_down || inner.node_id.is_none() || inner.start_status != StartStatus::Healthy
+        {
             return false;
         }
-        match &inner.process {
+        match &inner.instance {
             None => true,
-            Some(_) if ended => {
-                // It ended by itself. What was spoiled is not tried again.
-                let spoiled = inner.spoiled;
+            Some(_) if exited => {
+                // The process exited by itself. It is not restarted on a corrupted disk.
+                let corrupted = inner.corrupted;
                 drop(inner);
-                self.end(End::Crash);
-                if spoiled {
-                    self.refuse("it stopped by itself");
+                self.stop(StopKind::Crash);
+                if corrupted {
+                    self.record_open_failure("it stopped by itself");
                 }
-                !spoiled
+                !corrupted
             }
             Some(_) => false,
         }
     }
 
-    fn refuse(&self, reason: &str) {
+    fn record_open_failure(&self, reason: &str) {
         self.world.event(format_args!("{} does not start: {reason}", self.name()));
-        if (self.mood.is_failing() || self.mood.is_full()) && !self.is_spoiled() {
-            // It is started again once its disk works.
+        if (self.disk_faults.is_failing() || self.disk_faults.is_full()) && !self.is_corrupted() {
+            // The start is retried once the disk works again.
             return;
         }
-        self.lock().standing = Standing::Refused;
-        if self.is_excused() {
+        self.lock().start_status = StartStatus::OpenFailed;
+        if self.may_fail() {
             self.world.count(|coverage| coverage.refused_disks += 1);
-        } else if self.plant != Some(Plant::SkippedFsync) {
-            let text = format!("{}: {reason}", self.name());
-            self.world.report(Violation::new("synced data is read back", text));
+        } else if self.bug != Some(InjectedBug::SkippedFsync) {
+            let detail = format!("{}: {reason}", self.name());
+            self.world.report(Violation::new(READ_BACK, detail));
         }
     }
 
-    fn stay_out(&self, out: &StaysOut) {
+    fn record_exclusion(&self, out: &StaysOut) {
         self.world.event(format_args!("{} is excluded: {out}", self.name()));
-        self.lock().standing = Standing::Out;
-        if !self.is_excused() {
-            let text = format!("{}: {out}", self.name());
-            self.world.report(Violation::new("a node with intact data participates", text));
+        self.lock().start_status = StartStatus::Excluded;
+        if !self.may_fail() {
+            let detail = format!("{}: {out}", self.name());
+            self.world.report(Violation::new("a node with intact data participates", detail));
         }
         self.world.count(|coverage| match out.why {
             Out::RolledBack => coverage.told_rolled_back += 1,
@@ -536,25 +545,25 @@ impl Machine {
         });
     }
 
-    fn parts(&self, life: &Life) -> RunningParts {
+    fn parts(&self, process: &Process) -> ProcessParts {
         let mut inner = self.lock();
-        let doing = Arc::new(Doing::default());
-        let clock = (self.wall_offset_ms.clone(), inner.started);
-        let ports = crate::world::ports(&self.world, inner.dice.roll(), clock, life);
-        let disk = LivingDisk::new(life.clone(), doing.clone(), self.plant, inner.disk.clone());
-        RunningParts {
+        let activity = Arc::new(DiskActivity::default());
+        let clock = (self.wall_offset_ms.clone(), inner.boot_time);
+        let ports = crate::world::ports(&self.world, inner.rng.next_u64(), clock, process);
+        let disk = SimDisk::new(process.clone(), activity.clone(), self.bug, inner.disk.clone());
+        ProcessParts {
             world: self.world.clone(),
             network: self.network.clone(),
             keys: self.keys.clone(),
-            plant: self.plant,
+            bug: self.bug,
             disk: Arc::new(disk),
             engine: inner.engine.clone(),
-            mood: self.mood.clone(),
-            doing,
+            disk_faults: self.disk_faults.clone(),
+            activity,
             boot_id: boot_id(inner.boot, self.number),
-            life: life.clone(),
+            process: process.clone(),
             ports,
-            dice: Dice::new(inner.dice.roll(), self.number),
+            rng: Prng::new(inner.rng.next_u64(), self.number),
         }
     }
 
@@ -570,10 +579,5 @@ fn boot_id(boot: u64, machine: u64) -> [u8; 16] {
     id
 }
 
-/// A panic while it is held is reported by the task that panics.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Polled this often while something is waited for.
+/// The interval at which conditions are polled.
 pub(crate) const POLL: Duration = Duration::from_millis(10);

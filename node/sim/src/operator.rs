@@ -1,4 +1,4 @@
-//! What `sys/` routes may ask of a simulated node: nothing, because faults do these things.
+//! A stub of the operator API behind `sys/`. The fault injectors act on the nodes directly instead.
 
 use conclave_core::key_ceremonies::{
     KeyCeremonies, RekeyProgress, RekeyStep, RootProgress, RootStep, Share, ShareSet,
@@ -7,16 +7,16 @@ use conclave_core::{Error, ErrorCode, MemberList, Operator};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-/// Refuses everything.
+/// Rejects every operation.
 pub(crate) struct SimOperator;
 
-fn refused<T: Send + 'static>() -> BoxFuture<'static, Result<T, Error>> {
-    std::future::ready(Err(refusal())).boxed()
+fn rejected<T: Send + 'static>() -> BoxFuture<'static, Result<T, Error>> {
+    std::future::ready(Err(unsupported())).boxed()
 }
 
-fn refusal() -> Error {
-    let text = "a simulated node has no operator API";
-    Error::new(ErrorCode::UnsupportedOperation, text)
+fn unsupported() -> Error {
+    let message = "a simulated node has no operator API";
+    Error::new(ErrorCode::UnsupportedOperation, message)
 }
 
 impl KeyCeremonies for SimOperator {
@@ -25,19 +25,19 @@ impl KeyCeremonies for SimOperator {
     }
 
     fn split(&self, _: &[u8], _: u8, _: u8) -> Result<Vec<Share>, Error> {
-        Err(refusal())
+        Err(unsupported())
     }
 
     fn combine(&self, _: &[Share]) -> Result<Share, Error> {
-        Err(refusal())
+        Err(unsupported())
     }
 
     fn root_step(&self, _step: RootStep) -> Result<RootProgress, Error> {
-        Err(refusal())
+        Err(unsupported())
     }
 
     fn rotate_root_key(&self) -> BoxFuture<'_, Result<(), Error>> {
-        refused()
+        rejected()
     }
 
     fn rekey_step(
@@ -45,21 +45,21 @@ impl KeyCeremonies for SimOperator {
         _set: ShareSet,
         _step: RekeyStep,
     ) -> BoxFuture<'_, Result<RekeyProgress, Error>> {
-        refused()
+        rejected()
     }
 }
 
 impl Operator for SimOperator {
     fn seal(&self) -> BoxFuture<'_, Result<(), Error>> {
-        refused()
+        rejected()
     }
 
     fn step_down(&self) -> BoxFuture<'_, Result<(), Error>> {
-        refused()
+        rejected()
     }
 
     fn members(&self) -> BoxFuture<'_, Result<MemberList, Error>> {
-        refused()
+        rejected()
     }
 
     fn api_addr(&self) -> String {
@@ -67,15 +67,15 @@ impl Operator for SimOperator {
     }
 
     fn remove_member(&self, _server_id: String) -> BoxFuture<'_, Result<(), Error>> {
-        refused()
+        rejected()
     }
 
     fn promote_member(&self, _server_id: String) -> BoxFuture<'_, Result<(), Error>> {
-        refused()
+        rejected()
     }
 
     fn demote_member(&self, _server_id: String) -> BoxFuture<'_, Result<(), Error>> {
-        refused()
+        rejected()
     }
 
     fn metrics(&self) -> String {

@@ -1,4 +1,4 @@
-//! What clients ask, in a form that can be sent again and handed on.
+//! Client requests and responses, in a form that can be cloned for retries and forwarding.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,46 +12,46 @@ use conclave_core::{
 /// How long a node may work on a request.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(2);
 
-/// How long a wrapped answer can be opened: longer than any run.
+/// The TTL of a wrapped response, which is longer than any run.
 const WRAP_TTL_MS: u64 = 3_600_000;
 
 /// A client's request.
 #[derive(Clone)]
-pub(crate) struct Ask {
+pub(crate) struct ClientRequest {
     pub(crate) operation: Operation,
     pub(crate) path: String,
     pub(crate) body: Bytes,
     pub(crate) version: Option<u64>,
     pub(crate) token: String,
     pub(crate) idempotency: Option<Idempotency>,
-    /// Whether the answer is not to be told, but what opens it.
+    /// Whether to wrap the response.
     pub(crate) wrap: bool,
 }
 
-/// What a node answered.
-pub(crate) type Answer = Result<Reply, Refusal>;
+/// A node's response to a request.
+pub(crate) type ClientResult = Result<Reply, ClientError>;
 
-/// A good answer.
+/// A successful response.
 #[derive(Debug, Clone)]
 pub(crate) struct Reply {
     pub(crate) data: Option<Bytes>,
     pub(crate) wrap_info: Option<Bytes>,
-    /// Empty where nothing was lent.
+    /// Empty if no lease was issued.
     pub(crate) lease_id: String,
     pub(crate) revision: u64,
 }
 
-/// A no.
+/// An error response.
 #[derive(Debug, Clone)]
-pub(crate) struct Refusal {
+pub(crate) struct ClientError {
     pub(crate) code: ErrorCode,
     pub(crate) message: String,
     pub(crate) data: Option<Bytes>,
 }
 
-impl Ask {
-    /// As core takes it.
-    pub(crate) fn to_request(&self) -> Request {
+impl ClientRequest {
+    /// Converts to the core's request type.
+    pub(crate) fn to_core_request(&self) -> Request {
         let version = self.version.map(|version| ("version".to_owned(), version.to_string()));
         Request {
             id: String::new(),
@@ -81,13 +81,13 @@ impl From<Response> for Reply {
     }
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for ClientError {
     fn from(error: Error) -> Self {
         Self { code: error.code, message: error.message, data: error.data }
     }
 }
 
-impl Refusal {
+impl ClientError {
     pub(crate) fn new(code: ErrorCode, message: &str) -> Self {
         Self { code, message: message.to_owned(), data: None }
     }

@@ -1,4 +1,4 @@
-//! One run: one seed, one thread, one cluster.
+//! A single run: one seed and one cluster, on one thread.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -8,61 +8,61 @@ use conclave_ports::Clock;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
-use crate::Plant;
+use crate::InjectedBug;
 use crate::cluster::Cluster;
 use crate::coverage::Coverage;
 use crate::faults;
-use crate::invariants::Violation;
-use crate::workload::{CLIENTS, Client, expect_all_back, keep_borrowing, keep_tenants};
-use crate::world::World;
+use crate::invariants::{LIVENESS, Violation};
+use crate::workload::{CLIENTS, Client, expect_all_revoked, run_leases, run_tenants};
+use crate::world::{World, panic_message};
 
-/// Faults and clients, in virtual time.
-const FAULTS: Duration = Duration::from_secs(20);
-/// Between two looks at the nodes.
+/// How long faults and clients run, in virtual time.
+const FAULT_DURATION: Duration = Duration::from_secs(20);
+/// The interval between checks of the nodes' invariants.
 const TICK: Duration = Duration::from_millis(20);
 
-/// What to run.
+/// The parameters of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Run {
-    /// Everything follows from it.
+    /// Determines every random choice.
     pub seed: u64,
-    /// A bug to be found.
-    pub plant: Option<Plant>,
-    /// Whether to keep the lines of the trace, besides their hash.
+    /// The bug to inject, if any.
+    pub plant: Option<InjectedBug>,
+    /// Whether to keep the trace's lines as well as its hash.
     pub keep_lines: bool,
 }
 
-/// What came of it.
+/// The result of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// Over all events, in order.
+    /// The hash of all events, in order.
     pub trace_hash: u64,
-    /// The events, where they were kept.
+    /// The events, if [`Run::keep_lines`] was set.
     pub lines: Vec<String>,
-    /// What happened.
+    /// The counts of faults and operations.
     pub coverage: Coverage,
-    /// The first invariant that did not hold.
+    /// The first invariant violation.
     pub violation: Option<Violation>,
-    /// Virtual time that passed.
+    /// The virtual duration of the run.
     pub virtual_time: Duration,
 }
 
 impl Run {
-    /// Runs it. The same run has the same outcome, always.
+    /// Runs the simulation. Equal parameters always give the same outcome.
     #[must_use]
     pub fn run(self) -> Outcome {
         let mut runtime = SimRuntime::with_seed(self.seed);
-        let ran = std::panic::catch_unwind(AssertUnwindSafe(|| {
+        let result = std::panic::catch_unwind(AssertUnwindSafe(|| {
             runtime.block_on(async move { self.simulate().await })
         }));
-        ran.unwrap_or_else(|payload| Outcome {
+        result.unwrap_or_else(|payload| Outcome {
             seed: self.seed,
             trace_hash: 0,
             lines: Vec::new(),
             coverage: Coverage::default(),
-            violation: Some(Violation::new("the run does not panic", panic_text(&*payload))),
+            violation: Some(Violation::new("the run does not panic", panic_message(&*payload))),
             virtual_time: Duration::ZERO,
         })
     }
@@ -71,22 +71,22 @@ impl Run {
         let world = World::new(self.seed, self.keep_lines);
         let cluster = Arc::new(Cluster::new(world.clone(), self.seed, self.plant));
         match cluster.form().await {
-            Ok(()) => self.torment(&cluster).await,
+            Ok(()) => self.run_faults_and_clients(&cluster).await,
             Err(violation) => world.report(violation),
         }
-        if cluster.goes_on() {
+        if cluster.has_no_violation() {
             cluster.heal().await;
         }
-        if cluster.goes_on() && !cluster.has_lost_its_quorum() && self.plant.is_none() {
-            faults::roll_one_back(&cluster, self.seed).await;
+        if cluster.has_no_violation() && !cluster.has_lost_quorum() && self.plant.is_none() {
+            faults::roll_back_one_disk(&cluster, self.seed).await;
         }
-        if cluster.goes_on() && !cluster.has_lost_its_quorum() {
-            expect_all_back(&cluster).await;
+        if cluster.has_no_violation() && !cluster.has_lost_quorum() {
+            expect_all_revoked(&cluster).await;
         }
-        if cluster.goes_on() && !cluster.has_lost_its_quorum() && self.plant.is_none() {
-            faults::begin_an_epoch(&cluster, self.seed).await;
+        if cluster.has_no_violation() && !cluster.has_lost_quorum() && self.plant.is_none() {
+            faults::start_new_epoch(&cluster, self.seed).await;
         }
-        if cluster.goes_on() && !cluster.has_lost_its_quorum() {
+        if cluster.has_no_violation() && !cluster.has_lost_quorum() {
             verify(&cluster, self.seed).await;
         }
         Outcome {
@@ -99,55 +99,50 @@ impl Run {
         }
     }
 
-    /// Clients and faults at once.
-    async fn torment(self, cluster: &Arc<Cluster>) {
-        if self.plant == Some(Plant::SkippedFsync) {
-            cluster.machines.iter().for_each(|machine| machine.plant_skipped_fsync());
+    /// Runs the fault injectors and the clients concurrently.
+    async fn run_faults_and_clients(self, cluster: &Arc<Cluster>) {
+        if self.plant == Some(InjectedBug::SkippedFsync) {
+            cluster.machines.iter().for_each(|machine| machine.inject_skipped_fsync());
         }
-        let end = cluster.world.clock.elapsed() + FAULTS;
-        let mut parts = vec![
-            SimRuntime::spawn(faults::break_links(cluster.clone(), self.seed, end)),
-            SimRuntime::spawn(faults::break_machines(cluster.clone(), self.seed, end)),
-            SimRuntime::spawn(faults::cut_power(cluster.clone(), self.seed, end)),
+        let (seed, deadline) = (self.seed, cluster.world.clock.elapsed() + FAULT_DURATION);
+        let mut tasks = vec![
+            SimRuntime::spawn(faults::break_links(cluster.clone(), seed, deadline)),
+            SimRuntime::spawn(faults::break_machines(cluster.clone(), seed, deadline)),
+            SimRuntime::spawn(faults::cut_power(cluster.clone(), seed, deadline)),
         ];
-        // A disk that keeps nothing is not opened again: nobody is to replace it.
-        if self.plant != Some(Plant::SkippedFsync) {
-            parts.push(SimRuntime::spawn(faults::break_disks(cluster.clone(), self.seed, end)));
-            parts.push(SimRuntime::spawn(faults::change_members(cluster.clone(), self.seed, end)));
+        // Without syncs a disk may fail to open. Disk and membership faults would replace it.
+        if self.plant != Some(InjectedBug::SkippedFsync) {
+            tasks.push(SimRuntime::spawn(faults::break_disks(cluster.clone(), seed, deadline)));
+            tasks.push(SimRuntime::spawn(faults::change_members(cluster.clone(), seed, deadline)));
         }
-        parts.push(SimRuntime::spawn(keep_tenants(cluster.clone(), self.seed, end)));
-        parts.push(SimRuntime::spawn(keep_borrowing(cluster.clone(), self.seed, end)));
+        tasks.push(SimRuntime::spawn(run_tenants(cluster.clone(), seed, deadline)));
+        tasks.push(SimRuntime::spawn(run_leases(cluster.clone(), seed, deadline)));
         for number in 0..CLIENTS {
-            let client = Client::new(cluster.clone(), self.seed, number);
-            parts.push(SimRuntime::spawn(client.run(end)));
+            let client = Client::new(cluster.clone(), seed, number);
+            tasks.push(SimRuntime::spawn(client.run(deadline)));
         }
-        while cluster.world.clock.elapsed() < end && cluster.goes_on() {
+        while cluster.world.clock.elapsed() < deadline && cluster.has_no_violation() {
             cluster.world.clock.sleep(TICK).await;
             cluster.observe();
         }
-        for part in parts {
-            if let Err(error) = part.await {
+        for task in tasks {
+            if let Err(error) = task.await {
                 cluster.world.report(Violation::new("the run does not panic", error.to_string()));
             }
         }
     }
 }
 
-/// A write goes through, and every node has everything that was ever acknowledged.
+/// Checks that a write succeeds, and that every node serves all acknowledged writes.
 async fn verify(cluster: &Arc<Cluster>, seed: u64) {
     let mut client = Client::new(cluster.clone(), seed, CLIENTS);
-    if client.put_at_last().await.is_none() && cluster.goes_on() {
-        let text = "no write is acknowledged after all faults ended";
-        cluster.world.report(Violation::new("the cluster recovers in bounded time", text));
+    if client.put_until_acknowledged().await.is_none() && cluster.has_no_violation() {
+        let detail = "no write is acknowledged after all faults ended";
+        cluster.world.report(Violation::new(LIVENESS, detail));
     }
     for (machine, _) in cluster.serving() {
         client.read_all(machine.number).await;
     }
     cluster.heal().await;
     cluster.observe();
-}
-
-fn panic_text(payload: &(dyn std::any::Any + Send)) -> String {
-    let text = payload.downcast_ref::<&str>().map(ToString::to_string);
-    text.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_default()
 }

@@ -1,10 +1,12 @@
-//! What happened, as a running hash: two runs of one seed are compared by one number.
+//! The event trace of a run. Its running hash compares two runs of one seed.
 
 use std::fmt::{Display, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-/// FNV-1a, 64 bits (Fowler, Noll, Vo): not for secrets, only for telling runs apart.
+use crate::world::lock;
+
+/// Parameters of 64-bit FNV-1a. The hash only distinguishes runs and is not cryptographic.
 const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const PRIME: u64 = 0x0000_0100_0000_01b3;
 
@@ -20,13 +22,13 @@ struct Inner {
 }
 
 impl Trace {
-    /// Keeps the lines, or only their hash.
+    /// Without `keep_lines`, only the hash is kept.
     pub(crate) fn new(keep_lines: bool) -> Self {
         let inner = Inner { hash: OFFSET, line: String::new(), lines: keep_lines.then(Vec::new) };
         Self { inner: Mutex::new(inner) }
     }
 
-    /// Adds an event at a time since the run began.
+    /// Records an event. `at` is the time since the start of the run.
     pub(crate) fn event(&self, at: Duration, text: impl Display) {
         let mut inner = self.lock();
         let mut line = std::mem::take(&mut inner.line);
@@ -47,13 +49,13 @@ impl Trace {
         self.lock().hash
     }
 
-    /// The lines that were kept.
+    /// Takes the recorded lines, if any were kept.
     pub(crate) fn take_lines(&self) -> Vec<String> {
         self.lock().lines.take().unwrap_or_default()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 }
 
@@ -62,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_and_text_both_count() {
+    fn the_hash_covers_time_text_and_order() {
         let hash = |events: &[(u64, &str)]| {
             let trace = Trace::new(false);
             events.iter().for_each(|(at, text)| trace.event(Duration::from_micros(*at), text));

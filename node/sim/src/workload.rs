@@ -1,8 +1,8 @@
-//! Clients: writes, check-and-set writes, reads, lists and deletes on any node, and what each was
-//! told.
+//! The KV workload. Clients send writes, check-and-set writes, reads, lists and deletes to random
+//! nodes, and check each response against the history.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,34 +11,36 @@ use conclave_ports::Clock;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::invariants::{Began, EVERYTHING_OPENS, History, KeyState, Violation};
+use crate::invariants::{
+    History, KeyState, LIVENESS, LowerBound, NO_INTERNAL_FAILURE, NOTHING_LOST, Violation,
+};
 use crate::node::SEALED;
-use crate::request::{Answer, Ask, Refusal, Reply, TIME_LIMIT};
-use crate::world::Dice;
+use crate::request::{ClientError, ClientRequest, ClientResult, Reply, TIME_LIMIT};
+use crate::world::Prng;
 
 mod leases;
 mod restore;
 mod tenants;
 
-pub(crate) use leases::{MOUNT as LENDING_MOUNT, expect_all_back, keep_borrowing};
-pub(crate) use tenants::keep_tenants;
+pub(crate) use leases::{MOUNT as LEASE_MOUNT, expect_all_revoked, run_leases};
+pub(crate) use tenants::run_tenants;
 
 pub(crate) const CLIENTS: u64 = 6;
 const KEYS: u64 = 6;
 const DIRECTORY: &str = "app";
-/// Written when all is healed.
+/// The key written after the cluster has healed.
 const LAST_KEY: &str = "app/last";
-const LAST_TRIES_MAX: u32 = 100;
-/// What a client waits for: the node's own limit, and both ways.
-const PATIENCE: Duration = Duration::from_millis(4_500);
-/// Tries under one request id.
+const FINAL_TRIES_MAX: u32 = 100;
+/// Covers the node's own time limit and the network in both directions.
+const CLIENT_TIMEOUT: Duration = Duration::from_millis(4_500);
+/// The maximum number of attempts with one request number.
 const TRIES_MAX: u32 = 4;
 
 /// One client.
 pub(crate) struct Client {
     cluster: Arc<Cluster>,
-    dice: Dice,
-    /// Numbers its writes, unlike any other client's.
+    rng: Prng,
+    /// The ID of the next write. Each client has its own range.
     next_write: u64,
     session: Option<Session>,
 }
@@ -48,27 +50,27 @@ struct Session {
     next: u64,
 }
 
-/// What became of a request.
-enum Told {
-    Yes(Reply),
-    /// Nothing was done.
-    No(Refusal),
+/// The outcome of a request.
+enum RequestOutcome {
+    Acknowledged(Reply),
+    /// The request had no effect.
+    Rejected(ClientError),
     Unknown,
 }
 
 impl Client {
     pub(crate) fn new(cluster: Arc<Cluster>, seed: u64, number: u64) -> Self {
-        let dice = Dice::new(seed, 1_000 + number);
-        Self { cluster, dice, next_write: (number + 1) * 1_000_000, session: None }
+        let rng = Prng::new(seed, 1_000 + number);
+        Self { cluster, rng, next_write: (number + 1) * 1_000_000, session: None }
     }
 
-    /// Asks until `end`.
-    pub(crate) async fn run(mut self, end: Duration) {
-        while self.cluster.goes_on() && self.cluster.world.clock.elapsed() < end {
-            let pause = self.dice.duration(0, 80_000);
+    /// Sends random requests until `deadline`.
+    pub(crate) async fn run(mut self, deadline: Duration) {
+        while self.cluster.has_no_violation() && self.cluster.world.clock.elapsed() < deadline {
+            let pause = self.rng.duration(0, 80_000);
             self.cluster.world.clock.sleep(pause).await;
-            let key = format!("{DIRECTORY}/key-{}", self.dice.below(KEYS));
-            match self.dice.below(100) {
+            let key = format!("{DIRECTORY}/key-{}", self.rng.below(KEYS));
+            match self.rng.below(100) {
                 0..25 => drop(self.put(&key, false).await),
                 25..45 => drop(self.put(&key, true).await),
                 45..85 => drop(self.get(&key).await),
@@ -79,9 +81,10 @@ impl Client {
         }
     }
 
-    /// Writes once, on any node, until it is acknowledged.
-    pub(crate) async fn put_at_last(&mut self) -> Option<()> {
-        for _ in 0..LAST_TRIES_MAX {
+    /// Writes to random nodes until a write is acknowledged. Returns `None` if it runs out of
+    /// tries.
+    pub(crate) async fn put_until_acknowledged(&mut self) -> Option<()> {
+        for _ in 0..FINAL_TRIES_MAX {
             if self.put(LAST_KEY, false).await.is_some() {
                 return Some(());
             }
@@ -90,42 +93,45 @@ impl Client {
         None
     }
 
-    /// Reads everything that was ever acknowledged, on one node.
+    /// Checks that `node` serves every key and every acknowledged version that is still retained.
     pub(crate) async fn read_all(&mut self, node: u64) {
         let keys: Vec<_> = (0..KEYS).map(|key| format!("{DIRECTORY}/key-{key}")).collect();
         for key in keys.iter().map(String::as_str).chain([LAST_KEY]) {
             if self.get_on(node, key).await.is_none() {
-                self.unanswered(node, key);
+                self.report_unavailable(node, key);
             }
         }
         if self.list_on(node).await.is_none() {
-            self.unanswered(node, DIRECTORY);
+            self.report_unavailable(node, DIRECTORY);
         }
         let kept: Vec<_> = {
             let history = self.history();
-            let of_now = |(key, version, maker): (&str, u64, u64)| {
+            let if_kept = |(key, version, write_id): (&str, u64, u64)| {
                 let kept = version + VERSIONS_KEPT > history.state(key).version;
-                kept.then(|| (key.to_owned(), version, maker))
+                kept.then(|| (key.to_owned(), version, write_id))
             };
-            history.acknowledged().filter_map(of_now).collect()
+            history.acknowledged().filter_map(if_kept).collect()
         };
-        for (key, version, maker) in kept {
-            self.read_version(node, &key, version, maker).await;
+        for (key, version, write_id) in kept {
+            self.read_version(node, &key, version, write_id).await;
         }
     }
 
-    async fn read_version(&mut self, node: u64, key: &str, version: u64, maker: u64) {
-        let mut ask = self.about(Operation::Read, key, Bytes::new());
-        ask.version = Some(version);
-        let lost = match self.ask(node, &ask).await {
-            Some(Ok(reply)) => value_of(&reply.data).is_none_or(|seen| seen.1 != Some(maker)),
-            // Deleted versions have no data, but they are there.
-            Some(Err(refusal)) => refusal.data.is_none(),
-            None => return self.unanswered(node, key),
+    async fn read_version(&mut self, node: u64, key: &str, version: u64, write_id: u64) {
+        let mut request = self.secret_request(Operation::Read, key, Bytes::new());
+        request.version = Some(version);
+        let lost = match self.send_checked(node, &request).await {
+            Some(Ok(reply)) => {
+                parse_secret(&reply.data).is_none_or(|seen| seen.1 != Some(write_id))
+            }
+            // A deleted version is an error that still carries metadata.
+            Some(Err(error)) => error.data.is_none(),
+            None => return self.report_unavailable(node, key),
         };
         if lost {
-            let text = format!("{key}: version {version} of write {maker} is not on node {node}");
-            self.violated("no acknowledged write lost", text);
+            let text =
+                format!("{key}: version {version} of write {write_id} is not on node {node}");
+            self.report_violation(NOTHING_LOST, text);
         }
     }
 
@@ -135,30 +141,33 @@ impl Client {
     }
 
     async fn get_on(&mut self, node: u64, key: &str) -> Option<()> {
-        let ask = self.about(Operation::Read, key, Bytes::new());
-        let began = self.history().begin(key);
-        let (seen, revision) = match self.ask(node, &ask).await? {
-            Ok(reply) => (value_of(&reply.data), Some(reply.revision)),
-            Err(refusal) if refusal.code == ErrorCode::NotFound => match &refusal.data {
-                Some(_) => (value_of(&refusal.data), None),
+        let request = self.secret_request(Operation::Read, key, Bytes::new());
+        let bound = self.history().begin(key);
+        let (seen, revision) = match self.send_checked(node, &request).await? {
+            Ok(reply) => (parse_secret(&reply.data), Some(reply.revision)),
+            Err(error) if error.code == ErrorCode::NotFound => match &error.data {
+                Some(_) => (parse_secret(&error.data), None),
                 None => (Some((KeyState::default(), None)), None),
             },
-            Err(refusal) => {
-                self.expect(&refusal, "a read");
+            Err(error) => {
+                self.check_error(&error, "a read");
                 return None;
             }
         };
-        let Some((state, maker)) = seen else {
-            self.violated(EVERYTHING_OPENS, format!("{key}: node {node} returned something else"));
+        let Some((state, write_id)) = seen else {
+            self.report_violation(
+                NO_INTERNAL_FAILURE,
+                format!("{key}: node {node} returned something else"),
+            );
             return None;
         };
-        self.event(format_args!("read {key} on {node}: {state:?} of {maker:?} at {revision:?}"));
+        self.event(format_args!("read {key} on {node}: {state:?} of {write_id:?} at {revision:?}"));
         self.cluster.world.count(|coverage| coverage.reads += 1);
         let mut history = self.history();
-        let checked = revision.map_or(Ok(()), |revision| history.answered(&began, revision));
-        let checked = checked.and_then(|()| history.read(&began, state, maker));
+        let result = revision.map_or(Ok(()), |revision| history.check_revision(&bound, revision));
+        let result = result.and_then(|()| history.read(&bound, state, write_id));
         drop(history);
-        self.cluster.world.check(checked);
+        self.cluster.world.check(result);
         Some(())
     }
 
@@ -168,54 +177,55 @@ impl Client {
     }
 
     async fn list_on(&mut self, node: u64) -> Option<()> {
-        let mut ask = self.about(Operation::List, "", Bytes::new());
-        ask.path = format!("secret/metadata/{DIRECTORY}/");
-        let began = self.history().begin(DIRECTORY);
-        let (names, revision) = match self.ask(node, &ask).await? {
-            Ok(reply) => (names_of(&reply.data), Some(reply.revision)),
-            Err(refusal) if refusal.code == ErrorCode::NotFound => (BTreeSet::new(), None),
-            Err(refusal) => {
-                self.expect(&refusal, "a list");
+        let mut request = self.secret_request(Operation::List, "", Bytes::new());
+        request.path = format!("secret/metadata/{DIRECTORY}/");
+        let bound = self.history().begin(DIRECTORY);
+        let (names, revision) = match self.send_checked(node, &request).await? {
+            Ok(reply) => (parse_names(&reply.data), Some(reply.revision)),
+            Err(error) if error.code == ErrorCode::NotFound => (BTreeSet::new(), None),
+            Err(error) => {
+                self.check_error(&error, "a list");
                 return None;
             }
         };
         self.event(format_args!("list on {node}: {} names at {revision:?}", names.len()));
         self.cluster.world.count(|coverage| coverage.reads += 1);
         let mut history = self.history();
-        let checked = revision.map_or(Ok(()), |revision| history.answered(&began, revision));
-        let checked = checked.and_then(|()| history.listed(&began, &names));
+        let result = revision.map_or(Ok(()), |revision| history.check_revision(&bound, revision));
+        let result = result.and_then(|()| history.check_list(&bound, &names));
         drop(history);
-        self.cluster.world.check(checked);
+        self.cluster.world.check(result);
         Some(())
     }
 
-    /// Nothing where it was not acknowledged.
-    async fn put(&mut self, key: &str, check: bool) -> Option<()> {
+    /// Writes `key`, with check-and-set if `use_cas`. Returns `None` unless the write is
+    /// acknowledged.
+    async fn put(&mut self, key: &str, use_cas: bool) -> Option<()> {
         let write = self.next_write;
         self.next_write += 1;
-        let began = self.history().begin(key);
-        let expected = check.then(|| began.version());
+        let bound = self.history().begin(key);
+        let expected = use_cas.then(|| bound.version());
         let options =
             expected.map_or(String::new(), |cas| format!(",\"options\":{{\"cas\":{cas}}}"));
         let body = format!("{{\"data\":{{\"write\":{write}}}{options}}}");
-        let ask = self.about(Operation::Write, key, body.into());
-        let (told, tries) = self.write(ask).await;
-        match told {
-            Told::Yes(reply) => {
-                self.acknowledged(&began, write, expected, &reply, tries);
+        let request = self.secret_request(Operation::Write, key, body.into());
+        let (outcome, tries) = self.write(request).await;
+        match outcome {
+            RequestOutcome::Acknowledged(reply) => {
+                self.acknowledged(&bound, write, expected, &reply, tries);
                 return Some(());
             }
-            Told::No(refusal) => {
-                self.event(format_args!("write {write} to {key}: {:?}", refusal.code));
-                if refusal.code == ErrorCode::CasMismatch && check {
+            RequestOutcome::Rejected(error) => {
+                self.event(format_args!("write {write} to {key}: {:?}", error.code));
+                if error.code == ErrorCode::CasMismatch && use_cas {
                     self.cluster.world.count(|coverage| coverage.mismatches += 1);
                 } else {
-                    self.expect(&refusal, "a write");
+                    self.check_error(&error, "a write");
                 }
-                let checked = self.history().refused(write);
-                self.cluster.world.check(checked);
+                let result = self.history().rejected(write);
+                self.cluster.world.check(result);
             }
-            Told::Unknown => {
+            RequestOutcome::Unknown => {
                 self.event(format_args!("write {write} to {key}: unknown"));
                 self.cluster.world.count(|coverage| coverage.unknown += 1);
             }
@@ -225,7 +235,7 @@ impl Client {
 
     fn acknowledged(
         &mut self,
-        began: &Began,
+        bound: &LowerBound,
         write: u64,
         expected: Option<u64>,
         reply: &Reply,
@@ -233,118 +243,128 @@ impl Client {
     ) {
         let version = json(&reply.data).and_then(|data| data["version"].as_u64());
         let Some(version) = version else {
-            return self.violated(EVERYTHING_OPENS, format!("write {write} returned no version"));
+            return self.report_violation(
+                NO_INTERNAL_FAILURE,
+                format!("write {write} returned no version"),
+            );
         };
         self.event(format_args!("write {write} made version {version} at {}", reply.revision));
         self.cluster.world.count(|coverage| coverage.writes += 1);
         let mut history = self.history();
-        // What is replayed carries the revision of its first run.
-        let checked = if tries == 1 { history.answered(began, reply.revision) } else { Ok(()) };
-        let checked = checked.and_then(|()| history.wrote(began, write, version, expected));
+        // A replayed response has the revision of the first attempt, which may be old.
+        let result =
+            if tries == 1 { history.check_revision(bound, reply.revision) } else { Ok(()) };
+        let result = result.and_then(|()| history.check_write(bound, write, version, expected));
         drop(history);
-        self.cluster.world.check(checked);
+        self.cluster.world.check(result);
     }
 
     async fn delete(&mut self, key: &str) {
-        let began = self.history().begin_delete(key);
-        let ask = self.about(Operation::Delete, key, Bytes::new());
-        let (told, tries) = self.write(ask).await;
-        match told {
-            Told::Yes(reply) => {
+        let bound = self.history().begin_delete(key);
+        let request = self.secret_request(Operation::Delete, key, Bytes::new());
+        let (outcome, tries) = self.write(request).await;
+        match outcome {
+            RequestOutcome::Acknowledged(reply) => {
                 self.event(format_args!("deleted {key} at {}", reply.revision));
                 self.cluster.world.count(|coverage| coverage.writes += 1);
                 let mut history = self.history();
-                history.deleted(&began);
-                let checked =
-                    if tries == 1 { history.answered(&began, reply.revision) } else { Ok(()) };
+                history.deleted(&bound);
+                let result = if tries == 1 {
+                    history.check_revision(&bound, reply.revision)
+                } else {
+                    Ok(())
+                };
                 drop(history);
-                self.cluster.world.check(checked);
+                self.cluster.world.check(result);
             }
-            Told::No(refusal) => self.expect(&refusal, "a delete"),
-            Told::Unknown => self.cluster.world.count(|coverage| coverage.unknown += 1),
+            RequestOutcome::Rejected(error) => self.check_error(&error, "a delete"),
+            RequestOutcome::Unknown => self.cluster.world.count(|coverage| coverage.unknown += 1),
         }
     }
 
-    /// A write, half of them under a request id and then tried again where nobody knows what
-    /// became of it.
-    async fn write(&mut self, mut ask: Ask) -> (Told, u32) {
-        let with_id = self.dice.chance(500) && self.open_session().await.is_some();
+    /// Sends a write, and returns its outcome and the number of attempts. Half of the writes carry
+    /// a request number, and are retried while their outcome is unknown.
+    async fn write(&mut self, mut request: ClientRequest) -> (RequestOutcome, u32) {
+        let with_id = self.rng.chance(500) && self.open_session().await.is_some();
         if with_id && let Some(session) = &mut self.session {
             session.next += 1;
             let (sequence, id) = (session.next, session.id.clone());
             let number = RequestNumber { session: id, sequence, low_water: sequence };
-            ask.idempotency = Some(Idempotency::Numbered(number));
+            request.idempotency = Some(Idempotency::Numbered(number));
         }
         let mut unknown = false;
         for tries in 1..=TRIES_MAX {
             let node = self.any_node();
-            let answer = self.ask(node, &ask).await;
-            if let Some(Err(refusal)) = &answer
-                && refusal.code == ErrorCode::SessionUnknown
+            let response = self.send_checked(node, &request).await;
+            if let Some(Err(error)) = &response
+                && error.code == ErrorCode::SessionUnknown
             {
                 self.session = None;
             }
-            match told(answer) {
-                Told::Unknown if !with_id => return (Told::Unknown, tries),
-                Told::Unknown => unknown = true,
-                // A session that ended says nothing about an earlier try.
-                Told::No(refusal) if unknown && may_pass(&refusal) => {}
-                answered => return (answered, tries),
+            match classify(response) {
+                RequestOutcome::Unknown if !with_id => return (RequestOutcome::Unknown, tries),
+                RequestOutcome::Unknown => unknown = true,
+                // An error such as an expired session says nothing about the earlier attempt.
+                RequestOutcome::Rejected(error) if unknown && is_retryable(&error) => {}
+                outcome => return (outcome, tries),
             }
             if tries < TRIES_MAX {
                 self.cluster.world.count(|coverage| coverage.retries += 1);
-                let pause = self.dice.duration(50_000, 500_000);
+                let pause = self.rng.duration(50_000, 500_000);
                 self.cluster.world.clock.sleep(pause).await;
             }
         }
-        // Its number is taken for good: the next write needs a session without a gap.
+        // The request number stays unresolved, so the next write needs a new session.
         self.session = None;
-        (Told::Unknown, TRIES_MAX)
+        (RequestOutcome::Unknown, TRIES_MAX)
     }
 
     async fn open_session(&mut self) -> Option<()> {
-        if self.session.is_some() && !self.dice.chance(50) {
+        if self.session.is_some() && !self.rng.chance(50) {
             return Some(());
         }
-        let mut ask = self.about(Operation::Write, "", Bytes::from_static(b"{}"));
-        ask.path = "sys/sessions/open".to_owned();
+        let mut request = self.secret_request(Operation::Write, "", Bytes::from_static(b"{}"));
+        request.path = "sys/sessions/open".to_owned();
         let node = self.any_node();
-        let Told::Yes(reply) = told(self.ask(node, &ask).await) else { return None };
+        let RequestOutcome::Acknowledged(reply) = classify(self.send_checked(node, &request).await)
+        else {
+            return None;
+        };
         let session = json(&reply.data)?["session"].as_str().map(hex::decode)?.ok()?;
         self.session = Some(Session { id: session.into(), next: 0 });
         Some(())
     }
 
-    async fn ask(&self, node: u64, ask: &Ask) -> Option<Answer> {
+    async fn send_checked(&self, node: u64, request: &ClientRequest) -> Option<ClientResult> {
         let network = self.cluster.network.clone();
-        let asking = network.ask(node, ask.clone());
-        let answer = self.cluster.within(PATIENCE.max(TIME_LIMIT), asking).await?;
-        if let Some(Err(refusal)) = &answer {
-            self.expect(refusal, "a request");
+        let pending = network.request(node, request.clone());
+        let response = self.cluster.within(CLIENT_TIMEOUT.max(TIME_LIMIT), pending).await?;
+        if let Some(Err(error)) = &response {
+            self.check_error(error, "a request");
         }
-        answer
+        response
     }
 
-    /// Some errors have no excuse, whatever fails.
-    fn expect(&self, refusal: &Refusal, what: &str) {
+    /// Reports errors that no injected fault can explain.
+    fn check_error(&self, error: &ClientError, what: &str) {
         use ErrorCode::{
             Conflict, Internal, InvalidRequest, PermissionDenied, Quarantined, Sealed, TooLarge,
             UnsupportedOperation,
         };
-        let inexcusable = match refusal.code {
+        let unexplained = match error.code {
             Internal | InvalidRequest | PermissionDenied | Conflict | TooLarge | Quarantined
             | UnsupportedOperation => true,
-            Sealed => refusal.message != SEALED,
+            Sealed => error.message != SEALED,
             _ => false,
         };
-        if inexcusable {
-            let text = format!("{what}: {:?}: {}", refusal.code, refusal.message);
-            self.violated(EVERYTHING_OPENS, text);
+        if unexplained {
+            let text = format!("{what}: {:?}: {}", error.code, error.message);
+            self.report_violation(NO_INTERNAL_FAILURE, text);
         }
     }
 
-    fn about(&self, operation: Operation, key: &str, body: Bytes) -> Ask {
-        Ask {
+    fn secret_request(&self, operation: Operation, key: &str, body: Bytes) -> ClientRequest {
+        ClientRequest {
             operation,
             path: format!("secret/data/{key}"),
             body,
@@ -356,15 +376,15 @@ impl Client {
     }
 
     fn any_node(&mut self) -> u64 {
-        self.dice.pick(&self.cluster.members()).number
+        self.rng.pick(&self.cluster.members()).number
     }
 
-    fn unanswered(&self, node: u64, key: &str) {
+    fn report_unavailable(&self, node: u64, key: &str) {
         let text = format!("node {node} does not serve {key} after all faults ended");
-        self.violated("the cluster recovers in bounded time", text);
+        self.report_violation(LIVENESS, text);
     }
 
-    fn violated(&self, invariant: &'static str, text: String) {
+    fn report_violation(&self, invariant: &'static str, text: String) {
         self.cluster.world.report(Violation::new(invariant, text));
     }
 
@@ -377,45 +397,42 @@ impl Client {
     }
 }
 
-/// What an answer says about a write.
-fn told(answer: Option<Answer>) -> Told {
-    match answer {
-        None => Told::Unknown,
-        Some(Ok(reply)) => Told::Yes(reply),
-        Some(Err(refusal)) if is_unknown(&refusal) => Told::Unknown,
-        Some(Err(refusal)) => Told::No(refusal),
+/// Classifies a response. A missing response has an unknown outcome.
+fn classify(response: Option<ClientResult>) -> RequestOutcome {
+    match response {
+        None => RequestOutcome::Unknown,
+        Some(Ok(reply)) => RequestOutcome::Acknowledged(reply),
+        Some(Err(error)) if is_unknown(&error) => RequestOutcome::Unknown,
+        Some(Err(error)) => RequestOutcome::Rejected(error),
     }
 }
 
-fn is_unknown(refusal: &Refusal) -> bool {
-    matches!(refusal.code, ErrorCode::OutcomeUnknown | ErrorCode::Internal)
+fn is_unknown(error: &ClientError) -> bool {
+    matches!(error.code, ErrorCode::OutcomeUnknown | ErrorCode::Internal)
 }
 
-/// Whether the same request may still get another answer.
-fn may_pass(refusal: &Refusal) -> bool {
-    !matches!(refusal.code, ErrorCode::CasMismatch | ErrorCode::NotFound)
+/// Whether a retry of the same request may get a different response.
+fn is_retryable(error: &ClientError) -> bool {
+    !matches!(error.code, ErrorCode::CasMismatch | ErrorCode::NotFound)
 }
 
 fn json(data: &Option<Bytes>) -> Option<Value> {
     serde_json::from_slice(data.as_ref()?).ok()
 }
 
-/// The state and the maker of a secret, from the answer to a read.
-fn value_of(data: &Option<Bytes>) -> Option<(KeyState, Option<u64>)> {
+/// Parses a read response into the key's state and the ID of the write that stored the value.
+fn parse_secret(data: &Option<Bytes>) -> Option<(KeyState, Option<u64>)> {
     let json = json(data)?;
     let version = json["metadata"]["version"].as_u64()?;
     let deleted = !json["metadata"]["deletion_time"].as_str()?.is_empty();
-    let maker = json["data"]["write"].as_u64();
-    (deleted != maker.is_some()).then_some((KeyState { version, deleted }, maker))
+    let write_id = json["data"]["write"].as_u64();
+    (deleted != write_id.is_some()).then_some((KeyState { version, deleted }, write_id))
 }
 
-fn names_of(data: &Option<Bytes>) -> BTreeSet<String> {
+fn parse_names(data: &Option<Bytes>) -> BTreeSet<String> {
     let keys = json(data).and_then(|json| json["keys"].as_array().cloned()).unwrap_or_default();
     keys.iter().filter_map(Value::as_str).map(|name| format!("{DIRECTORY}/{name}")).collect()
 }
 
-/// Versions that a key keeps where nobody says otherwise.
+/// KV's default for the number of versions to keep.
 const VERSIONS_KEPT: u64 = 10;
-
-/// Shared by all clients of a run.
-pub(crate) type SharedHistory = Mutex<History>;

@@ -1,13 +1,14 @@
-//! Whole runs, from outside the library: tests inside it would compile the simulated nodes once more.
+//! Whole runs. These are integration tests, because unit tests would compile the simulated nodes
+//! again.
 
-use conclave_sim::{Outcome, Plant, Run};
+use conclave_sim::{InjectedBug, Outcome, Run};
 
 fn run(seed: u64, keep_lines: bool) -> Outcome {
     Run { seed, plant: None, keep_lines }.run()
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
+fn the_same_seed_gives_the_same_run() {
     let (first, second) = (run(7, true), run(7, true));
     let differs = first.lines.iter().zip(&second.lines).position(|(one, two)| one != two);
     assert_eq!(differs, None, "the first line that differs");
@@ -16,12 +17,12 @@ fn the_same_seed_is_the_same_run() {
 }
 
 #[test]
-fn another_seed_is_another_run() {
+fn different_seeds_give_different_runs() {
     assert_ne!(run(1, false).trace_hash, run(2, false).trace_hash);
 }
 
 #[test]
-fn a_run_without_a_bug_violates_nothing_and_does_much() {
+fn a_run_without_a_bug_makes_progress_and_has_no_violation() {
     let outcome = run(3, false);
     assert_eq!(outcome.violation, None);
     assert!(outcome.coverage.writes > 20, "{}", outcome.coverage);
@@ -29,8 +30,8 @@ fn a_run_without_a_bug_violates_nothing_and_does_much() {
 }
 
 #[test]
-fn what_was_found_is_found_again() {
-    let run = Run { seed: 1, plant: Some(Plant::StaleFollowerRead), keep_lines: true };
+fn a_violation_is_reproducible() {
+    let run = Run { seed: 1, plant: Some(InjectedBug::StaleFollowerRead), keep_lines: true };
     let (first, second) = (run.run(), run.run());
     assert!(first.violation.is_some());
     assert_eq!(first, second);

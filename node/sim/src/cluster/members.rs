@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: nodes are admitted and removed as an operator and the server do it.
+//! Membership changes, made as an operator and the server would make them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,42 +8,45 @@ use conclave_proto::v1;
 use conclave_raft::{AddMember, MemberView, MembershipError, RaftStatus};
 
 use super::Cluster;
-use crate::node::{Machine, Running, Standing, lock};
+use crate::node::{Machine, Running, StartStatus};
+use crate::world::lock;
 
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl Cluster {
-    /// What the leader does for a machine with an empty disk: any node of its name is removed, an
-    /// index of the log becomes its id, and the cluster makes it a learner. It is answered last, so
-    /// that whoever holds an answer is known to every future leader; it is made a voter once it has
-    /// caught up. Where the answer is lost, it asks again, and the member that nobody is gives way.
+    /// Joins a machine with an empty disk through the leader.
+    ///
+    /// The leader removes any member with the same name, allocates a log index as the node ID, and
+    /// adds the node as a learner. It replies last, so every future leader knows a node that got a
+    /// reply. The node becomes a voter once it has caught up. If the reply is lost, the next
+    /// attempt replaces the orphaned member.
     pub(crate) async fn admit(&self, machine: &Arc<Machine>) -> Result<(), String> {
         let leader = self.leader().ok_or("no leader")?;
         let newcomer = machine.clone();
-        let joined = leader.with(|running| let_in(running, newcomer)).await;
+        let joined = leader.run(|running| handle_join(running, newcomer)).await;
         let joined = joined.unwrap_or(Err("the leader died".to_owned()))?;
         if machine.node_id().is_some() {
             return Err("it became a node meanwhile".to_owned());
         }
         self.world.event(format_args!("{} is admitted as {}", machine.name(), joined.node_id));
-        machine.become_node(joined);
+        machine.assign_identity(joined);
         machine.start();
         self.world.count(|coverage| coverage.joins += 1);
         Ok(())
     }
 
-    /// The machine is to belong to the cluster, or no more.
-    pub(crate) fn want(&self, machine: &Machine, wanted: bool) {
-        let mut all = lock(&self.wanted);
-        if wanted {
+    /// Sets whether `machine` should be a member.
+    pub(crate) fn set_desired(&self, machine: &Machine, desired: bool) {
+        let mut all = lock(&self.desired);
+        if desired {
             all.insert(machine.number);
         } else {
             all.remove(&machine.number);
         }
     }
 
-    /// Asks the leader to change its members.
-    pub(crate) async fn change<F>(
+    /// Runs a membership change on the leader.
+    pub(crate) async fn change_membership<F>(
         &self,
         act: impl FnOnce(Arc<Running>) -> F,
     ) -> Result<(), MembershipError>
@@ -51,18 +54,19 @@ impl Cluster {
         F: Future<Output = Result<(), MembershipError>> + Send + 'static,
     {
         let leader = self.leader().ok_or(MembershipError::Unavailable)?;
-        leader.with(act).await.unwrap_or(Err(MembershipError::Unavailable))
+        leader.run(act).await.unwrap_or(Err(MembershipError::Unavailable))
     }
 
     pub(crate) async fn remove(&self, node_id: u64) -> Result<(), MembershipError> {
-        self.change(|running| async move { running.raft.remove_member(node_id).await }).await
+        self.change_membership(|running| async move { running.raft.remove_member(node_id).await })
+            .await
     }
 
-    /// Tries so long to bring the members to what is wanted.
-    pub(crate) async fn mend(&self, limit: Duration) -> bool {
-        let end = self.world.clock.elapsed() + limit;
-        while self.world.clock.elapsed() < end && self.goes_on() {
-            if self.mend_step().await {
+    /// Tries for up to `limit` to reach the desired membership. Returns whether it succeeded.
+    pub(crate) async fn reconcile_members(&self, limit: Duration) -> bool {
+        let deadline = self.world.clock.elapsed() + limit;
+        while self.world.clock.elapsed() < deadline && self.has_no_violation() {
+            if self.reconcile_step().await {
                 return true;
             }
             self.world.clock.sleep(PAUSE).await;
@@ -70,17 +74,17 @@ impl Cluster {
         false
     }
 
-    /// One step towards the members that are wanted; true where there is nothing to do.
-    pub(super) async fn mend_step(&self) -> bool {
-        let Some(status) = self.leading() else { return false };
-        if let Some(stranger) = self.stranger(&status) {
-            self.world.event(format_args!("node {stranger} is removed"));
-            // It is tried again.
-            drop(self.remove(stranger).await);
+    /// Takes one step towards the desired membership. Returns true if it was already reached.
+    pub(super) async fn reconcile_step(&self) -> bool {
+        let Some(status) = self.leader_status() else { return false };
+        if let Some(node_id) = self.unwanted_member(&status) {
+            self.world.event(format_args!("node {node_id} is removed"));
+            // The next step retries a failure.
+            drop(self.remove(node_id).await);
             return false;
         }
         for machine in self.members() {
-            if is_lost(&machine) || self.is_nobody(&machine) {
+            if needs_wipe(&machine) || self.is_unknown_to_peers(&machine) {
                 machine.wipe();
                 if let Err(error) = self.admit(&machine).await {
                     self.world.event(format_args!("{} is not admitted: {error}", machine.name()));
@@ -90,8 +94,8 @@ impl Cluster {
             let Some(view) = view_of(&status, &machine) else { return false };
             if !view.voter {
                 let node_id = view.member.node_id;
-                let promote =
-                    self.change(|it| async move { it.raft.promote_member(node_id).await });
+                let promote = self
+                    .change_membership(|it| async move { it.raft.promote_member(node_id).await });
                 drop(promote.await);
                 return false;
             }
@@ -99,31 +103,31 @@ impl Cluster {
         true
     }
 
-    /// The leader's view, where it has a quorum.
-    fn leading(&self) -> Option<RaftStatus> {
+    /// The leader's status, if it has a quorum.
+    fn leader_status(&self) -> Option<RaftStatus> {
         let status = self.leader()?.running()?.raft.status();
         status.has_quorum.then_some(status)
     }
 
-    /// A member whose machine is not to be one, or is another node by now.
-    fn stranger(&self, status: &RaftStatus) -> Option<u64> {
+    /// A member whose machine should not be in the cluster or has a different node ID.
+    fn unwanted_member(&self, status: &RaftStatus) -> Option<u64> {
         let members = self.members();
-        let is_wanted = |view: &MemberView| {
+        let is_desired = |view: &MemberView| {
             members.iter().any(|machine| {
                 machine.name() == view.member.name
-                    // A machine that is wiped is replaced under its name.
+                    // A wiped machine is replaced under its name when it joins.
                     && machine.node_id().is_none_or(|id| id == view.member.node_id)
             })
         };
-        let stranger = status.members.iter().find(|view| !is_wanted(view));
-        stranger.map(|view| view.member.node_id)
+        let unwanted = status.members.iter().find(|view| !is_desired(view));
+        unwanted.map(|view| view.member.node_id)
     }
 
-    /// Whether no node that runs has ever heard of it as a member, and all run: it was lost between
-    /// its admission and its becoming a member.
-    fn is_nobody(&self, machine: &Machine) -> bool {
+    /// Whether the machine's join was lost: all other healthy members are running, and none of them
+    /// lists its node ID.
+    fn is_unknown_to_peers(&self, machine: &Machine) -> bool {
         let Some(node_id) = machine.node_id() else { return true };
-        if self.leading().is_some_and(|status| status.node_id == node_id) {
+        if self.leader_status().is_some_and(|status| status.node_id == node_id) {
             return false;
         }
         let others = self.members();
@@ -134,32 +138,32 @@ impl Cluster {
                 status.members.iter().any(|view| view.member.node_id == node_id)
             };
             other.node_id().is_none()
-                || other.standing() != Standing::Good
+                || other.start_status() != StartStatus::Healthy
                 || status.is_some_and(|status| !knows(status))
         })
     }
 
-    /// Whether any one member may lose its disk for good: all others are voters, run and agree
-    /// about it.
-    pub(crate) fn may_lose_one(&self) -> bool {
-        let Some(leading) = self.leading() else { return false };
+    /// Whether any one member can lose its disk safely. That needs at least three members, which
+    /// are all running voters and agree on the membership.
+    pub(crate) fn can_lose_a_disk(&self) -> bool {
+        let Some(leader) = self.leader_status() else { return false };
         let members = self.members();
         members.len() >= 3
-            && leading.members.len() == members.len()
+            && leader.members.len() == members.len()
             && members.iter().all(|machine| {
                 let status = machine.running().map(|running| running.raft.status());
-                machine.standing() == Standing::Good
-                    && view_of(&leading, machine).is_some_and(|view| view.voter)
-                    && status.is_some_and(|it| it.membership_index == leading.membership_index)
-                    && machine.running().is_some_and(|it| is_settled(&it, &leading))
+                machine.start_status() == StartStatus::Healthy
+                    && view_of(&leader, machine).is_some_and(|view| view.voter)
+                    && status.is_some_and(|it| it.membership_index == leader.membership_index)
+                    && machine.running().is_some_and(|it| has_applied_membership(&it, &leader))
             })
     }
 }
 
-/// Whether only an empty disk helps.
-fn is_lost(machine: &Machine) -> bool {
+/// Whether the node can only rejoin with an empty disk.
+fn needs_wipe(machine: &Machine) -> bool {
     let status = machine.running().map(|running| running.raft.status());
-    machine.standing() != Standing::Good
+    machine.start_status() != StartStatus::Healthy
         || status.is_some_and(|status| status.quarantined || status.fenced)
 }
 
@@ -168,8 +172,11 @@ fn view_of<'a>(status: &'a RaftStatus, machine: &Machine) -> Option<&'a MemberVi
     status.members.iter().find(|view| view.member.node_id == node_id)
 }
 
-/// Adds a machine as member; answers with what it is told, once every future leader knows it.
-async fn let_in(running: Arc<Running>, machine: Arc<Machine>) -> Result<v1::JoinReply, String> {
+/// The leader's side of a join. Returns the reply once every future leader knows the new member.
+async fn handle_join(
+    running: Arc<Running>,
+    machine: Arc<Machine>,
+) -> Result<v1::JoinReply, String> {
     let members = running.raft.status().members;
     let old = members.into_iter().find(|view| view.member.name == machine.name());
     if let Some(old) = old {
@@ -189,10 +196,10 @@ async fn let_in(running: Arc<Running>, machine: Arc<Machine>) -> Result<v1::Join
     Ok(v1::JoinReply { node_id, membership, recovery, ..v1::JoinReply::default() })
 }
 
-/// Whether no change of the members is under way, as far as a node has applied.
-fn is_settled(running: &Running, leading: &RaftStatus) -> bool {
+/// Whether the node has applied the leader's membership, and that is not a joint configuration.
+fn has_applied_membership(running: &Running, leader: &RaftStatus) -> bool {
     let Some(stored) = running.state.applied().membership else { return false };
     let index = stored.log_id.map_or(0, |id| id.index);
     let configs = stored.membership.map_or(0, |membership| membership.configs.len());
-    index == leading.membership_index && configs == 1
+    index == leader.membership_index && configs == 1
 }

@@ -1,4 +1,4 @@
-//! Looks at the nodes: what each shows is compared with what all have shown before.
+//! Checks the nodes' invariants by comparing each node's state with all earlier observations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,28 +7,28 @@ use std::time::Duration;
 use conclave_proto::v1;
 
 use super::Cluster;
-use crate::Plant;
-use crate::invariants::{ClusterTime, Memberships, Replicas, Violation};
+use crate::InjectedBug;
+use crate::invariants::{ClusterTime, Memberships, READ_BACK, Replicas, Violation};
 use crate::node::{Machine, Running};
 
-/// Read at once when logs are compared.
+/// The read batch size when comparing logs.
 const COMPARE_BYTES_MAX: usize = 1 << 20;
-/// A node that began so long ago has heard the time.
-const HEARD_LATE_MAX: Duration = Duration::from_secs(1);
+/// A node learns the cluster time within this long after it starts.
+const TIME_SYNC_MAX: Duration = Duration::from_secs(1);
 
-/// What was seen of the nodes at earlier steps.
+/// Everything observed of the nodes so far.
 #[derive(Default)]
-pub(super) struct Watch {
+pub(super) struct Observer {
     replicas: Replicas,
     memberships: Memberships,
     time: ClusterTime,
-    /// Terms whose leader was seen leading.
-    led: BTreeSet<u64>,
-    nodes: BTreeMap<u64, Seen>,
+    /// The terms in which a node reported itself as the leader.
+    led_terms: BTreeSet<u64>,
+    nodes: BTreeMap<u64, NodeProgress>,
 }
 
 #[derive(Default, Clone, PartialEq)]
-struct Seen {
+struct NodeProgress {
     /// The last entry that was compared with the peers'.
     compared: v1::LogId,
     purged: u64,
@@ -36,12 +36,12 @@ struct Seen {
 }
 
 impl Cluster {
-    /// Looks at every node: the invariants that concern nodes.
+    /// Checks the invariants of every running node.
     pub(crate) fn observe(&self) {
-        let mut watch = self.watch();
+        let mut observer = self.observer();
         for (machine, running) in self.serving() {
-            if let Err(violation) = self.observe_node(&mut watch, &machine, &running) {
-                drop(watch);
+            if let Err(violation) = self.observe_node(&mut observer, &machine, &running) {
+                drop(observer);
                 return self.world.report(violation);
             }
         }
@@ -49,16 +49,16 @@ impl Cluster {
 
     fn observe_node(
         &self,
-        watch: &mut Watch,
+        observer: &mut Observer,
         machine: &Machine,
         running: &Running,
     ) -> Result<(), Violation> {
         let (status, id) = (running.raft.status(), running.node_id);
-        if status.quarantined && !machine.is_excused() {
+        if status.quarantined && !machine.may_fail() {
             return Err(Violation::new("no replica stands alone", format!("node {id}")));
         }
         if let Some(fatal) = status.fatal {
-            if machine.is_excused() || running.is_excused() {
+            if machine.may_fail() || running.may_fail() {
                 return Ok(());
             }
             return Err(Violation::new(
@@ -68,65 +68,68 @@ impl Cluster {
         }
         let leader = if status.is_leader { Some(id) } else { status.leader_id };
         if let Some(leader) = leader
-            && watch.replicas.leads(status.term, leader)?
+            && observer.replicas.check_leader(status.term, leader)?
         {
             self.world.event(format_args!("node {leader} leads term {}", status.term));
             self.world.count(|coverage| coverage.elections += 1);
         }
-        if status.is_leader && watch.led.insert(status.term) && running.core().is_none() {
+        if status.is_leader && observer.led_terms.insert(status.term) && running.core().is_none() {
             self.world.count(|coverage| coverage.caretakers += 1);
         }
-        self.observe_state(watch, running)?;
-        // Log and stamps would show this bug first: the hashes of the state are to find it.
-        if self.plant == Some(Plant::ClockInApply) {
+        self.observe_state(observer, running)?;
+        // The log and time checks would catch this bug first, but it is meant to test the state
+        // hashes.
+        if self.bug == Some(InjectedBug::ClockInApply) {
             return Ok(());
         }
-        self.observe_time(watch, running)?;
-        self.compare_log(watch, id, running)
+        self.observe_time(observer, running)?;
+        self.compare_log(observer, id, running)
     }
 
-    fn observe_state(&self, watch: &mut Watch, running: &Running) -> Result<(), Violation> {
+    fn observe_state(&self, observer: &mut Observer, running: &Running) -> Result<(), Violation> {
         let applied = running.state.applied();
         let Some(log_id) = applied.log_id else { return Ok(()) };
         let id = running.node_id;
-        watch.replicas.applied(id, log_id, applied.state_hash)?;
-        let seen = watch.nodes.entry(id).or_default();
-        if seen.applied == log_id.index {
+        observer.replicas.applied(id, log_id, applied.state_hash)?;
+        let progress = observer.nodes.entry(id).or_default();
+        if progress.applied == log_id.index {
             return Ok(());
         }
-        seen.applied = log_id.index;
+        progress.applied = log_id.index;
         self.world.event(format_args!("node {id} has applied {}", log_id.index));
         if let Some(stored) = &applied.membership {
-            watch.memberships.applied(stored)?;
+            observer.memberships.applied(stored)?;
         }
         Ok(())
     }
 
-    fn observe_time(&self, watch: &mut Watch, running: &Running) -> Result<(), Violation> {
+    fn observe_time(&self, observer: &mut Observer, running: &Running) -> Result<(), Violation> {
         let true_ms = self.world.clock.true_ms();
         let stamped_ms = i64::try_from(running.state.moment().0).unwrap_or(i64::MAX);
         let now = self.world.clock.elapsed();
-        let voters = watch.memberships.voters();
-        watch.time.stamped((stamped_ms, true_ms), now, |since| self.forgotten(&voters, since))
+        let voters = observer.memberships.voters();
+        observer
+            .time
+            .stamped((stamped_ms, true_ms), now, |since| self.restart_offset(&voters, since))
     }
 
-    /// Whether the cluster may have taken its time from wall clocks since.
-    pub(crate) fn may_have_forgotten_time(&self, since: Duration) -> bool {
-        let voters = self.watch().memberships.voters();
-        self.a_quorum_began(&voters, since.saturating_sub(HEARD_LATE_MAX))
+    /// Whether the cluster may have derived its time from wall clocks again after `since`.
+    pub(crate) fn may_have_reset_time(&self, since: Duration) -> bool {
+        let voters = self.observer().memberships.voters();
+        self.majority_restarted(&voters, since.saturating_sub(TIME_SYNC_MAX))
     }
 
-    /// Whether a quorum of the voters may have heard no time since.
-    fn a_quorum_began(&self, voters: &BTreeSet<u64>, since: Duration) -> bool {
-        let began =
-            |id: &&u64| self.machine_of(**id).is_none_or(|machine| machine.began() >= since);
-        voters.iter().filter(began).count() > voters.len() / 2
+    /// Whether a majority of the voters has been down or restarted at or after `since`.
+    fn majority_restarted(&self, voters: &BTreeSet<u64>, since: Duration) -> bool {
+        let restarted =
+            |id: &&u64| self.machine_of(**id).is_none_or(|machine| machine.started_at() >= since);
+        voters.iter().filter(restarted).count() > voters.len() / 2
     }
 
-    /// Where that is so: the latest wall clock, beyond the true time, that a majority may have agreed
-    /// on.
-    fn forgotten(&self, voters: &BTreeSet<u64>, since: Duration) -> Option<i64> {
-        if !self.a_quorum_began(voters, since) {
+    /// If a majority has restarted, the highest wall clock offset on which a majority can have
+    /// agreed.
+    fn restart_offset(&self, voters: &BTreeSet<u64>, since: Duration) -> Option<i64> {
+        if !self.majority_restarted(voters, since) {
             return None;
         }
         let machines = voters.iter().filter_map(|id| self.machine_of(*id));
@@ -139,33 +142,37 @@ impl Cluster {
         self.machines.iter().find(|machine| machine.node_id() == Some(node_id))
     }
 
-    /// Compares what was appended since the last look.
-    fn compare_log(&self, watch: &mut Watch, id: u64, running: &Running) -> Result<(), Violation> {
-        let ends = running.log.state();
-        let last = ends.last.unwrap_or_default();
-        let purged = ends.purged.unwrap_or_default();
-        let seen = watch.nodes.entry(id).or_default();
-        if purged.index > seen.purged {
-            seen.purged = purged.index;
+    /// Checks log matching for the entries appended since the last check.
+    fn compare_log(
+        &self,
+        observer: &mut Observer,
+        id: u64,
+        running: &Running,
+    ) -> Result<(), Violation> {
+        let state = running.log.state();
+        let last = state.last.unwrap_or_default();
+        let purged = state.purged.unwrap_or_default();
+        let progress = observer.nodes.entry(id).or_default();
+        if purged.index > progress.purged {
+            progress.purged = purged.index;
             self.world.count(|coverage| coverage.purges += 1);
             self.world.event(format_args!("node {id} purged its log up to {}", purged.index));
         }
-        if last == seen.compared {
+        if last == progress.compared {
             return Ok(());
         }
-        let (from, before) = continue_from(seen.compared, last, purged, running)?;
-        let mut before = before;
+        let (from, mut before) = continue_from(progress.compared, last, purged, running)?;
         for entry in read(running, from, last.index)? {
-            watch.replicas.holds_entry(id, before, &entry)?;
+            observer.replicas.check_entry(id, before, &entry)?;
             before = entry.id.map(|id| id.term);
         }
-        watch.nodes.entry(id).or_default().compared = last;
+        observer.nodes.entry(id).or_default().compared = last;
         Ok(())
     }
 }
 
-/// The first entry to compare, and the term of the one before it. A log that was cut back is
-/// compared again from where it begins.
+/// The index of the first entry to compare, and the term of its predecessor. A truncated log is
+/// compared again from its start.
 fn continue_from(
     compared: v1::LogId,
     last: v1::LogId,
@@ -173,8 +180,8 @@ fn continue_from(
     running: &Running,
 ) -> Result<(u64, Option<u64>), Violation> {
     if compared.index > purged.index && compared.index <= last.index {
-        let there = read(running, compared.index, compared.index)?;
-        if there.first().and_then(|entry| entry.id) == Some(compared) {
+        let entries = read(running, compared.index, compared.index)?;
+        if entries.first().and_then(|entry| entry.id) == Some(compared) {
             return Ok((compared.index + 1, Some(compared.term)));
         }
     }
@@ -185,9 +192,10 @@ fn read(running: &Running, from: u64, last: u64) -> Result<Vec<v1::Entry>, Viola
     let mut entries = Vec::new();
     let mut next = from;
     while next <= last {
-        let found = running.log.read(next..last + 1, COMPARE_BYTES_MAX).map_err(|error| {
-            Violation::new("synced data is read back", format!("{}: {error}", running.node_id))
-        })?;
+        let found = running
+            .log
+            .read(next..last + 1, COMPARE_BYTES_MAX)
+            .map_err(|error| Violation::new(READ_BACK, format!("{}: {error}", running.node_id)))?;
         if found.is_empty() {
             break;
         }

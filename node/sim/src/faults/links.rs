@@ -1,27 +1,27 @@
-//! Links that are cut, slow, lossy.
+//! Injects network faults: partitions, latency, loss and duplication.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{rest, victim};
+use super::{random_pause, victim};
 use crate::cluster::Cluster;
-use crate::world::{CLIENT, Dice, Link, PeerLinks};
+use crate::world::{CLIENT, Link, PeerLinks, Prng};
 
-/// Breaks links until `end`, one shape after another.
-pub(crate) async fn break_links(cluster: Arc<Cluster>, seed: u64, end: Duration) {
-    let mut dice = Dice::new(seed, 2);
-    while rest(&cluster, &mut dice, (100_000, 1_200_000), end).await {
-        let (name, links) = shape(&cluster, &mut dice);
+/// Injects one network fault after another until `deadline`.
+pub(crate) async fn break_links(cluster: Arc<Cluster>, seed: u64, deadline: Duration) {
+    let mut rng = Prng::new(seed, 2);
+    while random_pause(&cluster, &mut rng, (100_000, 1_200_000), deadline).await {
+        let (name, links) = random_fault(&cluster, &mut rng);
         cluster.world.event(format_args!("links: {name}"));
         cluster.network.set_links(links);
-        rest(&cluster, &mut dice, (300_000, 2_500_000), end).await;
+        random_pause(&cluster, &mut rng, (300_000, 2_500_000), deadline).await;
         cluster.network.set_links(PeerLinks::new());
         cluster.world.event("links: good");
     }
 }
 
-/// Cuts the leader off from its peers: what it appends now is dropped later.
-pub(super) fn leave_alone(cluster: &Cluster) {
+/// Cuts the leader off from its peers, so that the entries that it appends are truncated later.
+pub(super) fn isolate_leader(cluster: &Cluster) {
     let Some(leader) = cluster.leader() else { return };
     let ids: Vec<u64> = cluster.machines.iter().map(|machine| machine.number).collect();
     cluster.world.event(format_args!("links: {} is isolated", leader.name()));
@@ -30,18 +30,18 @@ pub(super) fn leave_alone(cluster: &Cluster) {
     cluster.network.set_links(cut(&ids, count, |from, to| from == one || to == one));
 }
 
-/// The shape of a broken network.
-fn shape(cluster: &Cluster, dice: &mut Dice) -> (&'static str, PeerLinks) {
+/// Picks a network fault. Returns its description and the affected links.
+fn random_fault(cluster: &Cluster, rng: &mut Prng) -> (&'static str, PeerLinks) {
     let ids: Vec<u64> = cluster.machines.iter().map(|machine| machine.number).collect();
-    let one = victim(cluster, dice).number;
-    let other = dice.pick(&cluster.members()).number;
+    let one = victim(cluster, rng).number;
+    let other = rng.pick(&cluster.members()).number;
     let count =
         |cut: bool| {
             cluster.world.count(|coverage| {
                 if cut { coverage.partitions += 1 } else { coverage.slow_links += 1 }
             });
         };
-    match dice.below(100) {
+    match rng.below(100) {
         0..20 => ("one node is isolated", cut(&ids, count, |from, to| from == one || to == one)),
         20..30 => ("one node receives nothing", cut(&ids, count, |_, to| to == one)),
         30..40 => ("one node's messages are lost", cut(&ids, count, |from, _| from == one)),
@@ -54,17 +54,23 @@ fn shape(cluster: &Cluster, dice: &mut Dice) -> (&'static str, PeerLinks) {
         }
         55..60 => ("every node is isolated", cut(&ids, count, |_, _| true)),
         60..75 => {
-            let loss_permille = *dice.pick(&[20, 100, 300]);
-            ("messages are lost", everywhere(&ids, &Link { loss_permille, ..Link::GOOD }))
+            let loss_permille = *rng.pick(&[20, 100, 300]);
+            ("messages are lost", on_all_links(&ids, &Link { loss_permille, ..Link::GOOD }))
         }
         75..85 => {
-            let double_permille = 400;
-            ("messages are duplicated", everywhere(&ids, &Link { double_permille, ..Link::GOOD }))
+            let duplicate_permille = 400;
+            (
+                "messages are duplicated",
+                on_all_links(&ids, &Link { duplicate_permille, ..Link::GOOD }),
+            )
         }
         _ => {
             count(false);
-            let most = *dice.pick(&[20_000, 100_000, 400_000]);
-            ("links are slow", everywhere(&ids, &Link { delay_us: (1_000, most), ..Link::GOOD }))
+            let delay_us_max = *rng.pick(&[20_000, 100_000, 400_000]);
+            (
+                "links are slow",
+                on_all_links(&ids, &Link { delay_us: (1_000, delay_us_max), ..Link::GOOD }),
+            )
         }
     }
 }
@@ -73,12 +79,12 @@ fn cut(ids: &[u64], count: impl Fn(bool), is_cut: impl Fn(u64, u64) -> bool) -> 
     count(true);
     let all = ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
     let cut = all.filter(|(from, to)| from != to && is_cut(*from, *to));
-    cut.map(|way| (way, Link { cut: true, ..Link::GOOD })).collect()
+    cut.map(|route| (route, Link { cut: true, ..Link::GOOD })).collect()
 }
 
-/// Clients' links, too.
-fn everywhere(ids: &[u64], link: &Link) -> PeerLinks {
+/// Applies `link` between all machines, and between them and the clients.
+fn on_all_links(ids: &[u64], link: &Link) -> PeerLinks {
     let ends: Vec<u64> = ids.iter().copied().chain([CLIENT]).collect();
     let all = ends.iter().flat_map(|from| ends.iter().map(move |to| (*from, *to)));
-    all.map(|way| (way, link.clone())).collect()
+    all.map(|route| (route, link.clone())).collect()
 }

@@ -1,74 +1,73 @@
-//! The quorum is lost for good, and one survivor becomes the whole cluster.
+//! Loses the quorum permanently, and recovers the cluster from one survivor.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_ports::Clock;
 
-use super::disks::MEND_MAX;
-use super::{LATE_CLIENTS, work};
-use crate::cluster::{Cluster, HEAL_MAX, LIVENESS};
-use crate::invariants::Violation;
-use crate::node::{End, Machine};
+use super::disks::RECONCILE_TIMEOUT;
+use super::{LATE_CLIENTS, run_clients};
+use crate::cluster::{Cluster, HEAL_TIMEOUT};
+use crate::invariants::{LIVENESS, READ_BACK, Violation};
+use crate::node::{Machine, StopKind};
 use crate::workload::{CLIENTS, Client};
-use crate::world::Dice;
+use crate::world::Prng;
 
-const REFUSED: &str = "an old majority that comes back is refused";
-const READ_BACK: &str = "synced data is read back";
-/// Both old nodes greet the survivor within this time.
-const TOLD_MAX: Duration = Duration::from_secs(4);
+const OLD_MAJORITY_FENCED: &str = "an old majority that comes back is refused";
+/// The old nodes complete their handshake with the survivor within this time.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The power fails under load, and only one disk is left: the one with the newest log, which has
-/// all that was ever acknowledged. The others come back as they were, a majority of the old cluster,
-/// and must stay out; then they get empty disks and join anew.
-pub(super) async fn lose_the_quorum(cluster: &Arc<Cluster>, seed: u64, dice: &mut Dice) {
+/// Cuts the power under load, and recovers from the disk with the newest log, which has every
+/// acknowledged write. The other nodes then restart unchanged. They are a majority of the old
+/// cluster, but must be fenced. Finally they are wiped and join again.
+pub(super) async fn recover_from_lost_quorum(cluster: &Arc<Cluster>, seed: u64, rng: &mut Prng) {
     let members = cluster.members();
     let failure = async {
-        cluster.world.clock.sleep(dice.duration(300_000, 1_500_000)).await;
-        members.iter().for_each(|machine| machine.end(End::PowerCut));
+        cluster.world.clock.sleep(rng.duration(300_000, 1_500_000)).await;
+        members.iter().for_each(|machine| machine.stop(StopKind::PowerCut));
     };
-    futures::join!(failure, work(cluster, seed, WORK));
+    futures::join!(failure, run_clients(cluster, seed, LOAD_DURATION));
     let Some(survivor) = newest(cluster, &members) else {
         return members.iter().for_each(Machine::start);
     };
     let old: Vec<_> = members.into_iter().filter(|it| it.number != survivor.number).collect();
     for machine in &old {
-        cluster.want(machine, false);
+        cluster.set_desired(machine, false);
         machine.set_removed(true);
     }
     if let Err(error) = survivor.recover() {
-        let text = format!("{}: {error:#}", survivor.name());
-        return cluster.world.report(Violation::new(READ_BACK, text));
+        let detail = format!("{}: {error:#}", survivor.name());
+        return cluster.world.report(Violation::new(READ_BACK, detail));
     }
     survivor.start();
     let mut client = Client::new(cluster.clone(), seed, LATE_CLIENTS + CLIENTS);
-    if client.put_at_last().await.is_none() && cluster.goes_on() {
-        let text = format!("{} does not serve after its recovery", survivor.name());
-        return cluster.world.report(Violation::new(LIVENESS, text));
+    if client.put_until_acknowledged().await.is_none() && cluster.has_no_violation() {
+        let detail = format!("{} does not serve after its recovery", survivor.name());
+        return cluster.world.report(Violation::new(LIVENESS, detail));
     }
-    come_back(cluster, &old).await;
+    expect_fenced(cluster, &old).await;
     for machine in &old {
         machine.wipe();
-        cluster.want(machine, true);
+        cluster.set_desired(machine, true);
     }
-    cluster.mend(MEND_MAX.max(HEAL_MAX / 2)).await;
+    cluster.reconcile_members(RECONCILE_TIMEOUT.max(HEAL_TIMEOUT / 2)).await;
 }
 
-/// The machine whose log ends in the newest entry, term first; none where a disk that was spoiled
-/// does not tell.
+/// The machine with the newest last log entry, by term and then index. Returns `None` if a log
+/// cannot be read.
 fn newest(cluster: &Cluster, members: &[Arc<Machine>]) -> Option<Arc<Machine>> {
     let mut newest = None;
     for machine in members {
-        let last = machine.with_remains(|remains| Ok(remains.found().last));
+        let last = machine.inspect_offline(|data| Ok(data.found().last));
         match last {
             Ok(last) => {
                 let last = last.map(|id| (id.term, id.index));
                 newest = newest.max(Some((last, machine.number)));
             }
-            Err(_) if machine.is_spoiled() => return None,
+            Err(_) if machine.is_corrupted() => return None,
             Err(error) => {
-                let text = format!("{}: {error:#}", machine.name());
-                cluster.world.report(Violation::new(READ_BACK, text));
+                let detail = format!("{}: {error:#}", machine.name());
+                cluster.world.report(Violation::new(READ_BACK, detail));
                 return None;
             }
         }
@@ -77,18 +76,21 @@ fn newest(cluster: &Cluster, members: &[Arc<Machine>]) -> Option<Arc<Machine>> {
     members.iter().find(|machine| machine.number == number).cloned()
 }
 
-async fn come_back(cluster: &Cluster, old: &[Arc<Machine>]) {
+async fn expect_fenced(cluster: &Cluster, old: &[Arc<Machine>]) {
     old.iter().for_each(Machine::start);
-    let is_out = |machine: &Arc<Machine>| {
+    let is_fenced = |machine: &Arc<Machine>| {
         let status = machine.running().map(|running| running.raft.status());
         status.is_none_or(|status| status.fenced)
     };
-    // None takes part yet; by the end of this time one that is to be told has been.
-    cluster.eventually(TOLD_MAX, || false).await;
-    if let Some(machine) = old.iter().find(|machine| !is_out(machine)) {
-        cluster.world.report(Violation::new(REFUSED, format!("{} participates", machine.name())));
+    // Wait for the full time, because a node that is still starting would count as fenced.
+    cluster.eventually(HANDSHAKE_TIMEOUT, || false).await;
+    if let Some(machine) = old.iter().find(|machine| !is_fenced(machine)) {
+        cluster.world.report(Violation::new(
+            OLD_MAJORITY_FENCED,
+            format!("{} participates", machine.name()),
+        ));
     }
 }
 
-/// Clients go on for a while after the power has failed.
-const WORK: Duration = Duration::from_secs(2);
+/// How long the clients run. It extends past the power cut.
+const LOAD_DURATION: Duration = Duration::from_secs(2);

@@ -1,10 +1,10 @@
-//! Who the members were, entry by entry.
+//! Node IDs are never reused, and members have distinct names and keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_proto::v1::{Member, Membership, StoredMembership};
 
-use super::{Checked, holds};
+use super::{CheckResult, ensure};
 
 const IDS: &str = "a node id is never reused";
 const NAMES: &str = "no two members share a name or a key";
@@ -17,8 +17,8 @@ pub(crate) struct Memberships {
 }
 
 impl Memberships {
-    /// Some node has this membership in force.
-    pub(crate) fn applied(&mut self, stored: &StoredMembership) -> Checked {
+    /// Checks a membership that some node has applied.
+    pub(crate) fn applied(&mut self, stored: &StoredMembership) -> CheckResult {
         let index = stored.log_id.map_or(0, |id| id.index);
         let Some(membership) = &stored.membership else { return Ok(()) };
         if self.applied.contains_key(&index) {
@@ -28,32 +28,32 @@ impl Memberships {
         let mut pins = BTreeSet::new();
         for Member { node_id, name, spki_pin, .. } in &membership.members {
             let fresh = names.insert(name.clone()) && pins.insert(spki_pin.clone());
-            holds(fresh, NAMES, || format!("entry {index}: {name} appears twice"))?;
+            ensure(fresh, NAMES, || format!("entry {index}: {name} appears twice"))?;
             let node = (name.clone(), spki_pin.to_vec());
             let known = self.nodes.entry(*node_id).or_insert_with(|| node.clone());
-            holds(*known == node, IDS, || {
+            ensure(*known == node, IDS, || {
                 format!("entry {index}: {node_id} was {} and is {name}", known.0)
             })?;
         }
         self.applied.insert(index, membership.clone());
-        self.check_returns(index)
+        self.check_no_id_returns(index)
     }
 
-    /// Every id of an entry stands in all of a row of memberships.
-    fn check_returns(&self, index: u64) -> Checked {
+    /// Checks that no ID reappears after it has left the membership.
+    fn check_no_id_returns(&self, index: u64) -> CheckResult {
         let mut gone = BTreeSet::new();
         let mut before = BTreeSet::new();
         for membership in self.applied.values() {
             let ids: BTreeSet<u64> = membership.members.iter().map(|it| it.node_id).collect();
             gone.extend(before.difference(&ids).copied());
             let back = ids.intersection(&gone).next().copied();
-            holds(back.is_none(), IDS, || format!("entry {index}: {back:?} was removed before"))?;
+            ensure(back.is_none(), IDS, || format!("entry {index}: {back:?} was removed before"))?;
             before = ids;
         }
         Ok(())
     }
 
-    /// Who votes by the newest membership.
+    /// The voters of the newest membership.
     pub(crate) fn voters(&self) -> BTreeSet<u64> {
         let newest = self.applied.last_key_value().map(|(_, membership)| membership);
         let sets = newest.iter().flat_map(|membership| &membership.configs);
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_comes_back_is_found() {
+    fn a_removed_id_that_returns_is_detected() {
         let mut memberships = Memberships::default();
         memberships.applied(&stored(1, &[(1, "a"), (2, "b")])).unwrap();
         memberships.applied(&stored(7, &[(1, "a"), (2, "b")])).unwrap();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_of_another_node_and_a_name_twice_are_found() {
+    fn reused_ids_and_duplicate_names_are_detected() {
         let mut memberships = Memberships::default();
         memberships.applied(&stored(1, &[(1, "a"), (2, "b")])).unwrap();
         assert_eq!(memberships.voters(), BTreeSet::from([1, 2]));

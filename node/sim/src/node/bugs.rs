@@ -1,4 +1,4 @@
-//! Bugs that are put in on purpose, between parts that are right.
+//! Injected bugs. They wrap or tamper with the production components, which stay unmodified.
 
 use std::sync::Arc;
 
@@ -17,25 +17,25 @@ use futures::stream::BoxStream;
 use prost::Message;
 
 use super::startup::SEGMENT_BYTES;
-use crate::Plant;
+use crate::InjectedBug;
 
-/// Entries of a leader on their way into a node.
+/// The append requests that a node receives from the leader.
 pub(crate) type Requests = BoxStream<'static, AppendRequest>;
 
-/// A follower answers reads from what it has; or conditions are not handed on.
-pub(super) struct PlantedLedger {
+/// A ledger that skips a follower's read barrier or drops a commit's conditions.
+pub(super) struct BuggyLedger {
     pub(super) ledger: RaftLedger,
     pub(super) raft: Raft,
-    pub(super) plant: Plant,
+    pub(super) bug: InjectedBug,
 }
 
-impl Ledger for PlantedLedger {
+impl Ledger for BuggyLedger {
     fn view(&self) -> Arc<dyn LedgerView> {
         self.ledger.view()
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<ReadPoint, LedgerError>> {
-        if self.plant != Plant::StaleFollowerRead || self.raft.status().is_leader {
+        if self.bug != InjectedBug::StaleFollowerRead || self.raft.status().is_leader {
             return self.ledger.read_barrier();
         }
         let view = self.ledger.view();
@@ -52,14 +52,14 @@ impl Ledger for PlantedLedger {
     }
 
     fn commit(&self, mut batch: Batch) -> BoxFuture<'_, Result<Committed, LedgerError>> {
-        if self.plant == Plant::UncheckedCondition {
+        if self.bug == InjectedBug::UncheckedCondition {
             batch.conditions.clear();
         }
         self.ledger.commit(batch)
     }
 }
 
-/// A replica stamps its own clock into what its leader sends.
+/// Overwrites the leader's timestamp in each command with this replica's wall clock.
 pub(super) fn stamp_with(clock: Arc<dyn Clock>, requests: Requests) -> Requests {
     let stamp = move |mut request: AppendRequest| {
         request.entries.iter_mut().for_each(|entry| restamp(entry, clock.wall_ms()));
@@ -77,14 +77,14 @@ fn restamp(entry: &mut Entry, wall_ms: u64) {
     }
 }
 
-/// A vote that was answered before it was saved, and the process ended in between: the log is as it
-/// is, with a vote before. None where the newest vote is not newer than the newest entry.
+/// Simulates a crash between granting a vote and saving it: rewrites the log with the same entries
+/// and an older vote. Returns `None` if the vote's term is not above the last entry's.
 pub(super) fn forget_vote(disk: &MemoryDisk, boot_id: [u8; 16]) -> Option<()> {
     let config = LogConfig { segment_bytes: SEGMENT_BYTES, cache_bytes_max: 0, boot_id };
     let (log, writer) = Log::open(Arc::new(disk.clone()), config.clone()).ok()?;
-    let (ends, vote) = (log.state(), log.vote()?);
-    let last = ends.last.filter(|last| last.term < vote.term)?;
-    let from = ends.purged.map_or(0, |id| id.index + 1);
+    let (state, vote) = (log.state(), log.vote()?);
+    let last = state.last.filter(|last| last.term < vote.term)?;
+    let from = state.purged.map_or(0, |id| id.index + 1);
     let entries = log.read(from..last.index + 1, usize::MAX).ok()?;
     drop((log, writer));
     for name in disk.list("log").ok()? {
@@ -92,7 +92,7 @@ pub(super) fn forget_vote(disk: &MemoryDisk, boot_id: [u8; 16]) -> Option<()> {
     }
     let (log, mut writer) = Log::open(Arc::new(disk.clone()), config).ok()?;
     let vote = Vote { term: last.term, node_id: vote.node_id, committed: false };
-    if let Some(purged) = ends.purged {
+    if let Some(purged) = state.purged {
         log.purge(purged, Box::new(|_| {}));
     }
     log.append(entries, Box::new(|_| {}));

@@ -1,4 +1,4 @@
-//! What an operator does with the disk of a machine that does not run.
+//! Offline recovery from the disk of a stopped machine.
 
 use std::sync::Arc;
 
@@ -6,29 +6,29 @@ use conclave_runtime::node::recovery::{Recovery, Remains};
 
 use super::Machine;
 use super::startup::{open_log, open_state};
-use crate::world::Life;
+use crate::world::Process;
 
 impl Machine {
-    /// Reads the disk as `conclaved recover` does, and does something with what is there.
-    pub(crate) fn with_remains<T>(
+    /// Opens the disk as `conclaved recover` does, and passes its content to `act`.
+    pub(crate) fn inspect_offline<T>(
         self: &Arc<Self>,
         act: impl FnOnce(Remains) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        let life = Life::begin(&self.world);
-        let parts = self.parts(&life);
-        let remains = Remains::read(parts.disk.clone(), || {
+        let process = Process::start(&self.world);
+        let parts = self.parts(&process);
+        let data = Remains::read(parts.disk.clone(), || {
             let (log, writer) = open_log(&parts)?;
             Ok((log, writer, open_state(&parts)?))
         });
-        let done = remains.and_then(act);
-        life.bury();
+        let result = data.and_then(act);
+        process.reap();
         self.disk().crash();
-        done
+        result
     }
 
-    /// Makes it the whole cluster.
+    /// Makes this node the only member of the cluster.
     pub(crate) fn recover(self: &Arc<Self>) -> anyhow::Result<Recovery> {
-        let recovery = self.with_remains(Remains::take_over)?;
+        let recovery = self.inspect_offline(Remains::take_over)?;
         self.world.count(|coverage| coverage.recoveries += 1);
         self.world.event(format_args!(
             "{} is the only member, in epoch {} from entry {} on",

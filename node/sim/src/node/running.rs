@@ -1,5 +1,5 @@
-//! The process of a node that takes part: consensus, barrier and core over its files, put together
-//! as the server does, with tasks in place of its threads.
+//! A running node: Raft, the barrier and the core, assembled as in the server but with tasks
+//! instead of threads.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -22,22 +22,22 @@ use conclave_store::seen::SeenStore;
 use conclave_store::state::State;
 use futures::FutureExt;
 
-use super::bugs::{PlantedLedger, Requests, stamp_with};
-use super::startup::{Files, RunningParts};
-use super::{Keys, lock};
-use crate::Plant;
-use crate::invariants::{EVERYTHING_OPENS, Violation};
+use super::Keys;
+use super::bugs::{BuggyLedger, Requests, stamp_with};
+use super::startup::{Files, ProcessParts};
+use crate::InjectedBug;
+use crate::invariants::{NO_INTERNAL_FAILURE, Violation};
 use crate::operator::SimOperator;
-use crate::request::{Answer, Ask, Refusal, TIME_LIMIT};
-use crate::world::{Life, Mood, Network, Serve, World};
+use crate::request::{ClientError, ClientRequest, ClientResult, TIME_LIMIT};
+use crate::world::{DiskFaults, Network, Origin, Process, World, lock};
 
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(250);
 const SPACE_INTERVAL: Duration = Duration::from_millis(200);
 const LEADER_POLL: Duration = Duration::from_millis(50);
-/// Below this much free space a node takes no writes: more than it needs until it notices.
+/// A node rejects writes below this much free space. It covers what is written between two checks.
 pub(crate) const RESERVE_BYTES: u64 = 512 << 10;
 
-/// A process that takes part.
+/// A node that has started Raft.
 pub(crate) struct Running {
     pub(crate) node_id: u64,
     pub(crate) raft: Raft,
@@ -49,25 +49,25 @@ pub(crate) struct Running {
     world: Arc<World>,
     network: Network,
     keys: Arc<OnceLock<Keys>>,
-    plant: Option<Plant>,
-    mood: Arc<Mood>,
-    life: Life,
+    bug: Option<InjectedBug>,
+    disk_faults: Arc<DiskFaults>,
+    process: Process,
     identities: IdentityStore,
     disk: Arc<dyn Disk>,
     writer: Arc<Mutex<LogWriter>>,
-    /// Its disk is at the reserve.
+    /// Whether free space is below the reserve.
     full: AtomicBool,
     /// None while sealed.
     core: Mutex<Option<Arc<Core>>>,
 }
 
 impl Running {
-    /// Puts together what consensus and the files are.
-    pub(super) fn begin(raft: Raft, parts: RunningParts, files: Files) -> Arc<Self> {
+    /// Assembles the node and spawns its background tasks.
+    pub(super) fn start(raft: Raft, parts: ProcessParts, files: Files) -> Arc<Self> {
         let ledger = RaftLedger::new(raft.clone(), files.state.clone());
-        let ledger: Arc<dyn Ledger> = match parts.plant {
-            Some(plant @ (Plant::StaleFollowerRead | Plant::UncheckedCondition)) => {
-                Arc::new(PlantedLedger { ledger, raft: raft.clone(), plant })
+        let ledger: Arc<dyn Ledger> = match parts.bug {
+            Some(bug @ (InjectedBug::StaleFollowerRead | InjectedBug::UncheckedCondition)) => {
+                Arc::new(BuggyLedger { ledger, raft: raft.clone(), bug })
             }
             _ => Arc::new(ledger),
         };
@@ -82,62 +82,64 @@ impl Running {
             world: parts.world,
             network: parts.network,
             keys: parts.keys,
-            plant: parts.plant,
-            mood: parts.mood,
-            life: parts.life.clone(),
+            bug: parts.bug,
+            disk_faults: parts.disk_faults,
+            process: parts.process.clone(),
             identities: files.identities,
             disk: parts.disk,
             writer: files.writer,
             full: AtomicBool::new(false),
             core: Mutex::new(None),
         });
-        parts.life.spawn("housekeeping", running.clone().keep_house().boxed());
-        parts.life.spawn("space", running.clone().watch_space().boxed());
+        parts.process.spawn("housekeeping", running.clone().run_housekeeping().boxed());
+        parts.process.spawn("space", running.clone().watch_space().boxed());
         running
     }
 
-    /// Serves a request as the server's dispatch does: writes on the leader, reads here. Waits out
-    /// an election; never repeats what may have been executed.
-    pub(crate) async fn serve(self: Arc<Self>, ask: Ask, serve: Serve) -> Answer {
+    /// Serves a request like the server's dispatcher: reads run locally, and writes on the leader.
+    /// It waits for an election, but never retries a request that may have been executed.
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        request: ClientRequest,
+        origin: Origin,
+    ) -> ClientResult {
         let core = self.core().ok_or_else(sealed)?;
-        let request = ask.to_request();
-        if serve == Serve::Forwarded || core.access(&request) == Access::Read {
-            return answer(core.handle(&request).await);
+        let core_request = request.to_core_request();
+        if origin == Origin::Forwarded || core.access(&core_request) == Access::Read {
+            return to_client_result(core.handle(&core_request).await);
         }
         let clock = self.ports.clock.clone();
         let deadline = clock.monotonic() + TIME_LIMIT;
         loop {
             let status = self.raft.status();
             let attempt = match status.leader_id {
-                _ if status.is_leader => answer(core.handle(&request).await),
-                Some(leader) if leader != self.node_id => self.forward(leader, &ask).await,
-                _ => Err(Refusal::new(ErrorCode::NoLeader, "no leader is known")),
+                _ if status.is_leader => to_client_result(core.handle(&core_request).await),
+                Some(leader) if leader != self.node_id => self.forward(leader, &request).await,
+                _ => Err(ClientError::new(ErrorCode::NoLeader, "no leader is known")),
             };
             match attempt {
-                Err(refusal)
-                    if refusal.code == ErrorCode::NoLeader && clock.monotonic() < deadline =>
-                {
+                Err(error) if error.code == ErrorCode::NoLeader && clock.monotonic() < deadline => {
                     let _ = self.ports.within(LEADER_POLL, self.raft.changed()).await;
                 }
-                answered => return answered,
+                result => return result,
             }
         }
     }
 
-    /// The core, where this node is unsealed.
+    /// The core, or `None` while sealed.
     pub(crate) fn core(&self) -> Option<Arc<Core>> {
         lock(&self.core).clone()
     }
 
-    /// Begins to serve with an open barrier.
-    pub(crate) fn serve_with(&self, barrier: Arc<Barrier>) -> Result<(), conclave_core::Error> {
+    /// Opens the core on `barrier` and starts serving requests.
+    pub(crate) fn unseal_with(&self, barrier: Arc<Barrier>) -> Result<(), conclave_core::Error> {
         let core = Core::open(CoreParts {
             barrier,
             engines: EngineRegistry::new(vec![
                 Arc::new(Kv::new()),
                 Arc::new(Cubbyhole::new()),
                 Arc::new(AppRole::new()),
-                Arc::new(Lender { kind: "lender", outside: Some(self.world.door.clone()) }),
+                Arc::new(Lender { kind: "lender", outside: Some(self.world.external.clone()) }),
                 Arc::new(Userpass::new(Arc::new(Inline))),
             ]),
             operator: Arc::new(SimOperator),
@@ -146,58 +148,58 @@ impl Running {
             workers: Arc::new(Inline),
         })?;
         *lock(&self.core) = Some(Arc::new(core));
-        self.tell_readiness();
+        self.publish_readiness();
         self.world.event(format_args!("node {} is unsealed", self.node_id));
         self.world.count(|coverage| coverage.unseals += 1);
         Ok(())
     }
 
     /// Seals this node and keeps it sealed across restarts.
-    pub(crate) async fn seal_on_purpose(self: Arc<Self>) {
+    pub(crate) async fn seal(self: Arc<Self>) {
         if self.core().is_none() || self.identities.set_sealed_on_purpose(true).is_err() {
             return;
         }
         if self.raft.status().is_leader {
-            // Where nobody takes over it stays as caretaker.
+            // If the transfer fails, the node stays leader while sealed.
             let _ = self.raft.transfer_leadership().await;
         }
         *lock(&self.core) = None;
-        self.tell_readiness();
+        self.publish_readiness();
         self.world.event(format_args!("node {} is sealed", self.node_id));
         self.world.count(|coverage| coverage.seals += 1);
     }
 
-    /// Takes the mark away that keeps this node sealed.
+    /// Clears the flag that keeps this node sealed.
     pub(crate) fn allow_unseal(&self) {
         if let Err(error) = self.identities.set_sealed_on_purpose(false)
-            && !(self.is_excused() || self.mood.is_full())
+            && !(self.may_fail() || self.disk_faults.is_full())
         {
-            let text = format!("node {}: {error}", self.node_id);
-            self.world.report(Violation::new("a healthy disk accepts writes", text));
+            let detail = format!("node {}: {error}", self.node_id);
+            self.world.report(Violation::new("a healthy disk accepts writes", detail));
         }
     }
 
-    /// What a peer sends, as this node takes it.
-    pub(crate) fn receiving(&self, requests: Requests) -> Requests {
-        if self.plant == Some(Plant::ClockInApply) {
+    /// Applies [`InjectedBug::ClockInApply`], if it is selected, to the leader's append requests.
+    pub(crate) fn intercept_appends(&self, requests: Requests) -> Requests {
+        if self.bug == Some(InjectedBug::ClockInApply) {
             stamp_with(self.ports.clock.clone(), requests)
         } else {
             requests
         }
     }
 
-    async fn forward(&self, leader: u64, ask: &Ask) -> Answer {
-        let forwarding = self.network.forward(self.node_id, leader, ask.clone());
+    async fn forward(&self, leader: u64, request: &ClientRequest) -> ClientResult {
+        let forwarding = self.network.forward(self.node_id, leader, request.clone());
         match self.ports.within(TIME_LIMIT, forwarding).await {
-            Ok(Some(answer)) => answer,
-            _ => Err(Refusal::new(ErrorCode::OutcomeUnknown, "the leader did not respond")),
+            Ok(Some(response)) => response,
+            _ => Err(ClientError::new(ErrorCode::OutcomeUnknown, "the leader did not respond")),
         }
     }
 
-    /// What the server does now and then: unseal by itself, follow the keyring, maintain it.
-    async fn keep_house(self: Arc<Self>) {
+    /// The server's periodic work: auto-unseal, keyring refresh, maintenance and lease expiry.
+    async fn run_housekeeping(self: Arc<Self>) {
         loop {
-            self.notice_end();
+            self.exit_on_fatal_error();
             match self.core() {
                 None if !self.identities.sealed_on_purpose() => self.try_unseal(),
                 None => {}
@@ -209,7 +211,7 @@ impl Running {
 
     async fn maintain(&self, core: &Arc<Core>) {
         if let Err(error) = core.barrier().follow(&*self.ledger.view()) {
-            self.unexpected("the keyring", &error);
+            self.report_unexpected("the keyring", &error);
         }
         if !self.raft.status().is_leader {
             return;
@@ -217,12 +219,12 @@ impl Running {
         if let Err(error) = core.maintain().await
             && error.code == ErrorCode::Internal
         {
-            self.unexpected("maintenance", &error);
+            self.report_unexpected("maintenance", &error);
         }
         if let Err(error) = core.tend_leases().await
             && error.code == ErrorCode::Internal
         {
-            self.unexpected("the leases", &error);
+            self.report_unexpected("the leases", &error);
         }
     }
 
@@ -230,16 +232,16 @@ impl Running {
         let Some(keys) = self.keys.get() else { return };
         let root_key = RootKey::new(SecretKey::fill_with(|key| *key = keys.root_key));
         let opened = Barrier::open(self.ledger.clone(), self.ports.clone(), root_key);
-        match opened.map(|barrier| self.serve_with(Arc::new(barrier))) {
+        match opened.map(|barrier| self.unseal_with(Arc::new(barrier))) {
             Ok(Ok(())) | Err(BarrierError::NotInitialized) => {}
             Ok(Err(error)) if error.code == ErrorCode::NotInitialized => {}
-            Ok(Err(error)) => self.unexpected("the core", &error),
-            Err(error) => self.unexpected("the barrier", &error),
+            Ok(Err(error)) => self.report_unexpected("the core", &error),
+            Err(error) => self.report_unexpected("the barrier", &error),
         }
     }
 
-    /// Says what kind of leader this node may be.
-    fn tell_readiness(&self) {
+    /// Tells Raft whether this node is fit to lead.
+    fn publish_readiness(&self) {
         let full = self.full.load(Ordering::Relaxed);
         self.raft.set_readiness(match self.core() {
             None => Readiness::Sealed,
@@ -248,56 +250,58 @@ impl Running {
         });
     }
 
-    /// What the server's watcher of disk space does.
+    /// Replaces the server's disk space monitor.
     async fn watch_space(self: Arc<Self>) {
         loop {
             let full = self.disk.free_bytes().is_ok_and(|bytes| bytes < RESERVE_BYTES);
             if self.full.swap(full, Ordering::Relaxed) != full {
                 self.world.event(format_args!("node {} is full: {full}", self.node_id));
                 self.world.count(|coverage| coverage.full_disks += u64::from(full));
-                self.tell_readiness();
+                self.publish_readiness();
             }
             self.ports.clock.sleep(SPACE_INTERVAL).await;
         }
     }
 
-    /// Consensus or the log's writer ends by an error of the disk, and the process with it.
-    fn notice_end(&self) {
+    /// Exits the process if Raft or the log writer has failed. An unexpected failure is a
+    /// violation.
+    fn exit_on_fatal_error(&self) {
         let status = self.raft.status();
         let failed = status.fatal.is_some() || lock(&self.writer).has_failed();
         if !failed {
             return;
         }
-        if self.is_excused() {
+        if self.may_fail() {
             self.world.event(format_args!("node {} stops by itself", self.node_id));
-            self.life.end();
+            self.process.kill();
         } else {
             let fatal = status.fatal.unwrap_or_else(|| "the log's writer failed".to_owned());
-            self.unexpected("consensus", &fatal);
+            self.report_unexpected("consensus", &fatal);
         }
     }
 
-    /// Whether what fails was arranged, or the process has no power any more.
-    pub(crate) fn is_excused(&self) -> bool {
-        self.mood.is_failing() || self.life.has_ended()
+    /// Whether a failure is expected: disk errors were injected, or the process has been killed.
+    pub(crate) fn may_fail(&self) -> bool {
+        self.disk_faults.is_failing() || self.process.has_exited()
     }
 
-    fn unexpected(&self, what: &str, error: &dyn std::fmt::Display) {
-        if self.is_excused() {
+    fn report_unexpected(&self, what: &str, error: &dyn std::fmt::Display) {
+        if self.may_fail() {
             return;
         }
-        let text = format!("node {}: {what}: {error}", self.node_id);
-        self.world.report(Violation::new(EVERYTHING_OPENS, text));
+        let detail = format!("node {}: {what}: {error}", self.node_id);
+        self.world.report(Violation::new(NO_INTERNAL_FAILURE, detail));
     }
 }
 
-fn answer(result: Result<conclave_core::Response, conclave_core::Error>) -> Answer {
+fn to_client_result(result: Result<conclave_core::Response, conclave_core::Error>) -> ClientResult {
     result.map(Into::into).map_err(Into::into)
 }
 
-fn sealed() -> Refusal {
-    Refusal::new(ErrorCode::Sealed, SEALED)
+fn sealed() -> ClientError {
+    ClientError::new(ErrorCode::Sealed, SEALED)
 }
 
-/// Tells a sealed node's no from a core that found itself with a wrong key.
+/// The error message of a sealed node. It distinguishes this case from a core with a wrong key,
+/// which returns the same code.
 pub(crate) const SEALED: &str = "this node is sealed";

@@ -1,5 +1,5 @@
-//! What a process finds on its disk, and the tasks that write to it; everything up to the moment
-//! at which it takes part.
+//! Start-up of a process: opens its files, spawns the tasks that write them, performs the handshake
+//! and starts Raft.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -16,68 +16,71 @@ use conclave_store::state::{MemoryEngine, State, StateConfig, StateEngine, State
 use futures::FutureExt;
 use tokio::sync::Notify;
 
-use super::{CLUSTER_ID, Keys, Running, lock};
-use crate::Plant;
+use super::{CLUSTER_ID, Keys, Running};
+use crate::InjectedBug;
 use crate::invariants::Violation;
-use crate::world::{Dice, Doing, Life, LivingEngine, Moment, Mood, Network, NodeRuntime, World};
+use crate::world::{
+    CrashPoint, DiskActivity, DiskFaults, Network, NodeRuntime, Prng, Process, SimEngine, World,
+    lock,
+};
 
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
 const ELECTION_MIN: Duration = Duration::from_millis(400);
 const ELECTION_MAX: Duration = Duration::from_millis(800);
-/// Small, so that snapshots, purges and new segments are many.
+/// Small, so that snapshots, purges and segment rolls are frequent.
 const SNAPSHOT_ENTRIES: u64 = 50;
 const KEEP_ENTRIES: u64 = 10;
 pub(super) const SEGMENT_BYTES: u64 = 32 << 10;
 const LOG_CACHE_BYTES_MAX: usize = 64 << 10;
 const OVERLAY_BYTES_MAX: usize = 1 << 20;
 const UNDO_BYTES_MAX: usize = 1 << 20;
-/// Often, so that replicas compare their hashes within a run.
+/// Small, so that replicas compare their state hashes within a run.
 const CHECKPOINT_ENTRIES: u64 = 32;
 const WAITING_COMMANDS_MAX: usize = 256;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(15);
 const POLL: Duration = Duration::from_millis(20);
-/// Between two tries to find space.
+/// The interval at which the log writer retries on a full disk.
 const SPACE_POLL: Duration = Duration::from_millis(100);
 
 /// Why a process did not start.
 pub(crate) struct OpenError(pub(crate) String);
 
-/// Why a process that has its files does not take part.
+/// Why a process that opened its files did not start Raft.
 pub(crate) enum StartError {
     Failed(OpenError),
-    /// It was told to stay out.
-    Out(StaysOut),
+    /// The start-up handshake excluded the node.
+    Excluded(StaysOut),
 }
 
-/// What a process is started on.
-pub(crate) struct RunningParts {
+/// The environment in which a process starts.
+pub(crate) struct ProcessParts {
     pub(crate) world: Arc<World>,
     pub(crate) network: Network,
     pub(crate) keys: Arc<OnceLock<Keys>>,
-    pub(crate) plant: Option<Plant>,
+    pub(crate) bug: Option<InjectedBug>,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) engine: Arc<MemoryEngine>,
-    pub(crate) mood: Arc<Mood>,
-    pub(crate) doing: Arc<Doing>,
+    pub(crate) disk_faults: Arc<DiskFaults>,
+    pub(crate) activity: Arc<DiskActivity>,
     pub(crate) boot_id: [u8; 16],
-    pub(crate) life: Life,
+    pub(crate) process: Process,
     pub(crate) ports: Ports,
-    pub(crate) dice: Dice,
+    pub(crate) rng: Prng,
 }
 
 /// A process with its files open.
 pub(crate) struct Opened {
-    pub(super) parts: RunningParts,
+    pub(super) parts: ProcessParts,
     pub(super) files: Files,
-    pub(crate) greeter: Greeter,
+    pub(crate) handshake: Greeter,
     raft_parts: RaftParts,
 }
 
 impl Opened {
-    /// Reads the disk.
-    pub(crate) fn open(parts: RunningParts) -> Result<Self, OpenError> {
+    /// Opens the files, and spawns the log writer and the state flusher.
+    pub(crate) fn open(parts: ProcessParts) -> Result<Self, OpenError> {
         let files = Files::open(&parts)?;
-        parts.doing.has_started();
+        parts.activity.mark_started();
         spawn_writer(&parts, &files);
         spawn_flush(&parts, files.state.clone());
         let raft_parts = RaftParts {
@@ -87,39 +90,39 @@ impl Opened {
             seen: files.seen.clone(),
             boot_counter: files.boot_counter,
             joined: files.joined.clone(),
-            transport: parts.network.transport(files.node_id, parts.life.clone()),
+            transport: parts.network.transport(files.node_id, parts.process.clone()),
             ports: parts.ports.clone(),
         };
-        let greeter = Greeter::new(&raft_config(&files), &raft_parts);
-        Ok(Self { parts, files, greeter, raft_parts })
+        let handshake = Greeter::new(&raft_config(&files), &raft_parts);
+        Ok(Self { parts, files, handshake, raft_parts })
     }
 
     pub(crate) fn node_id(&self) -> u64 {
         self.files.node_id
     }
 
-    /// The log's writer, for what a process does last.
+    /// The log writer, so that a crash can flush one last batch without syncing it.
     pub(crate) fn writer(&self) -> Arc<Mutex<LogWriter>> {
         self.files.writer.clone()
     }
 
-    /// Greets the peers and starts consensus.
-    pub(crate) async fn take_part(self) -> Result<Arc<Running>, StartError> {
-        // With this bug planted nobody asks whether the disk is the one this id had.
-        if self.parts.plant != Some(Plant::ReusedId) {
-            self.greeter.greet().await.map_err(StartError::Out)?;
+    /// Performs the start-up handshake and starts Raft.
+    pub(crate) async fn start_raft(self) -> Result<Arc<Running>, StartError> {
+        // This bug skips the handshake, which would notice that the ID had another disk before.
+        if self.parts.bug != Some(InjectedBug::ReusedId) {
+            self.handshake.greet().await.map_err(StartError::Excluded)?;
         }
         let config = raft_config(&self.files);
         self.parts.world.event(format_args!("node {} completed its handshake", self.files.node_id));
         let Self { parts, files, raft_parts, .. } = self;
         let raft = conclave_raft::start_on::<NodeRuntime>(config, raft_parts)
             .await
-            .map_err(|error| StartError::Failed(refused("consensus", error)))?;
-        Ok(Running::begin(raft, parts, files))
+            .map_err(|error| StartError::Failed(open_error("consensus", error)))?;
+        Ok(Running::start(raft, parts, files))
     }
 }
 
-/// What a process finds on its disk.
+/// The open files of a process.
 pub(super) struct Files {
     pub(super) node_id: u64,
     pub(super) boot_counter: u64,
@@ -134,17 +137,18 @@ pub(super) struct Files {
 }
 
 impl Files {
-    fn open(parts: &RunningParts) -> Result<Self, OpenError> {
+    fn open(parts: &ProcessParts) -> Result<Self, OpenError> {
         let identities =
-            IdentityStore::open(parts.disk.clone()).map_err(|e| refused("the identity", e))?;
+            IdentityStore::open(parts.disk.clone()).map_err(|e| open_error("the identity", e))?;
         let identity = identities.load().ok_or_else(|| OpenError("no identity".to_owned()))?;
-        let boot_counter = identities.begin_boot().map_err(|e| refused("the boot counter", e))?;
-        let (log, writer) = open_log(parts).map_err(|e| refused("the log", e))?;
+        let boot_counter =
+            identities.begin_boot().map_err(|e| open_error("the boot counter", e))?;
+        let (log, writer) = open_log(parts).map_err(|e| open_error("the log", e))?;
         let snapshots =
-            SnapshotStore::open(parts.disk.clone()).map_err(|e| refused("the snapshots", e))?;
+            SnapshotStore::open(parts.disk.clone()).map_err(|e| open_error("the snapshots", e))?;
         let seen = SeenStore::open(parts.disk.clone())
-            .map_err(|e| refused("the peer progress file", e))?;
-        let state = open_state(parts).map_err(|e| refused("the state", e))?;
+            .map_err(|e| open_error("the peer progress file", e))?;
+        let state = open_state(parts).map_err(|e| open_error("the state", e))?;
         Ok(Self {
             node_id: identity.node_id,
             boot_counter,
@@ -160,7 +164,7 @@ impl Files {
     }
 }
 
-fn refused(what: &str, error: impl std::fmt::Display) -> OpenError {
+fn open_error(what: &str, error: impl std::fmt::Display) -> OpenError {
     OpenError(format!("{what} does not open: {error}"))
 }
 
@@ -172,7 +176,7 @@ fn raft_config(files: &Files) -> RaftConfig {
         heartbeat: HEARTBEAT,
         election_timeout_min: ELECTION_MIN,
         election_timeout_max: ELECTION_MAX,
-        // Every second node, so that each run has both kinds.
+        // Only odd nodes linger, so that each run covers both settings.
         read_linger: Duration::from_millis(files.node_id % 2),
         snapshot_entries: SNAPSHOT_ENTRIES,
         keep_entries: KEEP_ENTRIES,
@@ -180,7 +184,7 @@ fn raft_config(files: &Files) -> RaftConfig {
     }
 }
 
-pub(super) fn open_log(parts: &RunningParts) -> Result<(Log, LogWriter), LogError> {
+pub(super) fn open_log(parts: &ProcessParts) -> Result<(Log, LogWriter), LogError> {
     let config = LogConfig {
         segment_bytes: SEGMENT_BYTES,
         cache_bytes_max: LOG_CACHE_BYTES_MAX,
@@ -189,16 +193,16 @@ pub(super) fn open_log(parts: &RunningParts) -> Result<(Log, LogWriter), LogErro
     Log::open(parts.disk.clone(), config)
 }
 
-/// A state that is damaged begins empty: snapshot and log hold everything it held.
-pub(super) fn open_state(parts: &RunningParts) -> Result<State, StateError> {
+/// Opens the state machine. A damaged one is cleared, because the snapshot and log can rebuild it.
+pub(super) fn open_state(parts: &ProcessParts) -> Result<State, StateError> {
     let open = || {
         let config = StateConfig {
             overlay_bytes_max: OVERLAY_BYTES_MAX,
             undo_bytes_max: UNDO_BYTES_MAX,
             checkpoint_entries: CHECKPOINT_ENTRIES,
         };
-        let (life, doing) = (parts.life.clone(), parts.doing.clone());
-        let engine = LivingEngine::new(life, doing, parts.engine.clone());
+        let (process, activity) = (parts.process.clone(), parts.activity.clone());
+        let engine = SimEngine::new(process, activity, parts.engine.clone());
         State::open_in_boot(Arc::new(engine), config, parts.boot_id)
     };
     open().or_else(|_| {
@@ -208,27 +212,28 @@ pub(super) fn open_state(parts: &RunningParts) -> Result<State, StateError> {
     })
 }
 
-/// In place of the log's thread: what waits is written after the time that a disk takes.
-fn spawn_writer(parts: &RunningParts, files: &Files) {
+/// Replaces the log writer's thread. Queued writes are applied after a random disk latency.
+fn spawn_writer(parts: &ProcessParts, files: &Files) {
     let queued = Arc::new(Notify::new());
     let wake = queued.clone();
     lock(&files.writer).set_waker(Arc::new(move || wake.notify_one()));
     let (writer, log, clock) = (files.writer.clone(), files.log.clone(), parts.ports.clock.clone());
-    let (mood, doing, mut dice) = (parts.mood.clone(), parts.doing.clone(), parts.dice.clone());
-    let mut ends = Ends::of(&log);
+    let (disk_faults, activity, mut rng) =
+        (parts.disk_faults.clone(), parts.activity.clone(), parts.rng.clone());
+    let mut tracker = LogTracker::of(&log);
     let writing = async move {
         loop {
             queued.notified().await;
-            let slow = dice.chance(20);
-            let delay = if slow { dice.duration(5_000, 60_000) } else { dice.duration(100, 1_500) };
-            clock.sleep(delay + mood.delay()).await;
-            while mood.is_hung() {
+            let slow = rng.chance(20);
+            let delay = if slow { rng.duration(5_000, 60_000) } else { rng.duration(100, 1_500) };
+            clock.sleep(delay + disk_faults.delay()).await;
+            while disk_faults.is_hung() {
                 clock.sleep(POLL).await;
             }
             loop {
-                doing.begin_group(ends.changed(&log));
+                activity.begin_batch(tracker.changed(&log));
                 let (more, full) = drain(&writer);
-                doing.begin_group(Vec::new());
+                activity.begin_batch(Vec::new());
                 if full {
                     clock.sleep(SPACE_POLL).await;
                 } else if !more {
@@ -237,28 +242,28 @@ fn spawn_writer(parts: &RunningParts, files: &Files) {
             }
         }
     };
-    parts.life.spawn("log writer", writing.boxed());
+    parts.process.spawn("log writer", writing.boxed());
 }
 
-/// Whether more may wait, and whether it waits for space.
+/// Writes one batch. Returns whether more may be queued, and whether the disk is full.
 fn drain(writer: &Mutex<LogWriter>) -> (bool, bool) {
     let mut writer = lock(writer);
     (writer.drain(), writer.waits_for_space())
 }
 
-/// The log as it was queued so far, to tell what the next group is about.
-struct Ends {
+/// Tracks the log's queued state, to derive the crash points of the next batch.
+struct LogTracker {
     state: LogState,
     vote: Option<v1::Vote>,
 }
 
-impl Ends {
+impl LogTracker {
     fn of(log: &Log) -> Self {
         Self { state: log.state(), vote: log.vote() }
     }
 
-    /// What was queued since the last call.
-    fn changed(&mut self, log: &Log) -> Vec<Moment> {
+    /// The kinds of change that were queued since the last call.
+    fn changed(&mut self, log: &Log) -> Vec<CrashPoint> {
         let before = std::mem::replace(self, Self::of(log));
         let index = |id: Option<v1::LogId>| id.map_or(0, |id| id.index);
         let kept = before.state.last.is_none_or(|last| {
@@ -268,29 +273,30 @@ impl Ends {
                     .is_ok_and(|entries| entries.first().and_then(|entry| entry.id) == Some(last))
         });
         let changes = [
-            (Moment::Append, index(self.state.last) > index(before.state.last)),
-            (Moment::Vote, self.vote != before.vote),
-            (Moment::Truncate, !kept),
-            (Moment::Purge, self.state.purged != before.state.purged),
+            (CrashPoint::Append, index(self.state.last) > index(before.state.last)),
+            (CrashPoint::Vote, self.vote != before.vote),
+            (CrashPoint::Truncate, !kept),
+            (CrashPoint::Purge, self.state.purged != before.state.purged),
         ];
-        changes.into_iter().filter_map(|(moment, is)| is.then_some(moment)).collect()
+        changes.into_iter().filter_map(|(point, changed)| changed.then_some(point)).collect()
     }
 }
 
-/// In place of the thread that moves applied entries into the engine.
-fn spawn_flush(parts: &RunningParts, state: State) {
-    let (clock, world, life) = (parts.ports.clock.clone(), parts.world.clone(), parts.life.clone());
+/// Replaces the thread that flushes applied entries to the state engine.
+fn spawn_flush(parts: &ProcessParts, state: State) {
+    let (clock, world, process) =
+        (parts.ports.clock.clone(), parts.world.clone(), parts.process.clone());
     let flushing = async move {
         loop {
             clock.sleep(FLUSH_INTERVAL).await;
             while state.flush_batch().unwrap_or_else(|error| {
-                if !life.has_ended() {
-                    let text = error.to_string();
-                    world.report(Violation::new("a healthy disk accepts writes", text));
+                if !process.has_exited() {
+                    let detail = error.to_string();
+                    world.report(Violation::new("a healthy disk accepts writes", detail));
                 }
                 false
             }) {}
         }
     };
-    parts.life.spawn("state flush", flushing.boxed());
+    parts.process.spawn("state flush", flushing.boxed());
 }

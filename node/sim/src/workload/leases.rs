@@ -1,5 +1,5 @@
-//! Somebody who borrows. What is lent lives as long as was said, whoever leads and whatever clocks show;
-//! what it stands for is there as long, and comes back.
+//! The lease workload. A lease must last its TTL despite leader changes and clock jumps. Its
+//! credential must work for that long, and must eventually be revoked.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,123 +8,142 @@ use std::time::Duration;
 use conclave_core::{ErrorCode, Operation};
 use conclave_ports::Clock;
 
-use super::{CLIENTS, Client, Told, json, told};
-use crate::cluster::{Cluster, HEAL_MAX};
-use crate::invariants::{Term, Violation};
+use super::{CLIENTS, Client, RequestOutcome, classify, json};
+use crate::cluster::{Cluster, HEAL_TIMEOUT};
+use crate::invariants::{LeaseTiming, Violation};
 
-/// Where the engine that lends is mounted.
+/// The mount path of the engine that issues leases.
 pub(crate) const MOUNT: &str = "lend";
-const OPENS: &str = "a credential works while its lease is valid";
-const ENDED: &str = "a revoked lease is invalid";
-const ALL_BACK: &str = "no credential is orphaned after recovery";
-const LOANS_MAX: usize = 4;
-/// Short, so that most leases end before the whole cluster restarts.
+const CREDENTIAL_WORKS: &str = "a credential works while its lease is valid";
+const REVOKED_IS_INVALID: &str = "a revoked lease is invalid";
+const NO_ORPHANS: &str = "no credential is orphaned after recovery";
+const LEASES_MAX: usize = 4;
+/// Short, so that most leases expire before the whole cluster restarts.
 const TTL_S_MAX: u64 = 3;
 
-/// A lease and the key that it is on.
-struct Loan {
+/// A lease and its credential.
+struct Lease {
     id: String,
     key: String,
-    term: Term,
+    timing: LeaseTiming,
 }
 
-/// Borrows, asks any node how the leases do, prolongs some and gives some back, until `end`.
-pub(crate) async fn keep_borrowing(cluster: Arc<Cluster>, seed: u64, end: Duration) {
+/// Issues, looks up, renews and revokes leases on random nodes until `deadline`.
+pub(crate) async fn run_leases(cluster: Arc<Cluster>, seed: u64, deadline: Duration) {
     let mut client = Client::new(cluster.clone(), seed, CLIENTS + 2);
-    let mut loans = VecDeque::new();
-    while cluster.goes_on() && cluster.world.clock.elapsed() < end {
-        let pause = client.dice.duration(0, 200_000);
+    let mut leases = VecDeque::new();
+    while cluster.has_no_violation() && cluster.world.clock.elapsed() < deadline {
+        let pause = client.rng.duration(0, 200_000);
         cluster.world.clock.sleep(pause).await;
-        if loans.len() < LOANS_MAX {
-            loans.extend(client.borrow().await);
+        if leases.len() < LEASES_MAX {
+            leases.extend(client.issue_lease().await);
         }
-        if let Some(loan) = loans.pop_front() {
-            loans.extend(client.attend_to(loan).await);
+        if let Some(lease) = leases.pop_front() {
+            leases.extend(client.use_lease(lease).await);
         }
     }
 }
 
-/// Waits until the door outside knows no key any more.
-pub(crate) async fn expect_all_back(cluster: &Cluster) {
-    let door = &cluster.world.door;
-    door.mend();
-    if !cluster.eventually(HEAL_MAX, || door.open_keys() == 0).await {
-        let text = format!("{} credentials still work", door.open_keys());
-        cluster.world.report(Violation::new(ALL_BACK, text));
+/// Checks that every credential in the external system is eventually revoked.
+pub(crate) async fn expect_all_revoked(cluster: &Cluster) {
+    let external = &cluster.world.external;
+    external.heal();
+    if !cluster.eventually(HEAL_TIMEOUT, || external.valid_credentials() == 0).await {
+        let detail = format!("{} credentials still work", external.valid_credentials());
+        cluster.world.report(Violation::new(NO_ORPHANS, detail));
     }
 }
 
 impl Client {
-    async fn borrow(&mut self) -> Option<Loan> {
-        let (ttl_s, asked) = (1 + self.dice.below(TTL_S_MAX), self.now());
+    async fn issue_lease(&mut self) -> Option<Lease> {
+        let (ttl_s, requested_at) = (1 + self.rng.below(TTL_S_MAX), self.now());
         let path = format!("{MOUNT}/keys/{ttl_s}");
-        let Told::Yes(reply) = told(self.send(Operation::Read, &path, "").await) else {
+        let RequestOutcome::Acknowledged(reply) =
+            classify(self.send_to_any(Operation::Read, &path, "").await)
+        else {
             return None;
         };
-        let term = Term { ttl: Duration::from_secs(ttl_s), asked, told: self.now() };
+        let timing = LeaseTiming {
+            ttl: Duration::from_secs(ttl_s),
+            requested_at,
+            acknowledged_at: self.now(),
+        };
         let key = json(&reply.data)?["key"].as_str()?.to_owned();
         self.event(format_args!("key {key} is leased for {ttl_s} s"));
         self.cluster.world.count(|coverage| coverage.leases += 1);
-        Some(Loan { id: reply.lease_id, key, term })
+        Some(Lease { id: reply.lease_id, key, timing })
     }
 
-    /// Nothing once the lease is over, or nobody can tell how long it lives.
-    async fn attend_to(&mut self, loan: Loan) -> Option<Loan> {
-        match self.dice.below(100) {
-            0..80 => self.look_at(loan).await,
-            80..93 => self.prolong(loan).await,
-            _ => self.return_early(&loan).await,
+    /// Looks up, renews or revokes a lease. Returns `None` once it has ended or its expiry is
+    /// unknown.
+    async fn use_lease(&mut self, lease: Lease) -> Option<Lease> {
+        match self.rng.below(100) {
+            0..80 => self.check_lease(lease).await,
+            80..93 => self.renew_lease(lease).await,
+            _ => self.revoke_lease(&lease).await,
         }
     }
 
-    async fn look_at(&mut self, loan: Loan) -> Option<Loan> {
-        let asked = self.now();
-        let Some(alive) = self.is_alive(&loan).await else { return Some(loan) };
-        // A cluster that forgot the time takes it from clocks, which may have jumped.
-        if self.cluster.may_have_forgotten_time(loan.term.asked) {
+    async fn check_lease(&mut self, lease: Lease) -> Option<Lease> {
+        let requested_at = self.now();
+        let Some(valid) = self.is_valid(&lease).await else { return Some(lease) };
+        // After a majority restarts, cluster time comes from wall clocks, which may have jumped.
+        if self.cluster.may_have_reset_time(lease.timing.requested_at) {
             return None;
         }
-        let Loan { key, term, .. } = &loan;
-        self.event(format_args!("the lease on {key} is valid: {alive}"));
-        self.cluster.world.check(term.seen(alive, (asked, self.now())));
-        if !alive {
+        let Lease { key, timing, .. } = &lease;
+        self.event(format_args!("the lease on {key} is valid: {valid}"));
+        self.cluster.world.check(timing.check(valid, (requested_at, self.now())));
+        if !valid {
             self.cluster.world.count(|coverage| coverage.leases_ended += 1);
             return None;
         }
-        if !self.cluster.world.door.opened_at(key, asked) {
-            self.violated(OPENS, format!("{key} fails although its lease is valid"));
+        if !self.cluster.world.external.was_valid_at(key, requested_at) {
+            self.report_violation(
+                CREDENTIAL_WORKS,
+                format!("{key} fails although its lease is valid"),
+            );
         }
-        Some(loan)
+        Some(lease)
     }
 
-    /// Whether some node lets it live; nothing where none says.
-    async fn is_alive(&mut self, loan: &Loan) -> Option<bool> {
-        let body = format!(r#"{{"lease_id":"{}"}}"#, loan.id);
-        match self.send(Operation::Write, "sys/leases/lookup", &body).await? {
+    /// Asks a random node whether the lease is valid. Returns `None` without a definite response.
+    async fn is_valid(&mut self, lease: &Lease) -> Option<bool> {
+        let body = format!(r#"{{"lease_id":"{}"}}"#, lease.id);
+        match self.send_to_any(Operation::Write, "sys/leases/lookup", &body).await? {
             Ok(_) => Some(true),
-            Err(refusal) => (refusal.code == ErrorCode::InvalidRequest).then_some(false),
+            Err(error) => (error.code == ErrorCode::InvalidRequest).then_some(false),
         }
     }
 
-    async fn prolong(&mut self, loan: Loan) -> Option<Loan> {
-        let (ttl_s, asked) = (1 + self.dice.below(TTL_S_MAX), self.now());
-        let body = format!(r#"{{"lease_id":"{}","increment":{ttl_s}}}"#, loan.id);
-        match told(self.send(Operation::Write, "sys/leases/renew", &body).await) {
-            Told::Yes(_) => {
-                self.event(format_args!("the lease on {} has {ttl_s} s more", loan.key));
-                let term = Term { ttl: Duration::from_secs(ttl_s), asked, told: self.now() };
-                Some(Loan { term, ..loan })
+    async fn renew_lease(&mut self, lease: Lease) -> Option<Lease> {
+        let (ttl_s, requested_at) = (1 + self.rng.below(TTL_S_MAX), self.now());
+        let body = format!(r#"{{"lease_id":"{}","increment":{ttl_s}}}"#, lease.id);
+        match classify(self.send_to_any(Operation::Write, "sys/leases/renew", &body).await) {
+            RequestOutcome::Acknowledged(_) => {
+                self.event(format_args!("the lease on {} has {ttl_s} s more", lease.key));
+                let timing = LeaseTiming {
+                    ttl: Duration::from_secs(ttl_s),
+                    requested_at,
+                    acknowledged_at: self.now(),
+                };
+                Some(Lease { timing, ..lease })
             }
-            Told::No(_) => Some(loan),
-            Told::Unknown => None,
+            RequestOutcome::Rejected(_) => Some(lease),
+            RequestOutcome::Unknown => None,
         }
     }
 
-    async fn return_early(&mut self, loan: &Loan) -> Option<Loan> {
-        let body = format!(r#"{{"lease_id":"{}"}}"#, loan.id);
-        let answer = self.send(Operation::Write, "sys/leases/revoke", &body).await;
-        if matches!(told(answer), Told::Yes(_)) && self.is_alive(loan).await == Some(true) {
-            self.violated(ENDED, format!("the lease on {} is valid", loan.key));
+    async fn revoke_lease(&mut self, lease: &Lease) -> Option<Lease> {
+        let body = format!(r#"{{"lease_id":"{}"}}"#, lease.id);
+        let response = self.send_to_any(Operation::Write, "sys/leases/revoke", &body).await;
+        if matches!(classify(response), RequestOutcome::Acknowledged(_))
+            && self.is_valid(lease).await == Some(true)
+        {
+            self.report_violation(
+                REVOKED_IS_INVALID,
+                format!("the lease on {} is valid", lease.key),
+            );
         }
         None
     }

@@ -1,5 +1,5 @@
-//! Writes beside a restore, each to a key of its own: from its revision follows what must have
-//! become of it.
+//! Writes that run concurrently with a restore. Each has its own key, so its revision determines
+//! whether it must survive the restore.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use conclave_core::{ErrorCode, Operation};
 use conclave_ports::Clock;
 
-use super::{Client, Told, told};
+use super::{Client, RequestOutcome, classify};
 use crate::invariants::Violation;
 
 const IN_ORDER: &str = "a restore keeps later writes and drops earlier ones";
@@ -19,39 +19,42 @@ pub(crate) struct Written {
 }
 
 impl Client {
-    /// Writes until `ended`.
-    pub(crate) async fn write_beside(&mut self, ended: &AtomicBool) -> Vec<Written> {
+    /// Writes until `ended` is set, and returns the acknowledged writes.
+    pub(crate) async fn write_during_restore(&mut self, ended: &AtomicBool) -> Vec<Written> {
         let mut written = Vec::new();
-        while !ended.load(Ordering::Relaxed) && self.cluster.goes_on() {
+        while !ended.load(Ordering::Relaxed) && self.cluster.has_no_violation() {
             let key = format!("beside/{}", self.next_write);
             self.next_write += 1;
             let body = Bytes::from_static(br#"{"data":{"write":0}}"#);
-            let ask = self.about(Operation::Write, &key, body);
+            let request = self.secret_request(Operation::Write, &key, body);
             let node = self.any_node();
-            if let Told::Yes(reply) = told(self.ask(node, &ask).await) {
+            if let RequestOutcome::Acknowledged(reply) =
+                classify(self.send_checked(node, &request).await)
+            {
                 written.push(Written { key, revision: reply.revision });
             }
-            let pause = self.dice.duration(0, 5_000);
+            let pause = self.rng.duration(0, 5_000);
             self.cluster.world.clock.sleep(pause).await;
         }
         written
     }
 
-    /// A backup without any of these became the state at revision `since`; 0 where none did.
-    pub(crate) async fn check_beside(&mut self, written: &[Written], since: u64) {
+    /// Checks that exactly the writes after the restore exist. `since` is the restore's revision,
+    /// or 0 if it did not take effect.
+    pub(crate) async fn check_restore_writes(&mut self, written: &[Written], since: u64) {
         for Written { key, revision } in written {
-            let ask = self.about(Operation::Read, key, Bytes::new());
+            let request = self.secret_request(Operation::Read, key, Bytes::new());
             let node = self.any_node();
-            let is_there = match self.ask(node, &ask).await {
+            let exists = match self.send_checked(node, &request).await {
                 Some(Ok(_)) => true,
-                Some(Err(refusal)) if refusal.code == ErrorCode::NotFound => false,
-                _ => return self.unanswered(node, key),
+                Some(Err(error)) if error.code == ErrorCode::NotFound => false,
+                _ => return self.report_unavailable(node, key),
             };
-            if is_there != (*revision > since) {
-                let text = format!(
-                    "{key} of revision {revision} exists: {is_there}; the restore is of {since}"
+            if exists != (*revision > since) {
+                let detail = format!(
+                    "{key} of revision {revision} exists: {exists}; the restore is of {since}"
                 );
-                return self.cluster.world.report(Violation::new(IN_ORDER, text));
+                return self.cluster.world.report(Violation::new(IN_ORDER, detail));
             }
         }
     }

@@ -10,46 +10,46 @@ use futures::future::BoxFuture;
 use openraft::{AsyncRuntime, Instant};
 use openraft_rt_sim::{SimInstant, SimRuntime};
 
-/// The wall clock that all runs begin at.
+/// The wall time at which every run starts.
 const EPOCH_MS: i64 = 1_700_000_000_000;
 
-/// The runtime's time. The wall clock is the same time plus an offset that a fault may change; the
-/// monotonic one began somewhere when the machine was started.
+/// A clock on the runtime's virtual time. The wall clock adds an offset that faults can change. The
+/// monotonic clock starts at an arbitrary value at each boot.
 #[derive(Clone)]
 pub(crate) struct SimClock {
     origin: SimInstant,
     wall_offset_ms: Arc<AtomicI64>,
-    started: Started,
+    boot_time: BootTime,
 }
 
-/// A machine's start: when it was, and what its monotonic clock showed then.
+/// When a machine booted, and the reading of its monotonic clock at that time.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Started {
+pub(crate) struct BootTime {
     pub(crate) at: Duration,
-    pub(crate) showing: Duration,
+    pub(crate) monotonic: Duration,
 }
 
 impl SimClock {
-    /// Time begins now.
-    pub(crate) fn begin() -> Self {
+    /// Starts a clock at the runtime's current instant.
+    pub(crate) fn start() -> Self {
         Self {
             origin: SimInstant::now(),
             wall_offset_ms: Arc::default(),
-            started: Started::default(),
+            boot_time: BootTime::default(),
         }
     }
 
-    /// The same time on a machine with a wall clock of its own, since it was started.
-    pub(crate) fn on_machine(&self, wall_offset_ms: Arc<AtomicI64>, started: Started) -> Self {
-        Self { origin: self.origin, wall_offset_ms, started }
+    /// This clock as seen from one machine, with its own wall clock offset and boot time.
+    pub(crate) fn on_machine(&self, wall_offset_ms: Arc<AtomicI64>, boot_time: BootTime) -> Self {
+        Self { origin: self.origin, wall_offset_ms, boot_time }
     }
 
-    /// Since the run began.
+    /// The virtual time since the start of the run.
     pub(crate) fn elapsed(&self) -> Duration {
         SimInstant::now() - self.origin
     }
 
-    /// What a wall clock that is right shows.
+    /// The wall time without any machine's offset.
     pub(crate) fn true_ms(&self) -> i64 {
         EPOCH_MS + i64::try_from(self.elapsed().as_millis()).unwrap_or(i64::MAX)
     }
@@ -62,7 +62,7 @@ impl Clock for SimClock {
     }
 
     fn monotonic(&self) -> Duration {
-        self.started.showing + self.elapsed().saturating_sub(self.started.at)
+        self.boot_time.monotonic + self.elapsed().saturating_sub(self.boot_time.at)
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {

@@ -1,10 +1,10 @@
-//! What a disk does to files while nobody looks.
+//! Corruption of files while their node is down.
 
 use std::sync::Arc;
 
 use conclave_store::disk::{Disk, MemoryDisk, Open};
 
-use crate::world::Dice;
+use crate::world::Prng;
 
 /// How a file is damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,37 +13,38 @@ pub(crate) enum Damage {
     Zeros,
     Shorter,
     Gone,
-    /// As it was when a copy was made.
+    /// The file reverts to its content in an earlier copy of the disk.
     Older,
 }
 
-/// Zeroed at once.
+/// How many bytes [`Damage::Zeros`] overwrites.
 const PAGE_BYTES: usize = 4_096;
 
 impl Damage {
-    pub(crate) fn roll(dice: &mut Dice) -> Self {
-        *dice.pick(&[Self::BitFlip, Self::Zeros, Self::Shorter, Self::Gone, Self::Older])
+    pub(crate) fn random(rng: &mut Prng) -> Self {
+        *rng.pick(&[Self::BitFlip, Self::Zeros, Self::Shorter, Self::Gone, Self::Older])
     }
 
-    /// Damages one file, durably; its path where it is another file now.
-    pub(crate) fn strike(
+    /// Durably damages a random file. Returns its path, or `None` if nothing changed.
+    pub(crate) fn apply(
         self,
         disk: &MemoryDisk,
         older: Option<&MemoryDisk>,
-        dice: &mut Dice,
+        rng: &mut Prng,
     ) -> Option<String> {
         let files: Vec<_> =
             disk.contents().into_iter().filter(|(_, bytes)| !bytes.is_empty()).collect();
-        let (path, bytes) = dice.pick(&files).clone();
-        let mut left = bytes.clone();
-        let at = usize::try_from(dice.below(bytes.len() as u64)).expect("below a length");
+        let (path, bytes) = rng.pick(&files).clone();
+        let mut content = bytes.clone();
+        let offset =
+            usize::try_from(rng.below(bytes.len() as u64)).expect("the offset is below a length");
         match self {
-            Self::BitFlip => left[at] ^= 1 << dice.below(8),
+            Self::BitFlip => content[offset] ^= 1 << rng.below(8),
             Self::Zeros => {
-                let end = bytes.len().min(at + PAGE_BYTES);
-                left[at..end].fill(0);
+                let end = bytes.len().min(offset + PAGE_BYTES);
+                content[offset..end].fill(0);
             }
-            Self::Shorter => left.truncate(at),
+            Self::Shorter => content.truncate(offset),
             Self::Gone => {
                 disk.remove(&path).ok()?;
                 disk.sync_dir(parent(&path)).ok()?;
@@ -51,33 +52,33 @@ impl Damage {
             }
             Self::Older => {
                 let files = older?.contents();
-                left = files.into_iter().find(|(old, _)| *old == path)?.1;
+                content = files.into_iter().find(|(old, _)| *old == path)?.1;
             }
         }
-        if left == bytes {
+        if content == bytes {
             return None;
         }
-        put(disk, &path, &left);
+        write_file(disk, &path, &content);
         Some(path)
     }
 }
 
-/// Everything that a disk holds, durable on another one.
+/// Copies all files of `disk` to a new disk, and syncs them.
 pub(crate) fn copy_of(disk: &MemoryDisk) -> MemoryDisk {
     let copy = MemoryDisk::new();
     for (path, bytes) in disk.contents() {
-        copy.create_dir(parent(&path)).expect("a new disk takes a directory");
-        put(&copy, &path, &bytes);
+        copy.create_dir(parent(&path)).expect("a new disk accepts a directory");
+        write_file(&copy, &path, &bytes);
         copy.sync_dir(parent(&path)).expect("a new disk syncs");
     }
     copy.sync_dir("").expect("a new disk syncs");
     copy
 }
 
-fn put(disk: &MemoryDisk, path: &str, bytes: &[u8]) {
+fn write_file(disk: &MemoryDisk, path: &str, bytes: &[u8]) {
     let file: Arc<_> = disk.open(path, Open::Any).expect("its directory exists");
     let written = file.set_len(0).and_then(|()| file.write_at(0, bytes)).and_then(|()| file.sync());
-    written.expect("a disk without a fault takes writes");
+    written.expect("a disk without a fault accepts writes");
 }
 
 fn parent(path: &str) -> &str {
@@ -91,17 +92,17 @@ mod tests {
     fn disk() -> MemoryDisk {
         let disk = MemoryDisk::new();
         disk.create_dir("log").unwrap();
-        put(&disk, "log/a", b"some bytes");
+        write_file(&disk, "log/a", b"some bytes");
         disk.sync_dir("log").unwrap();
         disk.sync_dir("").unwrap();
         disk
     }
 
     #[test]
-    fn a_copy_outlives_a_power_cut_and_is_another_disk() {
+    fn a_copy_is_durable_and_independent() {
         let disk = disk();
         let copy = copy_of(&disk);
-        put(&disk, "log/a", b"other bytes");
+        write_file(&disk, "log/a", b"other bytes");
         copy.power_cut(|| 0);
         assert_eq!(copy.contents(), [("log/a".to_owned(), b"some bytes".to_vec())]);
     }
@@ -112,10 +113,10 @@ mod tests {
         for damage in [Damage::BitFlip, Damage::Zeros, Damage::Shorter, Damage::Gone, Damage::Older]
         {
             let disk = copy_of(&older);
-            put(&disk, "log/a", b"some newer bytes");
+            write_file(&disk, "log/a", b"some newer bytes");
             let before = disk.contents();
-            let struck = damage.strike(&disk, Some(&older), &mut Dice::new(1, 1));
-            assert_eq!(struck.as_deref(), Some("log/a"), "{damage:?}");
+            let damaged = damage.apply(&disk, Some(&older), &mut Prng::new(1, 1));
+            assert_eq!(damaged.as_deref(), Some("log/a"), "{damage:?}");
             assert_ne!(disk.contents(), before, "{damage:?}");
         }
     }

@@ -1,37 +1,38 @@
-//! A disk as one process sees it: what a dying process would still do to it is not done, and each
-//! operation is a moment at which the power may fail.
+//! A disk as one process sees it. Operations fail once the process has exited, and each operation
+//! is a possible crash point.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_store::disk::{Disk, File, MemoryDisk, Open};
 use conclave_store::state::{EngineError, MemoryEngine, StateEngine, Writes};
 
-use crate::Plant;
-use crate::world::power::Moment;
-use crate::world::process::Life;
+use crate::InjectedBug;
+use crate::world::lock;
+use crate::world::power::CrashPoint;
+use crate::world::process::Process;
 
-/// The log's next segment, before it has its name.
+/// The path of the log's next segment until it is renamed.
 const NEXT_SEGMENT: &str = "log/next";
 
-/// What a machine's disk does wrong, set by faults and read by the process on it.
+/// The active faults of a machine's disk. Fault injectors set them, and the process reads them.
 #[derive(Default)]
-pub(crate) struct Mood {
-    /// Added to each write of the log.
+pub(crate) struct DiskFaults {
+    /// Extra latency of each log write.
     pub(crate) slow_us: AtomicU64,
-    /// Nothing is written as long as it is set.
+    /// The log writer blocks while this is set.
     pub(crate) hung: AtomicBool,
-    /// Errors of the disk were arranged: a process that ends by them does right.
+    /// Disk errors were injected, so the process is expected to exit.
     pub(crate) failing: AtomicBool,
-    /// Space was taken away: what asks for more is refused, and no process ends by that.
+    /// Free space is limited. Allocations may fail, but the process must not exit.
     pub(crate) full: AtomicBool,
 }
 
-impl Mood {
-    /// How much longer a write of the log takes.
+impl DiskFaults {
+    /// The extra latency of a log write.
     pub(crate) fn delay(&self) -> Duration {
         Duration::from_micros(self.slow_us.load(Ordering::Relaxed))
     }
@@ -48,8 +49,8 @@ impl Mood {
         self.full.load(Ordering::Relaxed)
     }
 
-    /// The disk is a good one again.
-    pub(crate) fn mend(&self) {
+    /// Clears all faults.
+    pub(crate) fn clear(&self) {
         self.slow_us.store(0, Ordering::Relaxed);
         self.hung.store(false, Ordering::Relaxed);
         self.failing.store(false, Ordering::Relaxed);
@@ -57,129 +58,135 @@ impl Mood {
     }
 }
 
-/// What the process that uses a disk is about, beyond what paths tell.
+/// What a process is doing to its disk, where the path alone does not identify the crash point.
 #[derive(Default)]
-pub(crate) struct Doing {
-    /// What the log's writer is writing.
-    group: Mutex<Vec<Moment>>,
+pub(crate) struct DiskActivity {
+    /// The crash points of the batch that the log writer is writing.
+    batch: Mutex<Vec<CrashPoint>>,
     started: AtomicBool,
 }
 
-impl Doing {
-    /// The writer begins a group that holds these.
-    pub(crate) fn begin_group(&self, moments: Vec<Moment>) {
-        *self.group.lock().unwrap_or_else(PoisonError::into_inner) = moments;
+impl DiskActivity {
+    /// Sets the crash points of the log writer's next batch.
+    pub(crate) fn begin_batch(&self, points: Vec<CrashPoint>) {
+        *lock(&self.batch) = points;
     }
 
-    /// All files are open.
-    pub(crate) fn has_started(&self) {
+    /// Records that the process has opened all of its files.
+    pub(crate) fn mark_started(&self) {
         self.started.store(true, Ordering::Relaxed);
     }
 
-    fn group(&self) -> Vec<Moment> {
-        self.group.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn batch(&self) -> Vec<CrashPoint> {
+        lock(&self.batch).clone()
     }
 }
 
-/// Works as long as its process lives. Files that are open when it ends are cut off by the disk.
+/// A disk that works until its process exits. `MemoryDisk::crash` then invalidates its open files.
 #[derive(Clone)]
-pub(crate) struct LivingDisk {
-    process: Process,
+pub(crate) struct SimDisk {
+    gate: IoGate,
     disk: MemoryDisk,
-    /// Of the file at [`NEXT_SEGMENT`]: whether it became a segment.
+    /// The `renamed` flag of the file last opened at [`NEXT_SEGMENT`].
     next: Arc<Mutex<Arc<AtomicBool>>>,
 }
 
+/// Decides whether each of a process's disk operations takes effect.
 #[derive(Clone)]
-struct Process {
-    life: Life,
-    doing: Arc<Doing>,
-    plant: Option<Plant>,
+struct IoGate {
+    process: Process,
+    activity: Arc<DiskActivity>,
+    bug: Option<InjectedBug>,
 }
 
-impl Process {
-    /// Does something to the disk, unless the process has ended or the power fails before.
-    fn act<T>(&self, moments: &[Moment], act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        if self.life.has_ended() {
+impl IoGate {
+    /// Runs a disk operation, unless the process has exited or the power fails first.
+    fn run<T>(
+        &self,
+        points: &[CrashPoint],
+        operation: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        if self.process.has_exited() {
             return Err(io::Error::other("the process has exited"));
         }
-        let starting = [Moment::Start];
-        let moments =
-            if self.doing.started.load(Ordering::Relaxed) { moments } else { &starting[..] };
-        let Some(cut) = self.life.world().and_then(|world| world.power.reaches(moments)) else {
-            return act();
+        let starting = [CrashPoint::Start];
+        let points =
+            if self.activity.started.load(Ordering::Relaxed) { points } else { &starting[..] };
+        let Some(cut) = self.process.world().and_then(|world| world.power.trigger(points)) else {
+            return operation();
         };
         if cut.after {
-            drop(act());
+            drop(operation());
         }
-        if let Some(world) = self.life.world() {
-            world.end_all(cut.moment);
+        if let Some(world) = self.process.world() {
+            world.kill_all(cut.point);
         }
         Err(io::Error::other("the power failed"))
     }
 
-    /// What is done to a file, by its path.
-    fn moments(&self, path: &str, in_place: bool) -> Vec<Moment> {
+    /// The crash points of an operation on `path`. `in_place` means that it changes a file's
+    /// content rather than a directory.
+    fn crash_points(&self, path: &str, in_place: bool) -> Vec<CrashPoint> {
         if path == NEXT_SEGMENT {
-            vec![Moment::SegmentRoll]
+            vec![CrashPoint::SegmentRoll]
         } else if path.starts_with("log") {
-            if in_place { self.doing.group() } else { vec![Moment::SegmentRoll] }
+            if in_place { self.activity.batch() } else { vec![CrashPoint::SegmentRoll] }
         } else if path.starts_with("snapshots") {
-            vec![if in_place { Moment::SnapshotWrite } else { Moment::SnapshotRename }]
+            vec![if in_place { CrashPoint::SnapshotWrite } else { CrashPoint::SnapshotRename }]
         } else {
-            vec![Moment::SmallFile]
+            vec![CrashPoint::SmallFile]
         }
     }
 
-    /// Whether a planted bug leaves out this sync.
+    /// Whether the injected bug skips the sync of this file.
     fn skips_sync(&self, path: &str) -> bool {
-        match self.plant {
-            Some(Plant::SkippedVoteFsync) => {
-                path.starts_with("log/") && self.doing.group().contains(&Moment::Vote)
+        match self.bug {
+            Some(InjectedBug::SkippedVoteFsync) => {
+                path.starts_with("log/") && self.activity.batch().contains(&CrashPoint::Vote)
             }
-            Some(Plant::SkippedSnapshotFsync) => path.starts_with("snapshots/"),
+            Some(InjectedBug::SkippedSnapshotFsync) => path.starts_with("snapshots/"),
             _ => false,
         }
     }
 }
 
-impl LivingDisk {
+impl SimDisk {
     pub(crate) fn new(
-        life: Life,
-        doing: Arc<Doing>,
-        plant: Option<Plant>,
+        process: Process,
+        activity: Arc<DiskActivity>,
+        bug: Option<InjectedBug>,
         disk: MemoryDisk,
     ) -> Self {
-        Self { process: Process { life, doing, plant }, disk, next: Arc::default() }
+        Self { gate: IoGate { process, activity, bug }, disk, next: Arc::default() }
     }
 
     fn next(&self) -> std::sync::MutexGuard<'_, Arc<AtomicBool>> {
-        self.next.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.next)
     }
 }
 
-impl Disk for LivingDisk {
+impl Disk for SimDisk {
     fn list(&self, directory: &str) -> io::Result<Vec<String>> {
-        self.process.act(&[], || self.disk.list(directory))
+        self.gate.run(&[], || self.disk.list(directory))
     }
 
     fn create_dir(&self, directory: &str) -> io::Result<()> {
-        self.process.act(&[], || self.disk.create_dir(directory))
+        self.gate.run(&[], || self.disk.create_dir(directory))
     }
 
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn File>> {
-        let file = self.process.act(&[], || self.disk.open(path, how))?;
+        let file = self.gate.run(&[], || self.disk.open(path, how))?;
         let renamed = Arc::new(AtomicBool::new(false));
         if path == NEXT_SEGMENT {
             *self.next() = renamed.clone();
         }
-        let process = self.process.clone();
-        Ok(Arc::new(LivingFile { process, path: path.to_owned(), renamed, file }))
+        let gate = self.gate.clone();
+        Ok(Arc::new(SimFile { gate, path: path.to_owned(), renamed, file }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let moments = self.process.moments(to, false);
-        self.process.act(&moments, || self.disk.rename(from, to))?;
+        let points = self.gate.crash_points(to, false);
+        self.gate.run(&points, || self.disk.rename(from, to))?;
         if from == NEXT_SEGMENT {
             self.next().store(true, Ordering::Relaxed);
         }
@@ -187,61 +194,61 @@ impl Disk for LivingDisk {
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
-        let purging = [Moment::Purge];
-        let moments = self.process.moments(path, false);
-        let moments = if path.starts_with("log") { &purging[..] } else { &moments };
-        self.process.act(moments, || self.disk.remove(path))
+        let purging = [CrashPoint::Purge];
+        let points = self.gate.crash_points(path, false);
+        let points = if path.starts_with("log") { &purging[..] } else { &points };
+        self.gate.run(points, || self.disk.remove(path))
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        self.process.act(&[], || self.disk.free_bytes())
+        self.gate.run(&[], || self.disk.free_bytes())
     }
 
     fn sync_dir(&self, directory: &str) -> io::Result<()> {
-        let moments = self.process.moments(directory, false);
-        let skip = self.process.plant == Some(Plant::SkippedDirectoryFsync);
+        let points = self.gate.crash_points(directory, false);
+        let skip = self.gate.bug == Some(InjectedBug::SkippedDirectoryFsync);
         let sync = || if skip { Ok(()) } else { self.disk.sync_dir(directory) };
-        self.process.act(&moments, sync)
+        self.gate.run(&points, sync)
     }
 }
 
-struct LivingFile {
-    process: Process,
+struct SimFile {
+    gate: IoGate,
     path: String,
-    /// It was opened as the log's next segment and is one now.
+    /// Whether the file was opened at [`NEXT_SEGMENT`] and has since become a log segment.
     renamed: Arc<AtomicBool>,
     file: Arc<dyn File>,
 }
 
-impl LivingFile {
-    fn act<T>(&self, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+impl SimFile {
+    fn run<T>(&self, operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let is_segment = self.renamed.load(Ordering::Relaxed);
         let path = if is_segment { "log/" } else { &self.path };
-        let moments = self.process.moments(path, true);
-        self.process.act(&moments, act)
+        let points = self.gate.crash_points(path, true);
+        self.gate.run(&points, operation)
     }
 }
 
-impl File for LivingFile {
+impl File for SimFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         self.file.read_at(offset, buffer)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.act(|| self.file.write_at(offset, bytes))
+        self.run(|| self.file.write_at(offset, bytes))
     }
 
     fn sync(&self) -> io::Result<()> {
-        let skip = self.process.skips_sync(&self.path);
-        self.act(|| if skip { Ok(()) } else { self.file.sync() })
+        let skip = self.gate.skips_sync(&self.path);
+        self.run(|| if skip { Ok(()) } else { self.file.sync() })
     }
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
-        self.act(|| self.file.allocate(bytes))
+        self.run(|| self.file.allocate(bytes))
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {
-        self.act(|| self.file.set_len(bytes))
+        self.run(|| self.file.set_len(bytes))
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -249,25 +256,29 @@ impl File for LivingFile {
     }
 }
 
-/// The engine of one process.
-pub(crate) struct LivingEngine {
-    process: Process,
+/// The state engine as one process sees it. Each write is a possible crash point.
+pub(crate) struct SimEngine {
+    gate: IoGate,
     engine: Arc<MemoryEngine>,
 }
 
-impl LivingEngine {
-    pub(crate) fn new(life: Life, doing: Arc<Doing>, engine: Arc<MemoryEngine>) -> Self {
-        Self { process: Process { life, doing, plant: None }, engine }
+impl SimEngine {
+    pub(crate) fn new(
+        process: Process,
+        activity: Arc<DiskActivity>,
+        engine: Arc<MemoryEngine>,
+    ) -> Self {
+        Self { gate: IoGate { process, activity, bug: None }, engine }
     }
 
-    fn act(&self, act: impl FnOnce() -> Result<(), EngineError>) -> Result<(), EngineError> {
-        let acting = || act().map_err(|error| io::Error::other(error.to_string()));
-        let acted = self.process.act(&[Moment::EngineFlush], acting);
-        acted.map_err(|error| EngineError(error.to_string()))
+    fn run(&self, operation: impl FnOnce() -> Result<(), EngineError>) -> Result<(), EngineError> {
+        let converted = || operation().map_err(|error| io::Error::other(error.to_string()));
+        let result = self.gate.run(&[CrashPoint::EngineFlush], converted);
+        result.map_err(|error| EngineError(error.to_string()))
     }
 }
 
-impl StateEngine for LivingEngine {
+impl StateEngine for SimEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.engine.get(key)
     }
@@ -282,15 +293,15 @@ impl StateEngine for LivingEngine {
     }
 
     fn write(&self, writes: Writes) -> Result<(), EngineError> {
-        self.act(|| self.engine.write(writes))
+        self.run(|| self.engine.write(writes))
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        self.act(|| self.engine.flush())
+        self.run(|| self.engine.flush())
     }
 
     fn clear(&self) -> Result<(), EngineError> {
-        self.act(|| self.engine.clear())
+        self.run(|| self.engine.clear())
     }
 
     fn size_bytes(&self) -> u64 {

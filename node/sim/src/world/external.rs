@@ -1,4 +1,4 @@
-//! What lies outside the cluster: a door that takes keys and gives them back, slowly and not always.
+//! A slow and unreliable external system in which leased credentials are created and revoked.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,49 +10,53 @@ use conclave_ports::Clock;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use super::{Dice, SimClock, lock};
+use super::{Prng, SimClock, lock};
 
-/// The door. It knows no process: what it took stays taken when whoever asked is dead.
-pub(crate) struct Door {
+/// The external system. Its state survives the crash of the process that changed it.
+pub(crate) struct ExternalSystem {
     clock: SimClock,
     inner: Mutex<Inner>,
 }
 
 struct Inner {
-    dice: Dice,
-    /// It fails now and then.
-    sticks: bool,
-    /// Every key that ever opened it, and since when it does no more.
-    keys: BTreeMap<String, Option<Duration>>,
+    rng: Prng,
+    /// Whether calls sometimes fail.
+    flaky: bool,
+    /// Every credential ever created, with the time of its revocation.
+    credentials: BTreeMap<String, Option<Duration>>,
 }
 
-impl Door {
+impl ExternalSystem {
     pub(super) fn new(clock: SimClock, seed: u64) -> Arc<Self> {
-        let inner = Inner { dice: Dice::new(seed, 10), sticks: true, keys: BTreeMap::new() };
+        let inner = Inner { rng: Prng::new(seed, 10), flaky: true, credentials: BTreeMap::new() };
         Arc::new(Self { clock, inner: Mutex::new(inner) })
     }
 
-    /// From now on it never fails.
-    pub(crate) fn mend(&self) {
-        self.lock().sticks = false;
+    /// Stops injecting failures.
+    pub(crate) fn heal(&self) {
+        self.lock().flaky = false;
     }
 
-    /// How many keys open it.
-    pub(crate) fn open_keys(&self) -> usize {
-        self.lock().keys.values().filter(|closed| closed.is_none()).count()
+    /// The number of credentials that are not revoked.
+    pub(crate) fn valid_credentials(&self) -> usize {
+        self.lock().credentials.values().filter(|revoked_at| revoked_at.is_none()).count()
     }
 
-    /// Whether a key opened it at this moment or later.
-    pub(crate) fn opened_at(&self, key: &str, moment: Duration) -> bool {
-        self.lock().keys.get(key).is_some_and(|closed| closed.is_none_or(|at| at >= moment))
+    /// Whether `key` was created, and was not revoked before `time`.
+    pub(crate) fn was_valid_at(&self, key: &str, time: Duration) -> bool {
+        self.lock()
+            .credentials
+            .get(key)
+            .is_some_and(|revoked_at| revoked_at.is_none_or(|at| at >= time))
     }
 
-    /// Takes its time; where it fails, it does so before or after it did what was asked.
-    async fn work(&self) -> Result<(), EngineError> {
+    /// Simulates one direction of a call, which takes time and may fail. A call can therefore fail
+    /// before or after it takes effect.
+    async fn transmit(&self) -> Result<(), EngineError> {
         let (pause, fails) = {
             let mut inner = self.lock();
-            let fails = inner.dice.chance(50) && inner.sticks;
-            (inner.dice.duration(500, 30_000), fails)
+            let fails = inner.rng.chance(50) && inner.flaky;
+            (inner.rng.duration(500, 30_000), fails)
         };
         self.clock.sleep(pause).await;
         match fails {
@@ -66,24 +70,24 @@ impl Door {
     }
 }
 
-impl Outside for Door {
+impl Outside for ExternalSystem {
     fn take(self: Arc<Self>, key: String) -> BoxFuture<'static, Result<(), EngineError>> {
         async move {
-            self.work().await?;
-            self.lock().keys.insert(key, None);
-            self.work().await
+            self.transmit().await?;
+            self.lock().credentials.insert(key, None);
+            self.transmit().await
         }
         .boxed()
     }
 
     fn give_back<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), EngineError>> {
         async move {
-            self.work().await?;
+            self.transmit().await?;
             let now = self.clock.elapsed();
-            if let Some(closed) = self.lock().keys.get_mut(key) {
-                closed.get_or_insert(now);
+            if let Some(revoked_at) = self.lock().credentials.get_mut(key) {
+                revoked_at.get_or_insert(now);
             }
-            self.work().await
+            self.transmit().await
         }
         .boxed()
     }

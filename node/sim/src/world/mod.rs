@@ -1,5 +1,5 @@
-//! What surrounds a simulated node: time, chance, tasks that die with their process, disks on which
-//! the power may fail, a network, and a door for the keys that are lent.
+//! The simulated environment: clocks, randomness, processes, disks, power, the network, and an
+//! external system that stores leased credentials.
 
 mod clock;
 mod damage;
@@ -17,45 +17,45 @@ use std::time::Duration;
 
 use conclave_ports::Ports;
 
-pub(crate) use clock::{SimClock, Started};
+pub(crate) use clock::{BootTime, SimClock};
 pub(crate) use damage::{Damage, copy_of};
-pub(crate) use disk::{Doing, LivingDisk, LivingEngine, Mood};
-pub(crate) use external::Door;
-pub(crate) use network::{CLIENT, Endpoint, Link, Network, PeerLinks, Serve};
-pub(crate) use power::{Cut, Moment, Power};
-pub(crate) use process::Life;
-pub(crate) use rng::{Dice, SimRng};
+pub(crate) use disk::{DiskActivity, DiskFaults, SimDisk, SimEngine};
+pub(crate) use external::ExternalSystem;
+pub(crate) use network::{CLIENT, Endpoint, Link, Network, Origin, PeerLinks};
+pub(crate) use power::{CrashPoint, Power, PowerCut};
+pub(crate) use process::Process;
+pub(crate) use rng::{Prng, SimRng};
 pub(crate) use runtime::NodeRuntime;
 
 use crate::coverage::Coverage;
 use crate::invariants::Violation;
 use crate::trace::Trace;
-use process::WeakLife;
+use process::WeakProcess;
 
-/// What all parts of one run share.
+/// The state that all parts of one run share.
 pub(crate) struct World {
     pub(crate) clock: SimClock,
     pub(crate) trace: Trace,
     pub(crate) power: Power,
-    pub(crate) door: Arc<Door>,
-    /// For what has no stream of its own.
-    dice: Mutex<Dice>,
-    lives: Mutex<Vec<WeakLife>>,
+    pub(crate) external: Arc<ExternalSystem>,
+    /// The random stream for the duration of blocking work.
+    rng: Mutex<Prng>,
+    processes: Mutex<Vec<WeakProcess>>,
     coverage: Mutex<Coverage>,
     violation: Mutex<Option<Violation>>,
 }
 
 impl World {
-    /// **Inside the runtime only**: the clock begins here.
+    /// **Must be called inside the runtime**, because it starts the clock.
     pub(crate) fn new(seed: u64, keep_lines: bool) -> Arc<Self> {
-        let clock = SimClock::begin();
+        let clock = SimClock::start();
         Arc::new(Self {
             trace: Trace::new(keep_lines),
-            door: Door::new(clock.clone(), seed),
+            external: ExternalSystem::new(clock.clone(), seed),
             clock,
             power: Power::default(),
-            dice: Mutex::new(Dice::new(seed, 6)),
-            lives: Mutex::default(),
+            rng: Mutex::new(Prng::new(seed, 6)),
+            processes: Mutex::default(),
             coverage: Mutex::default(),
             violation: Mutex::default(),
         })
@@ -66,28 +66,28 @@ impl World {
         self.trace.event(self.clock.elapsed(), text);
     }
 
-    /// Counts what happened.
+    /// Updates the coverage counters.
     pub(crate) fn count(&self, count: impl FnOnce(&mut Coverage)) {
         count(&mut lock(&self.coverage));
     }
 
-    /// What happened so far.
+    /// The coverage so far.
     pub(crate) fn coverage(&self) -> Coverage {
         lock(&self.coverage).clone()
     }
 
-    /// Notes a violation; the first one stands and ends the run.
+    /// Records a violation. Only the first is kept, and it ends the run.
     pub(crate) fn report(&self, violation: Violation) {
-        let mut held = lock(&self.violation);
-        if held.is_none() {
+        let mut first = lock(&self.violation);
+        if first.is_none() {
             self.event(format_args!("VIOLATION {violation}"));
-            *held = Some(violation);
+            *first = Some(violation);
         }
     }
 
-    /// Notes the violation of a check.
-    pub(crate) fn check(&self, checked: Result<(), Violation>) {
-        if let Err(violation) = checked {
+    /// Records the violation if a check failed.
+    pub(crate) fn check(&self, result: Result<(), Violation>) {
+        if let Err(violation) = result {
             self.report(violation);
         }
     }
@@ -97,41 +97,50 @@ impl World {
         lock(&self.violation).clone()
     }
 
-    /// Every process ends where it stands: the power failed.
-    fn end_all(&self, moment: Moment) {
-        self.event(format_args!("the power fails: {moment:?}"));
-        lock(&self.lives).iter().filter_map(WeakLife::upgrade).for_each(|life| life.end());
+    /// Kills every process, because the power failed at `point`.
+    fn kill_all(&self, point: CrashPoint) {
+        self.event(format_args!("the power fails: {point:?}"));
+        lock(&self.processes)
+            .iter()
+            .filter_map(WeakProcess::upgrade)
+            .for_each(|process| process.kill());
     }
 
-    /// A process begins.
-    fn note_life(&self, life: WeakLife) {
-        let mut lives = lock(&self.lives);
-        lives.retain(|life| life.upgrade().is_some());
-        lives.push(life);
+    /// Registers a new process, so that a power cut kills it.
+    fn register_process(&self, process: WeakProcess) {
+        let mut processes = lock(&self.processes);
+        processes.retain(|process| process.upgrade().is_some());
+        processes.push(process);
     }
 
     fn blocking_time(&self) -> Duration {
-        let mut dice = lock(&self.dice);
-        let slow = dice.chance(100);
-        if slow { dice.duration(20_000, 400_000) } else { dice.duration(500, 20_000) }
+        let mut rng = lock(&self.rng);
+        let slow = rng.chance(100);
+        if slow { rng.duration(20_000, 400_000) } else { rng.duration(500, 20_000) }
     }
 }
 
-/// A panic while it is held is reported by the task that panics.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// Locks `mutex` and ignores poisoning, because the panicking task reports its own panic.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The ports of one process: its machine's clocks, tasks that end with `life`.
+/// The message of a panic, or an empty string if its payload is not a string.
+pub(crate) fn panic_message(payload: &(dyn std::any::Any + Send)) -> String {
+    let message = payload.downcast_ref::<&str>().map(ToString::to_string);
+    message.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_default()
+}
+
+/// The ports of one process: its machine's clocks, a seeded random source, and its task spawner.
 pub(crate) fn ports(
     world: &World,
     seed: u64,
-    (wall_offset_ms, started): (Arc<AtomicI64>, Started),
-    life: &Life,
+    (wall_offset_ms, boot_time): (Arc<AtomicI64>, BootTime),
+    process: &Process,
 ) -> Ports {
     Ports {
-        clock: Arc::new(world.clock.on_machine(wall_offset_ms, started)),
+        clock: Arc::new(world.clock.on_machine(wall_offset_ms, boot_time)),
         rng: Arc::new(SimRng::new(seed)),
-        spawn: Arc::new(life.clone()),
+        spawn: Arc::new(process.clone()),
     }
 }

@@ -1,12 +1,14 @@
-//! Typed messages between simulated machines: delay, loss, duplication and cut links, per direction.
+//! The simulated network: typed messages with delay, loss, duplication and one-way partitions.
 //!
-//! Links lie between machines, messages go to nodes: a machine that came back under another id is
-//! not the node that was asked. As on the real peer listener, a node that was removed is refused
-//! and one that was never heard of may speak Raft only. What a node does for a message is done by a
-//! task of that node, so it dies with it; whoever asked then hears that the peer is unreachable.
+//! Links connect machines, but messages are addressed to node IDs. A machine that rejoined under a
+//! new ID does not receive messages for its old one. Like the real peer listener, a node rejects
+//! removed nodes and accepts only Raft messages from unknown ones.
+//!
+//! A message is handled by a task of the receiving process. If that process dies, the sender gets
+//! an "unreachable" error.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use conclave_core::ErrorCode;
@@ -19,13 +21,13 @@ use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
 use tokio::sync::mpsc;
 
 use crate::node::Running;
-use crate::request::{Answer, Ask, Refusal};
-use crate::world::process::Life;
-use crate::world::{Dice, World};
+use crate::request::{ClientError, ClientRequest, ClientResult};
+use crate::world::process::Process;
+use crate::world::{Prng, World, lock};
 
-/// Where clients send from. Not a machine's number.
+/// The network address of all clients. Machine numbers start at 1.
 pub(crate) const CLIENT: u64 = 0;
-/// Messages under way in one stream.
+/// The maximum number of messages in flight on one stream.
 const STREAM_ITEMS_MAX: usize = 256;
 
 /// One direction between two machines.
@@ -33,26 +35,26 @@ const STREAM_ITEMS_MAX: usize = 256;
 pub(crate) struct Link {
     pub(crate) cut: bool,
     pub(crate) loss_permille: u64,
-    pub(crate) double_permille: u64,
+    pub(crate) duplicate_permille: u64,
     pub(crate) delay_us: (u64, u64),
 }
 
 impl Link {
     pub(crate) const GOOD: Self =
-        Self { cut: false, loss_permille: 0, double_permille: 0, delay_us: (200, 2_000) };
+        Self { cut: false, loss_permille: 0, duplicate_permille: 0, delay_us: (200, 2_000) };
 }
 
-/// By sender and receiver; what is absent is good.
+/// Links by sender and receiver. A missing link is [`Link::GOOD`].
 pub(crate) type PeerLinks = BTreeMap<(u64, u64), Link>;
 
-/// Whether a request comes from a client, or from the node that the client asked.
+/// Whether a request comes directly from a client or was forwarded by another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Serve {
+pub(crate) enum Origin {
     Client,
     Forwarded,
 }
 
-/// Clones are the same network.
+/// A handle to the network. Clones share its state.
 #[derive(Clone)]
 pub(crate) struct Network {
     world: Arc<World>,
@@ -60,28 +62,28 @@ pub(crate) struct Network {
 }
 
 struct Inner {
-    dice: Dice,
+    rng: Prng,
     links: PeerLinks,
-    /// Processes by machine.
+    /// Listening processes by machine number.
     endpoints: BTreeMap<u64, Endpoint>,
-    /// Machines by the ids their nodes have or had.
+    /// Machine numbers by current or former node ID.
     machines: BTreeMap<u64, u64>,
 }
 
-/// A process that listens.
+/// A listening process.
 #[derive(Clone)]
 pub(crate) struct Endpoint {
-    pub(crate) life: Life,
+    pub(crate) process: Process,
     pub(crate) node_id: u64,
-    pub(crate) greeter: Greeter,
-    /// Empty until it takes part.
+    pub(crate) handshake: Greeter,
+    /// Empty until the node has started Raft.
     pub(crate) running: Arc<OnceLock<Arc<Running>>>,
 }
 
-/// What a message is allowed to be.
+/// The class of a peer message, which determines who may send it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    /// Also from a node that this one has not heard of yet.
+enum MessageKind {
+    /// Also accepted from a node that the receiver does not know yet.
     Raft,
     Member,
 }
@@ -89,7 +91,7 @@ enum Kind {
 impl Network {
     pub(crate) fn new(world: Arc<World>, seed: u64) -> Self {
         let inner = Inner {
-            dice: Dice::new(seed, 1),
+            rng: Prng::new(seed, 1),
             links: BTreeMap::new(),
             endpoints: BTreeMap::new(),
             machines: BTreeMap::new(),
@@ -107,55 +109,59 @@ impl Network {
         self.lock().endpoints.remove(&machine);
     }
 
-    /// Sets all links; those not named are good.
+    /// Replaces all links.
     pub(crate) fn set_links(&self, links: PeerLinks) {
         self.lock().links = links;
     }
 
-    /// What `from` speaks through.
-    pub(crate) fn transport(&self, from: u64, life: Life) -> Arc<dyn PeerTransport> {
-        Arc::new(Transport { from, life, network: self.clone() })
+    /// The peer transport of node `from`.
+    pub(crate) fn transport(&self, from: u64, process: Process) -> Arc<dyn PeerTransport> {
+        Arc::new(Transport { from, process, network: self.clone() })
     }
 
-    /// A client's request to a machine. None: no answer came, and nobody knows what became of it.
-    pub(crate) fn ask(&self, machine: u64, ask: Ask) -> BoxFuture<'static, Option<Answer>> {
+    /// Sends a client request to a machine. `None` means no response, so the outcome is unknown.
+    pub(crate) fn request(
+        &self,
+        machine: u64,
+        request: ClientRequest,
+    ) -> BoxFuture<'static, Option<ClientResult>> {
         let network = self.clone();
         async move {
-            network.pass(CLIENT, machine).await.ok()?;
+            network.transmit(CLIENT, machine).await.ok()?;
             let endpoint = network.lock().endpoints.get(&machine).cloned();
-            let serving = endpoint.and_then(|it| Some((it.life, it.running.get()?.clone())));
-            let Some((life, running)) = serving else {
-                return Some(Err(Refusal::new(ErrorCode::Unavailable, "connection refused")));
+            let serving = endpoint.and_then(|it| Some((it.process, it.running.get()?.clone())));
+            let Some((process, running)) = serving else {
+                return Some(Err(ClientError::new(ErrorCode::Unavailable, "connection refused")));
             };
-            let answer = life.run(running.serve(ask, Serve::Client)).await?;
-            network.pass(machine, CLIENT).await.ok()?;
-            Some(answer)
+            let response = process.run(running.serve(request, Origin::Client)).await?;
+            network.transmit(machine, CLIENT).await.ok()?;
+            Some(response)
         }
         .boxed()
     }
 
-    /// A node's request to the leader, as [`Self::ask`].
+    /// Forwards a request from one node to the leader. Otherwise like [`Self::request`].
     pub(crate) fn forward(
         &self,
         from: u64,
         to: u64,
-        ask: Ask,
-    ) -> BoxFuture<'static, Option<Answer>> {
+        request: ClientRequest,
+    ) -> BoxFuture<'static, Option<ClientResult>> {
         let network = self.clone();
         async move {
-            let way = network.way(from, to).ok()?;
-            network.pass(way.0, way.1).await.ok()?;
-            let (life, running) = network.member_asked(from, to, Kind::Member).ok()?;
-            let answer = life.run(running.serve(ask, Serve::Forwarded)).await?;
-            network.pass(way.1, way.0).await.ok()?;
-            Some(answer)
+            let route = network.route(from, to).ok()?;
+            network.transmit(route.0, route.1).await.ok()?;
+            let (process, running) = network.accept(from, to, MessageKind::Member).ok()?;
+            let response = process.run(running.serve(request, Origin::Forwarded)).await?;
+            network.transmit(route.1, route.0).await.ok()?;
+            Some(response)
         }
         .boxed()
     }
 
-    /// The newest entry of a node that every other process that takes part remembers, and those
-    /// processes; none where fewer than two others do.
-    pub(crate) fn remembered_by_all(&self, node_id: u64) -> Option<(u64, Vec<Life>)> {
+    /// The highest log index that all running peers have recorded as durable on `node_id`, and
+    /// those peers' processes. Returns `None` if fewer than two peers are running.
+    pub(crate) fn peer_high_water_mark(&self, node_id: u64) -> Option<(u64, Vec<Process>)> {
         let inner = self.lock();
         let others = inner.endpoints.values().filter(|endpoint| endpoint.node_id != node_id);
         let others: Vec<_> = others.filter(|endpoint| endpoint.running.get().is_some()).collect();
@@ -163,23 +169,23 @@ impl Network {
             let durable = running.seen.of(node_id).and_then(|seen| seen.durable);
             durable.map_or(0, |id| id.index)
         });
-        let lives = others.iter().map(|endpoint| endpoint.life.clone()).collect();
-        if others.len() < 2 { None } else { Some((seen.min()?, lives)) }
+        let processes = others.iter().map(|endpoint| endpoint.process.clone()).collect();
+        if others.len() < 2 { None } else { Some((seen.min()?, processes)) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
-    /// The machines of two nodes.
-    fn way(&self, from: u64, to: u64) -> Result<(u64, u64), PeerError> {
+    /// Resolves two node IDs to machine numbers.
+    fn route(&self, from: u64, to: u64) -> Result<(u64, u64), PeerError> {
         let inner = self.lock();
         let machine = |id| inner.machines.get(id).copied();
-        let way = machine(&from).zip(machine(&to));
-        way.ok_or_else(|| unreachable(to, "its address is unknown"))
+        let route = machine(&from).zip(machine(&to));
+        route.ok_or_else(|| unreachable(to, "its address is unknown"))
     }
 
-    /// The process of a node, if its machine runs it.
+    /// The process of a node, if it is up.
     fn endpoint(&self, node_id: u64) -> Result<Endpoint, PeerError> {
         let inner = self.lock();
         let endpoint = inner.machines.get(&node_id).and_then(|at| inner.endpoints.get(at));
@@ -187,56 +193,57 @@ impl Network {
         endpoint.ok_or_else(|| unreachable(node_id, "it does not run"))
     }
 
-    /// A node that takes part and lets `from` speak.
-    fn member_asked(
+    /// Returns node `to` if it is running and accepts this kind of message from `from`.
+    fn accept(
         &self,
         from: u64,
         to: u64,
-        kind: Kind,
-    ) -> Result<(Life, Arc<Running>), PeerError> {
-        let Endpoint { life, running, .. } = self.endpoint(to)?;
-        let running = running.get().ok_or_else(|| refusal(to, "it is starting"))?.clone();
-        if !may_speak(&running, from, kind) {
-            return Err(refusal(to, "it does not know the caller"));
+        kind: MessageKind,
+    ) -> Result<(Process, Arc<Running>), PeerError> {
+        let Endpoint { process, running, .. } = self.endpoint(to)?;
+        let running = running.get().ok_or_else(|| rejection(to, "it is starting"))?.clone();
+        if !is_authorized(&running, from, kind) {
+            return Err(rejection(to, "it does not know the caller"));
         }
-        Ok((life, running))
+        Ok((process, running))
     }
 
     fn link(&self, from: u64, to: u64) -> Link {
         self.lock().links.get(&(from, to)).cloned().unwrap_or(Link::GOOD)
     }
 
-    /// How long a message takes; nothing where it is lost.
+    /// The latency of one message, or `None` if it is lost.
     fn delay(&self, from: u64, to: u64) -> Option<Duration> {
         let link = self.link(from, to);
         if link.cut {
             return None;
         }
         let mut inner = self.lock();
-        if inner.dice.chance(link.loss_permille) {
+        if inner.rng.chance(link.loss_permille) {
             drop(inner);
             self.world.count(|coverage| coverage.messages_lost += 1);
             return None;
         }
-        Some(inner.dice.duration(link.delay_us.0, link.delay_us.1))
+        Some(inner.rng.duration(link.delay_us.0, link.delay_us.1))
     }
 
-    /// A cut link is noticed at once or only after a while, as with real connections.
-    fn notice(&self) -> Duration {
-        let dice = &mut self.lock().dice;
-        if dice.chance(500) { dice.duration(500, 5_000) } else { dice.duration(100_000, 900_000) }
+    /// How long a sender takes to notice a lost message. As with real connections, it is either
+    /// almost immediate or a timeout.
+    fn loss_detection_time(&self) -> Duration {
+        let rng = &mut self.lock().rng;
+        if rng.chance(500) { rng.duration(500, 5_000) } else { rng.duration(100_000, 900_000) }
     }
 
-    fn doubles(&self, from: u64, to: u64) -> Option<Duration> {
+    fn duplicate_delay(&self, from: u64, to: u64) -> Option<Duration> {
         let link = self.link(from, to);
-        let dice = &mut self.lock().dice;
-        dice.chance(link.double_permille).then(|| dice.duration(1_000, 400_000))
+        let rng = &mut self.lock().rng;
+        rng.chance(link.duplicate_permille).then(|| rng.duration(1_000, 400_000))
     }
 
-    /// One message's way.
-    async fn pass(&self, from: u64, to: u64) -> Result<(), PeerError> {
+    /// Delays for one message's trip, or fails if the message is lost.
+    async fn transmit(&self, from: u64, to: u64) -> Result<(), PeerError> {
         let Some(delay) = self.delay(from, to) else {
-            self.world.clock.sleep(self.notice()).await;
+            self.world.clock.sleep(self.loss_detection_time()).await;
             return Err(unreachable(to, "the message was lost"));
         };
         self.world.clock.sleep(delay).await;
@@ -246,56 +253,56 @@ impl Network {
         Ok(())
     }
 
-    /// One question and its answer.
+    /// A unary RPC.
     async fn call<T: Send + 'static>(
         self,
         (from, to): (u64, u64),
-        (kind, may_double): (Kind, bool),
+        (kind, may_duplicate): (MessageKind, bool),
         handle: impl Fn(Raft) -> BoxFuture<'static, Result<T, PeerError>> + Send,
     ) -> Result<T, PeerError> {
-        let way = self.way(from, to)?;
-        self.pass(way.0, way.1).await?;
-        let (life, running) = self.member_asked(from, to, kind)?;
-        if may_double && let Some(later) = self.doubles(way.0, way.1) {
+        let route = self.route(from, to)?;
+        self.transmit(route.0, route.1).await?;
+        let (process, running) = self.accept(from, to, kind)?;
+        if may_duplicate && let Some(delay) = self.duplicate_delay(route.0, route.1) {
             self.world.count(|coverage| coverage.messages_doubled += 1);
             let (clock, again) = (self.world.clock.clone(), handle(running.raft.clone()));
-            let doubled = async move {
-                clock.sleep(later).await;
+            let duplicate = async move {
+                clock.sleep(delay).await;
                 drop(again.await);
             };
-            life.spawn("duplicate message", doubled.boxed());
+            process.spawn("duplicate message", duplicate.boxed());
         }
-        let answer = life.run(handle(running.raft.clone())).await;
+        let response = process.run(handle(running.raft.clone())).await;
         drop(running);
-        let answer = answer.ok_or_else(|| unreachable(to, "it died"))?;
-        self.pass(way.1, way.0).await?;
-        answer
+        let response = response.ok_or_else(|| unreachable(to, "it died"))?;
+        self.transmit(route.1, route.0).await?;
+        response
     }
 
-    /// Tells a node that may still be starting what another one has on disk.
-    async fn greet(
+    /// Sends the start-up handshake. The receiver serves it even while it is starting itself.
+    async fn handshake(
         self,
         (from, to): (u64, u64),
         request: v1::GreetRequest,
     ) -> Result<v1::GreetReply, PeerError> {
-        let way = self.way(from, to)?;
-        self.pass(way.0, way.1).await?;
-        let Endpoint { life, greeter, .. } = self.endpoint(to)?;
-        let answer = life.run(async move { greeter.on_greet(&request) }).await;
-        let answer = answer.ok_or_else(|| unreachable(to, "it died"))?;
+        let route = self.route(from, to)?;
+        self.transmit(route.0, route.1).await?;
+        let Endpoint { process, handshake, .. } = self.endpoint(to)?;
+        let response = process.run(async move { handshake.on_greet(&request) }).await;
+        let response = response.ok_or_else(|| unreachable(to, "it died"))?;
         self.world.count(|coverage| coverage.greetings += 1);
-        self.pass(way.1, way.0).await?;
-        Ok(answer)
+        self.transmit(route.1, route.0).await?;
+        Ok(response)
     }
 
-    /// A stream that broke may look alive for long.
-    fn hang(&self) -> Duration {
-        let dice = &mut self.lock().dice;
-        if dice.chance(500) { Duration::ZERO } else { dice.duration(1_000_000, 4_000_000) }
+    /// How long a broken stream still appears to be open.
+    fn stall_time(&self) -> Duration {
+        let rng = &mut self.lock().rng;
+        if rng.chance(500) { Duration::ZERO } else { rng.duration(1_000_000, 4_000_000) }
     }
 
-    /// Sends items one after another; none overtakes another. Ends where one is lost.
-    async fn pump<T: Send + 'static>(
+    /// Sends `items` in order, each with its arrival time. The stream ends at the first lost item.
+    async fn send_stream<T: Send + 'static>(
         self,
         (from, to): (u64, u64),
         mut items: BoxStream<'static, T>,
@@ -303,15 +310,15 @@ impl Network {
     ) {
         let mut at = Duration::ZERO;
         loop {
-            let given_up = std::pin::pin!(out.closed());
-            let next = match futures::future::select(items.next(), given_up).await {
+            let closed = std::pin::pin!(out.closed());
+            let next = match futures::future::select(items.next(), closed).await {
                 Either::Left((next, _)) => next,
                 Either::Right(_) => None,
             };
             let Some(item) = next else { return };
             let Some(delay) = self.delay(from, to) else {
-                let hanging = self.world.clock.sleep(self.hang());
-                futures::future::select(hanging, std::pin::pin!(out.closed())).await;
+                let stalled = self.world.clock.sleep(self.stall_time());
+                futures::future::select(stalled, std::pin::pin!(out.closed())).await;
                 return;
             };
             at = at.max(self.world.clock.monotonic() + delay);
@@ -321,8 +328,8 @@ impl Network {
         }
     }
 
-    /// The other end of [`Self::pump`].
-    fn arriving<T: Send + 'static>(
+    /// The receiving end of [`Self::send_stream`].
+    fn receive_stream<T: Send + 'static>(
         &self,
         (from, to): (u64, u64),
         items: mpsc::Receiver<(Duration, T)>,
@@ -333,7 +340,7 @@ impl Network {
             let now = network.world.clock.monotonic();
             network.world.clock.sleep(at.saturating_sub(now)).await;
             if network.link(from, to).cut {
-                network.world.clock.sleep(network.hang()).await;
+                network.world.clock.sleep(network.stall_time()).await;
                 return None;
             }
             Some((item, (network, items)))
@@ -345,41 +352,44 @@ fn unreachable(node_id: u64, reason: &str) -> PeerError {
     PeerError::Unreachable { node_id, reason: reason.to_owned() }
 }
 
-fn refusal(node_id: u64, reason: &str) -> PeerError {
+fn rejection(node_id: u64, reason: &str) -> PeerError {
     PeerError::Refused { node_id, reason: reason.to_owned() }
 }
 
-fn may_speak(running: &Running, from: u64, kind: Kind) -> bool {
+fn is_authorized(running: &Running, from: u64, kind: MessageKind) -> bool {
     let members = running.raft.status().members;
     let applied = running.state.applied().membership;
     members.iter().any(|view| view.member.node_id == from)
-        || (kind == Kind::Raft && !was_removed(applied.as_ref(), from))
+        || (kind == MessageKind::Raft && !was_removed(applied.as_ref(), from))
 }
 
 struct Transport {
     from: u64,
-    /// Of the sender.
-    life: Life,
+    /// The sending process.
+    process: Process,
     network: Network,
 }
 
 impl Transport {
-    fn way(&self, target: &Target) -> (u64, u64) {
+    fn route(&self, target: &Target) -> (u64, u64) {
         (self.from, target.node_id)
     }
 
-    /// Carries a stream to a peer in the background; what arrives there is the result.
-    fn carry<T: Send + 'static>(
+    /// Sends `items` to a peer in the background. Returns the stream as the peer receives it.
+    fn open_stream<T: Send + 'static>(
         &self,
         to: u64,
         items: BoxStream<'static, T>,
     ) -> BoxStream<'static, T> {
-        let Ok(way) = self.network.way(self.from, to) else {
+        let Ok(route) = self.network.route(self.from, to) else {
             return futures::stream::empty().boxed();
         };
         let (sender, receiver) = mpsc::channel(STREAM_ITEMS_MAX);
-        self.life.spawn("outgoing stream", self.network.clone().pump(way, items, sender).boxed());
-        self.network.arriving(way, receiver).boxed()
+        self.process.spawn(
+            "outgoing stream",
+            self.network.clone().send_stream(route, items, sender).boxed(),
+        );
+        self.network.receive_stream(route, receiver).boxed()
     }
 }
 
@@ -392,21 +402,21 @@ impl PeerTransport for Transport {
         requests: BoxStream<'static, v1::AppendRequest>,
     ) -> BoxFuture<'static, Result<AppendReplies, PeerError>> {
         let (network, from, to) = (self.network.clone(), self.from, target.node_id);
-        let requests = self.carry(to, requests);
+        let requests = self.open_stream(to, requests);
         async move {
-            let way = network.way(from, to)?;
-            network.pass(way.0, way.1).await?;
-            let (life, running) = network.member_asked(from, to, Kind::Raft)?;
+            let route = network.route(from, to)?;
+            network.transmit(route.0, route.1).await?;
+            let (process, running) = network.accept(from, to, MessageKind::Raft)?;
             let (sender, receiver) = mpsc::channel(STREAM_ITEMS_MAX);
             let back = network.clone();
-            let requests = running.receiving(requests);
+            let requests = running.intercept_appends(requests);
             let serving = async move {
                 let replies = running.raft.on_append(requests);
                 drop(running);
-                back.pump((way.1, way.0), replies, sender).await;
+                back.send_stream((route.1, route.0), replies, sender).await;
             };
-            life.spawn("incoming stream", serving.boxed());
-            Ok(network.arriving((way.1, way.0), receiver).boxed())
+            process.spawn("incoming stream", serving.boxed());
+            Ok(network.receive_stream((route.1, route.0), receiver).boxed())
         }
         .boxed()
     }
@@ -417,7 +427,7 @@ impl PeerTransport for Transport {
         request: v1::VoteRequest,
     ) -> BoxFuture<'static, Result<v1::VoteReply, PeerError>> {
         let handle = move |raft: Raft| async move { raft.on_vote(request).await }.boxed();
-        self.network.clone().call(self.way(target), (Kind::Raft, true), handle).boxed()
+        self.network.clone().call(self.route(target), (MessageKind::Raft, true), handle).boxed()
     }
 
     fn snapshot(
@@ -426,18 +436,18 @@ impl PeerTransport for Transport {
         parts: BoxStream<'static, v1::SnapshotPart>,
     ) -> BoxFuture<'static, Result<v1::SnapshotReply, PeerError>> {
         let (network, from, to) = (self.network.clone(), self.from, target.node_id);
-        let parts = self.carry(to, parts);
+        let parts = self.open_stream(to, parts);
         async move {
-            let way = network.way(from, to)?;
-            network.pass(way.0, way.1).await?;
-            let (life, running) = network.member_asked(from, to, Kind::Raft)?;
+            let route = network.route(from, to)?;
+            network.transmit(route.0, route.1).await?;
+            let (process, running) = network.accept(from, to, MessageKind::Raft)?;
             let raft = running.raft.clone();
             drop(running);
-            let taken = life.run(async move { raft.on_snapshot(parts).await }).await;
-            let reply = taken.ok_or_else(|| unreachable(to, "it died"))??;
+            let result = process.run(async move { raft.on_snapshot(parts).await }).await;
+            let reply = result.ok_or_else(|| unreachable(to, "it died"))??;
             network.world.count(|coverage| coverage.snapshots_installed += 1);
             network.world.event(format_args!("node {to} took a snapshot of node {from}"));
-            network.pass(way.1, way.0).await?;
+            network.transmit(route.1, route.0).await?;
             Ok(reply)
         }
         .boxed()
@@ -449,7 +459,7 @@ impl PeerTransport for Transport {
         request: v1::TransferRequest,
     ) -> BoxFuture<'static, Result<v1::TransferReply, PeerError>> {
         let handle = move |raft: Raft| async move { raft.on_transfer(request).await }.boxed();
-        self.network.clone().call(self.way(target), (Kind::Raft, false), handle).boxed()
+        self.network.clone().call(self.route(target), (MessageKind::Raft, false), handle).boxed()
     }
 
     fn read_index(
@@ -458,7 +468,7 @@ impl PeerTransport for Transport {
         request: v1::ReadIndexRequest,
     ) -> BoxFuture<'static, Result<v1::ReadIndexReply, PeerError>> {
         let handle = move |raft: Raft| async move { raft.on_read_index(request).await }.boxed();
-        self.network.clone().call(self.way(target), (Kind::Member, true), handle).boxed()
+        self.network.clone().call(self.route(target), (MessageKind::Member, true), handle).boxed()
     }
 
     fn greet(
@@ -466,7 +476,7 @@ impl PeerTransport for Transport {
         target: &Target,
         request: v1::GreetRequest,
     ) -> BoxFuture<'static, Result<v1::GreetReply, PeerError>> {
-        self.network.clone().greet(self.way(target), request).boxed()
+        self.network.clone().handshake(self.route(target), request).boxed()
     }
 
     fn fetch_snapshot(
@@ -474,29 +484,32 @@ impl PeerTransport for Transport {
         target: &Target,
         request: v1::FetchSnapshotRequest,
     ) -> BoxFuture<'static, Result<SnapshotParts, PeerError>> {
-        let (network, (from, to)) = (self.network.clone(), self.way(target));
+        let (network, (from, to)) = (self.network.clone(), self.route(target));
         async move {
-            let way = network.way(from, to)?;
-            network.pass(way.0, way.1).await?;
-            let Endpoint { life, greeter, running, .. } = network.endpoint(to)?;
-            let asked = life.run(async move {
-                let parts = greeter.on_fetch_snapshot(&request);
+            let route = network.route(from, to)?;
+            network.transmit(route.0, route.1).await?;
+            let Endpoint { process, handshake, running, .. } = network.endpoint(to)?;
+            let result = process.run(async move {
+                let parts = handshake.on_fetch_snapshot(&request);
                 if parts.is_err()
-                    && greeter.owes_snapshot(&request)
+                    && handshake.owes_snapshot(&request)
                     && let Some(running) = running.get()
                 {
-                    // The member asks again.
+                    // The caller retries, and then finds this snapshot.
                     running.raft.trigger_snapshot().await;
                 }
                 parts
             });
-            let asked = asked.await;
-            let parts = asked.ok_or_else(|| unreachable(to, "it died"))??;
+            let result = result.await;
+            let parts = result.ok_or_else(|| unreachable(to, "it died"))??;
             network.world.count(|coverage| coverage.snapshots_fetched += 1);
             let (sender, receiver) = mpsc::channel(STREAM_ITEMS_MAX);
-            let back = (way.1, way.0);
-            life.spawn("outgoing snapshot", network.clone().pump(back, parts, sender).boxed());
-            Ok(network.arriving(back, receiver).boxed())
+            let back = (route.1, route.0);
+            process.spawn(
+                "outgoing snapshot",
+                network.clone().send_stream(back, parts, sender).boxed(),
+            );
+            Ok(network.receive_stream(back, receiver).boxed())
         }
         .boxed()
     }
@@ -507,10 +520,11 @@ impl PeerTransport for Transport {
         request: v1::StatusRequest,
     ) -> BoxFuture<'static, Result<v1::StatusReply, PeerError>> {
         let handle = move |raft: Raft| async move { raft.on_status(request).await }.boxed();
-        let asked = self.network.clone().call(self.way(target), (Kind::Member, true), handle);
+        let result =
+            self.network.clone().call(self.route(target), (MessageKind::Member, true), handle);
         let world = self.network.world.clone();
         let compares = request.hash_index > 0;
-        asked
+        result
             .inspect_ok(move |reply| {
                 if compares && !reply.state_hash.is_empty() {
                     world.count(|coverage| coverage.hash_comparisons += 1);

@@ -1,39 +1,41 @@
-//! Power that fails at a chosen moment.
+//! Cluster-wide power cuts at chosen crash points.
 //!
-//! A fault arms a moment; the first disk operation of that kind, on whatever machine, ends every
-//! process at once, before or right after it took effect. Whoever armed it then cuts the power of
-//! the machines, so that their disks lose what was not durable.
+//! A fault injector arms a crash point. A matching disk operation on any machine then kills every
+//! process, just before or just after it takes effect. The injector then cuts each machine's power,
+//! so that its disk loses unsynced data.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
-/// What a machine is doing to its disk.
+use crate::world::lock;
+
+/// A kind of disk operation at which the power can fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Moment {
-    /// Entries are written, synced, or the mark after them is.
+pub(crate) enum CrashPoint {
+    /// Writing or syncing log entries, or updating the mark file after them.
     Append,
-    /// A vote is.
+    /// Writing or syncing a vote.
     Vote,
-    /// The end of the log is dropped.
+    /// Truncating the log's tail.
     Truncate,
-    /// The beginning of the log is dropped, or the segments that held it.
+    /// Purging the log's head, or deleting its segments.
     Purge,
-    /// The log's next segment is prepared or takes over.
+    /// Preparing or activating the next log segment.
     SegmentRoll,
-    /// A snapshot is written under its temporary name.
+    /// Writing a snapshot under its temporary name.
     SnapshotWrite,
-    /// A snapshot gets its name, or older ones go.
+    /// Renaming a snapshot, or deleting older ones.
     SnapshotRename,
-    /// Applied entries move into the engine.
+    /// Flushing applied entries to the state engine.
     EngineFlush,
-    /// The small files that say who a node is and what it saw.
+    /// Writing the node's identity or peer progress files.
     SmallFile,
-    /// A node that starts reads its disk and repairs its end.
+    /// Opening the files at start-up, which includes repairing the log's tail.
     Start,
 }
 
-impl Moment {
+impl CrashPoint {
     pub(crate) const ALL: [Self; 10] = [
         Self::Append,
         Self::Vote,
@@ -48,17 +50,17 @@ impl Moment {
     ];
 }
 
-/// A cut that waits for its moment.
+/// A power cut that waits for its crash point.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Cut {
-    pub(crate) moment: Moment,
-    /// Operations of that kind that pass before.
-    pub(crate) passing: u64,
+pub(crate) struct PowerCut {
+    pub(crate) point: CrashPoint,
+    /// How many matching operations complete before the cut.
+    pub(crate) skip: u64,
     /// Whether the operation itself still takes effect.
     pub(crate) after: bool,
 }
 
-/// The power of all machines.
+/// The power supply that all machines share.
 #[derive(Default)]
 pub(crate) struct Power {
     inner: Mutex<Inner>,
@@ -67,46 +69,45 @@ pub(crate) struct Power {
 
 #[derive(Default)]
 struct Inner {
-    armed: Option<Cut>,
-    failed: Option<Moment>,
+    armed: Option<PowerCut>,
+    failed: Option<CrashPoint>,
 }
 
 impl Power {
-    /// Arms a cut in place of any other.
-    pub(crate) fn arm(&self, cut: Cut) {
+    /// Arms `cut`, replacing any other.
+    pub(crate) fn arm(&self, cut: PowerCut) {
         *self.lock() = Inner { armed: Some(cut), failed: None };
     }
 
-    /// Takes the cut away; says at which moment the power failed, if it did.
-    pub(crate) fn disarm(&self) -> Option<Moment> {
+    /// Disarms the cut. Returns its crash point if it was triggered.
+    pub(crate) fn disarm(&self) -> Option<CrashPoint> {
         std::mem::take(&mut *self.lock()).failed
     }
 
-    /// Completes once the power failed.
+    /// Completes once the power has failed.
     pub(crate) async fn failed(&self) {
         while self.lock().failed.is_none() {
             self.failed.notified().await;
         }
     }
 
-    /// An operation of one of these kinds begins. Where the power fails now: whether the operation
-    /// still takes effect, and the moment.
-    pub(super) fn reaches(&self, moments: &[Moment]) -> Option<Cut> {
+    /// Reports an operation that matches `points`. Returns the cut if the power fails at it.
+    pub(super) fn trigger(&self, points: &[CrashPoint]) -> Option<PowerCut> {
         let mut inner = self.lock();
-        let cut = inner.armed.as_mut().filter(|cut| moments.contains(&cut.moment))?;
-        if cut.passing > 0 {
-            cut.passing -= 1;
+        let cut = inner.armed.as_mut().filter(|cut| points.contains(&cut.point))?;
+        if cut.skip > 0 {
+            cut.skip -= 1;
             return None;
         }
         let cut = *cut;
-        *inner = Inner { armed: None, failed: Some(cut.moment) };
+        *inner = Inner { armed: None, failed: Some(cut.point) };
         drop(inner);
         self.failed.notify_one();
         Some(cut)
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 }
 
@@ -115,14 +116,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_power_fails_once_at_the_operation_that_was_chosen() {
+    fn the_cut_triggers_once_at_the_chosen_operation() {
         let power = Power::default();
-        power.arm(Cut { moment: Moment::Vote, passing: 1, after: true });
-        assert!(power.reaches(&[Moment::Append]).is_none());
-        assert!(power.reaches(&[Moment::Append, Moment::Vote]).is_none());
-        assert!(power.reaches(&[Moment::Vote]).is_some_and(|cut| cut.after));
-        assert!(power.reaches(&[Moment::Vote]).is_none());
-        assert_eq!(power.disarm(), Some(Moment::Vote));
+        power.arm(PowerCut { point: CrashPoint::Vote, skip: 1, after: true });
+        assert!(power.trigger(&[CrashPoint::Append]).is_none());
+        assert!(power.trigger(&[CrashPoint::Append, CrashPoint::Vote]).is_none());
+        assert!(power.trigger(&[CrashPoint::Vote]).is_some_and(|cut| cut.after));
+        assert!(power.trigger(&[CrashPoint::Vote]).is_none());
+        assert_eq!(power.disarm(), Some(CrashPoint::Vote));
         assert_eq!(power.disarm(), None);
     }
 }

@@ -1,9 +1,10 @@
-//! The life of one process: when it ends, its tasks end with it, wherever they stand.
+//! A simulated process: a group of tasks that all stop at their current await point when it is
+//! killed.
 
 use std::cell::RefCell;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,35 +15,35 @@ use openraft_rt_sim::SimRuntime;
 use tokio::sync::{Notify, oneshot};
 
 use crate::invariants::Violation;
-use crate::world::World;
+use crate::world::{World, lock, panic_message};
 
-/// The list of tasks is cleaned of finished ones when it has grown by this many.
+/// Finished tasks are removed from the task list each time it grows by this many.
 const TASKS_BEFORE_SWEEP: usize = 1_024;
 
 thread_local! {
-    /// Whose task is being polled: what it spawns belongs to the same process.
-    static CURRENT: RefCell<Option<Life>> = const { RefCell::new(None) };
+    /// The process whose task is being polled. Spawned tasks inherit it.
+    static CURRENT: RefCell<Option<Process>> = const { RefCell::new(None) };
 }
 
-/// One process. Clones are the same one.
+/// A handle to a process. Clones refer to the same process.
 #[derive(Clone)]
-pub(crate) struct Life {
+pub(crate) struct Process {
     inner: Arc<Inner>,
 }
 
-/// A process that may be gone already.
-pub(crate) struct WeakLife(Weak<Inner>);
+/// A weak reference to a process.
+pub(crate) struct WeakProcess(Weak<Inner>);
 
-impl WeakLife {
-    pub(crate) fn upgrade(&self) -> Option<Life> {
-        self.0.upgrade().map(|inner| Life { inner })
+impl WeakProcess {
+    pub(crate) fn upgrade(&self) -> Option<Process> {
+        self.0.upgrade().map(|inner| Process { inner })
     }
 }
 
 struct Inner {
-    ended: AtomicBool,
-    /// Whoever waits for one of its tasks hears of its end.
-    ending: Notify,
+    exited: AtomicBool,
+    /// Wakes the callers of [`Process::run`] when the process is killed.
+    exit: Notify,
     tasks: Mutex<Tasks>,
     world: Weak<World>,
 }
@@ -53,25 +54,24 @@ struct Tasks {
     sweep_at: usize,
 }
 
-/// A task that can be ended from outside.
+/// A task that can be dropped from outside.
 trait Task: Send + Sync {
-    fn end(&self);
+    fn abort(&self);
 }
 
-impl Life {
-    /// A process that begins.
-    pub(crate) fn begin(world: &Arc<World>) -> Self {
+impl Process {
+    /// Starts a process without tasks.
+    pub(crate) fn start(world: &Arc<World>) -> Self {
         let inner = Arc::new(Inner {
-            ended: AtomicBool::new(false),
-            ending: Notify::new(),
+            exited: AtomicBool::new(false),
+            exit: Notify::new(),
             tasks: Mutex::default(),
             world: Arc::downgrade(world),
         });
-        world.note_life(WeakLife(Arc::downgrade(&inner)));
+        world.register_process(WeakProcess(Arc::downgrade(&inner)));
         Self { inner }
     }
 
-    /// Where it lives.
     pub(crate) fn world(&self) -> Option<Arc<World>> {
         self.inner.world.upgrade()
     }
@@ -81,27 +81,27 @@ impl Life {
         CURRENT.with(|current| current.borrow().clone())
     }
 
-    /// From now on none of its tasks runs and its disk does nothing.
-    pub(crate) fn end(&self) {
-        self.inner.ended.store(true, Ordering::Relaxed);
-        self.inner.ending.notify_waiters();
+    /// Stops the process. Its tasks are never polled again, and its disk operations fail.
+    pub(crate) fn kill(&self) {
+        self.inner.exited.store(true, Ordering::Relaxed);
+        self.inner.exit.notify_waiters();
     }
 
-    pub(crate) fn has_ended(&self) -> bool {
-        self.inner.ended.load(Ordering::Relaxed)
+    pub(crate) fn has_exited(&self) -> bool {
+        self.inner.exited.load(Ordering::Relaxed)
     }
 
-    /// Drops all tasks, in the order they were started.
-    pub(crate) fn bury(&self) {
-        self.end();
+    /// Kills the process and drops its tasks, in the order in which they were spawned.
+    pub(crate) fn reap(&self) {
+        self.kill();
         let tasks = std::mem::take(&mut self.tasks().live);
         for task in tasks.iter().filter_map(Weak::upgrade) {
-            task.end();
+            task.abort();
         }
     }
 
-    /// A future that belongs to this process.
-    pub(crate) fn own<F: Future + Send + 'static>(&self, future: F) -> Mortal<F> {
+    /// Wraps `future` so that it belongs to this process.
+    pub(crate) fn attach<F: Future + Send + 'static>(&self, future: F) -> ProcessFuture<F> {
         let slot = Arc::new(Slot { future: Mutex::new(Some(Box::pin(future))) });
         let task: Arc<dyn Task> = slot.clone();
         let mut tasks = self.tasks();
@@ -110,92 +110,90 @@ impl Life {
             tasks.sweep_at = tasks.live.len() + TASKS_BEFORE_SWEEP;
         }
         tasks.live.push(Arc::downgrade(&task));
-        Mortal { life: self.clone(), slot }
+        ProcessFuture { process: self.clone(), slot }
     }
 
-    /// Runs `future` as a task of this process; nothing where the process ends first.
+    /// Runs `future` as a task of this process. Returns `None` if the process exits first.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         future: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
-        let ending = std::pin::pin!(self.inner.ending.notified());
-        if self.has_ended() {
+        let exit = std::pin::pin!(self.inner.exit.notified());
+        if self.has_exited() {
             return None;
         }
-        let (answer, answered) = oneshot::channel();
-        let task = self.own(async move {
-            // Whoever asked may be gone.
-            drop(answer.send(future.await));
+        let (sender, receiver) = oneshot::channel();
+        let task = self.attach(async move {
+            // The caller may have been cancelled.
+            drop(sender.send(future.await));
         });
         drop(SimRuntime::spawn(task));
-        match futures::future::select(answered, ending).await {
-            Either::Left((answer, _)) => answer.ok(),
+        match futures::future::select(receiver, exit).await {
+            Either::Left((result, _)) => result.ok(),
             Either::Right(_) => None,
         }
     }
 
-    /// How long work on a thread of its own takes.
+    /// A random duration for one piece of blocking work.
     pub(crate) fn blocking_time(&self) -> Duration {
         self.world().map_or(Duration::ZERO, |world| world.blocking_time())
     }
 
     fn tasks(&self) -> std::sync::MutexGuard<'_, Tasks> {
-        self.inner.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.tasks)
     }
 
     fn report_panic(&self, payload: &(dyn std::any::Any + Send)) {
-        let text = payload.downcast_ref::<&str>().map(ToString::to_string);
-        let text = text.or_else(|| payload.downcast_ref::<String>().cloned());
         if let Some(world) = self.world() {
-            world.report(Violation::new("no task panics", text.unwrap_or_default()));
+            world.report(Violation::new("no task panics", panic_message(payload)));
         }
     }
 }
 
-impl Spawn for Life {
+impl Spawn for Process {
     fn spawn(&self, _name: &'static str, task: BoxFuture<'static, ()>) {
-        if !self.has_ended() {
-            drop(SimRuntime::spawn(self.own(task)));
+        if !self.has_exited() {
+            drop(SimRuntime::spawn(self.attach(task)));
         }
     }
 }
 
 struct Slot<F> {
-    /// None while it is polled, and once it ended.
+    /// `None` while the future is being polled, and after it has finished or was aborted.
     future: Mutex<Option<Pin<Box<F>>>>,
 }
 
 impl<F> Slot<F> {
     fn take(&self) -> Option<Pin<Box<F>>> {
-        self.future.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.future).take()
     }
 
     fn put(&self, future: Pin<Box<F>>) {
-        *self.future.lock().unwrap_or_else(PoisonError::into_inner) = Some(future);
+        *lock(&self.future) = Some(future);
     }
 }
 
 impl<F: Send> Task for Slot<F> {
-    fn end(&self) {
+    fn abort(&self) {
         drop(self.take());
     }
 }
 
-/// A future of a process. It stays pending for ever once the process has ended.
-pub(crate) struct Mortal<F> {
-    life: Life,
+/// A future that belongs to a process. It stays pending forever once the process has exited.
+pub(crate) struct ProcessFuture<F> {
+    process: Process,
     slot: Arc<Slot<F>>,
 }
 
-impl<F: Future> Future for Mortal<F> {
+impl<F: Future> Future for ProcessFuture<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        if self.life.has_ended() {
+        if self.process.has_exited() {
             return Poll::Pending;
         }
         let Some(mut future) = self.slot.take() else { return Poll::Pending };
-        let before = CURRENT.with(|current| current.borrow_mut().replace(self.life.clone()));
+        let before = CURRENT.with(|current| current.borrow_mut().replace(self.process.clone()));
         let polled = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             future.as_mut().poll(context)
         }));
@@ -203,13 +201,13 @@ impl<F: Future> Future for Mortal<F> {
         match polled {
             Ok(Poll::Ready(output)) => Poll::Ready(output),
             Ok(Poll::Pending) => {
-                if !self.life.has_ended() {
+                if !self.process.has_exited() {
                     self.slot.put(future);
                 }
                 Poll::Pending
             }
             Err(payload) => {
-                self.life.report_panic(&*payload);
+                self.process.report_panic(&*payload);
                 std::panic::resume_unwind(payload)
             }
         }

@@ -1,4 +1,4 @@
-//! Chance: every number of a run follows from its seed.
+//! Seeded random number generators.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,48 +14,48 @@ fn mix(state: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Decisions of one part of the simulation. Parts draw from streams of their own, so that one
-/// more draw here does not change what happens there.
+/// The random stream of one part of the simulation. Each part has its own, so that an extra draw in
+/// one part does not shift the draws of another.
 #[derive(Debug, Clone)]
-pub(crate) struct Dice {
+pub(crate) struct Prng {
     state: u64,
 }
 
-impl Dice {
-    /// The stream `label` of a seed.
+impl Prng {
+    /// Derives the stream numbered `label` from `seed`.
     pub(crate) fn new(seed: u64, label: u64) -> Self {
         Self { state: mix(mix(seed.wrapping_add(GAMMA)).wrapping_add(mix(label ^ GAMMA))) }
     }
 
     /// 64 random bits.
-    pub(crate) fn roll(&mut self) -> u64 {
+    pub(crate) fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(GAMMA);
         mix(self.state)
     }
 
-    /// Below `end`, which is above 0.
+    /// A number in `0..end`. `end` must not be zero.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
-        self.roll() % end
+        self.next_u64() % end
     }
 
-    /// True so often out of a thousand times.
+    /// True with a probability of `permille` in 1,000.
     pub(crate) fn chance(&mut self, permille: u64) -> bool {
         self.below(1_000) < permille
     }
 
-    /// A time in microseconds' steps.
+    /// A duration of `from_us..=to_us` microseconds.
     pub(crate) fn duration(&mut self, from_us: u64, to_us: u64) -> Duration {
         Duration::from_micros(from_us + self.below(to_us - from_us + 1))
     }
 
-    /// One of several.
+    /// A random element of a non-empty slice.
     pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
-        let at = self.below(from.len() as u64);
-        &from[usize::try_from(at).expect("below a length")]
+        let index = self.below(from.len() as u64);
+        &from[usize::try_from(index).expect("the index is below a length")]
     }
 }
 
-/// The random source of one process.
+/// The [`Rng`] port of one process.
 pub(crate) struct SimRng {
     state: AtomicU64,
 }

@@ -1,4 +1,4 @@
-//! openraft's simulated runtime, with tasks that die with the process that started them.
+//! openraft's simulated runtime, extended so that tasks die with the process that spawned them.
 
 use std::io;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_sim::SimRuntime;
 
-use crate::world::process::Life;
+use crate::world::process::Process;
 
 type Inner = SimRuntime;
 
-/// What `conclave_raft::start_on` runs on. A task started by a task of a process belongs to that
-/// process; all else is [`SimRuntime`]'s.
+/// The runtime passed to `conclave_raft::start_on`. A new task belongs to the process of the task
+/// that spawned it. Everything else is delegated to [`SimRuntime`].
 #[derive(Debug)]
 pub(crate) struct NodeRuntime(Inner);
 
@@ -29,8 +29,8 @@ impl AsyncRuntime for NodeRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        match Life::current() {
-            Some(life) => Inner::spawn(life.own(future)),
+        match Process::current() {
+            Some(process) => Inner::spawn(process.attach(future)),
             None => Inner::spawn(future),
         }
     }
@@ -86,16 +86,16 @@ impl AsyncRuntime for NodeRuntime {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        // It takes time, and the process may end in its midst.
-        let life = Life::current();
+        // Blocking work takes virtual time, during which the process may be killed.
+        let process = Process::current();
         async move {
-            let Some(life) = life else { return Ok(work()) };
-            let pause = life.blocking_time();
-            let ran = life.run(async move {
+            let Some(process) = process else { return Ok(work()) };
+            let pause = process.blocking_time();
+            let result = process.run(async move {
                 Inner::sleep(pause).await;
                 work()
             });
-            ran.await.ok_or_else(|| io::Error::other("the process has exited"))
+            result.await.ok_or_else(|| io::Error::other("the process has exited"))
         }
     }
 }
